@@ -24,6 +24,7 @@ nav:
       - tutorials/operator.md
   - How-to guides:
       - how-to/upgrade-application.md
+      - how-to/repair-application.md
       - how-to/call-over-http.md
       - how-to/own-storage.md
       - how-to/use-the-store.md

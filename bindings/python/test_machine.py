@@ -806,6 +806,75 @@ class Fleet2(ForgetfulFleet):
 
 
 @dataclass
+class PickyFleet(Fleet2):
+    @am.on_upgrade(2)
+    def migrate(self) -> None:
+        self.quota = 100
+        self.quota //= len(self.machines)
+
+
+@dataclass(frozen=True)
+class Task1:
+    name: str
+    is_paused: bool = False
+
+
+@dataclass(frozen=True)
+class Task2:
+    ASSENT_NAME = "Task1"
+    DROPPED = ("is_paused",)
+    name: str
+    owner: str = "root"
+
+
+@dataclass
+class Plan1:
+    tasks: dict[str, list[tuple[int, Task1 | str | None]]] = field(default_factory=dict)
+
+    @query
+    def get(self) -> Task1:
+        return Task1("purge", True)
+
+
+@dataclass
+class Plan2:
+    VERSION = 2
+    tasks: dict[str, list[tuple[int, Task2 | str | None]]] = field(default_factory=dict)
+    log: list[str] = field(default_factory=list)
+
+    @query
+    def get(self) -> Task2:
+        return Task2("purge")
+
+
+class SwitchTest(unittest.TestCase):
+    def test_failed_migration_keeps_the_old_version_and_its_state(self) -> None:
+        cluster: TestCluster[Any] = TestCluster(Fleet1)
+        with self.assertRaisesRegex(am.Failed, "ZeroDivisionError"):
+            cluster.restart(machine=PickyFleet)
+        self.assertEqual(cluster.state.quota, 4)
+        cluster.call("create", Vm1(1))
+        cluster.retry_upgrade()
+        self.assertEqual(cluster.state.quota, 100)
+
+    def test_old_client_never_receives_the_default_of_a_dropped_field(self) -> None:
+        cluster: TestCluster[Any] = TestCluster(Plan1)
+        for replica in (1, None):
+            cluster.restart(replica, machine=Plan2)
+            self.assertEqual(cluster.call(Plan2.get), Task2("purge"))
+            with self.assertRaisesRegex(am.NoResult, "dropped Task1.is_paused"):
+                cluster.add_client(version=1).call(Plan1.get)
+
+    def test_switch_resets_new_fields_in_place(self) -> None:
+        from assent.machine._definition import Definition
+        from assent.machine._reset import reset_new_fields
+
+        state = Plan2({"a": [(1, Task2("x", "early")), (2, None), (3, "text")]}, ["early"])
+        reset_new_fields(Definition(Plan2).state, state, Plan2(), Definition(Plan1).encode_schema())
+        self.assertEqual(state, Plan2({"a": [(1, Task2("x")), (2, None), (3, "text")]}))
+
+
+@dataclass
 class StingyFleet(Fleet2):
     quota: int = 2
 

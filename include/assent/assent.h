@@ -2405,6 +2405,33 @@ typedef struct {
     uint64_t duration_us;
 } assent_method_counters_t;
 
+/** The kinds of faults of an application. The numbers are part of the wire format. */
+typedef enum {
+    /** The switch to a newer version was aborted, and the previous version continues. */
+    ASSENT_FAULT_SWITCH_FAILED = 1,
+    /** The command of a timer has failed. */
+    ASSENT_FAULT_TIMER_FAILED = 2,
+    /** The handler of a join or a departure has failed. */
+    ASSENT_FAULT_HANDLER_FAILED = 3,
+    /** A command has returned different results on different nodes. */
+    ASSENT_FAULT_RESULTS_DIFFER = 4,
+    /** The state contains a value of a wrong type, or cannot be saved. */
+    ASSENT_FAULT_STATE_INVALID = 5,
+    /** The application has called assent_state_discard(), and waits for a snapshot. */
+    ASSENT_FAULT_STATE_DISCARDED = 6
+} assent_fault_kind_t;
+
+/** A fault that the application has survived, and that `assentctl check` reports. */
+typedef struct {
+    assent_fault_kind_t kind;
+    /** A human-readable description of at most 1024 bytes. */
+    const char* message;
+    /** The index of the last occurrence, or 0 if that is unknown. */
+    uint64_t index;
+    /** The number of occurrences. */
+    uint64_t count;
+} assent_fault_t;
+
 /** The information that an application adds to the status of its node. */
 typedef struct {
     /** Must be sizeof(assent_report_t). */
@@ -2413,9 +2440,14 @@ typedef struct {
     uint32_t active_version;
     /** 1 if an operator has held back the switch to a newer version. */
     uint32_t is_upgrade_held;
+    /** The version to which the group is switching, or 0. */
+    uint32_t pending_version;
     /** The daemon uses at most the first 256. */
     const assent_method_counters_t* methods;
     size_t method_count;
+    /** The daemon uses at most the first 32. */
+    const assent_fault_t* faults;
+    size_t fault_count;
 } assent_report_t;
 
 /**
@@ -2429,6 +2461,34 @@ typedef struct {
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* report);
+
+/**
+ * @brief Give up the application's state, and request a snapshot.
+ *
+ * Call this function if the confirmed write at `index` has left the state unusable on this node
+ * alone. The library attaches again, and the daemon then sends neither writes nor queries until the
+ * application has loaded the state of another node. Do not make the unusable state durable: a
+ * process that later attaches with an applied index below `index` receives the writes again.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `index` is 0 or has not been delivered.
+ * @retval CS_ERR_NOT_SUPPORTED The application does not support snapshots.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_state_discard(assent_handle_t handle, uint64_t index);
+
+/**
+ * @brief Find out whether an older state may be sent as a snapshot.
+ *
+ * Another node receives the writes that follow a snapshot, whereas a backup does not. If the
+ * application cannot save its current state, it may therefore send its durable state to a node.
+ * `snapshot` is the token from the `snapshot_save` callback.
+ *
+ * @retval CS_OK The snapshot is for another node.
+ * @retval CS_ERR_NOT_EXIST The snapshot must be current, or is no longer needed.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_snapshot_may_lag(assent_handle_t handle, uint64_t snapshot);
 
 /**
  * @brief Report that a snapshot has been written.

@@ -70,8 +70,13 @@ typedef enum {
     ASSENT_CALL_FATAL = 10
 } assent_call_status_t;
 
-/** The flags of a result of a watch. */
+/** The flags of a result. All but the first concern only watches. */
 enum assent_result_flag {
+    /**
+     * The value is from a later version than the call. A field that it lacks was dropped, so the
+     * decoder must fail instead of using the field's default.
+     */
+    ASSENT_RESULT_FROM_NEWER_VERSION = 1 << 8,
     /** The group was restored or rolled back, so this result may be older than the previous one. */
     ASSENT_RESULT_RESTORED = 1,
     /** The watch has ended with this error. It must still be freed with assent_client_unwatch(). */
@@ -230,13 +235,15 @@ typedef struct {
                                          const assent_context_t* context, assent_output_t* output);
     /**
      * Migrates the state when the group switches from 'previous_version' to context->version, or is
-     * NULL. A new group starts at version 1. Any status other than OK stops the replica.
+     * NULL. A new group starts at version 1. A replica calls this twice in child processes before
+     * it changes its own state, and any status other than OK aborts the switch.
      */
     assent_call_status_t (*upgrade)(void* object, uint32_t previous_version,
                                     const assent_context_t* context, assent_output_t* output);
     /**
      * Writes the whole state to 'output', in pieces of any size. Equal states must produce equal
      * bytes, because replicas compare their digests. A replica calls this in a child process.
+     * A message that accompanies the status OK describes a flaw of the state for the operator.
      */
     assent_call_status_t (*save)(void* object, assent_output_t* output);
     /**
@@ -254,6 +261,14 @@ typedef struct {
      * abandon a callback and return an arbitrary value, as Python's ctypes does.
      */
     assent_call_status_t* status;
+    /** The highest version for which 'upgrade' changes the state, or 0 if there is none. */
+    uint32_t newest_upgrade;
+    /**
+     * Gives each field that the encoded older 'schema' lacks its default value, before 'upgrade'.
+     * If this is NULL or returns UNSUPPORTED, the runtime saves and loads the state instead.
+     */
+    assent_call_status_t (*reset_new_fields)(void* object, const void* schema, size_t length,
+                                             assent_output_t* output);
 } assent_machine_type_t;
 
 /**
@@ -637,9 +652,12 @@ typedef struct {
     /**
      * NULL, or a machine whose version and schema the step announces, as the join of its replica
      * would. The group switches to a newer version in the first step after its announcement in
-     * which 'version' is high enough.
+     * which 'version' is high enough. If the migration fails, so does the step, and the machine
+     * keeps its version and its state until the next announcement.
      */
     const assent_machine_t* announced;
+    /** With 'announced', 1 holds back the switch, and 0 permits it. */
+    uint32_t holds_upgrade;
 } assent_step_t;
 
 /** The position of a machine. */
@@ -721,7 +739,7 @@ cs_error_t assent_machine_load(assent_machine_t* machine, const void* data, size
  *
  * `path` is a backup, a snapshot file or a replica's checkpoint. `group` selects the group in a
  * backup, and may be NULL if there is only one. To read any file other than a checkpoint, the
- * function runs assentctl(8), which must be in the PATH.
+ * function runs assentctl(8), which must be in the PATH. A hold of the upgrade is ignored.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_SUPPORTED The state needs another version of the application.

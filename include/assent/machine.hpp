@@ -237,7 +237,8 @@ template <typename T> class Methods {
 
     // Registers a method with the parameters () or (Context&) that migrates the state. It runs once
     // on all replicas, between two commands, when the group switches to `version` or past it. A new
-    // group runs it too, on the initial state. If the method throws, the replicas stop.
+    // group runs it too, on the initial state. The replicas first try the method in child
+    // processes. If it fails there, the group keeps its version and its state.
     template <detail::Method M> void on_upgrade(uint32_t version, M handler);
 
   private:

@@ -147,7 +147,8 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     void restart() { this->replicas.restart_all(); }
 
     // Upgrades the replica that runs Old, and switches to T's version, which runs the upgrade
-    // handlers and enables the new commands.
+    // handlers and enables the new commands. If a handler fails, this function throws Failed, and
+    // the cluster keeps the old version and its state.
     void finish_upgrade() {
         static_assert(!std::is_void_v<Old>, "this cluster has only one version");
         this->replicas.finish_upgrade();

@@ -23,6 +23,7 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
     const pb::MachineResult& result = decoded.results(0);
     Outcome outcome = make_failure(machine::parse_status(result.status()), result.message());
     outcome.error_name = result.error_name();
+    outcome.is_paused = decoded.is_paused();
     if (outcome.status != ASSENT_CALL_OK) return outcome;
     Result<std::string> text = format_value(result.value(), method.types->result);
     if (!text) {
@@ -131,6 +132,12 @@ pb::Request make_describe_request(pb::ReadLevel level) {
     pb::MachineQuery query;
     query.set_describe(true);
     return make_query_request(std::move(query), level);
+}
+
+pb::Request make_resumption_request() {
+    pb::MachineQuery query;
+    query.set_await_resumption(true);
+    return make_query_request(std::move(query), pb::LEVEL_MASTER);
 }
 
 pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level) {

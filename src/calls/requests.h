@@ -27,6 +27,8 @@ struct Outcome {
     uint64_t index = 0;
     // The specific cause of the error, or 0. See status::select_cause().
     uint32_t cause = 0;
+    // The command did not run. Send it again after the reply to make_resumption_request().
+    bool is_paused = false;
 };
 
 Outcome make_failure(assent_call_status_t status, std::string message);
@@ -61,6 +63,8 @@ struct Description {
 pb::Request make_query_request(pb::MachineQuery query, pb::ReadLevel level);
 pb::Request make_write_request(pb::MachineWrite write);
 pb::Request make_describe_request(pb::ReadLevel level);
+// Returns a read that ends when the commands are no longer paused for a switch of the version.
+pb::Request make_resumption_request();
 // `level` applies only to a query.
 pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level);
 uint64_t generate_id();

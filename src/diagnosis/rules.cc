@@ -75,6 +75,7 @@ class RuleRunner {
         check_ledger_damage();
         check_foreign_cluster();
         check_divergence();
+        check_application_faults();
         check_rejected_settings();
         check_quarantine();
         check_pending_import();
@@ -162,6 +163,59 @@ class RuleRunner {
                          "which node has the correct data, run '{0} backup FILE' there, and '{0} "
                          "repair replica FILE' on the other nodes",
                          ctl_)});
+    }
+
+    void check_application_faults() {
+        std::map<status::FaultKind, std::string> details;
+        for (const status::Application::Fault& fault : status_.application.faults) {
+            std::string& text = details[fault.kind];
+            text += (text.empty() ? "" : "; ") + describe_fault(fault);
+        }
+        for (const auto& [kind, text] : details) report_fault(kind, text);
+    }
+
+    void report_fault(status::FaultKind kind, const std::string& details) {
+        using status::FaultKind;
+        const std::string then_clear = fmt::format(". Then run '{} machine clear'", ctl_);
+        switch (kind) {
+            case FaultKind::switch_failed:
+                return add({"switch-failed", Severity::advice, "An upgrade was aborted",
+                            "the group continues with the previous version", details,
+                            fmt::format("correct the migration or the data, and run '{} machine "
+                                        "upgrade'. Alternatively, return to the previous program",
+                                        ctl_)});
+            case FaultKind::timer_failed:
+                return add({"timer-failed", Severity::outage, "A timer has failed",
+                            "the timer's work was not done, and only a periodic timer runs again",
+                            details,
+                            "find the cause in the replica's log, correct the program or the data, "
+                            "and set the timer again if necessary" +
+                                then_clear});
+            case FaultKind::handler_failed:
+                return add({"handler-failed", Severity::outage, "An event handler has failed",
+                            "the state may not reflect a join or a departure", details,
+                            "find the cause in the replica's log, and correct the program and the "
+                            "data" +
+                                then_clear});
+            case FaultKind::results_differ:
+                return add({"results-differ", Severity::outage,
+                            "The replicas return different results",
+                            "a retried command may get another result", details,
+                            fmt::format("compare the states with '{} machine diff', and make the "
+                                        "command deterministic in a new version{}",
+                                        ctl_, then_clear)});
+            case FaultKind::state_invalid:
+                return add(
+                    {"state-invalid", Severity::outage, "The state has an invalid value",
+                     "queries, checkpoints and backups may fail", details,
+                     "correct the value with a command, or with the migration of a new version"});
+            case FaultKind::state_discarded:
+                return add({"state-discarded", Severity::outage, "A replica waits for a snapshot",
+                            "this node accepts no writes", details,
+                            "if no other replica is healthy, remove the cause and restart the "
+                            "replica with its directory"});
+            case FaultKind::unknown: return;
+        }
     }
 
     void check_rejected_settings() {
@@ -653,6 +707,12 @@ MemberCondition classify_member(const status::Member& member) {
         health == Health::hung || health == Health::failed || health == Health::diverged;
     return {Kind::unhealthy, is_application_state ? "application " + name : name,
             "run 'assentctl status' on that node, and read its assentd log"};
+}
+
+std::string describe_fault(const status::Application::Fault& fault) {
+    if (!fault.index) return fault.message;
+    if (fault.count <= 1) return fmt::format("{} (at index {})", fault.message, fault.index);
+    return fmt::format("{} ({} times, last at index {})", fault.message, fault.count, fault.index);
 }
 
 std::string name_assentctl(const std::string& group) {

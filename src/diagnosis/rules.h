@@ -79,4 +79,7 @@ std::string name_assentctl(const std::string& group);
 // Joins the first few items with commas, and states how many were omitted.
 std::string join_list(const std::vector<std::string>& items);
 
+// Returns the fault's message, followed by when and how often the fault has occurred.
+std::string describe_fault(const status::Application::Fault& fault);
+
 }  // namespace assent::diagnosis

@@ -83,6 +83,7 @@ cs_error_t ApplicationRole::attach(const std::string& group, uint64_t applied,
     group_ = group;
     cluster_ = cluster;
     applied_index_ = durable_index_ = delivered_index_ = applied;
+    unusable_from_ = 0;
     cancelled_indexes_.clear();
     snapshots_.forget_transfers();
     session_.start(now);
@@ -137,6 +138,7 @@ void ApplicationRole::on_up() {
     attach.set_longest_lease_ms(longest_lease_ms_);
     attach.set_wants_members(model_.members != nullptr);
     attach.set_has_existing_data((model_.flags & ASSENT_EXISTING_DATA) && !delivered_index_);
+    attach.set_unusable_from(unusable_from_);
     session_.expect_descriptors();
     session_.push(frame);
     stage_ = Stage::attach_sent;
@@ -686,6 +688,15 @@ cs_error_t ApplicationRole::send_report(const assent_report_t& report) {
     pb::ApplicationReport& sent = *from.mutable_report();
     sent.set_active_version(report.active_version);
     sent.set_is_upgrade_held(report.is_upgrade_held);
+    sent.set_pending_version(report.pending_version);
+    constexpr size_t kMaxFaults = 32;
+    for (size_t i = 0; i < std::min(report.fault_count, kMaxFaults); ++i) {
+        pb::ApplicationReport::Fault& fault = *sent.add_faults();
+        fault.set_kind(report.faults[i].kind);
+        fault.set_message(truncate_reason(report.faults[i].message));
+        fault.set_index(report.faults[i].index);
+        fault.set_count(report.faults[i].count);
+    }
     constexpr size_t kMaxMethods = 256;
     for (size_t i = 0; i < std::min(report.method_count, kMaxMethods); ++i) {
         const assent_method_counters_t& counters = report.methods[i];
@@ -699,6 +710,23 @@ cs_error_t ApplicationRole::send_report(const assent_report_t& report) {
     return CS_OK;
 }
 
+// The index travels in the next Attach request, because a message could be lost with its session.
+cs_error_t ApplicationRole::discard_state(uint64_t index) {
+    if (!model_.snapshot_save || !model_.snapshot_load) return CS_ERR_NOT_SUPPORTED;
+    if (!index || index > delivered_index_) return CS_ERR_INVALID_PARAM;
+    constexpr char kReason[] = "the application has discarded its state";
+    unusable_from_ = index;
+    report_validity(false, kReason);
+    if (stage_ == Stage::attached) {
+        pb::FromApplication from;
+        from.mutable_detach()->set_reason(kReason);
+        send(std::move(from));
+        session_.flush();
+    }
+    if (session_.up()) session_.fail(pb::BUSY, kReason);
+    return CS_OK;
+}
+
 cs_error_t ApplicationRole::snapshot_saved(uint64_t snapshot, uint64_t index, const char* error) {
     return snapshots_.finish_save(snapshot, index, error) ? CS_OK : CS_ERR_NOT_EXIST;
 }
@@ -709,6 +737,7 @@ cs_error_t ApplicationRole::snapshot_loaded(uint64_t snapshot, const char* error
     if (!error && !load->is_trial) {
         applied_index_ = durable_index_ = delivered_index_ = load->index;
         cluster_ = load->cluster;
+        unusable_from_ = 0;
         forget_prepares(0, load->index);
         // After a restore, the same indexes belong to other writes.
         cancelled_indexes_.clear();

@@ -70,6 +70,8 @@ class ApplicationRole {
     cs_error_t park_query(uint64_t query);
     cs_error_t begin_query(uint64_t query);
     cs_error_t send_report(const assent_report_t& report);
+    cs_error_t discard_state(uint64_t index);
+    bool may_snapshot_lag(uint64_t snapshot) const { return snapshots_.may_lag(snapshot); }
     cs_error_t snapshot_saved(uint64_t snapshot, uint64_t index, const char* error);
     cs_error_t snapshot_loaded(uint64_t snapshot, const char* error, Time now);
     cs_error_t digest(uint64_t index, uint64_t value);
@@ -216,6 +218,8 @@ class ApplicationRole {
     // The validity that was last reported to the application.
     bool is_state_valid_ = false;
     std::string invalid_reason_;
+    // See Attach.unusable_from.
+    uint64_t unusable_from_ = 0;
     // The value of session_.out().pushed() when flush() last checked it.
     uint64_t last_pushed_bytes_ = 0;
 };

@@ -49,6 +49,7 @@ int ApplicationSnapshots::begin_save(uint64_t token, const pb::ToApplication::Sn
         save_ = Save();
         save_->id = save.id();
         save_->token = token;
+        save_->may_lag = save.may_lag();
         save_->chunk_bytes = std::clamp<uint64_t>(save.chunk_bytes(), 1, kMaxChunkBytes);
         save_->window = std::max<uint64_t>(save.window_bytes(), save_->chunk_bytes);
         save_->file = Fd(*file);

@@ -34,6 +34,7 @@ class ApplicationSnapshots {
     void abort_save(uint64_t id);
     // Sends as many chunks as the flow control window allows, up to about `room` bytes.
     void send_chunks(size_t room);
+    bool may_lag(uint64_t token) const { return save_ && save_->token == token && save_->may_lag; }
     bool is_sending() const { return save_ && save_->sending; }
 
     // ---- Loading
@@ -84,6 +85,7 @@ class ApplicationSnapshots {
         uint64_t id = 0;
         uint64_t token = 0;
         uint64_t index = 0;
+        bool may_lag = false;
         uint64_t chunk_bytes = 0;
         uint64_t window = 0;
         uint64_t length = 0;

@@ -603,13 +603,29 @@ cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query) {
 }
 
 cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* report) {
-    if (!report || report->size != sizeof *report || (report->method_count && !report->methods))
-        return invalid_argument("'report' or its methods are NULL, or its size is wrong");
+    if (!report || report->size != sizeof *report || (report->method_count && !report->methods) ||
+        (report->fault_count && !report->faults))
+        return invalid_argument("'report' or one of its arrays is NULL, or its size is wrong");
     for (size_t i = 0; i < report->method_count; ++i)
         if (!report->methods[i].name) return invalid_argument("the name of a method is NULL");
     return with_handle(handle, [&](Handle& self) {
         return self.with_application(
             [&](ApplicationRole& role) { return role.send_report(*report); });
+    });
+}
+
+cs_error_t assent_state_discard(assent_handle_t handle, uint64_t index) {
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application(
+            [&](ApplicationRole& role) { return role.discard_state(index); });
+    });
+}
+
+cs_error_t assent_snapshot_may_lag(assent_handle_t handle, uint64_t snapshot) {
+    return with_handle(handle, [&](Handle& self) {
+        return self.with_application([&](ApplicationRole& role) {
+            return role.may_snapshot_lag(snapshot) ? CS_OK : CS_ERR_NOT_EXIST;
+        });
     });
 }
 

@@ -175,9 +175,14 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
         self.own_cluster_ = self.read_cluster();
     }
     lane.last_failure = reply->error == CS_OK ? "" : reply->reason;
-    if (reply->error != CS_OK) {
+    // A confirmed write also has its result if an acknowledgement is missing.
+    const bool is_parsed = (reply->error == CS_OK || reply->outcome == ASSENT_CONFIRMED) &&
+                           self.reply_.ParseFromArray(reply->data, int(reply->length));
+    if (is_parsed && self.reply_.is_paused()) {
+        self.await_resumption(lane);
+    } else if (reply->error != CS_OK) {
         self.handle_failure(lane, *reply);
-    } else if (!self.reply_.ParseFromArray(reply->data, int(reply->length))) {
+    } else if (!is_parsed) {
         self.fail_batch(lane, ASSENT_CALL_NOT_DONE,
                         "the group's application is not a state machine; check the group's name");
     } else if (lane.type == kLookup) {
@@ -213,6 +218,26 @@ void CallBatcher::fetch_remaining_results(Lane& lane) {
     const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(lane.sent.back()->deadline -
                                                                       lib::Clock::now());
     submit(lane, ASSENT_READ_MASTER, uint32_t(std::max<int64_t>(timeout.count(), 1)));
+}
+
+void CallBatcher::await_resumption(Lane& lane) {
+    lane.confirmed_index = 0;
+    query_.Clear();
+    query_.set_format(kFormat);
+    query_.set_await_resumption(true);
+    query_.SerializeToString(&encoded_request_);
+    const int timeout_ms = std::max(lib::milliseconds_until(lane.sent.back()->deadline), 1);
+    if (assent_read(options_.handle, ASSENT_READ_MASTER, 0, encoded_request_.data(),
+                    encoded_request_.size(), uint32_t(timeout_ms), on_resumption, &lane) != CS_OK)
+        fail_batch(lane, ASSENT_CALL_NOT_DONE, kCommandsArePaused);
+}
+
+void CallBatcher::on_resumption(assent_handle_t, const assent_reply_t* reply, void* user) {
+    Lane& lane = *static_cast<Lane*>(user);
+    const std::lock_guard lock(lane.owner->mutex_);
+    if (reply->error == CS_OK || can_resend_after_pause(lane.sent.back()->deadline))
+        return lane.owner->requeue_batch(lane);
+    lane.owner->fail_batch(lane, ASSENT_CALL_NOT_DONE, lane.last_failure = kCommandsArePaused);
 }
 
 void CallBatcher::handle_methods(Lane& lane) {

@@ -111,6 +111,9 @@ class CallBatcher {
     void handle_methods(Lane& lane);
     void handle_failure(Lane& lane, const assent_reply_t& reply);
     void fetch_remaining_results(Lane& lane);
+    // Sends the batch again after the pause of a switch, in which its commands have not run.
+    void await_resumption(Lane& lane);
+    static void on_resumption(assent_handle_t, const assent_reply_t* reply, void* lane);
     // Returns the calls in `lane.sent` to the front of the queue.
     void requeue_batch(Lane& lane);
     void fail_batch(Lane& lane, assent_call_status_t status, const std::string& message,

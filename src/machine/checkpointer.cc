@@ -110,12 +110,8 @@ void Checkpointer::tick(lib::Time now) {
     replay_check_.record_results();
     if (now < next_tick_) return;
     if (const auto outcome = checkpoint_job_.take_outcome()) finish_checkpoint(*outcome, now);
+    if (const auto outcome = snapshot_job_.take_outcome()) finish_snapshot(*outcome);
     // The following call fails if the daemon no longer needs the result, which is harmless.
-    if (const auto outcome = snapshot_job_.take_outcome()) {
-        const char* error = outcome->error.empty() ? nullptr : outcome->error.c_str();
-        if (error) logger_.write(LOG_ERR, "cannot save a snapshot: {}", error);
-        (void)assent_snapshot_saved(handle_, snapshot_token_, snapshot_job_.index, error);
-    }
     if (const auto outcome = trial_job_.take_outcome()) {
         (void)assent_snapshot_loaded(handle_, trial_job_.index,
                                      outcome->error.empty() ? nullptr : outcome->error.c_str());
@@ -208,7 +204,7 @@ void Checkpointer::start_checkpoint(lib::Time now) {
                 });
             });
         directory_.commit();
-        return ForkedJob::Summary{size};
+        return ForkedJob::Summary{size, 0, machine_.save_warning()};
     });
 }
 
@@ -223,6 +219,7 @@ void Checkpointer::finish_checkpoint(const ForkedJob::Outcome& outcome, lib::Tim
     }
     if (!machine_.versions().digest_domain()) directory_.discard_rollback_checkpoint();
     durable_index_ = checkpoint_job_.index;
+    if (durable_index_ >= digest_mark_.index) record_state_flaw(outcome.summary.warning);
     state_bytes_ = outcome.summary.bytes;
     unsaved_bytes_ -= bytes_being_saved_;
     logger_.write(LOG_INFO, "finished the checkpoint at index {} ({:.1f} MiB in {:.2f} s)",
@@ -264,7 +261,7 @@ void Checkpointer::start_digest_job(uint64_t requested_index) {
     digest_start_ = lib::Clock::now();
     start_job(digest_job_, requested_index, STDERR_FILENO, [this] {
         const StateMachine::Digest digest = machine_.compute_digest();
-        return ForkedJob::Summary{digest.bytes, digest.value};
+        return ForkedJob::Summary{digest.bytes, digest.value, machine_.save_warning()};
     });
 }
 
@@ -272,16 +269,19 @@ void Checkpointer::start_digest_job(uint64_t requested_index) {
 void Checkpointer::finish_digest(const ForkedJob::Outcome& outcome, lib::Time now) {
     constexpr int kPausePerDigest = 50;
     digest_pause_end_ = now + kPausePerDigest * (now - digest_start_);
-    if (outcome.error.empty()) {
-        state_bytes_ = outcome.summary.bytes;
-        digest_mark_.hash = outcome.summary.digest;
-        replay_check_.record_digest(digest_mark_);
-        // The call fails if the daemon no longer needs the result, which is harmless.
-        if (digest_job_.index) (void)assent_digest(handle_, digest_job_.index, digest_mark_.hash);
-    } else if (!std::exchange(has_logged_digest_failure_, true)) {
-        logger_.write(LOG_ERR, "cannot compute a digest, so a divergence may go unnoticed: {}",
-                      outcome.error);
-    }
+    if (!outcome.error.empty()) return record_state_flaw(outcome.error);
+    record_state_flaw(outcome.summary.warning);
+    state_bytes_ = outcome.summary.bytes;
+    digest_mark_.hash = outcome.summary.digest;
+    replay_check_.record_digest(digest_mark_);
+    // The call fails if the daemon no longer needs the result, which is harmless.
+    if (digest_job_.index) (void)assent_digest(handle_, digest_job_.index, digest_mark_.hash);
+}
+
+void Checkpointer::record_state_flaw(const std::string& flaw) {
+    if (std::exchange(state_flaw_, flaw).empty() == flaw.empty()) return;
+    if (flaw.empty()) return logger_.write(LOG_NOTICE, "the state is valid again");
+    logger_.write(LOG_ERR, "{}. Correct the value with a command or a migration", flaw);
 }
 
 // ---- Captures
@@ -326,12 +326,44 @@ void Checkpointer::read_capture(const pb::MachineQuery::Captured& request,
 void Checkpointer::start_snapshot(uint64_t token, int fd) {
     cancel_snapshot("a newer snapshot was requested");
     snapshot_token_ = token;
+    snapshot_fd_ = fd;
     const uint64_t index = machine_.applied_index();
     start_job(snapshot_job_, index, fd, [this, index, fd] {
         return ForkedJob::Summary{
             write_checkpoint(fd, make_header(index, cluster_),
                              [this](const Sink& sink) { machine_.save(sink); })};
     });
+}
+
+void Checkpointer::finish_snapshot(const ForkedJob::Outcome& outcome) {
+    const char* error = outcome.error.empty() ? nullptr : outcome.error.c_str();
+    if (error) logger_.write(LOG_ERR, "cannot save a snapshot: {}", error);
+    if (error && snapshot_fd_ >= 0 && assent_snapshot_may_lag(handle_, snapshot_token_) == CS_OK &&
+        start_checkpoint_copy())
+        return;
+    // The call fails if the daemon no longer needs the result, which is harmless.
+    (void)assent_snapshot_saved(handle_, snapshot_token_, snapshot_job_.index, error);
+}
+
+// The receiver replays the later commands, so it can join even though the state cannot be saved.
+bool Checkpointer::start_checkpoint_copy() {
+    const Fd file = directory_.open_checkpoint();
+    if (!file) return false;
+    logger_.write(LOG_NOTICE, "sending the checkpoint at index {} instead", durable_index_);
+    const int fd = std::exchange(snapshot_fd_, -1);
+    snapshot_job_.index = durable_index_;
+    snapshot_job_.process.emplace(
+        machine_.type().fork, std::initializer_list<int>{fd, file.get()}, [&] {
+            const MappedCheckpoint checkpoint(file.get());
+            if (!checkpoint.damage().empty() || checkpoint.header().index() != durable_index_)
+                throw FatalError("the checkpoint is damaged or has just been replaced");
+            if (::ftruncate(fd, 0) != 0 || ::lseek(fd, 0, SEEK_SET) != 0)
+                throw FatalError("cannot empty the snapshot's file");
+            return ForkedJob::Summary{
+                write_checkpoint(fd, checkpoint.header(),
+                                 [&](const Sink& sink) { sink(checkpoint.body()); })};
+        });
+    return true;
 }
 
 // The child replaces only its own copy of the state.
@@ -350,7 +382,7 @@ void Checkpointer::cancel_snapshot(const char* reason) {
     (void)assent_snapshot_saved(handle_, snapshot_token_, 0, reason);
 }
 
-void Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
+bool Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
                                  const assent_cluster_id_t& cluster) {
     Result<void> result;
     try {
@@ -361,6 +393,7 @@ void Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
     }
     if (!result) logger_.write(LOG_ERR, "cannot load a snapshot: {}", result.error());
     (void)assent_snapshot_loaded(handle_, token, result ? nullptr : result.error().c_str());
+    return bool(result);
 }
 
 Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
@@ -393,6 +426,7 @@ Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
     durable_index_ = index;
     state_bytes_ = size;
     requested_index_ = unsaved_bytes_ = 0;
+    digest_mark_ = {};
     return {};
 }
 

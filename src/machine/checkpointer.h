@@ -30,6 +30,8 @@ class Checkpointer {
     // Returns the index of the last write that the checkpoint includes.
     uint64_t durable_index() const { return durable_index_; }
     const assent_cluster_id_t& cluster() const { return cluster_; }
+    // Returns why the state cannot be saved or has a value of a wrong type, or an empty string.
+    const std::string& state_flaw() const { return state_flaw_; }
     // Returns when tick() must be called next, unless another function is called first.
     lib::Time next_tick() const { return next_tick_; }
 
@@ -64,7 +66,8 @@ class Checkpointer {
     void start_digest(uint64_t index);
     void start_snapshot(uint64_t token, int fd);
     void start_trial(uint64_t token, int fd);
-    void load_snapshot(uint64_t token, int fd, uint64_t index, const assent_cluster_id_t& cluster);
+    // Returns whether the state has been replaced.
+    bool load_snapshot(uint64_t token, int fd, uint64_t index, const assent_cluster_id_t& cluster);
 
   private:
     // A running job, and the index of the state that it sees.
@@ -96,6 +99,10 @@ class Checkpointer {
     bool is_digest_due() const;
     void start_digest_job(uint64_t requested_index);
     void finish_digest(const ForkedJob::Outcome& outcome, lib::Time now);
+    void record_state_flaw(const std::string& flaw);
+    void finish_snapshot(const ForkedJob::Outcome& outcome);
+    // Sends the checkpoint as the snapshot. Returns false if there is no checkpoint.
+    bool start_checkpoint_copy();
     void tick_capture(lib::Time now);
     // Replaces the state with a snapshot. After an error, nothing has changed.
     Result<void> install_snapshot(int fd, uint64_t index, const assent_cluster_id_t& cluster);
@@ -142,7 +149,9 @@ class Checkpointer {
     Job capture_job_;
     Capture capture_;
     uint64_t snapshot_token_ = 0;
-    bool has_logged_digest_failure_ = false;
+    // The snapshot's file, which libassent owns, or -1 once it is being filled from the checkpoint.
+    int snapshot_fd_ = -1;
+    std::string state_flaw_;
     lib::Time checkpoint_start_;
     // No checkpoint starts before this time, because the last one failed.
     lib::Time retry_time_;

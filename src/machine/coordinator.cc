@@ -20,6 +20,7 @@ constexpr milliseconds kCancelledRetryDelay{5'000};
 constexpr microseconds kMaxUnrecordedTime = std::chrono::seconds(30);
 // A replica's announcement can reach the master before the report of that replica's version does.
 constexpr milliseconds kUpgradeWriteDelay{250};
+constexpr milliseconds kSwitchPollInterval{1'000};
 
 }  // namespace
 
@@ -58,6 +59,7 @@ lib::Time Coordinator::tick(lib::Time now) {
         submit_write(announcement_, std::move(write));
     }
     if (has_announced_ && is_ready(join_, now)) submit_join();
+    if (has_announced_) submit_next_operation(now);
     if (master_epoch_) run_master_duties(now);
     return next_tick_;
 }
@@ -92,6 +94,13 @@ void Coordinator::submit_join() {
     mark_submitted(join_, assent_join(handle_, &options, on_member_event, this));
 }
 
+void Coordinator::submit_next_operation(lib::Time now) {
+    const bool needs_retry = sent_operation_.control_case() != pb::MachineWrite::CONTROL_NOT_SET;
+    if ((!needs_retry && operations_.empty()) || !is_ready(operation_, now)) return;
+    if (!needs_retry) sent_operation_ = operations_.extract(operations_.begin()).mapped();
+    submit_write(operation_, sent_operation_);
+}
+
 void Coordinator::mark_submitted(RequestSlot& slot, cs_error_t error) {
     if (error == CS_ERR_TRY_AGAIN) {
         slot.not_before = lib::Clock::now() + kRequestRetryDelay;
@@ -107,6 +116,8 @@ void Coordinator::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     slot.is_outstanding = false;
     Coordinator& self = *slot.owner;
     if (&slot == &self.announcement_) self.has_announced_ = reply->outcome == ASSENT_CONFIRMED;
+    if (&slot == &self.operation_ && reply->outcome == ASSENT_CONFIRMED)
+        self.sent_operation_.Clear();
     if (reply->error != CS_OK) self.handle_failure(slot, reply->error, reply->cause, reply->reason);
 }
 
@@ -152,7 +163,7 @@ void Coordinator::run_master_duties(lib::Time now) {
 
 void Coordinator::schedule_timer_write(lib::Time now) {
     const Timer* timer = machine_.first_timer();
-    if (!timer) return;
+    if (!timer || machine_.switch_attempt().pauses_commands()) return;
     const uint64_t remaining_us =
         std::min<uint64_t>(timer->due_us - machine_.timer_clock_us(), kMaxUnrecordedTime.count());
     const lib::Time due = last_write_time_ + microseconds(remaining_us);
@@ -163,9 +174,12 @@ void Coordinator::schedule_timer_write(lib::Time now) {
     }
 }
 
-// Any write switches the version, so this one matters only in an idle group.
+// Any write starts a switch, so the first write matters only in an idle group. The later ones let
+// the replicas notice that a vote is overdue.
 void Coordinator::schedule_upgrade_write(lib::Time now) {
     if (!machine_.versions().is_upgrade_pending()) return;
+    if (machine_.switch_attempt().is_active())
+        upgrade_write_time_ = std::min(upgrade_write_time_, now + kSwitchPollInterval);
     if (now < upgrade_write_time_) {
         next_tick_ = std::min(next_tick_, upgrade_write_time_);
     } else if (is_ready(timer_, now)) {

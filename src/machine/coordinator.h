@@ -6,6 +6,7 @@
 // Only the thread that is dispatching the replica may use this class.
 #pragma once
 
+#include <map>
 #include <string>
 
 #include "libassent/reactor.h"
@@ -22,12 +23,23 @@ class Coordinator {
                 const StateMachine& machine, const Logger& logger);
 
     uint64_t client_id() const { return client_id_; }
+    bool is_master() const { return master_epoch_ != 0; }
     void set_attached(bool is_attached) { is_attached_ = is_attached; }
     void set_role(bool is_master, uint64_t epoch);
     // Restarts the master task with a new fencing number, because the group's history may be new.
     void handle_history_change() { own_fencing_number_ = 0; }
     // Announces the program again, because a snapshot may lack the announcement.
-    void handle_state_replaced() { has_announced_ = false; }
+    void handle_state_replaced() {
+        has_announced_ = false;
+        operations_.clear();
+        sent_operation_.Clear();
+    }
+    // Submits a control operation at the next tick, and retries it until it is confirmed. It
+    // replaces an unsent operation of the same kind.
+    void queue_operation(pb::MachineWrite write) {
+        const pb::MachineWrite::ControlCase kind = write.control_case();
+        operations_[kind] = std::move(write);
+    }
     // Notes a write of `epoch` that the state machine has just applied.
     void observe_write(const pb::MachineWrite& write, uint64_t epoch);
 
@@ -54,6 +66,7 @@ class Coordinator {
     bool is_ready(const RequestSlot& slot, lib::Time now);
     void submit_write(RequestSlot& slot, pb::MachineWrite write);
     void submit_join();
+    void submit_next_operation(lib::Time now);
     void mark_submitted(RequestSlot& slot, cs_error_t error);
     static void on_reply(assent_handle_t, const assent_reply_t* reply, void* slot);
     static void on_member_event(assent_handle_t, const assent_member_event_t* event, void* self);
@@ -91,6 +104,9 @@ class Coordinator {
     RequestSlot join_{this};
     RequestSlot timer_{this};
     RequestSlot lead_{this};
+    RequestSlot operation_{this};
+    pb::MachineWrite sent_operation_;
+    std::map<pb::MachineWrite::ControlCase, pb::MachineWrite> operations_;
 };
 
 }  // namespace assent::machine

@@ -19,4 +19,11 @@ class FatalError : public std::runtime_error {
     cs_error_t error_;
 };
 
+// The group has committed a switch of the version, but this replica has failed to perform it. The
+// state is undefined until a snapshot replaces it.
+class SwitchFailure : public FatalError {
+  public:
+    using FatalError::FatalError;
+};
+
 }  // namespace assent::machine

@@ -46,15 +46,16 @@ void lower_priority() {
 }
 
 [[noreturn]] void run_child(pid_t parent, int pipe, const std::set<int>& kept_fds,
-                            const ForkedJob::Work& work) noexcept {
+                            const ForkedJob::Work& work, ForkedJob::Priority priority) noexcept {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (::getppid() != parent) ::_exit(1);
     close_other_fds(kept_fds);
-    lower_priority();
+    if (priority == ForkedJob::Priority::low) lower_priority();
     std::string report;
     try {
         const ForkedJob::Summary summary = work();
-        report = kReportSuccess + encode_u64(summary.bytes) + encode_u64(summary.digest);
+        report = kReportSuccess + encode_u64(summary.bytes) + encode_u64(summary.digest) +
+                 summary.warning;
     } catch (const std::exception& error) {
         report = kReportFailure + std::string(error.what());
     }
@@ -64,7 +65,8 @@ void lower_priority() {
 
 }  // namespace
 
-ForkedJob::ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const Work& work) {
+ForkedJob::ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const Work& work,
+                     Priority priority) {
     int pipe_fds[2];
     if (::pipe2(pipe_fds, O_CLOEXEC | O_NONBLOCK) != 0) {
         start_error_ = fmt::format("cannot create a pipe: {}", std::strerror(errno));
@@ -78,7 +80,7 @@ ForkedJob::ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const W
     // The child keeps all signals blocked, so that the author's handlers never run in it.
     const ScopedSignalBlock blocked_signals;
     const pid_t pid = fork ? fork() : ::fork();
-    if (pid == 0) run_child(parent, write_end.get(), child_fds, work);
+    if (pid == 0) run_child(parent, write_end.get(), child_fds, work, priority);
     if (pid < 0) {
         start_error_ = fmt::format(
             "cannot fork: {}. Check the available memory, the limit on "
@@ -119,8 +121,12 @@ std::optional<ForkedJob::Outcome> ForkedJob::poll(std::chrono::milliseconds max_
     pid_ = 0;
     char report[PIPE_BUF];
     const ssize_t size = ::read(pipe_.get(), report, sizeof report);
-    if (size == 1 + 2 * sizeof(uint64_t) && report[0] == kReportSuccess)
-        return Outcome{{decode_u64(report + 1), decode_u64(report + 1 + sizeof(uint64_t))}, ""};
+    constexpr ssize_t kWarningOffset = 1 + 2 * sizeof(uint64_t);
+    if (size >= kWarningOffset && report[0] == kReportSuccess) {
+        return Outcome{{decode_u64(report + 1), decode_u64(report + 1 + sizeof(uint64_t)),
+                        std::string(report + kWarningOffset, report + size)},
+                       ""};
+    }
     if (size > 1) return Outcome{{}, std::string(report + 1, size_t(size) - 1)};
     if (has_stalled_) {
         return Outcome{{},

@@ -20,6 +20,8 @@ class ForkedJob {
     struct Summary {
         uint64_t bytes = 0;
         uint64_t digest = 0;
+        // A flaw of the state that did not prevent the work, or empty.
+        std::string warning{};
     };
     // Does the work, or throws an exception whose message describes the failure.
     using Work = std::function<Summary()>;
@@ -28,11 +30,13 @@ class ForkedJob {
         // Why the job failed, or empty if it succeeded.
         std::string error;
     };
+    enum class Priority { low, normal };
 
     // Starts `work` in a child that has only the standard descriptors and `kept_fds`. The child is
     // killed if the calling thread exits. `fork` replaces fork(2) unless it is null. A failure to
     // start is reported by poll().
-    ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const Work& work);
+    ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const Work& work,
+              Priority priority = Priority::low);
     ForkedJob(const ForkedJob&) = delete;
     // Kills the child if it is still running, and waits until it has exited.
     ~ForkedJob();

@@ -8,6 +8,7 @@ machine_sources = \
 	src/machine/client_watches.cc src/machine/client_watches.h \
 	src/machine/coordinator.cc src/machine/coordinator.h \
 	src/machine/fatal_error.h \
+	src/machine/faults.h \
 	src/machine/forked_job.cc src/machine/forked_job.h \
 	src/machine/framing.h \
 	src/machine/hash.h \
@@ -22,8 +23,11 @@ machine_sources = \
 	src/machine/protocol.h \
 	src/machine/replay_check.cc src/machine/replay_check.h \
 	src/machine/replica.cc src/machine/replica.h \
+	src/machine/result_audit.cc src/machine/result_audit.h \
 	src/machine/result_cache.h \
 	src/machine/state_machine.cc src/machine/state_machine.h \
+	src/machine/switch_attempt.cc src/machine/switch_attempt.h \
+	src/machine/switch_voter.cc src/machine/switch_voter.h \
 	src/machine/timers.h \
 	src/machine/versions.cc src/machine/versions.h
 

@@ -99,8 +99,9 @@ pb::MachineWrite make_step_write(const assent_step_t& step) {
     write.set_format(kFormat);
     write.set_client(step.client);
     if (step.call) *write.add_calls() = encode_call(*step.call);
-    if (step.announced)
-        *write.mutable_program() = step.announced->state.versions().describe_program();
+    if (!step.announced) return write;
+    *write.mutable_program() = step.announced->state.versions().describe_program();
+    write.set_hold_upgrade(step.holds_upgrade);
     return write;
 }
 
@@ -157,6 +158,7 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
     pb::MachineReply reply;
     machine.first_failure.Clear();
     machine.state.apply(write, stamp, reply);
+    if (machine.state.switch_attempt().is_active()) machine.state.decide_switch_alone();
     return step.call ? *reply.results().rbegin() : machine.first_failure;
 }
 
@@ -400,7 +402,7 @@ cs_error_t assent_machine_load_backup(assent_machine_t* machine, const char* pat
     return run_api_call([&] {
         require_pointers(machine, path);
         load_backup(path, group ? group : "", machine->state);
-        machine->state.adopt_test_clock();
+        machine->state.adapt_to_test_kit();
     });
 }
 

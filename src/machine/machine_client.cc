@@ -26,7 +26,7 @@ void deliver_change(const ClientWatches::Change& change, assent_result_fn_t done
     if (change.daemon_code)
         result.cause = status::select_cause(change.daemon_code, change.daemon_cause);
     result.watch = change.watch;
-    result.flags = change.flags;
+    result.flags |= change.flags;
     done(&result, user);
 }
 
@@ -45,7 +45,7 @@ pb::MachineCall encode_call(const assent_call_t& call) {
     pb::MachineCall encoded;
     encoded.set_method(call.method);
     encoded.set_arguments(std::string(view_bytes(call.arguments, call.length)));
-    if (call.version > 1) encoded.set_version(call.version);
+    encoded.set_version(call.version);
     if (call.idempotency_key) encoded.set_idempotency_key(call.idempotency_key);
     if (call.on_behalf_of) encoded.set_on_behalf_of(call.on_behalf_of);
     return encoded;

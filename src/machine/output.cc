@@ -43,6 +43,7 @@ assent_result_t view_result(const pb::MachineResult& result, uint64_t index) {
     view.exit_code = exit_code_of(view.status);
     view.cause = status::select_cause(view.exit_code, cause_of(view.status));
     view.index = index;
+    if (result.is_from_newer_version()) view.flags = ASSENT_RESULT_FROM_NEWER_VERSION;
     view.data = result.value().data();
     view.length = result.value().size();
     view.error_name = result.error_name().c_str();

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include <charconv>
+#include <chrono>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -28,6 +29,8 @@ constexpr char kKeyReusedError[] = "IdempotencyKeyReused";
 // The reason for refusing a control operation of an unprivileged sender. assentctl relies on
 // there being no other reason for refusing its control operations.
 constexpr char kNeedsAdminPermission[] = "the request needs admin permission for the group";
+constexpr char kCommandsArePaused[] =
+    "the command did not run, because the group is switching to a new version. Retry it";
 // A replica answers a watch after this time even if its result has not changed.
 constexpr uint32_t kMaxWatchWaitMs = 10'000;
 // The timeout of a watch's read. It leaves time for a replica to restart after a crash.
@@ -68,6 +71,12 @@ constexpr assent_call_status_t parse_status(uint32_t number) {
 // Returns whether a watch continues after a read has failed with this exit code of assentctl(8).
 constexpr bool is_temporary_failure(int code) {
     return code == 69 || code == 75 || code == 106 || code == 114 || code == 124;
+}
+
+// Returns whether a paused command should be sent again although the wait for the end of the pause
+// has failed. Close to its deadline, the command would only end with an unknown outcome.
+inline bool can_resend_after_pause(std::chrono::steady_clock::time_point deadline) {
+    return std::chrono::steady_clock::now() + std::chrono::milliseconds(500) < deadline;
 }
 
 // A replica's reason for rejecting a write because of one of its calls. The reason travels as text,

@@ -39,6 +39,7 @@ ReplayCheck::ReplayCheck(const std::string& directory, StateMachine& machine)
         decode_u64(bytes + kRecordBytes) == hash_bytes({bytes, kRecordBytes}))
         record_ = {decode_mark(bytes), decode_mark(bytes + kMarkBytes)};
     is_pending_ = record_.results.index > machine.applied_index();
+    are_results_unstable_ = machine.faults().count(ASSENT_FAULT_RESULTS_DIFFER) > 0;
 }
 
 bool ReplayCheck::is_at(const Mark& mark) const {
@@ -51,7 +52,9 @@ std::string ReplayCheck::verify_write(bool is_own_write) {
     const char* difference = nullptr;
     // The results of a program on trial lack the fields that it has dropped.
     const bool is_rollback = record_.results.domain > machine_.versions().program_version();
-    if (is_at(record_.results) && !is_rollback &&
+    // No program could reproduce results that already differed between the running replicas.
+    are_results_unstable_ |= machine_.faults().count(ASSENT_FAULT_RESULTS_DIFFER) > 0;
+    if (is_at(record_.results) && !is_rollback && !are_results_unstable_ &&
         record_.results.hash != machine_.history().result_hash) {
         difference = "other results";
     } else if (is_at(record_.digest) &&
@@ -64,8 +67,7 @@ std::string ReplayCheck::verify_write(bool is_own_write) {
             "the replay up to index {} has produced {} than before the restart, so this program "
             "changes the effect of confirmed commands or is not deterministic. The data is intact. "
             "Run the previous program and stop it in an orderly way, or correct the new program. "
-            "To "
-            "accept the difference, delete {}",
+            "To accept the difference, delete {}",
             machine_.applied_index(), difference, path_);
     }
     if (is_own_write || machine_.applied_index() >= record_.results.index) {

@@ -62,6 +62,8 @@ class ReplayCheck {
     Fd file_;
     Record record_;
     bool is_pending_ = false;
+    // Whether the group had found differing results at some point of the replay.
+    bool are_results_unstable_ = false;
 };
 
 }  // namespace assent::machine

@@ -87,7 +87,9 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
                }),
       handle_(open_handle(make_model(options, machine_.type().version), this)),
       checkpointer_(options, handle_.get(), machine_, logger_),
-      coordinator_(options, handle_.get(), machine_, logger_), watches_(handle_.get(), machine_),
+      coordinator_(options, handle_.get(), machine_, logger_),
+      switch_voter_(handle_.get(), machine_, coordinator_, logger_),
+      result_audit_(machine_, coordinator_), watches_(handle_.get(), machine_),
       should_signal_readiness_(options.flags & ASSENT_SIGNAL_READINESS) {
     machine_.set_step_listener([this](uint64_t index, uint32_t step, const char* name) {
         require_ok(assent_step_begin(handle_.get(), index, step, name));
@@ -191,6 +193,7 @@ template <typename Work> void Replica::run_locked(Work&& work) noexcept {
     }
     // The daemon must learn at once that this replica is gone, even if the program is slow to exit.
     has_stopped_ = true;
+    switch_voter_.cancel_job();
     checkpointer_.cancel_jobs();
     handle_.finalize();
     stop_event_.signal();
@@ -220,17 +223,23 @@ void Replica::process() noexcept {
             reactor_.run_ready();
             reactor_deadline_ = lib::kNever;
         }
-        const lib::Time next_watch_tick = watches_.tick(now);
-        checkpointer_.tick(now);
         if (is_ready() && !was_ready_) is_ready_due_ = true;
         was_ready_ = is_ready();
         reactor_deadline_ =
-            std::min({reactor_deadline_, checkpointer_.next_tick(), coordinator_.tick(now),
-                      next_watch_tick, publish_report(now)});
+            std::min({reactor_deadline_, tick_components(now), publish_report(now)});
         reactor_.wake_at(reactor_deadline_);
-        fencing_number = coordinator_.fencing_number();
+        if (state_loss_.empty()) fencing_number = coordinator_.fencing_number();
     });
     report_mastership(fencing_number);
+}
+
+// The coordinator comes last, because it submits the operations that the others have queued.
+lib::Time Replica::tick_components(lib::Time now) {
+    if (!state_loss_.empty()) return lib::kNever;
+    const lib::Time next_watch_tick = watches_.tick(now);
+    checkpointer_.tick(now);
+    return std::min({next_watch_tick, checkpointer_.next_tick(), switch_voter_.tick(now),
+                     result_audit_.tick(now), coordinator_.tick(now)});
 }
 
 void Replica::report_mastership(uint64_t fencing_number) {
@@ -257,6 +266,20 @@ void Replica::wake_for_callbacks() noexcept {
     run_locked([this] { reactor_.wake_at(reactor_deadline_ = lib::Clock::now()); });
 }
 
+std::vector<assent_fault_t> Replica::list_faults() const {
+    if (!state_loss_.empty())
+        return {{ASSENT_FAULT_STATE_DISCARDED, state_loss_.c_str(), machine_.applied_index(), 1}};
+    std::vector<assent_fault_t> faults;
+    if (const std::string& flaw = checkpointer_.state_flaw(); !flaw.empty())
+        faults.push_back({ASSENT_FAULT_STATE_INVALID, flaw.c_str(), 0, 1});
+    for (const Faults::Fault& fault : machine_.faults().list()) {
+        if (fault.kind() > ASSENT_FAULT_STATE_DISCARDED) continue;
+        faults.push_back({assent_fault_kind_t(fault.kind()), fault.message().c_str(), fault.index(),
+                          fault.count()});
+    }
+    return faults;
+}
+
 lib::Time Replica::publish_report(lib::Time now) {
     if (now < next_report_) return next_report_;
     const Versions& versions = machine_.versions();
@@ -267,8 +290,18 @@ lib::Time Replica::publish_report(lib::Time now) {
                            counters.errors, uint64_t(counters.duration.count() / 1000)});
         hash += counters.calls;
     }
-    const assent_report_t report{sizeof report, versions.group_version(),
-                                 versions.is_upgrade_held(), methods.data(), methods.size()};
+    const std::vector<assent_fault_t> faults = list_faults();
+    for (const assent_fault_t& fault : faults) hash = hash_bytes(fault.message, hash + fault.count);
+    assent_report_t report{};
+    report.size = sizeof report;
+    report.active_version = versions.group_version();
+    report.is_upgrade_held = versions.is_upgrade_held();
+    report.pending_version = machine_.switch_attempt().version();
+    report.methods = methods.data();
+    report.method_count = methods.size();
+    report.faults = faults.data();
+    report.fault_count = faults.size();
+    hash = hash_number(report.pending_version, hash);
     if (std::exchange(report_hash_, hash) != hash)
         require_ok(assent_report_set(handle_.get(), &report));
     return next_report_ = now + std::chrono::seconds(1);
@@ -335,11 +368,16 @@ void Replica::apply_deferred_writes() {
 }
 
 void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
+    if (!state_loss_.empty()) return;
     parse_write(payload);
     reply_.Clear();
     checkpointer_.save_initial_state();
     const uint32_t previous_version = machine_.versions().group_version();
-    machine_.apply(write_, stamp, reply_);
+    try {
+        machine_.apply(write_, stamp, reply_);
+    } catch (const SwitchFailure& failure) {
+        return discard_state(stamp.index, failure);
+    }
     const std::string difference =
         checkpointer_.record_write(payload.size(), write_.has_program() &&
                                                        write_.client() == coordinator_.client_id());
@@ -350,11 +388,16 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
         throw FatalError(difference, CS_ERR_NOT_SUPPORTED);
     }
     coordinator_.observe_write(write_, stamp.epoch);
+    switch_voter_.observe_write();
+    result_audit_.observe_write(write_, !is_ready());
     watches_.observe_write();
     if (was_ready_ && on_changed_) is_change_due_ = true;
     if (machine_.versions().group_version() != previous_version)
         handle_version_change(previous_version);
-    if (write_.has_hold_upgrade()) next_report_ = {};
+    if (write_.has_hold_upgrade() || write_.has_vote() || write_.has_clear_faults())
+        next_report_ = {};
+    // A replay from a later checkpoint is checked strictly again.
+    if (write_.has_clear_faults()) checkpointer_.request_checkpoint(stamp.index);
     if (write_.has_capture() && is_state_valid_) checkpointer_.start_capture(write_.capture());
     result_cache_.split_reply(stamp.index, reply_);
     reply_.SerializeToString(&encoded_reply_);
@@ -366,8 +409,23 @@ void Replica::handle_version_change(uint32_t previous_version) {
     logger_.write(LOG_NOTICE, "the group has switched from version {} to version {} at index {}",
                   previous_version, machine_.versions().group_version(), machine_.applied_index());
     checkpointer_.request_checkpoint(machine_.applied_index());
+    result_audit_.restart();
     watches_.schedule_all();
     next_report_ = {};
+}
+
+// The checkpoint stays, so a corrected program can replay the switch if no node has a snapshot.
+void Replica::discard_state(uint64_t index, const SwitchFailure& failure) {
+    state_loss_ =
+        fmt::format("the group has switched its version, but on this node {}", failure.what());
+    logger_.write(LOG_ERR, "{}. The replica waits for a snapshot from another node", state_loss_);
+    is_state_valid_ = was_ready_ = is_ready_due_ = is_change_due_ = false;
+    switch_voter_.cancel_job();
+    checkpointer_.cancel_jobs();
+    // The write counts as applied, because the daemon would otherwise suggest skipping it.
+    (void)assent_applied(handle_.get(), index, checkpointer_.durable_index(), nullptr,
+                         ASSENT_NO_RESULT);
+    require_ok(assent_state_discard(handle_.get(), index));
 }
 
 void Replica::log_failure(std::string_view source, const pb::MachineResult& result) const {
@@ -389,6 +447,8 @@ void Replica::handle_query(uint64_t token, const void* data, size_t length) {
         error =
             "the read is not a request to a state machine; use 'assentctl call' or upgrade the "
             "client's libassent";
+    } else if (query_.has_await_resumption()) {
+        return switch_voter_.answer_after_pause(token);
     } else if (query_.has_watch()) {
         return watches_.start(token, query_, std::move(sender));
     } else if (query_.control_case() != pb::MachineQuery::CONTROL_NOT_SET) {
@@ -423,6 +483,9 @@ void Replica::describe_replica() {
         versions.has_group_schema() && versions.group_version() < versions.program_version())
         info.set_group_schema(versions.group_schema().bytes());
     info.set_is_upgrade_held(machine_.versions().is_upgrade_held());
+    info.set_pending_version(machine_.switch_attempt().version());
+    for (const Faults::Fault& fault : machine_.faults().list())
+        if (fault.kind() == ASSENT_FAULT_SWITCH_FAILED) info.set_switch_error(fault.message());
     info.set_applied_index(machine_.applied_index());
     info.set_checkpoint_index(checkpointer_.durable_index());
 }
@@ -457,12 +520,14 @@ std::optional<uint64_t> Replica::try_query(const pb::MachineCall& call, assent_r
 void Replica::handle_validity(bool is_valid) {
     // The writes that precede the report belong to the replay.
     apply_deferred_writes();
-    is_state_valid_ = is_valid;
+    is_state_valid_ = is_valid && state_loss_.empty();
     if (!is_valid) was_ready_ = is_ready_due_ = is_change_due_ = false;
 }
 
 void Replica::start_snapshot(uint64_t token, int fd) {
     apply_deferred_writes();
+    if (!state_loss_.empty())
+        return void(assent_snapshot_saved(handle_.get(), token, 0, state_loss_.c_str()));
     if (is_state_valid_ || !checkpointer_.is_replay_unverified())
         return checkpointer_.start_snapshot(token, fd);
     (void)assent_snapshot_saved(handle_.get(), token, 0, "the replica is replaying its ledger");
@@ -470,7 +535,8 @@ void Replica::start_snapshot(uint64_t token, int fd) {
 
 void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_cluster_id_t cluster) {
     apply_deferred_writes();
-    checkpointer_.load_snapshot(token, fd, index, cluster);
+    if (checkpointer_.load_snapshot(token, fd, index, cluster)) state_loss_.clear();
+    result_audit_.restart();
     coordinator_.handle_state_replaced();
     watches_.schedule_all();
     was_ready_ = false;
@@ -485,7 +551,7 @@ void Replica::handle_attachment(const assent_application_state_t* state) {
     next_report_ = {};
     if (state->state == ASSENT_REFUSED) {
         // The daemon uses this code if the state has diverged.
-        if (state->code == kExitConfig) checkpointer_.save_refused_state();
+        if (state->code == kExitConfig && state_loss_.empty()) checkpointer_.save_refused_state();
         throw FatalError(fmt::format("assentd refused the replica of group '{}' in {}: {}", group_,
                                      checkpointer_.directory(), state->reason),
                          CS_ERR_ACCESS);

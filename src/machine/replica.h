@@ -18,8 +18,10 @@
 #include "machine/logger.h"
 #include "machine/handle_helpers.h"
 #include "machine/parked_watches.h"
+#include "machine/result_audit.h"
 #include "machine/result_cache.h"
 #include "machine/state_machine.h"
+#include "machine/switch_voter.h"
 
 namespace assent::machine {
 
@@ -74,7 +76,11 @@ class Replica {
     void report_mastership(uint64_t fencing_number);
     // Calls the author's `ready` and `changed` callbacks if they are due. No lock may be held.
     void report_changes();
-    // Publishes the versions and the counters. Returns when it must be called again.
+    // Performs the periodic work on the state. Returns when it must be called again.
+    lib::Time tick_components(lib::Time now);
+    // The result points into the members of this object.
+    std::vector<assent_fault_t> list_faults() const;
+    // Publishes the versions, the faults and the counters. Returns when it must be called again.
     lib::Time publish_report(lib::Time now);
     bool is_ready() const { return is_state_valid_ && !checkpointer_.is_replay_unverified(); }
 
@@ -93,6 +99,8 @@ class Replica {
     void apply_deferred_writes();
     // Reports a switch of the version, and saves the state in its new form.
     void handle_version_change(uint32_t previous_version);
+    // Gives up the state after a failed commit of a switch at `index`, and requests a snapshot.
+    void discard_state(uint64_t index, const SwitchFailure& failure);
     // Fills `reply_`, or returns why the query is refused.
     const char* run_control_query(const Sender& sender);
     void run_queries(const Sender& sender);
@@ -122,8 +130,12 @@ class Replica {
     const OwnedHandle handle_;
     Checkpointer checkpointer_;
     Coordinator coordinator_;
+    SwitchVoter switch_voter_;
+    ResultAudit result_audit_;
     ResultCache result_cache_;
     ParkedWatches watches_;
+    // Why `machine_` is undefined and must be replaced with a snapshot, or empty.
+    std::string state_loss_;
     // The history of the last confirmed write.
     uint64_t write_history_ = 0;
     // Whether the state has been ready since it was last invalid or replaced.

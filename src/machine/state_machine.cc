@@ -41,10 +41,8 @@ const char* check_call_options(const pb::MachineCall& call) {
 
 // Returns why a control operation is not acceptable, or an empty string.
 std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
-    const bool is_from_replica = write.has_program() || write.has_lead();
-    if ((is_from_replica || write.has_hold_upgrade() || write.has_capture()) &&
-        !sender.is_privileged)
-        return kNeedsAdminPermission;
+    const bool has_control = write.control_case() != pb::MachineWrite::CONTROL_NOT_SET;
+    if ((has_control || write.has_program()) && !sender.is_privileged) return kNeedsAdminPermission;
     if (write.has_program()) schema::Schema{write.program().schema()};
     return {};
 } catch (const schema::EncodingError& error) {
@@ -61,6 +59,12 @@ assent_call_status_t run_callback(const assent_machine_type_t& type, Callback ca
     return *type.status;
 }
 
+// The message is left out, because a new version may reword it.
+uint64_t hash_outcome(const pb::MachineResult& result, uint64_t previous) {
+    return hash_bytes(result.status() == ASSENT_CALL_OK ? result.value() : result.error_name(),
+                      previous + result.status());
+}
+
 void require_parameter(bool is_valid, const std::string& message) {
     if (!is_valid) throw FatalError(message, CS_ERR_INVALID_PARAM);
 }
@@ -73,7 +77,7 @@ void set_unsupported(pb::MachineResult& result, std::string_view name, uint32_t 
                             make_printable(name), since, versions.group_version(),
                             versions.is_upgrade_held()
                                 ? "Permit the switch with 'assentctl machine upgrade'"
-                                : "Start the new version on all voters"));
+                                : "Start the new version on all voters, and wait for the switch"));
 }
 
 }  // namespace
@@ -190,6 +194,9 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
     } else if (auto exported = versions_.export_result(method, result.value())) {
         result.set_value(std::move(*exported));
     }
+    constexpr std::string_view kNil = "\xc0";
+    if (context.machine && result.value() != kNil)
+        step_results_.push_back({method, hash_outcome(result, applied_index_)});
     counters.duration += read_stopwatch() - start;
 }
 
@@ -207,6 +214,7 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
         uint64_t seed_state = time_us_ ^ client;
         context.seed = next_random(seed_state);
         execute(*method, call.arguments(), context, result);
+        result.set_is_from_newer_version(versions_.is_result_newer(*method, call.version()));
     }
     blame_version(call, type_.version, result);
 }
@@ -222,7 +230,7 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
     if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
     // This replica may not have applied all earlier writes yet, so the version is only a forecast.
     // If it is too high, run_command() reports the call as unsupported on all replicas.
-    const uint32_t version = versions_.choose_version(stamp.version);
+    const uint32_t version = std::max(versions_.choose_version(stamp.version), switch_.version());
     pb::MachineResult result;
     for (int i = 0; i < write.calls_size(); ++i) {
         validate_call(write.calls(i), version, result);
@@ -274,17 +282,18 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     step_count_ = 0;
     skipped_steps_ = stamp.skipped_steps;
     notified_topics_.clear();
+    step_results_.clear();
     history_.input_hash = hash_number(stamp.seed, hash_number(stamp.index, history_.input_hash));
     for (const uint32_t step : skipped_steps_)
         history_.input_hash = hash_number(step, history_.input_hash);
 
-    // These two operations precede the switch, because they decide whether it happens.
-    if (write.has_program()) versions_.announce(write.program(), stamp.node);
-    if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
-    switch_version(versions_.choose_version(stamp.version));
+    apply_control(write, stamp);
+    advance_switch(write, stamp);
+    if (switch_.pauses_commands()) return defer_write(write, stamp, reply);
+    apply_deferred_change();
     kept_results_.expire(clock_.timer_us());
     run_due_timers();
-    apply_control(write, stamp);
+    if (stamp.members) update_members(*stamp.members, stamp.cluster);
 
     constexpr size_t kMaxBytesOfAllResults = 32 << 20;
     const char* const fence = check_fence(write, stamp);
@@ -303,7 +312,17 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
 }
 
 void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp) {
-    if (stamp.members) update_members(*stamp.members, stamp.cluster);
+    if (write.has_program()) versions_.announce(write.program(), stamp.node);
+    if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
+    if (write.has_clear_faults()) faults_ = Faults();
+    for (const std::string& method : write.differing_results().methods()) {
+        const std::string name = make_printable(method);
+        faults_.record(ASSENT_FAULT_RESULTS_DIFFER, name,
+                       fmt::format("the command '{}' has returned another result on node {} than "
+                                   "on the master",
+                                   name, stamp.node),
+                       applied_index_);
+    }
     // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
     // whether the sender's node was still master when the write entered the ledger.
     if (write.has_lead() && write.lead().epoch() == stamp.epoch) {
@@ -313,11 +332,17 @@ void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp
     }
 }
 
-// The message is left out, because a new version may reword it.
 void StateMachine::record_result(const pb::MachineResult& result) {
-    history_.result_hash =
-        hash_bytes(result.status() == ASSENT_CALL_OK ? result.value() : result.error_name(),
-                   history_.result_hash + result.status());
+    history_.result_hash = hash_outcome(result, history_.result_hash);
+}
+
+// A refusal is no fault, because the author has raised it deliberately.
+void StateMachine::report_failure(assent_fault_kind_t kind, const std::string& source,
+                                  const pb::MachineResult& result) {
+    on_failure_(source, result);
+    if (result.status() != ASSENT_CALL_FAILED) return;
+    faults_.record(kind, source, fmt::format("{} failed: {}", source, result.message()),
+                   applied_index_);
 }
 
 // A client from an earlier cluster does not count, because it may have left in a lost entry.
@@ -409,6 +434,7 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
         if (!method) return;
         unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), false);
         if (unsupported.empty()) execute(*method, call.arguments(), context, result);
+        result.set_is_from_newer_version(versions_.is_result_newer(*method, call.version()));
     });
     const bool has_failed =
         result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
@@ -427,29 +453,165 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
 
 // ---- Upgrades
 
-// The object passes through the old schema. Its new fields then have their default values on every
-// replica, whether or not that replica has been restarted since it first ran the new program.
-void StateMachine::switch_version(uint32_t version) {
+void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    // A replica that announces itself may run another build than the one that has voted.
+    if (switch_.is_active() && (write.has_program() || versions_.is_upgrade_held())) switch_ = {};
+    if (write.has_program() ? !versions_.has_newer_replica()
+                            : write.has_hold_upgrade() && !write.hold_upgrade())
+        faults_.clear(ASSENT_FAULT_SWITCH_FAILED);
+    const uint32_t version = versions_.choose_version(stamp.version);
+    if (!switch_.is_active() && version == versions_.group_version()) return;
+
+    SwitchAttempt::Start now;
+    now.set_index(applied_index_);
+    now.set_time_us(time_us_);
+    now.set_timer_us(clock_.timer_us());
+    now.set_seed(next_random(seed_state_));
+    // A new group has no earlier program with which it could continue.
+    if (!versions_.has_group_schema()) return switch_version(version, now);
+    if (!switch_.is_active()) return void(switch_ = {versions_.find_announcement(version), now});
+    // The results of calls would be lost on a replica that fails the commit.
+    if (!write.calls().empty()) return;
+    if (write.has_vote()) switch_.add_vote(stamp.node, write.vote());
+    const SwitchAttempt::Decision decision = switch_.advance(now, list_running_nodes());
+    if (decision.kind == SwitchAttempt::Decision::commit) commit_switch();
+    if (decision.kind == SwitchAttempt::Decision::abort) abort_switch(decision.error);
+}
+
+std::set<uint32_t> StateMachine::list_running_nodes() const {
+    std::set<uint32_t> nodes;
+    const auto add = [&nodes](const pb::MachineState::Member& member) {
+        if (member.replica()) nodes.insert(member.node());
+    };
+    if (deferred_change_) {
+        for (const auto& member : deferred_change_->members()) add(member);
+    } else {
+        for (const auto& [client, member] : members_) add(member);
+    }
+    return nodes;
+}
+
+void StateMachine::commit_switch() {
+    const SwitchAttempt attempt = std::exchange(switch_, {});
+    versions_.require_program_version(attempt.version());
+    try {
+        switch_version(attempt.version(), attempt.start());
+    } catch (const std::exception& error) {
+        throw SwitchFailure(error.what());
+    }
+}
+
+// The hold keeps the group from repeating the attempt, and from pausing its commands each time.
+void StateMachine::abort_switch(const std::string& error) {
+    const uint32_t version = std::exchange(switch_, {}).version();
+    versions_.set_upgrade_held(true);
+    pb::MachineResult result;
+    set_failure(result, ASSENT_CALL_FAILED, error);
+    report_failure(ASSENT_FAULT_SWITCH_FAILED, fmt::format("the switch to version {}", version),
+                   result);
+}
+
+// The final round omits the slow checks where it can, because the commands are waiting for it.
+uint64_t StateMachine::run_switch_round() {
+    const SwitchAttempt attempt = switch_;
+    const bool has_migration = type_.upgrade && type_.newest_upgrade > versions_.group_version();
+    commit_switch();
+    if (attempt.pauses_commands() && !has_migration) return 0;
+    StreamHash hash;
+    std::string object;
+    save_object([&](std::string_view bytes) {
+        hash.add(bytes);
+        if (!attempt.pauses_commands()) object += bytes;
+    });
+    if (has_migration && !save_warning_.empty())
+        throw FatalError("the migrated state is invalid: " + save_warning_);
+    if (!attempt.pauses_commands()) load_object(object);
+    uint64_t digest = hash.value();
+    for (const auto& [name, timer] : timers_.by_name())
+        digest = hash_bytes(timer.arguments, hash_bytes(name, hash_number(timer.due_us, digest)));
+    return digest;
+}
+
+void StateMachine::decide_switch_alone() {
+    std::string saved;
+    save([&saved](std::string_view bytes) { saved += bytes; });
+    try {
+        commit_switch();
+    } catch (const SwitchFailure& error) {
+        load(saved, applied_index_);
+        abort_switch(error.what());
+    }
+}
+
+// The new fields get their default values on every replica, because a replica that has been
+// restarted since it first ran the new program has lost any other values.
+void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& start) {
     const uint32_t previous = versions_.group_version();
-    if (version == previous) return;
     versions_.require_program_version(version);
-    const std::optional<std::string> exported =
-        versions_.converts_state() ? std::optional(export_object()) : std::nullopt;
+    std::optional<std::string> exported;
+    if (versions_.converts_state() && !reset_new_fields()) exported = export_object();
     versions_.switch_to(version);
     if (exported) load_object(*exported);
     timers_.change_arguments([this](size_t method, std::string& arguments) {
         arguments = versions_.import_arguments(method, arguments).value_or(arguments);
         arguments = versions_.export_arguments(method, arguments).value_or(arguments);
     });
-    // The context is created even without a handler, because it consumes a seed and a step.
-    const CallContext context = make_command_context(0, 0);
-    if (!type_.upgrade) return;
+    if (type_.upgrade) run_migration(previous, start);
+}
+
+bool StateMachine::reset_new_fields() {
+    if (!type_.reset_new_fields) return false;
+    const std::string& schema = versions_.group_schema().bytes();
     pb::MachineResult result;
-    run_step("upgrade to", fmt::format("version {}", version).c_str(), result, [&] {
-        assent_output output(result);
-        output.finish(run_callback(type_, type_.upgrade, object_, previous, &context, &output));
-        if (result.status() != ASSENT_CALL_OK) throw FatalError(result.message());
-    });
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.reset_new_fields, object_, schema.data(), schema.size(),
+                               &output));
+    if (result.status() == ASSENT_CALL_UNSUPPORTED) return false;
+    if (result.status() != ASSENT_CALL_OK) throw FatalError(result.message());
+    return true;
+}
+
+// The migration is not a step, because skipping it would leave the new version with the old data.
+// It sees the clocks of the round's start, so that the commit repeats what the replicas voted on.
+void StateMachine::run_migration(uint32_t previous_version, const SwitchAttempt::Start& start) {
+    CallContext context = make_context(0, 0);
+    context.index = start.index();
+    context.time_us = start.time_us();
+    context.seed = start.seed();
+    context.machine = this;
+    const uint64_t timer_us = clock_.timer_us();
+    clock_.set_timer_us(start.timer_us());
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.upgrade, object_, previous_version, &context, &output));
+    if (result.status() != ASSENT_CALL_OK)
+        throw FatalError("the migration has failed: " + result.message());
+    clock_.set_timer_us(timer_us);
+}
+
+// A client that joins and leaves within the pause causes no event, but it has run no command either.
+void StateMachine::defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
+                               pb::MachineReply& reply) {
+    reply.set_is_paused(true);
+    for (int i = 0; i < write.calls_size(); ++i)
+        set_failure(*reply.add_results(), ASSENT_CALL_NOT_DONE, kCommandsArePaused);
+    if (!stamp.members) return;
+    if (!deferred_change_) deferred_change_.emplace();
+    deferred_change_->mutable_members()->Assign(stamp.members->members.begin(),
+                                                stamp.members->members.end());
+    for (const auto& [client, reason] : stamp.members->reasons)
+        if (members_.contains(client))
+            deferred_change_->mutable_reasons()->insert({client, reason});
+    deferred_change_->set_cluster(stamp.cluster);
+}
+
+void StateMachine::apply_deferred_change() {
+    if (!deferred_change_) return;
+    const pb::MachineState::DeferredChange deferred = *std::exchange(deferred_change_, {});
+    MemberChange change{{deferred.members().begin(), deferred.members().end()}, {}};
+    for (const auto& [client, reason] : deferred.reasons())
+        change.reasons[client] = assent_member_reason_t(reason);
+    update_members(change, deferred.cluster());
 }
 
 // ---- Timers
@@ -469,7 +631,10 @@ void StateMachine::advance_clocks(const WriteStamp& stamp) {
     clock_.set_elapsed_us(stamp.elapsed_us);
 }
 
-void StateMachine::adopt_test_clock() {
+void StateMachine::adapt_to_test_kit() {
+    versions_.set_upgrade_held(false);
+    versions_.forget_announcements();
+    switch_ = {};
     clock_.set_epoch(1);
     clock_.set_elapsed_us(time_us_);
 }
@@ -509,7 +674,8 @@ void StateMachine::run_due_timers() {
         });
         record_result(result);
         if (has_run && result.status() != ASSENT_CALL_OK)
-            on_failure_(fmt::format("the timer command '{}'", name), result);
+            report_failure(ASSENT_FAULT_TIMER_FAILED, fmt::format("the timer command '{}'", name),
+                           result);
     }
 }
 
@@ -556,7 +722,9 @@ void StateMachine::report_event(const pb::MachineState::Member& member,
         assent_output output(result);
         output.finish(run_callback(type_, type_.handle_event, object_, event, &context, &output));
     });
-    if (has_run && result.status() != ASSENT_CALL_OK) on_failure_("an event handler", result);
+    if (has_run && result.status() != ASSENT_CALL_OK)
+        report_failure(ASSENT_FAULT_HANDLER_FAILED,
+                       fmt::format("the handler of the event '{}'", kNames[event]), result);
 }
 
 void StateMachine::update_member_views() {
@@ -590,6 +758,7 @@ void StateMachine::save_object(const Sink& sink) {
     output.finish(run_callback(type_, type_.save, object_, &output));
     if (result.status() != ASSENT_CALL_OK)
         throw FatalError("the application cannot save its state: " + result.message());
+    save_warning_ = result.message();
 }
 
 std::string StateMachine::export_object() try {
@@ -614,6 +783,9 @@ void StateMachine::save(const Sink& sink) {
     pb::MachineState state = export_tables(true);
     state.set_format(kFormat);
     versions_.save(state);
+    faults_.save(state);
+    if (switch_.is_active()) *state.mutable_pending_switch() = switch_.state();
+    if (deferred_change_) *state.mutable_deferred_change() = *deferred_change_;
     state.set_input_hash(history_.input_hash);
     state.set_result_hash(history_.result_hash);
     state.set_time_us(time_us_);
@@ -643,6 +815,10 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     if (!take_message(bytes, state) || state.format() < kMinStateFormat || state.format() > kFormat)
         throw FatalError("the saved state has an unknown format. Upgrade libassent");
     versions_.load(state);
+    faults_.load(state);
+    switch_ = SwitchAttempt(state.pending_switch());
+    deferred_change_.reset();
+    if (state.has_deferred_change()) deferred_change_ = state.deferred_change();
     timers_ = Timers();
     for (const pb::MachineState::Timer& timer : state.timers()) {
         const std::optional<size_t> method = find_method(timer.call().method());

@@ -17,8 +17,10 @@
 #include <string>
 #include <vector>
 
+#include "machine/faults.h"
 #include "machine/kept_results.h"
 #include "machine/output.h"
+#include "machine/switch_attempt.h"
 #include "machine/timers.h"
 #include "machine/versions.h"
 #include "proto/machine.pb.h"
@@ -88,6 +90,11 @@ class StateMachine {
         uint64_t errors = 0;
         std::chrono::nanoseconds duration{};
     };
+    // The outcome of a command or a timer.
+    struct StepResult {
+        size_t method = 0;
+        uint64_t hash = 0;
+    };
     using Members = std::map<uint64_t, pb::MachineState::Member>;
     // Receives a skipped step, or the failure of a timer or an event handler, for which no client
     // is waiting.
@@ -105,7 +112,8 @@ class StateMachine {
     // Returns the reason for rejecting an undecided write, or nothing if it can be accepted. The
     // result does not depend on the author's state.
     std::optional<std::string> validate(const pb::MachineWrite& write, const WriteStamp& stamp);
-    // Applies a confirmed write, and appends one result per call to `reply`.
+    // Applies a confirmed write, and appends one result per call to `reply`. Can also throw
+    // SwitchFailure.
     void apply(const pb::MachineWrite& write, const WriteStamp& stamp, pb::MachineReply& reply);
     // Runs a query of `client`, and stores the outcome in the empty `result`. Appends the topics on
     // which the query depends to `dependencies`, unless that is null.
@@ -127,6 +135,15 @@ class StateMachine {
     // Returns the topics that the last write has notified.
     const Topics& notified_topics() const { return notified_topics_; }
 
+    // ---- Switching the version
+
+    const SwitchAttempt& switch_attempt() const { return switch_; }
+    // Performs the switch of the current round, and returns the digest for the vote. Only a child
+    // process may call this function, because the machine is unusable afterwards.
+    uint64_t run_switch_round();
+    // Commits or aborts the current attempt without any votes, for a test kit.
+    void decide_switch_alone();
+
     // ---- Saving and loading
 
     // Writes the whole state, in the schema of the group's version.
@@ -139,14 +156,20 @@ class StateMachine {
     // Returns a hash of the object, the timers, the members and the idempotency keys. See
     // Versions::digest_domain().
     Digest compute_digest();
-    // Makes the clock of the timers follow the wall clock, as it does in the steps of a test kit.
-    void adopt_test_clock();
+    // Returns the flaw that the application reported when it was last saved, or an empty string.
+    const std::string& save_warning() const { return save_warning_; }
+    // Prepares the state of a real group for a test kit. The clock of the timers then follows the
+    // wall clock, and only the kit's own replicas decide about an upgrade.
+    void adapt_to_test_kit();
 
     // ---- Accessors
 
     const assent_machine_type_t& type() const { return type_; }
     const Versions& versions() const { return versions_; }
     const History& history() const { return history_; }
+    const Faults& faults() const { return faults_; }
+    // Returns the outcomes of the last write, except for the successes without a value.
+    const std::vector<StepResult>& step_results() const { return step_results_; }
     // Returns the counters in the order of the methods.
     const std::vector<Counters>& counters() const { return counters_; }
     uint64_t time_us() const { return time_us_; }
@@ -193,7 +216,26 @@ class StateMachine {
     bool run_command(const pb::MachineCall& call, const CallContext& context,
                      pb::MachineResult& result);
     void record_result(const pb::MachineResult& result);
-    void switch_version(uint32_t version);
+    // Reports the failure of a step for which no client is waiting.
+    void report_failure(assent_fault_kind_t kind, const std::string& source,
+                        const pb::MachineResult& result);
+
+    // Starts, cancels, commits or aborts a switch as `write` requires.
+    void advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp);
+    // Returns the nodes whose replicas are members, including any deferred change.
+    std::set<uint32_t> list_running_nodes() const;
+    void commit_switch();
+    void abort_switch(const std::string& error);
+    // Converts and migrates the state as of `start`.
+    void switch_version(uint32_t version, const SwitchAttempt::Start& start);
+    // Returns false if the binding cannot reset the new fields without reloading the object.
+    bool reset_new_fields();
+    void run_migration(uint32_t previous_version, const SwitchAttempt::Start& start);
+    // Tells the client to send the calls again, and keeps a change of the members for later.
+    void defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
+                     pb::MachineReply& reply);
+    void apply_deferred_change();
+
     void advance_clocks(const WriteStamp& stamp);
     void run_due_timers();
 
@@ -228,6 +270,9 @@ class StateMachine {
     Timers timers_;
     KeptResults kept_results_;
     History history_;
+    SwitchAttempt switch_;
+    std::optional<pb::MachineState::DeferredChange> deferred_change_;
+    Faults faults_;
 
     uint64_t applied_index_ = 0;
     // The members in the form that a context exposes.
@@ -239,6 +284,8 @@ class StateMachine {
     // The steps of the current write that an operator has skipped.
     std::vector<uint32_t> skipped_steps_;
     Topics notified_topics_;
+    std::vector<StepResult> step_results_;
+    std::string save_warning_;
     std::vector<Counters> counters_;
 };
 

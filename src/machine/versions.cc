@@ -78,12 +78,19 @@ void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     if (announced_.size() > kMaxAnnouncedVersions) announced_.erase(announced_.begin());
 }
 
+bool Versions::has_newer_replica() const {
+    return std::ranges::any_of(announced_, [](const auto& item) {
+        return !item.second.nodes().empty() || !item.second.differing_nodes().empty();
+    });
+}
+
 // A new group has no schema yet. It switches without an announcement, because its first command may
 // precede the joins of the replicas.
 uint32_t Versions::choose_version(uint32_t voters_version) const {
     if (is_held_ || voters_version <= group_version_) return group_version_;
     const auto found = announced_.find(voters_version);
-    const bool is_agreed = found != announced_.end() && found->second.differing_nodes().empty();
+    const bool is_agreed = found != announced_.end() && found->second.differing_nodes().empty() &&
+                           !found->second.nodes().empty();
     return !group_schema_ || is_agreed ? voters_version : group_version_;
 }
 
@@ -152,8 +159,10 @@ void Versions::adopt_schema(std::string_view bytes) try {
         if (!plan.in_group) continue;
         plan.has_other_parameters =
             !schema::compare_types(plan.in_group->parameters, method.parameters, "").is_identical;
-        plan.has_other_result =
-            !schema::compare_types(*plan.in_group->result, *method.result, "").is_identical;
+        const schema::Comparison results =
+            schema::compare_types(*plan.in_group->result, *method.result, "");
+        plan.has_other_result = !results.is_identical;
+        plan.has_incomplete_result = !results.dropped_fields.empty() || !results.conflict.empty();
     }
     const schema::Type& state = program_schema_->state();
     state_comparison_ = group_schema_
@@ -216,7 +225,7 @@ std::string Versions::explain_unsupported(std::string_view name, std::optional<s
     if (part.empty()) return {};
     const char* remedy = is_held_ ? "Permit the switch with 'assentctl machine upgrade'"
                          : program_version_ > group_version_ || is_suspect
-                             ? "Start the new version on all voters"
+                             ? "Start the new version on all voters, and wait for the switch"
                              : "Raise the version of the application";
     return fmt::format("the call of '{}' needs {}, which the group's version {} lacks. {}",
                        make_printable(name), make_printable(part), group_version_, remedy);
@@ -247,6 +256,18 @@ std::optional<std::string> Versions::export_result(size_t method, std::string_vi
         return schema::convert_to_older(result, *program_schema_->methods()[method].result,
                                         *plan.in_group->result);
     });
+}
+
+bool Versions::is_result_newer(size_t method, uint32_t version) const {
+    if (!version) return false;
+    return version < (plans_[method].has_incomplete_result ? program_version_ : group_version_);
+}
+
+uint32_t Versions::result_domain() const {
+    const bool differs = std::ranges::any_of(plans_, [](const MethodPlan& plan) {
+        return plan.has_incomplete_result && !plan.in_group->is_query;
+    });
+    return differs ? program_version_ : 0;
 }
 
 uint32_t Versions::digest_domain() const {

@@ -39,7 +39,14 @@ class Versions {
     // Records the program of the replica on `node`. The schema must be valid.
     void announce(const pb::MachineVersion& program, uint32_t node);
     void set_upgrade_held(bool is_held) { is_held_ = is_held; }
-    // Returns the version under which a write runs if all voters run at least `voters_version`.
+    void forget_announcements() { announced_.clear(); }
+    // Returns the announcement of a version that choose_version() has returned.
+    const pb::MachineVersion& find_announcement(uint32_t version) const {
+        return announced_.at(version);
+    }
+    // Returns whether the latest announcement of any node names a newer version.
+    bool has_newer_replica() const;
+    // Returns the version that the group should have if all voters run at least `voters_version`.
     uint32_t choose_version(uint32_t voters_version) const;
     // Switches to a higher version that choose_version() has returned.
     void switch_to(uint32_t version);
@@ -61,6 +68,10 @@ class Versions {
     std::optional<std::string> import_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> export_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> export_result(size_t method, std::string_view result) const;
+    // Returns whether a result may lack a field that a client of `version` expects.
+    bool is_result_newer(size_t method, uint32_t version) const;
+    // Like digest_domain(), but for the output of export_result().
+    uint32_t result_domain() const;
 
     // Returns whether the program's encoding of the state differs from the group's.
     bool converts_state() const { return !state_comparison_.is_identical; }
@@ -79,6 +90,8 @@ class Versions {
         bool has_former_names = false;
         bool has_other_parameters = false;
         bool has_other_result = false;
+        // The result cannot be given the exact form that it has in the group's version.
+        bool has_incomplete_result = false;
     };
 
     void adopt_schema(std::string_view bytes);

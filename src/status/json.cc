@@ -19,6 +19,10 @@ template <> constexpr std::array kNames<DiskState>{"unknown", "", "slow", "nearl
 template <>
 constexpr std::array kNames<ApplicationKind>{"unknown", "kv", "attached", "subscribers",
                                              "settings"};
+template <>
+constexpr std::array kNames<FaultKind>{"unknown",        "switch-failed",  "timer-failed",
+                                       "handler-failed", "results-differ", "state-invalid",
+                                       "state-discarded"};
 template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "file", "none"};
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg"};
 template <>
@@ -109,6 +113,10 @@ void visit(auto& field, Application::Method& value) {
     field("name", value.name)("calls", value.calls)("errors", value.errors);
     field("duration_us", value.duration_us);
 }
+void visit(auto& field, Application::Fault& value) {
+    field("kind", value.kind)("message", value.message)("index", value.index, kNullIfEmpty);
+    field("count", value.count);
+}
 void visit(auto& field, Application& value) {
     field("kind", value.kind)("state", value.state)("reason", value.reason);
     field("applied", value.applied)("durable", value.durable)("format", value.format, kOmitIfEmpty);
@@ -116,6 +124,8 @@ void visit(auto& field, Application& value) {
     field("awaits_import", value.awaits_import, kOmitIfEmpty);
     field("active_version", value.active_version, kOmitIfEmpty);
     field("upgrade_held", value.is_upgrade_held, kOmitIfEmpty);
+    field("pending_version", value.pending_version, kOmitIfEmpty);
+    field("faults", value.faults, kOmitIfEmpty);
     field("methods", value.methods, kOmitIfEmpty);
 }
 void visit(auto& field, Membership::VoterChange& value) {

@@ -24,6 +24,16 @@ enum class DiskState : uint8_t { unknown, healthy, slow, nearly_full };
 enum class ApplicationKind : uint8_t { unknown, kv, attached, subscribers, settings };
 enum class KeySource : uint8_t { unknown, corosync, file, none };
 enum class ReplicationMode : uint8_t { unknown, automatic, cpg };
+// The values equal those of assent_fault_kind_t.
+enum class FaultKind : uint8_t {
+    unknown,
+    switch_failed,
+    timer_failed,
+    handler_failed,
+    results_differ,
+    state_invalid,
+    state_discarded
+};
 // The health of a node and its application. The values from `offline` on concern only the node.
 enum class Health : uint8_t {
     unknown,
@@ -111,6 +121,15 @@ struct Application {
     // These two fields are set only if the application reports a version.
     std::optional<uint32_t> active_version;
     std::optional<bool> is_upgrade_held;
+    // The version to which the group is switching, or 0.
+    uint32_t pending_version = 0;
+    struct Fault {
+        FaultKind kind = FaultKind::unknown;
+        std::string message;
+        // The index of the last occurrence or 0, and the number of occurrences.
+        uint64_t index = 0, count = 0;
+    };
+    std::vector<Fault> faults;
     struct Method {
         std::string name;
         uint64_t calls = 0, errors = 0, duration_us = 0;

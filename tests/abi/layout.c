@@ -69,8 +69,15 @@ static void model(void) {
     SIZE(assent_report_t);
     FIELD(assent_report_t, active_version);
     FIELD(assent_report_t, is_upgrade_held);
+    FIELD(assent_report_t, pending_version);
     FIELD(assent_report_t, methods);
     FIELD(assent_report_t, method_count);
+    FIELD(assent_report_t, faults);
+    FIELD(assent_report_t, fault_count);
+    SIZE(assent_fault_t);
+    FIELD(assent_fault_t, message);
+    FIELD(assent_fault_t, index);
+    FIELD(assent_fault_t, count);
     SIZE(assent_application_state_t);
     FIELD(assent_application_state_t, state);
     FIELD(assent_application_state_t, code);

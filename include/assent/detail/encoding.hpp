@@ -384,6 +384,9 @@ template <Struct T> void decode_struct(Reader& reader, T& value) {
         throw EncodingError("a field of " + std::string(name_class<T>()) +
                             " is missing, and may have been renamed to '" +
                             std::string(unknown_name.substr(0, 64)) + "'");
+    if (reader.is_from_newer_version && known_count < kFieldNames<T>.size())
+        throw EncodingError("a newer version has dropped a field of " +
+                            std::string(name_class<T>()) + ". Upgrade this client");
 }
 
 template <typename... Types> void decode_variant(Reader& reader, std::variant<Types...>& value) {
@@ -519,9 +522,8 @@ template <typename T> std::string to_bytes(const T& value) {
 
 // Decodes a result, which may come from another version of the application.
 template <typename T>
-void from_bytes(std::string_view bytes, T& value, const FormerNames* former_names = nullptr) {
+void from_bytes(std::string_view bytes, T& value) {
     Reader reader(bytes);
-    reader.former_names = former_names;
     detail::decode(reader, value);
     reader.require_end();
 }

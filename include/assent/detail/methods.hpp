@@ -331,6 +331,8 @@ class Instance {
         type_.execute = &on_execute;
         type_.handle_event = &on_event;
         type_.upgrade = &on_upgrade;
+        if (!description.upgrade_handlers.empty())
+            type_.newest_upgrade = description.upgrade_handlers.rbegin()->first;
         type_.save = &on_save;
         type_.load = &on_load;
     }

@@ -33,14 +33,15 @@ struct StepResult {
     std::string value;
     std::string error_name;
     std::string message;
+    uint32_t flags = 0;
 
     bool operator==(const StepResult&) const = default;
 
     static void receive(const assent_result_t* result, void* user) noexcept {
         const auto* data = static_cast<const char*>(result->data);
-        *static_cast<StepResult*>(user) = {result->status, result->exit_code,
-                                           std::string(data, data + result->length),
-                                           result->error_name, result->message};
+        *static_cast<StepResult*>(user) = {
+            result->status,     result->exit_code, std::string(data, data + result->length),
+            result->error_name, result->message,   result->flags};
     }
     assent_result_t view(uint64_t index) const {
         return {sizeof(assent_result_t),
@@ -52,7 +53,7 @@ struct StepResult {
                 error_name.c_str(),
                 message.c_str(),
                 0,
-                0,
+                flags,
                 {}};
     }
     std::string print() const {
@@ -205,8 +206,10 @@ class TestReplicas {
         const uint32_t version = type_.description().version;
         if (version == old_type_->description().version) return;
         is_switching_ = true;
-        throw_if_failed(
-            run_write(make_step(0, 0), "the switch to version " + std::to_string(version)));
+        assent_step_t step = make_step(0, 0);
+        // The announcement permits another attempt after a migration has failed.
+        step.announced = machines_[kReference]->handle();
+        throw_if_failed(run_write(step, "the switch to version " + std::to_string(version)));
     }
 
   private:
@@ -258,6 +261,7 @@ class TestReplicas {
         const Results results = run_on_all(step);
         compare_replicas(results);
         if (old_machine_) compare_versions();
+        throw_if_failed(results[kReference]);
     }
 
     // Runs `work`, in which a replica of the new version may refuse the data of the old one.
@@ -341,7 +345,7 @@ class TestReplicas {
         for (const auto& query : changed) {
             const StepResult result = query->result;
             assent_result_t view = result.view(index_);
-            view.flags = flags;
+            view.flags |= flags;
             if (!query->is_cancelled) query->callback(view);
         }
     }

@@ -45,6 +45,9 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
     if (refusal.code == pb::DONE && is_retired(attach) &&
         !store_.contains_invalid_entries(Index(1)))
         store_.invalidate_from(Index(1));
+    if (const Index from(attach.unusable_from());
+        refusal.code == pb::DONE && from && !store_.contains_invalid_entries(from))
+        store_.invalidate_from(from);
     if (refusal.code == pb::DONE && !attachment_ && store_.has_unexplained_entries(attach)) {
         ASSENT_WARNING(
             "group {}: the store of {} has applied index {}, but this node's ledger has not "
@@ -758,6 +761,7 @@ HostStatus AttachedHost::status(int64_t now_us) const {
         status.reason = fmt::format("the application is not responding ({}){}",
                                     attachment_->process.name, describe_current_step());
     } else if (std::optional<HostStatus> blocked = blocked_status()) {
+        blocked->report = status.report;
         return *blocked;
     } else if (attachment_->has_missed_import) {
         status.state = AppState::failed;

@@ -97,14 +97,20 @@ struct Attachment {
     void store_report(const pb::ApplicationReport& received) {
         constexpr int kMaxMethods = 256;
         constexpr size_t kMaxNameBytes = 64;
+        constexpr int kMaxFaults = 32;
+        constexpr size_t kMaxMessageBytes = 1'024;
+        const auto sanitize = [](std::string& text, size_t max_bytes) {
+            text = text.substr(0, max_bytes);
+            std::ranges::replace_if(
+                text, [](char byte) { return byte < ' ' || byte > '~'; }, '?');
+        };
         const auto stored = std::make_shared<pb::ApplicationReport>(received);
         while (stored->methods_size() > kMaxMethods) stored->mutable_methods()->RemoveLast();
-        for (pb::ApplicationReport::Method& method : *stored->mutable_methods()) {
-            std::string name = method.name().substr(0, kMaxNameBytes);
-            std::ranges::replace_if(
-                name, [](char byte) { return byte < ' ' || byte > '~'; }, '?');
-            method.set_name(std::move(name));
-        }
+        while (stored->faults_size() > kMaxFaults) stored->mutable_faults()->RemoveLast();
+        for (auto& method : *stored->mutable_methods())
+            sanitize(*method.mutable_name(), kMaxNameBytes);
+        for (auto& fault : *stored->mutable_faults())
+            sanitize(*fault.mutable_message(), kMaxMessageBytes);
         report = stored;
     }
     void send_history_if_changed(const Core& core) {

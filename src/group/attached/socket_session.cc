@@ -347,6 +347,7 @@ std::string SocketSession::handle_message(const pb::FromApplication::Applied& me
     while (!unapplied_writes_.empty() && unapplied_writes_.front().index <= upto) {
         is_new = unapplied_writes_.front().index == upto;
         unapplied_bytes_ -= unapplied_writes_.front().bytes;
+        last_applied_write_ = unapplied_writes_.front().index;
         unapplied_writes_.pop_front();
     }
     if (is_new && (message.no_result() || !message.result().empty()))
@@ -411,9 +412,11 @@ void SocketSession::begin_save() {
     write_indexes_.clear();
     for (const DeliveredWrite& write : unapplied_writes_) write_indexes_.push_back(write.index);
     last_tracked_index_ = delivered_index_;
+    first_tracked_index_ = last_applied_write_;
 }
 
 Index SocketSession::last_equivalent_index(Index saved_index) const {
+    if (saved_index < first_tracked_index_) return saved_index;
     const auto next_write =
         std::upper_bound(write_indexes_.begin(), write_indexes_.end(), saved_index);
     return next_write != write_indexes_.end() ? prior(*next_write)
@@ -424,6 +427,7 @@ Index SocketSession::last_equivalent_index(Index saved_index) const {
 // one.
 void SocketSession::restart(Index index) {
     delivered_index_ = reported_applied_ = durable_index_ = last_write_index_ = index;
+    last_applied_write_ = index;
     unapplied_writes_.clear();
     unapplied_bytes_ = 0;
     prepares_.clear();

@@ -225,8 +225,10 @@ class SocketSession final : public ApplicationSession {
     // The indexes of the confirmed writes that were not yet applied at begin_save() or have been
     // delivered since then. At most kMaxTrackedWrites are added.
     std::deque<Index> write_indexes_;
-    // writes_ is complete up to this index.
-    Index last_tracked_index_;
+    // `write_indexes_` is complete between these indexes. An older state lacks unknown writes.
+    Index first_tracked_index_, last_tracked_index_;
+    // The last confirmed write that the application has applied.
+    Index last_applied_write_ = last_write_index_;
     // The index at which the next digest is requested, or 0 if none is scheduled.
     Index scheduled_digest_index_;
     std::deque<DigestRequest> digest_requests_;

@@ -15,6 +15,7 @@ void Snapshots::save(const Client& client) {
     message.mutable_snapshot_save()->set_id(++id_);
     message.mutable_snapshot_save()->set_chunk_bytes(kChunkBytes);
     message.mutable_snapshot_save()->set_window_bytes(kWindowBytes);
+    message.mutable_snapshot_save()->set_may_lag(client.peer != nullptr);
     send_to_application(std::move(message));
 }
 

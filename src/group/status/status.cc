@@ -324,6 +324,12 @@ status::Application report_application(const GroupStatus& status) {
         out.active_version = report.active_version();
         out.is_upgrade_held = report.is_upgrade_held();
     }
+    out.pending_version = report.pending_version();
+    for (const pb::ApplicationReport::Fault& fault : report.faults()) {
+        const bool is_known = fault.kind() <= uint32_t(status::FaultKind::state_discarded);
+        out.faults.push_back({status::FaultKind(is_known ? fault.kind() : 0), fault.message(),
+                              fault.index(), fault.count()});
+    }
     for (const pb::ApplicationReport::Method& method : report.methods())
         out.methods.push_back(
             {method.name(), method.calls(), method.errors(), method.duration_us()});

@@ -104,6 +104,7 @@ const CommandTable& get_command_table() {
         {"machine checkpoint", "make this replica write a checkpoint", make_machine_checkpoint},
         {"machine hold", "keep the version even if all nodes run a newer one", make_machine_hold},
         {"machine upgrade", "permit the irreversible switch of version", make_machine_upgrade},
+        {"machine clear", "forget the faults that the status reports", make_machine_clear},
         {"try", "run a temporary cluster on this machine", make_try}}},
     {"Repair and debugging", {
         {"repair", "resume service after data or nodes were lost"},

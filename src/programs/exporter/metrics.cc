@@ -364,6 +364,10 @@ void write_machine_metrics(MetricsWriter& out) {
     out.add_group_metric("machine_upgrade_held",
                          "1 if the operator holds back the switch to a newer version.",
                          &Status::application, &status::Application::is_upgrade_held);
+    out.declare("machine_faults", "The number of faults that the state machine reports.");
+    out.for_each_group([&](const Status& status) {
+        if (status.application.active_version) out.add_value(status.application.faults.size());
+    });
     write_method_counter(out, "machine_calls_total", "Calls of a method on this node's replica.",
                          &Method::calls);
     write_method_counter(out, "machine_errors_total",

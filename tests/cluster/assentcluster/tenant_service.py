@@ -6,7 +6,9 @@ Usage: tenant_service.py DIRECTORY CLASS
 import enum
 import logging
 import os
+import signal
 import sys
+import time
 from dataclasses import dataclass, field
 from datetime import datetime
 from decimal import Decimal
@@ -14,6 +16,8 @@ from ipaddress import IPv4Address
 from uuid import UUID
 
 from assent.machine import Context, Error, Refused, Replica, command, on_upgrade, query, was
+
+REPLICA_PROCESS = os.getpid()
 
 
 class QuotaExceeded(Refused):
@@ -159,6 +163,59 @@ class Release2(Undeclared):
 
     @on_upgrade(2)
     def migrate(self) -> None:
+        self.quota *= 2
+
+
+def has_marker(name):
+    """Returns whether the test has created a file in this replica's directory."""
+    return __name__ == "__main__" and os.path.exists(os.path.join(sys.argv[1], name))
+
+
+@dataclass
+class Migrating(Release1):
+    """The migration makes each mistake whose count is odd."""
+
+    migrated_at: str = ""
+
+    @on_upgrade(2)
+    def migrate(self, context: Context) -> None:
+        self.quota *= 2
+        self.migrated_at = f"{context.now} {context.random.random()}"
+        mistakes = {name for name, count in self.counts.items() if count % 2}
+        while has_marker(f"wait-{self.counts.get('wait', 0)}"):
+            time.sleep(0.02)
+        if "raise" in mistakes:
+            raise ValueError("daily")
+        if "crash" in mistakes:
+            os.kill(os.getpid(), signal.SIGKILL)
+        if "differ" in mistakes:
+            self.quota = os.getpid()
+        if has_marker("fails-alone") and os.getpid() == REPLICA_PROCESS:
+            raise MemoryError
+
+
+@dataclass
+class Careless(Release1):
+    @command
+    def fail_later(self, context: Context) -> None:
+        context.set_timer("", 0.1, Common.fail)
+
+    @command
+    def return_process(self) -> int:
+        return os.getpid()
+
+    @command
+    def spoil_notes(self, can_be_saved: bool) -> None:
+        self.notes = None if can_be_saved else object()
+
+
+@dataclass
+class Repairing(Careless):
+    fallback: str = "repaired"
+
+    @on_upgrade(2)
+    def repair(self) -> None:
+        self.notes = self.fallback
         self.quota *= 2
 
 

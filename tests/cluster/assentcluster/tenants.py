@@ -72,12 +72,12 @@ class Tenants:
 
 
 @contextmanager
-def start_tenants(environment=None, **options):
+def start_tenants(environment=None, release="Release1", **options):
     with example.attached_cluster(**options) as cluster, ExitStack() as stack:
         replicas = example.Example(
             cluster,
             "tenants",
-            lambda directory: ["/usr/bin/python3", PROGRAM, directory, "Release1"],
+            lambda directory: ["/usr/bin/python3", PROGRAM, directory, release],
             env=cluster.build.python_environment() | (environment or {}),
         )
         stack.enter_context(replicas)

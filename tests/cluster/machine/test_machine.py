@@ -326,7 +326,8 @@ def check_idle_group_does_not_write(service):
     service.wait_line(master, "timer near")
     last = master.indexes()["last"]
     assert last <= before + 1
-    hold_for(1.5 * MEMBER_TIMEOUT_S, lambda: master.indexes()["last"] == last)
+    # Only the hashes of the last results may still be pending or due.
+    hold_for(1.5 * MEMBER_TIMEOUT_S, lambda: master.indexes()["last"] <= last + 2)
     assert [line for line in service.read_equal() if line.startswith("timer")] == ["timer near"]
 
 

@@ -209,7 +209,7 @@ TEST_F(TestKit, NamesCommandThatDiffersBetweenVersions) {
 TEST_F(TestKit, OldVersionRefusesNewerData) {
     using assent::detail::kTestedType;
     assent::detail::TestMachine newer(kTestedType<Version2>), older(kTestedType<Version1>);
-    const assent_step_t step = {sizeof step, 2, 1, 1, 0, 0, 0, 0, nullptr, nullptr, nullptr};
+    const assent_step_t step = {sizeof step, 2, 1, 1, 0, 0, 0, 0, nullptr, nullptr, nullptr, 0};
     newer.run(step);
     EXPECT_THROW(newer.restart_as(kTestedType<Version1>), assent::Fatal);
     EXPECT_THROW(older.run(step), assent::Fatal);

@@ -70,9 +70,10 @@ template <Mistake kMistake> struct Fleet2 {
         context.set_timer("", 5s, &Fleet2::create, "later", vm);
     }
     void migrate() {
-        if (kMistake == kFailedMigration) throw std::runtime_error("the planned failure");
         for (const auto& [name, vm] : machines) migrated_cpus += vm.cpus;
         ++quota;
+        if (kMistake == kFailedMigration && machines.empty())
+            throw std::runtime_error("the planned failure");
     }
     static void describe(assent::Methods<Fleet2>& methods) {
         methods.add("create", &Fleet2::create);
@@ -121,8 +122,46 @@ TEST(MachineUpgrade, KitNamesEachMistake) {
                    "Raise the version of the application to 2");
     EXPECT_MESSAGE(Divergence, Upgrade<kOtherDefault>(),
                    "quota is 4 in the old version and 2 in the new");
-    EXPECT_MESSAGE(assent::Fatal, Upgrade<kFailedMigration>().finish_upgrade(),
-                   "the planned failure");
+}
+
+TEST(MachineUpgrade, FailedMigrationKeepsTheOldVersionAndItsState) {
+    Upgrade<kFailedMigration> cluster;
+    EXPECT_MESSAGE(assent::Failed, cluster.finish_upgrade(), "the planned failure");
+    EXPECT_EQ(cluster.state().quota, 4);
+    EXPECT_THROW(cluster.call("create", "web", Vm2{1, 0}), assent::Unsupported);
+    cluster.call("create", "web", Vm1{3});
+    cluster.finish_upgrade();
+    EXPECT_EQ(cluster.state().quota, 5);
+}
+
+struct Job1 {
+    int id = 0;
+    bool is_paused = false;
+    ASSENT_FIELDS(id, is_paused)
+};
+struct Job2 {
+    int id = 0;
+    ASSENT_FIELDS(id)
+};
+template <typename Job, uint32_t kVersion> struct Cron {
+    static constexpr uint32_t version = kVersion;
+    Job job;
+    ASSENT_FIELDS(job)
+    Job get() const { return job; }
+    static void describe(assent::Methods<Cron>& methods) {
+        methods.add("get", &Cron::get);
+        if (kVersion == 2) methods.template dropped<Job>("is_paused");
+    }
+};
+
+TEST(MachineUpgrade, OldClientNeverReceivesTheDefaultOfADroppedField) {
+    using Old = Cron<Job1, 1>;
+    using New = Cron<Job2, 2>;
+    TestCluster<New, Old> cluster;
+    EXPECT_MESSAGE(assent::NoResult, cluster.add_old_client().call(&Old::get), "dropped a field");
+    cluster.call(&New::get);
+    cluster.finish_upgrade();
+    EXPECT_MESSAGE(assent::NoResult, cluster.add_old_client().call(&Old::get), "dropped a field");
 }
 
 template <typename Unit, uint32_t kVersion> struct Timeout {
@@ -260,7 +299,7 @@ TEST(MachineIdempotency, FullSpaceRefusesNewKeysInsteadOfForgettingRecentOnes) {
         const assent_call_t view = encoded.view();
         return machine
             .run({sizeof(assent_step_t), 1, uint64_t(time.count()), ++index, 0, 1, 1, 0, &view,
-                  principal, nullptr})
+                  principal, nullptr, 0})
             .status;
     };
     while (call(std::to_string(index), "greedy", 1s) == ASSENT_CALL_OK) ASSERT_LT(index, 300u);

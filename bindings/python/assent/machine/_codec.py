@@ -6,6 +6,7 @@ Recursive types are not supported, so the type bounds the depth of every convers
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import dataclasses
 import enum
 import functools
@@ -29,6 +30,8 @@ _FORMER_NAMES = "assent_former_names"
 _TIME_TAGS = {"datetime": "time", "timedelta": "duration"}
 # The extension type of an integer in the state that needs more than 64 bits.
 _BIG_INTEGER = 1
+# Set while a result with the flag RESULT_FROM_NEWER_VERSION is being decoded.
+is_from_newer_version = contextvars.ContextVar("is_from_newer_version", default=False)
 
 
 class Use(enum.Enum):
@@ -564,7 +567,14 @@ class Record(Codec):
                 f"a field of {self.name} is missing, and may have been renamed to "
                 f"{unknown_name!r:.40}"
             )
+        if len(values) < len(self._codecs) and is_from_newer_version.get():
+            name = next(name for name in self._codecs if name not in values)
+            raise Mismatch(f"a newer version has dropped {self.name}.{name}. Upgrade this client")
         return values
+
+    def make_default(self, name: str) -> Any:
+        field = self.cls.__dataclass_fields__[name]
+        return field.default_factory() if field.default is dataclasses.MISSING else field.default
 
     def read(self, data: Any) -> Any:
         values = self.read_fields(data)

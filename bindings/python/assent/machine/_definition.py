@@ -259,8 +259,8 @@ def on_event(event: Event, /) -> Callable[[_Handler], _Handler]:
 def on_upgrade(version: int, /) -> Callable[[_F], _F]:
     """Marks the method that migrates the state to `version`. Its only parameter is an optional
     Context. It runs once on all replicas, between two commands, when the group switches to that
-    version or past it. A new group runs it too, on the initial state. If the method raises an
-    exception, the replicas stop.
+    version or past it. A new group runs it too, on the initial state. The replicas first try the
+    method in child processes. If it fails there, the group keeps its version and its state.
     """
     if not isinstance(version, int) or not 2 <= version < 2**32:
         raise ValueError(f"invalid version {version!r}: write @on_upgrade(2) or a higher number")

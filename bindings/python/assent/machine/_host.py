@@ -16,6 +16,7 @@ from ._context import Context
 from ._definition import Definition, Method
 from ._errors import Refused, ReplicaError
 from ._native import Kind, Status, encode_text
+from ._reset import NeedsReload, reset_new_fields
 
 logger = logging.getLogger("assent.machine")
 
@@ -101,6 +102,8 @@ class Host:
             load=_native.LoadFn(self._guard(self._load)),
             fork=_native.ForkFn(_fork),
             status=ctypes.pointer(self._status),
+            newest_upgrade=max(definition.upgrades, default=0),
+            reset_new_fields=_native.LoadFn(self._guard(self._reset_new_fields)),
         )
 
     def check(self, error: int) -> None:
@@ -171,6 +174,15 @@ class Host:
             if previous_version < version <= Context(context).version:
                 self.run(method, [], context)
 
+    def _reset_new_fields(self, schema: Any, length: int, _output: int) -> None:
+        initial_state = self.definition.create_object()
+        try:
+            reset_new_fields(self.definition.state, self.object, initial_state, schema[:length])
+        except NeedsReload:
+            raise Failure(Status.UNSUPPORTED, "") from None
+        except Exception as error:
+            raise Failure(Status.FAILED, f"the new fields cannot be reset: {error!r}") from None
+
     def make_context(self, address: int) -> Context:
         return Context(address)
 
@@ -188,11 +200,16 @@ class Host:
             except Refused as refusal:
                 name, message = refusal.name, str(refusal) or refusal.name
         except _METHOD_ERRORS as error:
-            if isinstance(error, _LOCAL_ERRORS) and method.kind is not Kind.QUERY:
+            # The runtime contains every failure of a migration.
+            can_continue = method.kind is Kind.QUERY or method.is_upgrade
+            if isinstance(error, _LOCAL_ERRORS) and not can_continue:
                 raise
             self.report_exception(method, error)
             # The text of an exception may contain addresses, or depend on the version of Python.
             message = f"{method.name} raised {type(error).__name__}; see the log of a replica"
+            if method.is_upgrade:
+                # This text reaches the other replicas through the ledger, so it may differ.
+                message = f"{method.name} raised {error!r:.400}"
             if isinstance(error, Mismatch):
                 message = f"{method.name} returned an invalid result: {error}"
             raise Failure(Status.FAILED, message) from error

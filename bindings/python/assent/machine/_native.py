@@ -19,6 +19,7 @@ import assent
 
 DELEGATE_LEASE = 8
 SIGNAL_READINESS = 1 << 16
+RESULT_FROM_NEWER_VERSION = 1 << 8
 RESULT_RESTORED = 1
 RESULT_FINAL = 2
 ERROR_INTERRUPT = 16
@@ -128,6 +129,8 @@ class MachineType(ctypes.Structure):
         ("load", LoadFn),
         ("fork", ForkFn),
         ("status", POINTER(c_int)),
+        ("newest_upgrade", c_uint32),
+        ("reset_new_fields", LoadFn),
     ]
 
 
@@ -188,6 +191,7 @@ class Step(ctypes.Structure):
         ("call", POINTER(Call)),
         ("principal", c_char_p),
         ("announced", c_void_p),
+        ("holds_upgrade", c_uint32),
     ]
 
 

@@ -370,10 +370,14 @@ class TestCluster(Caller[_S]):
         state: _S = copy.deepcopy(self._replicas[0].object)
         return state
 
-    def add_client(self, node: int = 1, principal: str = "user:test") -> TestClient[_S]:
-        """Returns a client with a new ID that is connected through `node`."""
+    def add_client(
+        self, node: int = 1, principal: str = "user:test", version: int = 0
+    ) -> TestClient[_S]:
+        """Returns a client with a new ID that is connected through `node`. `version` is that of
+        the class with which the client was written, by default the newest one.
+        """
         self._client_count += 1
-        return TestClient(self, self._client_count, node, principal)
+        return TestClient(self, self._client_count, node, principal, version)
 
     def load_backup(self, path: str | os.PathLike[str], group: str | None = None) -> None:
         """Replaces the state and the time with those in a backup, a snapshot file or a replica's
@@ -429,7 +433,8 @@ class TestCluster(Caller[_S]):
         that class, as in a rolling upgrade or a rollback. A new class must have the same initial
         state, and must reproduce all commands of the current version. The group switches to its
         version when all replicas run it. Raises ReplicaError if the class cannot load the
-        checkpoint, for example because it would lose a field.
+        checkpoint, for example because it would lose a field. Raises Failed if the migration fails,
+        after which the cluster continues with the old version and its state.
         """
         if replica is not None and not 1 <= replica <= len(self._replicas):
             raise ValueError(f"invalid replica {replica}: expected 1 to {len(self._replicas)}")
@@ -444,6 +449,10 @@ class TestCluster(Caller[_S]):
             self._compare_states(f"the restart of replica {number}")
             if new.cls is not old.cls:
                 self._step(node=number, announced=new)
+
+    def retry_upgrade(self) -> None:
+        """Repeats a switch whose migration has failed, like "assentctl machine upgrade"."""
+        self._step(node=1, announced=self._replicas[0])
 
     def _restart_as(self, old: _Replica, cls: type) -> _Replica:
         """Like a real replica, an earlier version restores dropped fields by a replay."""
@@ -492,6 +501,9 @@ class TestCluster(Caller[_S]):
         step = self._make_step(client, node)
         step.event = event
         step.announced = announced.handle if announced else None
+        # An operator would not permit the switch while a corrected build is being deployed.
+        builds = {r.cls for r in self._replicas if r.definition.version == step.version}
+        step.holds_upgrade = len(builds) > 1
         self._run_write(step, announced)
 
     def _call(self, request: Request, client: TestClient[Any]) -> Any:
@@ -530,6 +542,8 @@ class TestCluster(Caller[_S]):
             self._writes.append(_Write(step, title, reply, announced))
         self._repeat_watches(title, None if announced or has_switched else notified)
         _raise_failure(executions)
+        if announced and reply.status != Status.OK:
+            raise Failed(reply.message)
         return reply
 
     # ---- Watches
@@ -572,7 +586,7 @@ class TestCluster(Caller[_S]):
                 self._fail(title, problem, [cause])
             query.reply, query.topics = current.reply, current.topics
             if query.mailbox and (has_changed or flags):
-                query.mailbox.put(current.reply._replace(flags=flags))
+                query.mailbox.put(current.reply._replace(flags=current.reply.flags | flags))
 
     # ---- Versions
 
@@ -734,15 +748,17 @@ class TestClient(Caller[_S]):
 
     __test__ = False
 
-    def __init__(self, cluster: TestCluster[_S], client_id: int, node: int, principal: str) -> None:
-        self.id = client_id
+    def __init__(
+        self, cluster: TestCluster[_S], client_id: int, node: int, principal: str, version: int = 0
+    ) -> None:
+        self.id, self._own_version = client_id, version
         self._cluster, self._node, self._principal = cluster, node, principal
         self._is_member = False
         self._is_closed = False
 
     @property
     def _version(self) -> int:  # type: ignore[override]
-        return self._cluster._version
+        return self._own_version or self._cluster._version
 
     def _perform(self, request: Request) -> Any:
         if self._is_closed:

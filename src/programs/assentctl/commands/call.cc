@@ -116,9 +116,15 @@ struct Call : Command {
     }
 
     Output send(const pb::MachineCall& call, const calls::Method& method, Context& context) {
-        const pb::Reply reply =
-            acks.send(context, calls::make_call_request(call, method, level.value()));
-        const Outcome outcome = calls::decode_call_reply(reply, method);
+        pb::Reply reply;
+        Outcome outcome;
+        do {
+            reply = acks.send(context, calls::make_call_request(call, method, level.value()));
+            outcome = calls::decode_call_reply(reply, method);
+        } while (outcome.is_paused &&
+                 (context.send(calls::make_resumption_request()).code() == pb::DONE ||
+                  machine::can_resend_after_pause(context.session.deadline())));
+        if (outcome.is_paused) return format_call_error(outcome);
         const Json receipts = acks.format_receipts();
         Output output =
             format_result(outcome, context,

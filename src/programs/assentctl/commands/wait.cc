@@ -50,6 +50,8 @@ std::string check_version(const status::Status& status, uint32_t version) {
     const std::optional<uint32_t> active = status.application.active_version;
     if (!active) return "the application reports no version";
     if (*active >= version) return "";
+    for (const status::Application::Fault& fault : status.application.faults)
+        if (fault.kind == status::FaultKind::switch_failed) return fault.message;
     return fmt::format("the version is {}{}", *active,
                        status.application.is_upgrade_held == true ? ", and is held" : "");
 }

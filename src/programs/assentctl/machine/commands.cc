@@ -70,10 +70,7 @@ class ReplicaAccess {
                                                                     context.session.has_timeout} {}
 
     pb::MachineReplicaInfo describe() {
-        const auto fetched = fetch_description(context_, pb::LEVEL_MASTER);
-        if (const auto* failure = std::get_if<calls::Outcome>(&fetched))
-            throw Failure(failure->message, failure->code, failure->cause);
-        return std::get<calls::Description>(fetched).replica;
+        return require_replica(fetch_description(context_, pb::LEVEL_MASTER));
     }
 
     void write(pb::MachineWrite write, const std::string& failed_action) {
@@ -81,6 +78,26 @@ class ReplicaAccess {
         request.set_may_use_disk_reserve(true);
         require_permitted(client_.call(std::move(request), time_limit_.end), failed_action);
         time_limit_.record_progress();
+    }
+
+    // Returns once no switch is in progress. The replicas limit the duration of a switch, but they
+    // answer no query while they migrate their states.
+    pb::MachineReplicaInfo wait_for_switch() {
+        constexpr std::chrono::minutes kMaxSilence(10);
+        for (TimePoint end = Clock::now() + kMaxSilence;;) {
+            if (!context_.session.has_timeout) time_limit_.end = end;
+            const pb::Reply reply =
+                client_.call(calls::make_describe_request(pb::LEVEL_MASTER),
+                             std::min(time_limit_.end, Clock::now() + std::chrono::seconds(2)));
+            if (!machine::is_temporary_failure(reply.code())) {
+                const pb::MachineReplicaInfo info =
+                    require_replica(calls::decode_description(reply, context_.session.group));
+                if (!info.pending_version()) return info;
+                end = Clock::now() + kMaxSilence;
+            }
+            pause("the switch has not finished yet. 'assentctl status' will show its outcome",
+                  "the replicas to rehearse and perform the switch");
+        }
     }
 
     // A snapshot needs neither a master nor a write.
@@ -134,6 +151,13 @@ class ReplicaAccess {
     }
 
   private:
+    static pb::MachineReplicaInfo require_replica(
+        const std::variant<calls::Description, calls::Outcome>& fetched) {
+        if (const auto* failure = std::get_if<calls::Outcome>(&fetched))
+            throw Failure(failure->message, failure->code, failure->cause);
+        return std::get<calls::Description>(fetched).replica;
+    }
+
     // A state machine refuses a control request only if the sender lacks the admin permission. The
     // daemon cannot distinguish that refusal from one by an application of another kind.
     void require_permitted(pb::Reply reply, const std::string& failed_action) {
@@ -165,11 +189,12 @@ class ReplicaAccess {
         return decoded;
     }
 
-    void pause(const std::string& timeout_message) {
+    void pause(const std::string& timeout_message,
+               const char* awaited = "a replica to save its state") {
         if (Clock::now() + 2 * kPollInterval >= time_limit_.end)
             throw Failure(timeout_message, int(ExitCode::timed_out));
         if (Clock::now() > next_notice_) {
-            std::fputs("assentctl: waiting for a replica to save its state\n", stderr);
+            std::fprintf(stderr, "assentctl: waiting for %s\n", awaited);
             next_notice_ = TimePoint::max();
         }
         client_.run(Clock::now() + kPollInterval, [] { return false; });
@@ -298,8 +323,18 @@ struct SetHold : Command {
         write.set_hold_upgrade(holds);
         replicas.write(std::move(write),
                        holds ? "cannot hold the upgrade" : "cannot permit the upgrade");
-        const uint32_t version = replicas.describe().group_version();
+        const pb::MachineReplicaInfo info =
+            holds ? replicas.describe() : replicas.wait_for_switch();
+        const uint32_t version = info.group_version();
         const std::string ctl = diagnosis::name_assentctl(context.session.group);
+        if (!holds && version == previous && info.is_upgrade_held()) {
+            if (info.switch_error().empty())
+                throw Failure("the switch was cancelled by another 'machine hold'");
+            throw Failure(
+                fmt::format("{}. The group continues with version {}. Correct the program "
+                            "or the data, and run '{} machine upgrade' again",
+                            escape_text(info.switch_error()), version, ctl));
+        }
         const std::string text =
             holds ? fmt::format("the group stays at version {} until you run '{} machine upgrade'",
                                 version, ctl)
@@ -315,6 +350,17 @@ struct SetHold : Command {
     }
 };
 
+struct ClearFaults : Command {
+    Output run(Context& context) override {
+        ReplicaAccess replicas(context);
+        replicas.describe();
+        pb::MachineWrite write;
+        write.set_clear_faults(true);
+        replicas.write(std::move(write), "cannot clear the faults");
+        return {"done: a fault will be reported again if it recurs\n", {{"outcome", "done"}}};
+    }
+};
+
 // Returns the name of the write's control operation, or null.
 const char* name_operation(const pb::MachineWrite& write) {
     switch (write.control_case()) {
@@ -322,6 +368,10 @@ const char* name_operation(const pb::MachineWrite& write) {
         case pb::MachineWrite::kHoldUpgrade:
             return write.hold_upgrade() ? "upgrade held" : "upgrade permitted";
         case pb::MachineWrite::kCapture: return "state captured";
+        case pb::MachineWrite::kVote:
+            return write.vote().error().empty() ? "vote for the switch" : "vote against the switch";
+        case pb::MachineWrite::kDifferingResults: return "results differed";
+        case pb::MachineWrite::kClearFaults: return "faults cleared";
         default: return write.has_program() ? "replica started" : nullptr;
     }
 }
@@ -462,6 +512,9 @@ std::unique_ptr<Command> make_machine_dump() { return std::make_unique<inspectio
 std::unique_ptr<Command> make_machine_diff() { return std::make_unique<inspection::Diff>(); }
 std::unique_ptr<Command> make_machine_checkpoint() {
     return std::make_unique<inspection::Checkpoint>();
+}
+std::unique_ptr<Command> make_machine_clear() {
+    return std::make_unique<inspection::ClearFaults>();
 }
 std::unique_ptr<Command> make_machine_hold() { return std::make_unique<inspection::SetHold>(true); }
 std::unique_ptr<Command> make_machine_upgrade() {

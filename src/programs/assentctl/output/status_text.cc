@@ -274,8 +274,12 @@ std::string format_application_lines(const status::Status& status) {
                                    to_string(application.state), application.applied);
     if (!application.reason.empty())
         text += "             " + escape_text(application.reason) + "\n";
+    for (const status::Application::Fault& fault : application.faults)
+        text += "fault:       " + escape_text(diagnosis::describe_fault(fault)) + "\n";
     if (!application.active_version) return text;
     text += fmt::format("version:     {}", *application.active_version);
+    if (application.pending_version)
+        text += fmt::format(", switching to {}", application.pending_version);
     if (application.is_upgrade_held == true)
         text += fmt::format(", held until '{} machine upgrade'",
                             diagnosis::name_assentctl(escape_text(status.group)));

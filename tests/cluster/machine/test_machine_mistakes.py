@@ -1,0 +1,194 @@
+"""Tests that an author's mistake is contained and reported, and that its repair loses nothing."""
+
+import importlib
+import os
+import pathlib
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from assentcluster import wait_for
+from assentcluster.tenants import DEADLINE_S, start_tenants
+
+pytestmark = pytest.mark.time_limit(240)
+
+NODES = (1, 2, 3)
+
+
+def deploy_on_trial(tenants, release):
+    tenants.run_ctl(1, "machine", "hold")
+    for node in NODES:
+        tenants.deploy(node, release)
+
+
+def list_faults(tenants, node):
+    faults = tenants.cluster[node].status()["application"].get("faults", [])
+    return {fault["kind"]: fault["message"] for fault in faults}
+
+
+def wait_fault(tenants, kind, text, nodes=NODES):
+    for node in nodes:
+        wait_for(lambda: text in list_faults(tenants, node)[kind], DEADLINE_S, f"the fault {kind}")
+    assert kind in tenants.cluster[nodes[0]].ctl("check", timeout=DEADLINE_S).out
+
+
+def wait_no_fault(tenants):
+    wait_for(lambda: not any(list_faults(tenants, n) for n in NODES), DEADLINE_S, "no fault")
+
+
+def check_migrated_once(tenants):
+    tenants.replicas.wait_healthy()
+    dumps = [tenants.run_ctl(1, "machine", "dump", node).json for node in NODES]
+    assert [(dump["version"], dump["state"]["quota"]) for dump in dumps] == [(2, 8)] * 3
+    assert dumps[0]["state"] == dumps[1]["state"] == dumps[2]["state"]
+
+
+def locate_marker(tenants, node, name):
+    return pathlib.Path(tenants.replicas.store[node], name)
+
+
+@pytest.mark.ci
+def test_failed_migration_leaves_the_old_version_running():
+    with start_tenants() as tenants:
+        client = tenants.open_client(2)
+        deploy_on_trial(tenants, "Migrating")
+        errors = {"crash": "signal 9", "differ": "different states", "raise": "ValueError('daily')"}
+        for mistake, text in errors.items():
+            client.call("add", mistake)
+            assert text in tenants.run_ctl(2, "machine", "upgrade", code=1, as_json=False).err
+            wait_fault(tenants, "switch-failed", text)
+            backup = tenants.cluster[1].back_up()
+            assert client.call("add", mistake) == 2
+        tenants.deploy(3, "Release1", crashes=True)
+        tenants.deploy(3, "Migrating")
+
+        # The kit runs the migration although the backup is held.
+        os.environ["PATH"] = tenants.cluster.build.search_path()
+        kit = importlib.import_module("assent.machine.testing").TestCluster(
+            tenants.classes.Release1
+        )
+        kit.load_backup(backup)
+        with pytest.raises(tenants.api.Failed, match="daily"):
+            kit.restart(machine=tenants.classes.Migrating)
+
+        locate_marker(tenants, 1, "fails-alone").touch()
+        assert tenants.run_ctl(2, "machine", "upgrade").json["version"] == 2
+        tenants.wait_logged(1, "loading a snapshot")
+        check_migrated_once(tenants)
+        wait_no_fault(tenants)
+
+
+def start_blocked_switch(tenants, pool, client):
+    """Returns the running `machine upgrade`, and the files that block the two rounds on node 3."""
+    rehearsal, final = (locate_marker(tenants, 3, f"wait-{count}") for count in (0, 1))
+    rehearsal.touch()
+    final.touch()
+    upgrade = pool.submit(tenants.cluster[2].ctl, "machine", "upgrade", timeout=90, limit=100)
+    tenants.wait_logged(3, "rehearsing")
+    client.call("add", "wait")
+    return upgrade, rehearsal, final
+
+
+def test_state_that_changes_after_the_rehearsal_can_abort_the_switch():
+    with start_tenants() as tenants, ThreadPoolExecutor() as pool:
+        client = tenants.open_client(1)
+        deploy_on_trial(tenants, "Migrating")
+        upgrade, rehearsal, _ = start_blocked_switch(tenants, pool, client)
+        client.call("add", "raise")
+        rehearsal.unlink()
+        assert upgrade.result().rc == 1
+        tenants.wait_logged(1, "pausing the commands")
+        assert client.call("add", "raise") == 2
+        assert tenants.run_ctl(1, "machine", "dump").json["state"]["quota"] == 4
+
+
+@pytest.mark.parametrize("ending", ["commit", "timeout", "failover", "crash"])
+def test_paused_commands_run_once_after_the_switch_has_ended(ending):
+    with start_tenants() as tenants, ThreadPoolExecutor() as pool:
+        client, member = tenants.open_client(2, timeout=90), tenants.open_client(2)
+        deploy_on_trial(tenants, "Migrating")
+        upgrade, rehearsal, final = start_blocked_switch(tenants, pool, client)
+        rehearsal.unlink()
+        tenants.wait_logged(3, "pausing the commands")
+        calls = [
+            pool.submit(client.call, "add", "paused"),
+            pool.submit(
+                tenants.run_ctl, 2, "call", "kv", "add", '["paused"]', timeout=90, limit=99
+            ),
+        ]
+        member.join()
+        with pytest.raises(tenants.api.NotDone, match="switching"):
+            tenants.open_client(1, timeout=2).call("add", "paused")
+        assert member.call("get", "paused") == 0, "queries continue"
+        if ending == "failover":
+            tenants.run_ctl(1, "master", "move", tenants.find_follower().node)
+        if ending == "crash":
+            for node in NODES:
+                tenants.start_release(node, "Migrating", crashes=True)
+        if ending != "timeout":
+            final.unlink()
+        for call in calls:
+            call.result()
+        assert member.call("add", "paused") == 3
+        assert upgrade.result().rc == (ending == "timeout")
+        if ending == "timeout":
+            wait_fault(tenants, "switch-failed", "did not finish")
+        else:
+            check_migrated_once(tenants)
+
+
+def test_commit_that_fails_everywhere_is_repeated_after_a_restart():
+    with start_tenants() as tenants:
+        client = tenants.open_client(1)
+        deploy_on_trial(tenants, "Migrating")
+        client.call("add", "kept")
+        for node in NODES:
+            locate_marker(tenants, node, "fails-alone").touch()
+        tenants.cluster[1].ctl("machine", "upgrade", timeout=3)
+        wait_fault(tenants, "state-discarded", "MemoryError")
+        locate_marker(tenants, 2, "fails-alone").unlink()
+        tenants.deploy(2, "Migrating")
+        check_migrated_once(tenants)
+        assert client.call("get", "kept") == 1
+
+
+@pytest.mark.ci
+def test_failed_timer_and_differing_results_are_reported_until_they_are_cleared():
+    with start_tenants(release="Careless") as tenants:
+        client = tenants.open_client(2)
+        client.call("fail_later")
+        client.call("return_process")
+        wait_fault(tenants, "results-differ", "'return_process'")
+        for process in tenants.replicas.by_node.values():
+            process.kill()
+        for node in NODES:
+            tenants.start_release(node, "Careless")
+        wait_fault(tenants, "timer-failed", "fail raised KeyError")
+        assert client.call("add", "after the crash") == 1
+        assert "fault:  " in tenants.run_ctl(3, "status", as_json=False).out
+        tenants.run_ctl(3, "machine", "clear")
+        wait_no_fault(tenants)
+
+
+@pytest.mark.parametrize("can_be_saved,has_checkpoint", [(True, True), (False, True), (False, False)])
+def test_value_of_a_wrong_type_is_reported_and_a_migration_repairs_it(can_be_saved, has_checkpoint):
+    with start_tenants(release="Careless") as tenants:
+        client = tenants.open_client(1)
+        for node in NODES if has_checkpoint else ():
+            tenants.run_ctl(node, "machine", "checkpoint")
+        client.call("spoil_notes", can_be_saved)
+        client.call("add", "kept")
+        wait_fault(tenants, "state-invalid", "Careless.notes")
+        backup = tenants.cluster[1].ctl("backup", tenants.cluster.directory, timeout=DEADLINE_S)
+        assert (backup.rc == 0) == can_be_saved, "a backup never has an older state"
+
+        tenants.replicas.by_node[3].kill()
+        shutil.rmtree(tenants.replicas.store[3])
+        tenants.deploy(3, "Careless")
+        assert tenants.open_client(3).call_local("get", "kept") == 1
+        deploy_on_trial(tenants, "Repairing")
+        tenants.run_ctl(1, "machine", "upgrade")
+        check_migrated_once(tenants)
+        wait_no_fault(tenants)
+        assert client.call("get", "kept") == 1
