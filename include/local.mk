@@ -7,5 +7,6 @@ assentdetail_HEADERS = include/assent/detail/client.hpp include/assent/detail/de
 	include/assent/detail/methods.hpp \
 	include/assent/detail/names.hpp include/assent/detail/schema.hpp \
 	include/assent/detail/replica.hpp include/assent/detail/test_clock.hpp \
-	include/assent/detail/test_replicas.hpp include/assent/detail/test_values.hpp \
+	include/assent/detail/test_replicas.hpp include/assent/detail/test_task.hpp \
+	include/assent/detail/test_values.hpp \
 	include/assent/detail/wire.hpp

@@ -7,15 +7,18 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 	bindings/python/assent/machine/_client.py \
 	bindings/python/assent/machine/_codec.py \
 	bindings/python/assent/machine/_context.py \
+	bindings/python/assent/machine/_defaults.py \
 	bindings/python/assent/machine/_definition.py \
 	bindings/python/assent/machine/_errors.py \
 	bindings/python/assent/machine/_host.py \
 	bindings/python/assent/machine/_marks.py \
+	bindings/python/assent/machine/_mistyped.py \
 	bindings/python/assent/machine/_native.py \
 	bindings/python/assent/machine/_perturb.py \
 	bindings/python/assent/machine/_replica.py \
 	bindings/python/assent/machine/_reset.py \
 	bindings/python/assent/machine/_types.py \
+	bindings/python/assent/machine/_test_task.py \
 	bindings/python/assent/machine/_watch.py \
 	bindings/python/assent/machine/testing.py
 
@@ -40,9 +43,11 @@ allocator_pythondir = $(docdir)/examples/allocator
 dist_allocator_python_SCRIPTS = examples/allocator/allocator.py
 dist_allocator_python_DATA = examples/allocator/test_allocator.py
 
-script_tests += bindings/python/test_assent.py bindings/python/test_machine.py
+script_tests += bindings/python/test_assent.py bindings/python/test_machine.py \
+	bindings/python/test_mistakes.py
 python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log \
-	bindings/python/test_machine.py.log bindings/python/test_machine.log
+	bindings/python/test_machine.py.log bindings/python/test_machine.log \
+	bindings/python/test_mistakes.py.log bindings/python/test_mistakes.log
 $(python_log): src/libassent/libassent.la
 EXTRA_DIST += bindings/python/test_assent.py bindings/python/scripted_daemon.py \
-	bindings/python/counter.py bindings/python/test_machine.py
+	bindings/python/counter.py bindings/python/test_machine.py bindings/python/test_mistakes.py

@@ -597,7 +597,8 @@ class Sample:
     right: list[int] = field(default_factory=list)
     shared: ClassVar[list[int]] = []
 
-    def __post_init__(self) -> None:
+    @am.on_load
+    def reset_count(self) -> None:
         self.count = 0
         self.logger = logging.getLogger("sample")
 
@@ -870,7 +871,7 @@ class SwitchTest(unittest.TestCase):
         from assent.machine._reset import reset_new_fields
 
         state = Plan2({"a": [(1, Task2("x", "early")), (2, None), (3, "text")]}, ["early"])
-        reset_new_fields(Definition(Plan2).state, state, Plan2(), Definition(Plan1).encode_schema())
+        reset_new_fields(Definition(Plan2).state, state, Definition(Plan1).encode_schema())
         self.assertEqual(state, Plan2({"a": [(1, Task2("x")), (2, None), (3, "text")]}))
 
 

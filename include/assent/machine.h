@@ -306,6 +306,22 @@ cs_error_t assent_timer_set(const assent_context_t* context, const char* name, s
                             size_t length);
 
 /**
+ * @brief Schedule a command that repeats on all replicas.
+ *
+ * Works like assent_timer_set(), but the command runs every `period_us` until the timer is
+ * cancelled or replaced, even if the command fails. The first run is one period after the current
+ * write. If several periods pass without a write, for example in an outage, the command runs once.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_OPERATION `context` belongs to a query.
+ * @retval CS_ERR_INVALID_PARAM `method` is not a command of the group's current version, or the
+ *   period is less than a millisecond.
+ */
+cs_error_t assent_timer_set_periodic(const assent_context_t* context, const char* name,
+                                     size_t name_length, uint64_t period_us, const char* method,
+                                     const void* arguments, size_t length);
+
+/**
  * @brief Cancel a timer.
  *
  * Removes the timer that assent_timer_set() has set under `name`, so that its command does not run.
@@ -616,6 +632,50 @@ void assent_client_unwatch(assent_client_t* client, uint64_t watch);
  */
 cs_error_t assent_client_join(assent_client_t* client, uint32_t timeout_ms, assent_result_fn_t done,
                               void* user);
+
+/**
+ * @brief Begin a blocking call whose wait can be interrupted.
+ *
+ * Queues the call, and stores a number that identifies it in `*ticket`. Pass that number to
+ * assent_client_finish() until it succeeds, or to assent_client_abandon(). A binding can run its
+ * language's signal handlers between the waits.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_TRY_AGAIN The client has 65536 tickets.
+ * @retval CS_ERR_BAD_OPERATION The caller is a method or callback of a state machine.
+ */
+cs_error_t assent_client_call_begin(assent_client_t* client, const assent_call_t* call,
+                                    uint64_t* ticket);
+
+/**
+ * @brief Begin a join whose wait can be interrupted.
+ *
+ * `timeout_ms` is that of assent_client_join(). The ticket and the errors are those of
+ * assent_client_call_begin().
+ *
+ * @retval CS_OK Success.
+ */
+cs_error_t assent_client_join_begin(assent_client_t* client, uint32_t timeout_ms, uint64_t* ticket);
+
+/**
+ * @brief Wait for the result that belongs to a ticket.
+ *
+ * Calls `done` in this thread before it returns. A negative timeout sets no limit besides that of
+ * the client.
+ *
+ * @retval CS_OK `done` has been called, and the ticket is freed.
+ * @retval CS_ERR_TIMEOUT There is no result yet. The ticket remains valid.
+ * @retval CS_ERR_NOT_EXIST The ticket is unknown.
+ */
+cs_error_t assent_client_finish(assent_client_t* client, uint64_t ticket, int timeout_ms,
+                                assent_result_fn_t done, void* user);
+
+/**
+ * @brief Free a ticket without waiting for its result.
+ *
+ * The command may still run. An unknown ticket is ignored. No thread may be waiting for the ticket.
+ */
+void assent_client_abandon(assent_client_t* client, uint64_t ticket);
 
 /**
  * @brief Free a client.

@@ -145,6 +145,11 @@ class Context {
     template <typename Rep, typename Period, detail::Method M, typename... Arguments>
     void set_timer(std::string_view name, std::chrono::duration<Rep, Period> delay, M method,
                    const Arguments&... arguments);
+    // Like set_timer(), but runs the command every `period` (at least 1 ms) until the timer is
+    // cancelled or replaced, even if the command throws. Missed runs are combined into one.
+    template <typename Rep, typename Period, detail::Method M, typename... Arguments>
+    void set_periodic_timer(std::string_view name, std::chrono::duration<Rep, Period> period,
+                            M method, const Arguments&... arguments);
     // Cancels a timer, and returns whether it was set.
     bool cancel_timer(std::string_view name);
 
@@ -154,6 +159,10 @@ class Context {
     void notify(std::string_view topic);
 
   private:
+    template <typename M, typename... Arguments>
+    void schedule(decltype(&assent_timer_set) set, std::string_view name, uint64_t delay_us,
+                  M method, const Arguments&... arguments);
+
     const assent_context_t& values_;
     const detail::Description& description_;
     detail::TopicLog* topic_log_;
@@ -250,6 +259,7 @@ template <typename T> class Methods {
 // ---- Calling a state machine
 
 template <typename T> class Replica;
+template <typename T> class Mastership;
 
 struct ClientOptions {
     // One or more daemon addresses, and the key file for TCP; see assent_model_initialize(3). The
@@ -317,6 +327,8 @@ class [[nodiscard]] Watch {
 // A client of the state machine T. It connects and reconnects as needed, and runs each command at
 // most once. Any thread may use it, but only one at a time may call dispatch() or wait(). The
 // methods of a state machine must not use a client, and its own callbacks must not destroy it.
+// In a child of fork(), the client reconnects with a new ID, and without the parent's membership,
+// watches and outstanding calls. A client of a Replica object throws NotDone there.
 //
 // Each kind of call names the method either by a pointer, or by a string and the type of its
 // result: call<std::string>("allocate", "alice", 60). Client<> has only the second form, and needs
@@ -405,6 +417,8 @@ template <typename T = void> class Client {
 
   private:
     Client(assent_replica_t* replica, const std::string& group, const ClientOptions& options);
+    friend class Mastership<T>;
+    explicit Client(detail::Simulation& simulation);
 
     std::shared_ptr<detail::Connection> connection_;
 };
@@ -439,6 +453,10 @@ template <typename T> class Mastership {
     Mastership(Replica<T>& replica, uint64_t fencing_number, std::stop_token stop_token)
         : fencing_number_(fencing_number), stop_token_(std::move(stop_token)),
           client_(replica, {.fencing_number = fencing_number}) {}
+    // The test kit uses this constructor.
+    Mastership(detail::Simulation& simulation, uint64_t fencing_number, std::stop_token stop_token)
+        : fencing_number_(fencing_number), stop_token_(std::move(stop_token)), client_(simulation),
+          simulation_(&simulation) {}
 
     // Returns a number that is higher than that of every earlier master. Another node may become
     // master before the task is cancelled, so pass the number to every resource that the task
@@ -455,6 +473,7 @@ template <typename T> class Mastership {
     uint64_t fencing_number_;
     std::stop_token stop_token_;
     Client<T> client_;
+    detail::Simulation* simulation_ = nullptr;
 };
 
 // This node's replica of the state machine T. It applies commands, answers queries, runs timers,

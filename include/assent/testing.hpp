@@ -35,7 +35,9 @@ class Divergence : public std::logic_error {
         // The old and the new version of the application behave differently.
         kVersion,
         // A command changed the result of a query without notifying one of the query's topics.
-        kMissingNotify
+        kMissingNotify,
+        // A command, a timer or an event handler changed the state and then threw an exception.
+        kChangeBeforeFailure
     };
 
     Divergence(Cause cause, const std::string& message) : logic_error(message), cause_(cause) {}
@@ -48,6 +50,7 @@ class Divergence : public std::logic_error {
 }  // namespace assent
 
 #include <assent/detail/test_replicas.hpp>
+#include <assent/detail/test_task.hpp>
 
 namespace assent {
 
@@ -135,13 +138,34 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     // stops there and this function throws the error, which a real replica would only log.
     template <typename Rep, typename Period>
     void advance(std::chrono::duration<Rep, Period> duration) {
-        this->replicas.advance(detail::to_microseconds(duration));
+        task_.advance(detail::to_microseconds(duration));
     }
     Time now() const { return Time(std::chrono::microseconds(this->replicas.time_us())); }
 
     // Reports that the replica of `node` has joined or left. No node has joined at the start.
     void join_node(uint32_t node) { this->replicas.report_event(ASSENT_NODE_JOINED, node, node); }
     void leave_node(uint32_t node) { this->replicas.report_event(ASSENT_NODE_LEFT, node, node); }
+
+    // Starts `task` as Replica::while_master() would. The task and the test take turns: each
+    // function of the cluster returns when the task waits in Mastership::wait_for() or in its
+    // client, which use the simulated time. That function also rethrows the task's exceptions. The
+    // variables that the task uses must outlive the cluster.
+    void while_master(std::function<void(Mastership<T>&)> task) {
+        task_.start([this, task = std::move(task)](uint64_t number, const std::stop_token& token) {
+            Mastership<T> mastership(task_, number, token);
+            task(mastership);
+        });
+    }
+    // Cancels the task, and starts it again with a higher fencing number.
+    void fail_over() { task_.fail_over(); }
+    // Causes one failover when the task next calls `command`. That call throws Fenced, so the next
+    // run of the task repeats the work that the command would have recorded.
+    template <detail::MethodOf<T> M> void fail_over_before(M command) {
+        const detail::MethodEntry* entry = detail::description_of<T>().find(command);
+        if (!entry || entry->kind != ASSENT_METHOD_COMMAND)
+            throw std::invalid_argument("fail_over_before() takes a command that clients can call");
+        task_.fail_over_before(entry->name);
+    }
 
     // Restarts all replicas from their checkpoints.
     void restart() { this->replicas.restart_all(); }
@@ -156,6 +180,9 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
 
     // Returns the object of one replica. The reference is valid until restart().
     const T& state() const { return *static_cast<const T*>(this->replicas.object()); }
+
+  private:
+    detail::TestTask task_{this->replicas};
 };
 
 }  // namespace assent

@@ -250,6 +250,8 @@ class JsonPrinter {
                                                      encode_base64(item.bytes));
                 break;
             case Item::kExtension:
+                if (const auto contents = schema::view_mistyped(item); !contents.empty())
+                    return print_mistyped(contents);
                 text_ += fmt::format(R"({{"extension":{},"{}":"{}"}})", int{int8_t(item.bytes[0])},
                                      kBytesKey, encode_base64(item.bytes.substr(1)));
                 break;
@@ -259,6 +261,16 @@ class JsonPrinter {
                 break;
             case Item::kMap: print_map(item.number, unwrap(declared)); break;
         }
+    }
+
+    void print_mistyped(std::string_view contents) {
+        print_elements('{', 1, '}', [&](size_t) {
+            text_ += is_indented_ ? R"("wrong_type": )" : R"("wrong_type":)";
+            const Reader outer = std::exchange(reader_, Reader(contents));
+            reader_.depth = outer.depth;
+            print_value(nullptr);
+            reader_ = outer;
+        });
     }
 
     void print_float(double number) {

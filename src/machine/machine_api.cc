@@ -184,6 +184,17 @@ cs_error_t assent_timer_set(const assent_context_t* context, const char* name, s
     });
 }
 
+cs_error_t assent_timer_set_periodic(const assent_context_t* context, const char* name,
+                                     size_t name_length, uint64_t period_us, const char* method,
+                                     const void* arguments, size_t length) {
+    return run_api_call([&] {
+        require_pointers(name || !name_length, method, arguments || !length);
+        require_argument(period_us >= 1'000, "the period of a timer must be at least 1 ms");
+        find_mutable_machine(context).set_timer({name, name_length}, period_us, method,
+                                                view_bytes(arguments, length), true);
+    });
+}
+
 cs_error_t assent_timer_cancel(const assent_context_t* context, const char* name,
                                size_t name_length) {
     bool has_existed = false;
@@ -326,8 +337,38 @@ cs_error_t assent_client_join(assent_client_t* client, uint32_t timeout_ms, asse
     return run_api_call([&] {
         require_pointers(client, done);
         require_member_timeout(timeout_ms);
-        client->join(timeout_ms, done, user);
+        client->finish(client->begin_join(timeout_ms), assent::lib::kNever, done, user);
     });
+}
+
+cs_error_t assent_client_call_begin(assent_client_t* client, const assent_call_t* call,
+                                    uint64_t* ticket) {
+    return run_api_call([&] {
+        require_pointers(client, ticket);
+        require_call(call);
+        *ticket = client->begin_call(*call);
+    });
+}
+
+cs_error_t assent_client_join_begin(assent_client_t* client, uint32_t timeout_ms,
+                                    uint64_t* ticket) {
+    return run_api_call([&] {
+        require_pointers(client, ticket);
+        require_member_timeout(timeout_ms);
+        *ticket = client->begin_join(timeout_ms);
+    });
+}
+
+cs_error_t assent_client_finish(assent_client_t* client, uint64_t ticket, int timeout_ms,
+                                assent_result_fn_t done, void* user) {
+    return run_api_call([&] {
+        require_pointers(client, done);
+        client->finish(ticket, compute_deadline(timeout_ms), done, user);
+    });
+}
+
+void assent_client_abandon(assent_client_t* client, uint64_t ticket) {
+    (void)run_api_call([&] { client->abandon(ticket); });
 }
 
 void assent_client_close(assent_client_t* client) { delete client; }

@@ -139,10 +139,30 @@ void MachineClient::call_and_wait(const assent_call_t& call, assent_result_fn_t 
     deliver_result(*pending, done, user);
 }
 
-void MachineClient::join(uint32_t timeout_ms, assent_result_fn_t done, void* user) {
+uint64_t MachineClient::add_ticket(Ticket&& ticket) {
+    if (tickets_.size() >= kMaxOutstandingCalls)
+        throw FatalError("the client has too many tickets; finish or abandon some",
+                         CS_ERR_TRY_AGAIN);
+    tickets_.emplace(++last_ticket_, std::move(ticket));
+    return last_ticket_;
+}
+
+uint64_t MachineClient::begin_call(const assent_call_t& call) {
     require_outside_callback();
-    PendingCall call;
-    const auto finish = [this, &call](assent_handle_t handle, const assent_member_event_t& event) {
+    const CallPtr pending = make_call(call);
+    pending->is_finished = try_local_query(*pending);
+    const Lock lock(mutex_);
+    const uint64_t ticket = add_ticket({pending});
+    if (!pending->is_finished) enqueue(pending);
+    return ticket;
+}
+
+uint64_t MachineClient::begin_join(uint32_t timeout_ms) {
+    require_outside_callback();
+    const auto pending = std::make_shared<PendingCall>();
+    const auto listener = [this, pending](assent_handle_t handle,
+                                          const assent_member_event_t& event) {
+        PendingCall& call = *pending;
         assent_state_t state{};
         state.size = sizeof state;
         (void)assent_state_get(handle, &state);
@@ -157,13 +177,32 @@ void MachineClient::join(uint32_t timeout_ms, assent_result_fn_t done, void* use
         call.is_finished = true;
         announce_changes();
     };
-    auto thread = std::make_unique<MemberThread>(make_model(), id_, timeout_ms, finish);
-    {
-        Lock lock(mutex_);
-        wait(lock, lib::kNever, [&call] { return call.is_finished; });
-        if (call.result.status() == ASSENT_CALL_OK) member_thread_.swap(thread);
-    }
-    deliver_result(call, done, user);
+    Ticket ticket{pending, std::make_unique<MemberThread>(make_model(), id_, timeout_ms, listener)};
+    const Lock lock(mutex_);
+    return add_ticket(std::move(ticket));
+}
+
+void MachineClient::finish(uint64_t ticket, lib::Time until, assent_result_fn_t done, void* user) {
+    require_outside_callback();
+    Lock lock(mutex_);
+    const auto found = tickets_.find(ticket);
+    if (found == tickets_.end()) throw FatalError("the ticket is unknown", CS_ERR_NOT_EXIST);
+    const CallPtr call = found->second.call;
+    if (!call->is_finished) wait(lock, until, [&call] { return call->is_finished; });
+    if (!call->is_finished) throw FatalError("the call has no result yet", CS_ERR_TIMEOUT);
+    lock.unlock();
+    abandon(ticket);
+    deliver_result(*call, done, user);
+}
+
+// A join that has already succeeded stays in effect.
+void MachineClient::abandon(uint64_t number) {
+    Ticket ticket;
+    const Lock lock(mutex_);
+    if (auto node = tickets_.extract(number)) ticket = std::move(node.mapped());
+    if (ticket.member_thread && ticket.call->is_finished &&
+        ticket.call->result.status() == ASSENT_CALL_OK)
+        member_thread_.swap(ticket.member_thread);
 }
 
 // The wait needs no limit of its own, because every request has a timeout.

@@ -7,6 +7,7 @@
 
 #include <condition_variable>
 #include <deque>
+#include <map>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -34,14 +35,24 @@ class MachineClient {
     void start_call(const assent_call_t& call, assent_result_fn_t done, void* user);
     void call_and_wait(const assent_call_t& call, assent_result_fn_t done, void* user);
     void dispatch(lib::Time until);
-    void join(uint32_t timeout_ms, assent_result_fn_t done, void* user);
+    uint64_t begin_call(const assent_call_t& call);
+    uint64_t begin_join(uint32_t timeout_ms);
+    void finish(uint64_t ticket, lib::Time until, assent_result_fn_t done, void* user);
+    void abandon(uint64_t ticket);
     uint64_t watch(const assent_call_t& call, assent_result_fn_t changed, void* user);
     void wait_for_change(uint64_t watch, lib::Time until, assent_result_fn_t done, void* user);
     void unwatch(uint64_t watch);
 
   private:
     using Lock = std::unique_lock<std::mutex>;
+    struct Ticket {
+        CallPtr call;
+        // Exists for a join. It must be destroyed without the lock, which its listener takes.
+        std::unique_ptr<MemberThread> member_thread{};
+    };
 
+    // Stores a ticket and returns its number. The caller holds the lock.
+    uint64_t add_ticket(Ticket&& ticket);
     assent_model_v1_data_t make_model() const;
     // Fills in the kind and the flags of `call` if they are known, and runs a query on the replica
     // in this process if that is possible. Returns whether the call has its result.
@@ -88,6 +99,8 @@ class MachineClient {
     std::optional<lib::Reactor> reactor_;
     // Exists once the client has joined.
     std::unique_ptr<MemberThread> member_thread_;
+    std::map<uint64_t, Ticket> tickets_;
+    uint64_t last_ticket_ = 0;
 };
 
 }  // namespace assent::machine

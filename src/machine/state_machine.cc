@@ -182,6 +182,8 @@ CallContext StateMachine::make_command_context(uint64_t client, uint32_t node) {
 void StateMachine::execute(size_t method, std::string_view arguments, const CallContext& context,
                            pb::MachineResult& result) {
     const std::chrono::nanoseconds start = read_stopwatch();
+    const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
+    if (completed) arguments = *completed;
     const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
     if (imported) arguments = *imported;
     assent_output output(result);
@@ -528,7 +530,8 @@ uint64_t StateMachine::run_switch_round() {
     if (!attempt.pauses_commands()) load_object(object);
     uint64_t digest = hash.value();
     for (const auto& [name, timer] : timers_.by_name())
-        digest = hash_bytes(timer.arguments, hash_bytes(name, hash_number(timer.due_us, digest)));
+        digest = hash_bytes(timer.arguments,
+                            hash_bytes(name, hash_number(timer.due_us, digest + timer.period_us)));
     return digest;
 }
 
@@ -585,7 +588,7 @@ void StateMachine::run_migration(uint32_t previous_version, const SwitchAttempt:
     assent_output output(result);
     output.finish(run_callback(type_, type_.upgrade, object_, previous_version, &context, &output));
     if (result.status() != ASSENT_CALL_OK)
-        throw FatalError("the migration has failed: " + result.message());
+        throw FatalError("the migration stopped: " + result.message());
     clock_.set_timer_us(timer_us);
 }
 
@@ -640,7 +643,7 @@ void StateMachine::adapt_to_test_kit() {
 }
 
 void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::string_view command,
-                             std::string_view arguments) {
+                             std::string_view arguments, bool is_periodic) {
     const std::optional<size_t> method = find_method(command);
     const uint32_t version = versions_.group_version();
     if (!method || methods_[*method].kind() == ASSENT_METHOD_QUERY ||
@@ -657,8 +660,9 @@ void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::stri
         throw FatalError("cannot set a timer, because " + reason, CS_ERR_INVALID_PARAM);
     // The minimum delay defers the timer to a later write, so that a timer which sets itself again
     // cannot keep run_due_timers() from returning.
-    const uint64_t due_us = clock_.timer_us() + std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
-    timers_.set(name, {due_us, *method, std::move(exported)});
+    delay_us = std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
+    timers_.set(name, {clock_.timer_us() + delay_us, *method, std::move(exported),
+                       is_periodic ? delay_us : 0});
 }
 
 void StateMachine::run_due_timers() {
@@ -742,6 +746,7 @@ pb::MachineState StateMachine::export_tables(bool includes_results) const {
         pb::MachineState::Timer& saved = *state.add_timers();
         saved.set_name(name);
         saved.set_due_us(timer.due_us);
+        saved.set_period_us(timer.period_us);
         saved.mutable_call()->set_method(method_name(timer.method));
         saved.mutable_call()->set_arguments(timer.arguments);
     }
@@ -829,7 +834,8 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
                              CS_ERR_NOT_SUPPORTED);
         }
         require_valid_timer(*method, timer.call().arguments());
-        timers_.set(timer.name(), {timer.due_us(), *method, timer.call().arguments()});
+        timers_.set(timer.name(), {timer.due_us(), *method, timer.call().arguments(),
+                                   std::min<uint64_t>(timer.period_us(), INT64_MAX)});
     }
     members_.clear();
     for (const pb::MachineState::Member& member : state.members())

@@ -128,7 +128,7 @@ class StateMachine {
     // Implements assent_timer_set(). Throws FatalError with CS_ERR_INVALID_PARAM, without changing
     // the state, if `method` is not a command of the group's version.
     void set_timer(std::string_view name, uint64_t delay_us, std::string_view method,
-                   std::string_view arguments);
+                   std::string_view arguments, bool is_periodic = false);
     bool cancel_timer(std::string_view name) { return timers_.cancel(name); }
     // Implements assent_topic_notify().
     void notify_topic(uint64_t topic) { notified_topics_.push_back(topic); }

@@ -14,6 +14,8 @@ struct Timer {
     // The position of the command in the method table.
     size_t method = 0;
     std::string arguments;
+    // The interval at which the timer repeats, or 0.
+    uint64_t period_us = 0;
 };
 
 class Timers {
@@ -39,11 +41,17 @@ class Timers {
         by_name_.erase(found);
         return true;
     }
-    // Removes and returns the first timer, if it is due at `now_us`.
+    // Returns the first timer if it is due at `now_us`, and removes it. A periodic timer moves to
+    // its first time after `now_us` instead, so that missed runs do not accumulate.
     std::optional<Timer> take_due(uint64_t now_us) {
         if (by_time_.empty() || by_time_.begin()->first > now_us) return std::nullopt;
         const auto found = by_name_.find(by_time_.begin()->second);
         by_time_.erase(by_time_.begin());
+        if (Timer& timer = found->second; timer.period_us) {
+            timer.due_us = now_us + timer.period_us - (now_us - timer.due_us) % timer.period_us;
+            by_time_.emplace(timer.due_us, found->first);
+            return timer;
+        }
         return std::move(by_name_.extract(found).mapped());
     }
 

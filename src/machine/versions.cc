@@ -96,10 +96,26 @@ uint32_t Versions::choose_version(uint32_t voters_version) const {
 
 void Versions::switch_to(uint32_t version) {
     require_program_version(version);
-    group_version_ = version;
     const std::string bytes = announced_[version].schema();
+    if (group_schema_ && !bytes.empty()) require_announced_defaults(schema::Schema(bytes));
+    group_version_ = version;
     announced_.erase(announced_.begin(), announced_.upper_bound(version));
     adopt_schema(bytes);
+}
+
+void Versions::require_announced_defaults(const schema::Schema& announced) const {
+    const schema::Comparison comparison =
+        schema::compare_types(group_schema_->state(), announced.state(),
+                              program_schema_->state().name);
+    for (const auto& [path, value] : comparison.added_defaults) {
+        const auto own = state_comparison_.added_defaults.find(path);
+        if (own == state_comparison_.added_defaults.end() || own->second == value) continue;
+        throw FatalError(
+            fmt::format("the default of the new field {} differs between the replicas. Make it a "
+                        "constant, and set the value in an upgrade handler",
+                        path),
+            CS_ERR_NOT_SUPPORTED);
+    }
 }
 
 void Versions::require_program_version(uint32_t version) const {
@@ -156,6 +172,10 @@ void Versions::adopt_schema(std::string_view bytes) try {
         MethodPlan& plan = plans_.emplace_back();
         plan.has_former_names = schema::has_former_names(method.parameters);
         plan.in_group = group_schema_ ? group_schema_->find_method(method.name) : nullptr;
+        plan.has_other_defaults =
+            plan.in_group && !method.is_query &&
+            schema::compare_types(plan.in_group->parameters, method.parameters, "")
+                .has_other_defaults;
         if (!plan.in_group) continue;
         plan.has_other_parameters =
             !schema::compare_types(plan.in_group->parameters, method.parameters, "").is_identical;
@@ -231,6 +251,14 @@ std::string Versions::explain_unsupported(std::string_view name, std::optional<s
                        make_printable(name), make_printable(part), group_version_, remedy);
 }
 
+std::optional<std::string> Versions::complete_arguments(size_t method,
+                                                        std::string_view arguments) const {
+    const MethodPlan& plan = plans_[method];
+    if (!plan.has_other_defaults) return std::nullopt;
+    return try_conversion(
+        [&] { return schema::add_defaults(arguments, plan.in_group->parameters); });
+}
+
 std::optional<std::string> Versions::import_arguments(size_t method,
                                                       std::string_view arguments) const {
     if (!plans_[method].has_former_names) return std::nullopt;
@@ -283,7 +311,7 @@ std::optional<std::string> Versions::import_state(std::string_view state) const 
 }
 
 std::string Versions::export_state(std::string_view state) const {
-    return schema::convert_to_older(state, program_schema_->state(), group_schema_->state());
+    return schema::convert_state_to_older(state, program_schema_->state(), group_schema_->state());
 }
 
 }  // namespace assent::machine

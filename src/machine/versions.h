@@ -65,6 +65,9 @@ class Versions {
     std::string explain_unsupported(std::string_view name, std::optional<size_t> method,
                                     std::string_view arguments, bool is_suspect) const;
     bool has_other_parameters(size_t method) const { return plans_[method].has_other_parameters; }
+    // Gives the omitted parameters and fields of a command the defaults in the group's schema,
+    // because this process may have computed other defaults than the other replicas.
+    std::optional<std::string> complete_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> import_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> export_arguments(size_t method, std::string_view arguments) const;
     std::optional<std::string> export_result(size_t method, std::string_view result) const;
@@ -87,6 +90,7 @@ class Versions {
     struct MethodPlan {
         // The method in the group's schema, or null.
         const schema::Method* in_group = nullptr;
+        bool has_other_defaults = false;
         bool has_former_names = false;
         bool has_other_parameters = false;
         bool has_other_result = false;
@@ -95,6 +99,8 @@ class Versions {
     };
 
     void adopt_schema(std::string_view bytes);
+    // Throws unless the new fields have the same defaults in this program and in `announced`.
+    void require_announced_defaults(const schema::Schema& announced) const;
     void require_compatible_state() const;
 
     const uint32_t program_version_;

@@ -87,6 +87,14 @@ class Comparer {
             !std::ranges::equal(older.fields, newer.fields, {}, &Field::has_default,
                                 &Field::has_default))
             result_.is_identical = false;
+        for (size_t i = 0; i < older.fields.size(); ++i) {
+            const std::string& value = older.fields[i].default_value;
+            const Field* field = older.kind == Kind::tuple && i < newer.fields.size()
+                                     ? &newer.fields[i]
+                                     : newer.find_field(older.fields[i].name);
+            if (!value.empty() && field && field->default_value != value)
+                result_.has_other_defaults = true;
+        }
         if (older.kind == Kind::optional || newer.kind == Kind::optional)
             return add_pair(unwrap_optional(older), unwrap_optional(newer), path);
         if (older.kind != newer.kind && !can_change_kind(older.kind, newer.kind)) {
@@ -138,6 +146,9 @@ class Comparer {
         for (const Field& field : newer.fields) {
             if (is_structure && !std::ranges::count(older.fields, field.name, &Field::name))
                 record_changed_field(path + "." + field.name);
+            if (!field.default_value.empty() && field.former_names.empty() &&
+                !older.find_field(field.name))
+                result_.added_defaults[path + "." + field.name] = field.default_value;
         }
     }
 
@@ -227,6 +238,9 @@ std::string find_unknown_part(Reader& reader, const Type& declared) {
 // Converts to the names of `newer` if `older` is null, and otherwise to those of `older`.
 class Converter {
   public:
+    explicit Converter(bool marks_nil = false, int depth = 0)
+        : marks_nil_(marks_nil), depth_(depth) {}
+
     std::string convert(std::string_view value, const Type& newer, const Type* older) {
         Reader reader(value);
         convert_value(reader, newer, older);
@@ -242,8 +256,14 @@ class Converter {
 
     void convert_value(Reader& reader, const Type& declared, const Type* older) {
         const Type& newer = unwrap_optional(declared);
-        if (older) older = &unwrap_optional(*older);
         const Item::Type item_type = reader.peek_type();
+        if (item_type == Item::kNil && marks_nil_ && declared.kind == Kind::optional &&
+            older->kind != Kind::optional && older->kind != Kind::nil) {
+            reader.skip();
+            return write_mistyped("\x92\xa8NoneType\xc0");
+        }
+        if (older) older = &unwrap_optional(*older);
+        if (item_type == Item::kExtension) return convert_extension(reader, newer, older);
         if ((item_type != Item::kArray && item_type != Item::kMap) ||
             (older && older->kind != newer.kind))
             return copy_value(reader);
@@ -260,6 +280,28 @@ class Converter {
             convert_value(reader, is_map ? *newer.items[i % 2] : newer,
                           is_map && older ? older->items[i % 2] : older);
         }
+    }
+
+    void write_mistyped(std::string_view contents) {
+        msgpack::packer<Writer>(writer_).pack_ext(contents.size(), 2);
+        writer_.write(contents.data(), contents.size());
+    }
+
+    // The elements of a container of the wrong class have their declared types.
+    void convert_extension(Reader& reader, const Type& newer, const Type* older) {
+        const std::string_view contents = view_mistyped(Reader(reader).read());
+        if (contents.empty()) return copy_value(reader);
+        Reader inner(contents);
+        inner.read_size(Item::kArray);
+        inner.skip();
+        const Item::Type type = inner.peek_type();
+        if (!(type == Item::kArray && newer.kind == Kind::list) &&
+            !(type == Item::kMap && newer.kind == Kind::map))
+            return copy_value(reader);
+        reader.skip();
+        std::string converted(contents.substr(0, contents.size() - inner.rest().size()));
+        converted += Converter(marks_nil_, depth_).convert(inner.skip(), newer, older);
+        write_mistyped(converted.append(inner.rest()));
     }
 
     void convert_array(Reader& reader, const Type& newer, const Type* older) {
@@ -310,6 +352,8 @@ class Converter {
             if (found != fields.end()) kept.emplace_back(&older_field, field, found->second);
         }
         if (kept.empty() && newer.kind == Kind::variant) return copy_value(reader = start);
+        if (older.format == "ordered")
+            std::ranges::sort(kept, {}, [](const auto& item) { return std::get<2>(item).data(); });
         writer_.begin_map(kept.size());
         for (const auto& [older_field, field, value] : kept) {
             Reader inner(value);
@@ -319,8 +363,48 @@ class Converter {
     }
 
     Writer writer_;
-    int depth_ = 0;
+    const bool marks_nil_;
+    int depth_;
 };
+
+void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
+    const Item::Type item_type = reader.peek_type();
+    if (!declared || (item_type != Item::kArray && item_type != Item::kMap))
+        return void(writer.buffer() += reader.skip());
+    const Type& type = unwrap_optional(*declared);
+    const Nesting nesting(reader.depth);
+    const bool is_array = item_type == Item::kArray;
+    size_t count = reader.read_size(item_type);
+    Writer elements;
+    std::set<const Field*> given;
+    for (size_t i = 0; i < count; ++i) {
+        const Type* inner = nullptr;
+        if (is_array) {
+            inner = find_element_type(type, i);
+        } else if (type.kind == Kind::map) {
+            write_with_defaults(reader, type.items[0], elements);
+            inner = type.items[1];
+        } else {
+            const std::string_view name = reader.read_string();
+            elements.write_string(name);
+            if (const Field* field = type.find_field(name)) {
+                given.insert(field);
+                inner = field->type;
+            }
+        }
+        write_with_defaults(reader, inner, elements);
+    }
+    for (size_t i = 0; i < type.fields.size(); ++i) {
+        const Field& field = type.fields[i];
+        if (field.default_value.empty() || (is_array ? i != count : given.contains(&field)))
+            continue;
+        if (!is_array) elements.write_string(field.name);
+        elements.buffer() += field.default_value;
+        ++count;
+    }
+    is_array ? writer.begin_array(count) : writer.begin_map(count);
+    writer.buffer() += elements.buffer();
+}
 
 }  // namespace
 
@@ -356,6 +440,18 @@ std::string convert_to_newer(std::string_view value, const Type& newer) {
 
 std::string convert_to_older(std::string_view value, const Type& newer, const Type& older) {
     return Converter().convert(value, newer, &older);
+}
+
+std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older) {
+    return Converter(true).convert(value, newer, &older);
+}
+
+std::string add_defaults(std::string_view value, const Type& type) {
+    Reader reader(value);
+    Writer writer;
+    write_with_defaults(reader, &type, writer);
+    reader.require_end();
+    return std::move(writer.buffer());
 }
 
 }  // namespace assent::schema

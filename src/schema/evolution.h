@@ -5,6 +5,8 @@
 // decoder to reject that part. They throw EncodingError only for malformed MessagePack.
 #pragma once
 
+#include <map>
+
 #include "schema/schema.h"
 
 namespace assent::schema {
@@ -16,6 +18,10 @@ struct Comparison {
     std::string changed_field;
     // The fields that the newer type lacks, each as STRUCT.FIELD with the older names.
     std::vector<std::string> dropped_fields;
+    // The encoded defaults of the fields that the older type lacks, by their paths.
+    std::map<std::string, std::string> added_defaults;
+    // The older type records a default that the newer type does not share.
+    bool has_other_defaults = false;
     // Both types have the same values with the same encodings.
     bool is_identical = true;
 };
@@ -35,5 +41,12 @@ std::string convert_to_newer(std::string_view value, const Type& newer);
 
 // Gives the fields the names and the order that they have in `older`, and removes new fields.
 std::string convert_to_older(std::string_view value, const Type& newer, const Type& older);
+
+// Like convert_to_older(), but also marks a nil that only `newer` permits as a value of the wrong
+// type, as the older program does.
+std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older);
+
+// Adds the omitted fields and trailing parameters for which `type` records a default.
+std::string add_defaults(std::string_view value, const Type& type);
 
 }  // namespace assent::schema

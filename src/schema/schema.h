@@ -29,6 +29,12 @@ enum class Kind {
     variant
 };
 
+// Returns the contents of `item` if it is a value that does not match its declared type, and
+// otherwise an empty view. See "Values of the wrong type" in doc/reference/machine-format.md.
+inline std::string_view view_mistyped(const detail::Item& item) {
+    return item.type == detail::Item::kExtension && item.bytes[0] == 2 ? item.bytes.substr(1) : "";
+}
+
 struct Type;
 
 // A field of a structure, an alternative of a variant, or a parameter of a method.
@@ -39,7 +45,7 @@ struct Field {
     std::vector<std::string> former_names{};
     // The input may omit the field or the parameter, because it has a default value.
     bool has_default = false;
-    // The encoded default value of a parameter, or empty.
+    // The encoded default value, or empty.
     std::string default_value{};
 };
 

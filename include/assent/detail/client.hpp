@@ -2,6 +2,9 @@
 #ifndef ASSENT_DETAIL_CLIENT_HPP
 #define ASSENT_DETAIL_CLIENT_HPP
 
+#include <pthread.h>
+
+#include <atomic>
 #include <climits>
 #include <list>
 #include <mutex>
@@ -107,12 +110,36 @@ ResultCallback make_watch_callback(Changed changed, const Description* descripti
                const assent_result_t& result) { (*shared)(Result<R>(result, description)); };
 }
 
+// Replaces the daemon and the clock for the master's task in a TestCluster.
+class Simulation {
+  public:
+    virtual ~Simulation() = default;
+
+    virtual uint64_t id() const = 0;
+    virtual void join() = 0;
+    virtual void call(const Call& call, const ResultCallback& done) = 0;
+    virtual void call_async(const Call& call, ResultCallback done) = 0;
+    virtual Watch watch(const Call& call, ResultCallback changed) = 0;
+    virtual void dispatch(int timeout_ms) = 0;
+    // Waits until `is_done` returns true, the simulated `duration` has passed or the task is
+    // cancelled. Returns false if the task is cancelled.
+    virtual bool wait_for(std::chrono::milliseconds duration,
+                          const std::function<bool()>& is_done = nullptr) = 0;
+};
+
+// Returns a counter that fork() increments in the child. Unlike getpid(), it needs no system call.
+inline const uint64_t& get_fork_count() {
+    static uint64_t count = 0;
+    [[maybe_unused]] static const int result = pthread_atfork(nullptr, nullptr, [] { ++count; });
+    return count;
+}
+
 // Owns an assent_client_t and the callbacks of its outstanding calls and its watches.
 class Connection : public std::enable_shared_from_this<Connection> {
   public:
     Connection(assent_replica_t* replica, const std::string& group, const ClientOptions& options,
                const Description* description)
-        : description_(description) {
+        : description_(description), has_replica_(replica), group_(group), options_(options) {
         const assent_acks_t acks{options.acks.value_or(ASSENT_ACKS_MAJORITY),
                                  options.ack_nodes.data(), options.ack_nodes.size()};
         const assent_client_options_t converted = {sizeof converted,
@@ -126,19 +153,47 @@ class Connection : public std::enable_shared_from_this<Connection> {
                                                    options.acks ? &acks : nullptr};
         check(assent_client_open(&converted, &handle_));
     }
+    Connection(Simulation& simulation, const Description* description)
+        : description_(description), simulation_(&simulation) {}
     Connection(const Connection&) = delete;
-    ~Connection() { assent_client_close(handle_); }
+    // An inherited client is not closed, because its threads and locks belong to the parent.
+    ~Connection() {
+        delete successor_.load();
+        if (!is_inherited()) assent_client_close(handle_);
+    }
 
-    assent_client_t* handle() const { return handle_; }
+    // Returns this connection or, in a child of fork(), its replacement, which is opened on demand.
+    Connection& current() {
+        if (!is_inherited() || simulation_) return *this;
+        if (has_replica_)
+            throw NotDone("a child of fork() cannot use its parent's replica; open a new client");
+        if (!successor_) {
+            auto* opened =
+                new auto(std::make_shared<Connection>(nullptr, group_, options_, description_));
+            if (decltype(opened) none = nullptr; !successor_.compare_exchange_strong(none, opened))
+                delete opened;
+        }
+        return (*successor_)->current();
+    }
+
+    int fd() const { return simulation_ ? -1 : assent_client_get_fd(handle_); }
+    uint64_t id() const { return simulation_ ? simulation_->id() : assent_client_get_id(handle_); }
 
     template <typename R> R call(const Call& call) {
         const assent_call_t view = call.view();
         Waiter<R> waiter{description_};
-        check(assent_client_call_wait(handle_, &view, &Waiter<R>::receive, &waiter));
+        if (simulation_) {
+            simulation_->call(call, [&waiter](const assent_result_t& result) {
+                Waiter<R>::receive(&result, &waiter);
+            });
+        } else {
+            check(assent_client_call_wait(handle_, &view, &Waiter<R>::receive, &waiter));
+        }
         return waiter.take();
     }
 
     void join(std::chrono::milliseconds timeout) {
+        if (simulation_) return simulation_->join();
         Waiter<void> waiter{description_};
         check(assent_client_join(handle_, static_cast<uint32_t>(clamp_ms(timeout, 1)),
                                  &Waiter<void>::receive, &waiter));
@@ -149,6 +204,10 @@ class Connection : public std::enable_shared_from_this<Connection> {
         static_assert(std::is_invocable_v<Done&, Result<R>>,
                       "the callback must take an assent::Result of the method's result type");
         Pending* pending = add_pending(std::make_unique<PendingWith<R, Done>>(std::move(done)));
+        if (simulation_)
+            return simulation_->call_async(call, [pending](const assent_result_t& result) {
+                complete(&result, pending);
+            });
         const assent_call_t view = call.view();
         if (const cs_error_t error = assent_client_call(handle_, &view, &complete, pending);
             error != CS_OK) {
@@ -163,6 +222,15 @@ class Connection : public std::enable_shared_from_this<Connection> {
 
     template <typename R, typename Predicate>
     R wait_until(const Call& call, Predicate& is_wanted, std::chrono::milliseconds timeout) {
+        if (simulation_) {
+            std::optional<R> value;
+            simulation_->wait_for(timeout, [&] {
+                if (!is_wanted(std::as_const(value.emplace(this->call<R>(call))))) value.reset();
+                return value.has_value();
+            });
+            if (!value) throw_timeout(call, timeout);
+            return std::move(*value);
+        }
         using Clock = std::chrono::steady_clock;
         const Clock::time_point start = Clock::now();
         const assent_call_t view = call.view();
@@ -179,16 +247,13 @@ class Connection : public std::enable_shared_from_this<Connection> {
             }
             remaining =
                 timeout - std::chrono::ceil<std::chrono::milliseconds>(Clock::now() - start);
-            if (remaining.count() > 0) continue;
-            throw NotDone("the query '" + std::string(call.method) +
-                              "' did not return the expected result within " +
-                              std::to_string(timeout.count()) + " ms",
-                          124);
+            if (remaining.count() <= 0) throw_timeout(call, timeout);
         }
     }
 
     void dispatch(int timeout_ms) {
-        check(assent_client_dispatch(handle_, timeout_ms));
+        simulation_ ? simulation_->dispatch(timeout_ms)
+                    : check(assent_client_dispatch(handle_, timeout_ms));
         if (callback_error_) std::rethrow_exception(std::exchange(callback_error_, nullptr));
     }
 
@@ -238,6 +303,15 @@ class Connection : public std::enable_shared_from_this<Connection> {
         if (error != CS_OK) throw NotDone(assent_error_detail());
     }
 
+    [[noreturn]] static void throw_timeout(const Call& call, std::chrono::milliseconds timeout) {
+        throw NotDone("the query '" + std::string(call.method) +
+                          "' did not return the expected result within " +
+                          std::to_string(timeout.count()) + " ms",
+                      124);
+    }
+
+    bool is_inherited() const { return fork_count_ != initial_fork_count_; }
+
     Pending* add_pending(std::unique_ptr<Pending> owned) {
         const std::lock_guard lock(mutex_);
         Pending* pending = owned.get();
@@ -263,6 +337,7 @@ class Connection : public std::enable_shared_from_this<Connection> {
     }
 
     Watch add_watch(const Call& call, ResultCallback callback) {
+        if (simulation_) return simulation_->watch(call, std::move(callback));
         const assent_call_t view = call.view();
         uint64_t id = 0;
         // The lock makes a thread that already has the first result wait for the callback.
@@ -270,7 +345,8 @@ class Connection : public std::enable_shared_from_this<Connection> {
         check(assent_client_watch(handle_, &view, &report_change, this, &id));
         watches_[id] = std::move(callback);
         return Watch([connection = weak_from_this(), id] {
-            if (const auto self = connection.lock()) self->remove_watch(id);
+            if (const auto self = connection.lock(); self && !self->is_inherited())
+                self->remove_watch(id);
         });
     }
 
@@ -297,6 +373,16 @@ class Connection : public std::enable_shared_from_this<Connection> {
     }
 
     const Description* description_;
+    const bool has_replica_ = false;
+    const std::string group_{};
+    const ClientOptions options_{};
+    const uint64_t& fork_count_ = get_fork_count();
+    const uint64_t initial_fork_count_ = fork_count_;
+    // The replacement of an inherited connection. No lock protects it, because a lock could have
+    // been held during fork().
+    std::atomic<std::shared_ptr<Connection>*> successor_ = nullptr;
+    // Exactly one of these two pointers is set.
+    Simulation* simulation_ = nullptr;
     assent_client_t* handle_ = nullptr;
     // Protects `pending_` and `watches_`.
     std::mutex mutex_;
@@ -347,15 +433,20 @@ Client<T>::Client(assent_replica_t* replica, const std::string& group,
 }
 
 template <typename T>
+Client<T>::Client(detail::Simulation& simulation)
+    : connection_(std::make_shared<detail::Connection>(simulation, &detail::description_of<T>())) {}
+
+template <typename T>
 template <detail::MethodOf<T> M, typename... Arguments>
 detail::ResultOf<M> Client<T>::call(M method, const Arguments&... arguments) {
-    return connection_->call<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...));
+    return connection_->current().call<detail::ResultOf<M>>(
+        detail::make_call<T>(method, arguments...));
 }
 
 template <typename T>
 template <typename R, typename... Arguments>
 R Client<T>::call(const std::string& method, const Arguments&... arguments) {
-    return connection_->call<R>(
+    return connection_->current().call<R>(
         {method.c_str(), ASSENT_METHOD_UNSPECIFIED, detail::encode_untyped(arguments...)});
 }
 
@@ -365,36 +456,38 @@ detail::ResultOf<M> Client<T>::call_local(M query, const Arguments&... arguments
     static_assert(detail::Signature<M>::kIsQuery, "call_local() takes a const method");
     detail::Call call = detail::make_call<T>(query, arguments...);
     call.level = ASSENT_READ_LOCAL;
-    return connection_->call<detail::ResultOf<M>>(call);
+    return connection_->current().call<detail::ResultOf<M>>(call);
 }
 
 template <typename T>
 template <typename R, typename... Arguments>
 R Client<T>::call_local(const std::string& query, const Arguments&... arguments) {
-    return connection_->call<R>({query.c_str(), ASSENT_METHOD_QUERY,
-                                 detail::encode_untyped(arguments...), ASSENT_READ_LOCAL});
+    return connection_->current().call<R>({query.c_str(), ASSENT_METHOD_QUERY,
+                                           detail::encode_untyped(arguments...),
+                                           ASSENT_READ_LOCAL});
 }
 
 template <typename T>
 template <typename Done, detail::MethodOf<T> M, typename... Arguments>
 void Client<T>::call_async(Done done, M method, const Arguments&... arguments) {
-    connection_->call_async<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...),
-                                                 std::move(done));
+    connection_->current().call_async<detail::ResultOf<M>>(detail::make_call<T>(method,
+                                                                                arguments...),
+                                                           std::move(done));
 }
 
 template <typename T>
 template <typename R, typename Done, typename... Arguments>
 void Client<T>::call_async(Done done, const std::string& method, const Arguments&... arguments) {
-    connection_->call_async<R>({method.c_str(), ASSENT_METHOD_UNSPECIFIED,
-                                detail::encode_untyped(arguments...)},
-                               std::move(done));
+    connection_->current().call_async<R>({method.c_str(), ASSENT_METHOD_UNSPECIFIED,
+                                          detail::encode_untyped(arguments...)},
+                                         std::move(done));
 }
 
 template <typename T>
 template <detail::MethodOf<T> M, typename... Arguments>
 detail::ResultOf<M> Client<T>::call_idempotent(const std::string& key, M command,
                                                const Arguments&... arguments) {
-    return connection_->call<detail::ResultOf<M>>(
+    return connection_->current().call<detail::ResultOf<M>>(
         detail::make_idempotent_call<T>(key, command, arguments...));
 }
 
@@ -402,75 +495,70 @@ template <typename T>
 template <typename R, typename... Arguments>
 R Client<T>::call_idempotent(const std::string& key, const std::string& command,
                              const Arguments&... arguments) {
-    return connection_->call<R>(detail::Call{command.c_str(), ASSENT_METHOD_UNSPECIFIED,
-                                             detail::encode_untyped(arguments...)}
-                                    .with_key(key));
+    return connection_->current().call<R>(detail::Call{command.c_str(), ASSENT_METHOD_UNSPECIFIED,
+                                                       detail::encode_untyped(arguments...)}
+                                              .with_key(key));
 }
 
 template <typename T>
 template <typename Done, detail::MethodOf<T> M, typename... Arguments>
 void Client<T>::call_idempotent_async(const std::string& key, Done done, M command,
                                       const Arguments&... arguments) {
-    connection_->call_async<detail::ResultOf<M>>(detail::make_idempotent_call<T>(key, command,
-                                                                                 arguments...),
-                                                 std::move(done));
+    connection_->current().call_async<detail::ResultOf<M>>(
+        detail::make_idempotent_call<T>(key, command, arguments...), std::move(done));
 }
 
 template <typename T>
 template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
 Watch Client<T>::watch(Changed changed, M query, const Arguments&... arguments) {
-    return connection_->watch<detail::ResultOf<M>>(detail::make_watched_call<T>(query,
-                                                                                arguments...),
-                                                   std::move(changed));
+    return connection_->current().watch<detail::ResultOf<M>>(
+        detail::make_watched_call<T>(query, arguments...), std::move(changed));
 }
 
 template <typename T>
 template <typename R, typename Changed, typename... Arguments>
 Watch Client<T>::watch(Changed changed, const std::string& query, const Arguments&... arguments) {
-    return connection_->watch<R>({query.c_str(), ASSENT_METHOD_QUERY,
-                                  detail::encode_untyped(arguments...)},
-                                 std::move(changed));
+    return connection_->current().watch<R>({query.c_str(), ASSENT_METHOD_QUERY,
+                                            detail::encode_untyped(arguments...)},
+                                           std::move(changed));
 }
 
 template <typename T>
 template <typename Predicate, detail::MethodOf<T> M, typename... Arguments>
 detail::ResultOf<M> Client<T>::wait_until(Predicate is_wanted, std::chrono::milliseconds timeout,
                                           M query, const Arguments&... arguments) {
-    return connection_->wait_until<detail::ResultOf<M>>(detail::make_watched_call<T>(query,
-                                                                                     arguments...),
-                                                        is_wanted, timeout);
+    return connection_->current().wait_until<detail::ResultOf<M>>(
+        detail::make_watched_call<T>(query, arguments...), is_wanted, timeout);
 }
 
 template <typename T>
 template <typename R, typename Predicate, typename... Arguments>
 R Client<T>::wait_until(Predicate is_wanted, std::chrono::milliseconds timeout,
                         const std::string& query, const Arguments&... arguments) {
-    return connection_->wait_until<R>({query.c_str(), ASSENT_METHOD_QUERY,
-                                       detail::encode_untyped(arguments...)},
-                                      is_wanted, timeout);
+    return connection_->current().wait_until<R>({query.c_str(), ASSENT_METHOD_QUERY,
+                                                 detail::encode_untyped(arguments...)},
+                                                is_wanted, timeout);
 }
 
 template <typename T> void Client<T>::dispatch(std::chrono::milliseconds timeout) {
-    connection_->dispatch(detail::clamp_ms(timeout, 0));
+    connection_->current().dispatch(detail::clamp_ms(timeout, 0));
 }
 
 template <typename T> void Client<T>::wait() {
-    while (outstanding() > 0) connection_->dispatch(-1);
+    while (outstanding() > 0) connection_->current().dispatch(-1);
 }
 
-template <typename T> size_t Client<T>::outstanding() const { return connection_->outstanding(); }
-
-template <typename T> int Client<T>::fd() const {
-    return assent_client_get_fd(connection_->handle());
+template <typename T> size_t Client<T>::outstanding() const {
+    return connection_->current().outstanding();
 }
+
+template <typename T> int Client<T>::fd() const { return connection_->current().fd(); }
 
 template <typename T> void Client<T>::join(std::chrono::milliseconds timeout) {
-    connection_->join(timeout);
+    connection_->current().join(timeout);
 }
 
-template <typename T> uint64_t Client<T>::id() const {
-    return assent_client_get_id(connection_->handle());
-}
+template <typename T> uint64_t Client<T>::id() const { return connection_->current().id(); }
 
 }  // namespace assent
 

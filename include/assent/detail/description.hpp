@@ -22,6 +22,7 @@ namespace assent::detail {
 
 class Connection;
 class Server;
+class Simulation;
 
 // ---- The types in the signature of a method
 

@@ -10,6 +10,7 @@
 #include <chrono>
 #include <cstddef>
 #include <limits>
+#include <memory>
 #include <optional>
 #include <tuple>
 #include <type_traits>
@@ -190,6 +191,26 @@ template <typename E> void require_enumerator(E value) {
 
 template <typename T> void encode(Writer& writer, const T& value);
 
+// Encodes a part of a value. If that fails, adds the result of `name_place` to the message.
+template <typename T, typename NamePlace>
+void encode_part(Writer& writer, const T& part, const NamePlace& name_place) try {
+    detail::encode(writer, part);
+} catch (const EncodingError& error) {
+    // The path of a deeply nested value would displace the cause from the message.
+    constexpr int kMaxNamedDepth = 12;
+    if (writer.depth > kMaxNamedDepth) throw;
+    error.throw_within(name_place());
+}
+
+template <typename K> std::string name_key(const K& key, size_t position) {
+    if constexpr (String<K>) {
+        if (key.size() <= 64 && is_utf8(key)) return "key '" + key + "'";
+    } else if constexpr (Integer<K>) {
+        return "key " + std::to_string(+key);
+    }
+    return "element " + std::to_string(position);
+}
+
 // An element of an unordered container with the encoded bytes by which it is sorted.
 template <typename T> struct SortedElement {
     std::string key;
@@ -218,12 +239,16 @@ template <Unordered T> std::vector<SortedElement<T>> sort_elements(const T& cont
 
 template <typename T> void encode_container(Writer& writer, const T& container) {
     const Nesting nesting(writer.depth);
-    const auto encode_element = [&writer](const typename T::value_type& element) {
+    size_t position = 0;
+    const auto encode_element = [&writer, &position](const typename T::value_type& element) {
+        ++position;
         if constexpr (Map<T>) {
             detail::encode(writer, element.first);
-            detail::encode(writer, element.second);
+            detail::encode_part(writer, element.second,
+                                [&] { return detail::name_key(element.first, position); });
         } else {
-            detail::encode(writer, element);
+            detail::encode_part(writer, element,
+                                [&] { return "element " + std::to_string(position); });
         }
     };
     Map<T> ? writer.begin_map(container.size()) : writer.begin_array(container.size());
@@ -251,7 +276,13 @@ template <Variant T> void encode_variant(Writer& writer, const T& value) {
 
 template <typename T> void encode(Writer& writer, const T& value) {
     if constexpr (Converted<T>) {
-        detail::encode(writer, Converter<T>::encode(value));
+        try {
+            detail::encode(writer, Converter<T>::encode(value));
+        } catch (const std::bad_alloc&) {
+            throw;
+        } catch (const std::exception& error) {
+            throw EncodingError(error.what());
+        }
     } else if constexpr (Nil<T>) {
         writer.write_nil();
     } else if constexpr (Variant<T>) {
@@ -262,7 +293,12 @@ template <typename T> void encode(Writer& writer, const T& value) {
         std::apply(
             [&writer](const auto&... fields) {
                 [[maybe_unused]] auto name = kFieldNames<T>.begin();
-                ((writer.write_string(*name++), detail::encode(writer, fields)), ...);
+                [[maybe_unused]] const auto name_field = [&name] {
+                    return "field '" + std::string(*name) + "'";
+                };
+                ((writer.write_string(*name), detail::encode_part(writer, fields, name_field),
+                  ++name),
+                 ...);
             },
             Fields::tie(value));
     } else if constexpr (std::is_same_v<T, bool>) {
@@ -304,10 +340,59 @@ template <typename T> void encode(Writer& writer, const T& value) {
     }
 }
 
+// ---- Defaults
+
+// Returns whether a value contains the current time, in any unit from seconds to nanoseconds.
+inline bool contains_current_time(std::string_view encoded) {
+    const double now =
+        std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count();
+    for (Reader reader(encoded); !reader.rest().empty();) {
+        const Item item = reader.read();
+        const double number = item.type == Item::kFloat ? std::bit_cast<double>(item.number)
+                                                        : static_cast<double>(item.number);
+        for (const double unit : {1.0, 1e3, 1e6, 1e9})
+            if (number / unit > now - 10 && number / unit <= now + 1) return true;
+    }
+    return false;
+}
+
+// Returns the encoded fields of a new object. A field that cannot be encoded is empty.
+template <Struct T> std::vector<std::string> sample_fields() {
+    std::vector<std::string> values;
+    [[maybe_unused]] const auto add = [&values](const auto& field) {
+        Writer writer;
+        try {
+            detail::encode(writer, field);
+        } catch (const EncodingError&) {
+            writer.buffer().clear();
+        }
+        values.push_back(std::move(writer.buffer()));
+    };
+    if constexpr (std::is_default_constructible_v<T>)
+        std::apply([&](const auto&... fields) { (add(fields), ...); },
+                   Fields::tie(*std::make_unique<T>()));
+    values.resize(kFieldNames<T>.size());
+    return values;
+}
+
+// Returns the encoded default of each field, or an empty string if its initializer evidently is not
+// a constant. The values are fixed once per process and are part of the schema, through which the
+// runtime handles any remaining differences between replicas.
+template <Struct T> const std::vector<std::string>& defaults_of() {
+    static const std::vector<std::string> defaults = [] {
+        std::vector<std::string> first = sample_fields<T>();
+        const std::vector<std::string> second = sample_fields<T>();
+        for (size_t i = 0; i < first.size(); ++i)
+            if (first[i] != second[i] || contains_current_time(first[i])) first[i].clear();
+        return first;
+    }();
+    return defaults;
+}
+
 // ---- Decoding
 
 // Replaces `value` with the next value of the input. The fields of a struct that are absent from
-// the input keep their values. Throws EncodingError.
+// a result keep their values. Throws EncodingError.
 template <typename T> void decode(Reader& reader, T& value);
 
 template <Integer T> T decode_integer(Reader& reader) {
@@ -338,20 +423,38 @@ template <Floating T> T decode_floating(Reader& reader) {
     return static_cast<T>(value);
 }
 
-// Returns false, and reads nothing, if T has no field called `name`.
-template <Struct T> bool decode_field(Reader& reader, T& value, std::string_view name) {
-    return std::apply(
-        [&reader, name](auto&... fields) {
-            [[maybe_unused]] auto candidate = kFieldNames<T>.begin();
-            return ((*candidate++ == name && (detail::decode(reader, fields), true)) || ...);
+// Returns the position of the field called `name`. If T has no such field, reads nothing and
+// returns the number of fields.
+template <Struct T> size_t decode_field(Reader& reader, T& value, std::string_view name) {
+    size_t i = 0;
+    std::apply(
+        [&](auto&... fields) {
+            return ((kFieldNames<T>[i] == name ? (detail::decode(reader, fields), true)
+                                               : (++i, false)) ||
+                    ...);
         },
         Fields::tie(value));
+    return i;
+}
+
+// Overwrites the result of a field's initializer, which may differ between replicas.
+template <Struct T> void decode_default(const Reader& input, T& value, size_t position) try {
+    Reader reader(defaults_of<T>()[position]);
+    if (reader.rest().empty())
+        throw EncodingError(
+            "its initializer is not a constant, so the replicas would differ. Provide the value, "
+            "or make the initializer a constant");
+    reader.rejects_unknown_enumerators = input.rejects_unknown_enumerators;
+    detail::decode_field(reader, value, kFieldNames<T>[position]);
+} catch (const EncodingError& error) {
+    error.throw_within("the omitted field '" + std::string(kFieldNames<T>[position]) + "'");
 }
 
 // A result may have more or fewer fields than T. If it has both, a field was probably renamed, and
 // its default value must not pass for the result.
 template <Struct T> void decode_struct(Reader& reader, T& value) {
     const Nesting nesting(reader.depth);
+    std::array<bool, kFieldNames<T>.size()> is_given{};
     size_t known_count = 0;
     std::string_view unknown_name;
     for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
@@ -359,8 +462,9 @@ template <Struct T> void decode_struct(Reader& reader, T& value) {
         const FormerName* former =
             reader.former_names ? reader.former_names->find(&type_key<T>, name) : nullptr;
         try {
-            if (detail::decode_field(reader, value, former ? former->current : name)) {
-                ++known_count;
+            const size_t i = detail::decode_field(reader, value, former ? former->current : name);
+            if (i != is_given.size()) {
+                if (!std::exchange(is_given[i], true)) ++known_count;
                 continue;
             }
             if (reader.rejects_unknown_fields) throw EncodingError("the struct has no such field");
@@ -370,15 +474,9 @@ template <Struct T> void decode_struct(Reader& reader, T& value) {
             error.throw_within("field '" + std::string(name.substr(0, 64)) + "'");
         }
     }
-    // The default value of an omitted field need not be an enumerator.
-    if (reader.rejects_unknown_enumerators && known_count < kFieldNames<T>.size()) {
-        Writer writer;
-        writer.rejects_unknown_enumerators = true;
-        try {
-            detail::encode(writer, value);
-        } catch (const EncodingError& error) {
-            error.throw_within("an omitted field");
-        }
+    if (reader.rejects_unknown_fields && known_count != is_given.size()) {
+        for (size_t i = 0; i != is_given.size(); ++i)
+            if (!is_given[i]) detail::decode_default(reader, value, i);
     }
     if (!unknown_name.empty() && known_count < kFieldNames<T>.size())
         throw EncodingError("a field of " + std::string(name_class<T>()) +

@@ -54,6 +54,19 @@ inline void check_timer_result(cs_error_t error) {
 template <typename Rep, typename Period, detail::Method M, typename... Arguments>
 void Context::set_timer(std::string_view name, std::chrono::duration<Rep, Period> delay, M method,
                         const Arguments&... arguments) {
+    schedule(&assent_timer_set, name, detail::to_microseconds(delay), method, arguments...);
+}
+
+template <typename Rep, typename Period, detail::Method M, typename... Arguments>
+void Context::set_periodic_timer(std::string_view name, std::chrono::duration<Rep, Period> period,
+                                 M method, const Arguments&... arguments) {
+    schedule(&assent_timer_set_periodic, name, detail::to_microseconds(period), method,
+             arguments...);
+}
+
+template <typename M, typename... Arguments>
+void Context::schedule(decltype(&assent_timer_set) set, std::string_view name, uint64_t delay_us,
+                       M method, const Arguments&... arguments) {
     static_assert(!detail::Signature<M>::kIsQuery, "a timer cannot call a const method");
     const std::string bytes = detail::encode_for<M>(arguments...);
     const detail::MethodEntry* entry = description_.find(method);
@@ -67,9 +80,8 @@ void Context::set_timer(std::string_view name, std::chrono::duration<Rep, Period
     } catch (const detail::MalformedArguments& error) {
         throw std::invalid_argument("cannot set the timer: " + error.message);
     }
-    detail::check_timer_result(assent_timer_set(&values_, name.data(), name.size(),
-                                                detail::to_microseconds(delay), entry->name.c_str(),
-                                                bytes.data(), bytes.size()));
+    detail::check_timer_result(set(&values_, name.data(), name.size(), delay_us,
+                                   entry->name.c_str(), bytes.data(), bytes.size()));
 }
 
 inline bool Context::cancel_timer(std::string_view name) {

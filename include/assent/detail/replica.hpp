@@ -249,6 +249,7 @@ class StopAtSignal {
 }  // namespace detail
 
 template <typename T> bool Mastership<T>::wait_for(std::chrono::milliseconds duration) const {
+    if (simulation_) return simulation_->wait_for(duration);
     return detail::wait_unless_stopped(stop_token_, duration);
 }
 

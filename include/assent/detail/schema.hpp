@@ -97,10 +97,16 @@ class SchemaBuilder {
 
     SchemaNode describe_struct(const void* type, std::string_view name,
                                const std::string_view* field_names,
-                               const std::vector<size_t>& field_types) const {
+                               const std::vector<size_t>& field_types,
+                               const std::vector<std::string>& defaults) const {
+        constexpr size_t kMaxDefaultBytes = 4096;
         std::vector<SchemaNode> fields;
         for (size_t i = 0; i < field_types.size(); ++i) {
-            fields.push_back(make_field(field_names[i], field_types[i]).set("has_default", true));
+            fields.push_back(make_field(field_names[i], field_types[i])
+                                 .set("has_default", !defaults[i].empty()));
+            if (!defaults[i].empty() && defaults[i].size() <= kMaxDefaultBytes)
+                fields.back().set("default",
+                                  std::vector<uint8_t>(defaults[i].begin(), defaults[i].end()));
             if (const auto names = list_former_names(type, field_names[i]); !names.empty())
                 fields.back().set("was", names);
         }
@@ -142,7 +148,7 @@ class SchemaBuilder {
         } else if constexpr (Struct<T>) {
             using Tied = decltype(Fields::tie(std::declval<T&>()));
             return describe_struct(&type_key<T>, name_class<T>(), kFieldNames<T>.data(),
-                                   add_types(static_cast<Tied*>(nullptr)));
+                                   add_types(static_cast<Tied*>(nullptr)), defaults_of<T>());
         } else if constexpr (Integer<T>) {
             return make_node("int")
                 .set("min", int64_t{std::numeric_limits<T>::min()})

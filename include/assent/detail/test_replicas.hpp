@@ -66,7 +66,10 @@ class TestMachine {
   public:
     explicit TestMachine(const TestedType& type) : instance_(type.make_instance()) {
         instance_->topic_log = &topics;
-        check(assent_machine_create(&instance_->type(), instance_.get(), &handle_));
+        assent_machine_type_t callbacks = instance_->type();
+        callbacks.execute = &observe<&assent_machine_type_t::execute>;
+        callbacks.handle_event = &observe<&assent_machine_type_t::handle_event>;
+        check(assent_machine_create(&callbacks, instance_.get(), &handle_));
     }
     TestMachine(const TestMachine&) = delete;
     ~TestMachine() { assent_machine_destroy(handle_); }
@@ -90,6 +93,23 @@ class TestMachine {
         check(assent_machine_step(handle_, &step, &StepResult::receive, &result));
         return result;
     }
+
+    // The fields before and after a method that changed the state and then threw.
+    struct PartialChange {
+        assent_call_status_t status;
+        std::string before;
+        std::string after;
+    };
+
+    // Stores the first PartialChange of a machine for as long as it exists.
+    struct Observer {
+        explicit Observer(const TestMachine& observed) : machine(observed) { observer_ = this; }
+        Observer(const Observer&) = delete;
+        ~Observer() { observer_ = nullptr; }
+
+        const TestMachine& machine;
+        std::optional<PartialChange> change;
+    };
 
     assent_machine_position_t load_backup(const std::string& path, const std::string& group) {
         assent_machine_position_t position{};
@@ -119,6 +139,28 @@ class TestMachine {
         if (error != CS_OK) throw Fatal(assent_error_detail());
     }
 
+    // Each method is checked separately, because one step can run several timers or handlers.
+    template <auto kCallback, typename... Arguments>
+    static assent_call_status_t observe(void* instance, Arguments... arguments) {
+        const auto callback = static_cast<Instance*>(instance)->type().*kCallback;
+        if (!observer_ || observer_->change || observer_->machine.instance_.get() != instance)
+            return callback(instance, arguments...);
+        const auto before = observer_->machine.capture();
+        const assent_call_status_t status = callback(instance, arguments...);
+        if (status != ASSENT_CALL_REFUSED && status != ASSENT_CALL_FAILED) return status;
+        if (const auto after = observer_->machine.capture(); before && after && before != after)
+            observer_->change = {status, before->second, after->second};
+        return status;
+    }
+
+    // Returns nothing if the state cannot be saved, which the end of the step reports.
+    std::optional<std::pair<uint64_t, std::string>> capture() const noexcept try {
+        return std::pair(compute_digest(), encode_fields());
+    } catch (...) {
+        return std::nullopt;
+    }
+
+    static inline thread_local Observer* observer_ = nullptr;
     std::unique_ptr<Instance> instance_;
     assent_machine_t* handle_ = nullptr;
 };
@@ -130,6 +172,8 @@ struct TestCaller {
 };
 
 class TestReplicas {
+    friend class TestTask;
+
   public:
     // `old_type` is null unless one replica runs an earlier version.
     TestReplicas(const TestedType& type, const TestedType* old_type, uint64_t seed)
@@ -139,6 +183,9 @@ class TestReplicas {
         announce_versions();
     }
     TestReplicas(const TestReplicas&) = delete;
+
+    // Lets the master's task react to a write.
+    std::function<void()> after_write;
 
     uint64_t time_us() const { return time_us_; }
     void* object() const { return machines_[kReference]->object(); }
@@ -170,18 +217,20 @@ class TestReplicas {
                                 std::to_string(client) + (is_join ? " joined" : " left")));
     }
 
-    void advance(uint64_t duration_us) {
-        const uint64_t end_us = time_us_ + duration_us;
+    // Runs the next timers if they are due by `end_us`. Otherwise, sets the time and returns false.
+    bool advance_towards(uint64_t end_us) {
         uint64_t due_us = 0;
         const char* method = nullptr;
-        while (assent_machine_get_next_timer(machines_[kReference]->handle(), &due_us, &method) ==
-                   CS_OK &&
-               due_us <= end_us) {
+        if (assent_machine_get_next_timer(machines_[kReference]->handle(), &due_us, &method) ==
+                CS_OK &&
+            due_us <= end_us) {
             time_us_ = std::max(time_us_, due_us);
             throw_if_failed(
                 run_write(make_step(0, 0), std::string("the timer that calls ") + method));
+            return true;
         }
         time_us_ = end_us;
+        return false;
     }
 
     void restart_all() {
@@ -198,6 +247,7 @@ class TestReplicas {
         for (auto& machine : machines_) machine = upgrade_machine(source);
         announce_versions();
         repeat_watches(nullptr, ASSENT_RESULT_RESTORED);
+        if (after_write) after_write();
     }
 
     // check_versions() has already shown that the upgraded replica would equal the others.
@@ -366,30 +416,34 @@ class TestReplicas {
         return results;
     }
 
+    Results run_observed(const assent_step_t& step) {
+        TestMachine::Observer observer(*machines_[kReference]);
+        const Results results = run_on_all(step);
+        if (const auto& change = observer.change)
+            fail(change->status == ASSENT_CALL_REFUSED ? Divergence::kChangeBeforeRefusal
+                                                       : Divergence::kChangeBeforeFailure,
+                 compare_fields(change->before, change->after, "before", "after").text +
+                     ", and the result is " + results[kReference].print());
+        return results;
+    }
+
     StepResult run_write(const assent_step_t& step, const std::string& what) {
         const TestMachine& reference = *machines_[kReference];
-        const uint64_t digest_before = reference.compute_digest();
-        const std::string fields_before = reference.encode_fields();
         const std::string unlisted_before = type_.copy_unlisted_bytes(object());
         step_name_ = "step " + std::to_string(++step_count_) + ", " + what;
         ++index_;
 
-        const Results results = run_on_all(step);
+        const Results results = run_observed(step);
         const StepResult& result = results[kReference];
         const TopicLog notified = reference.topics;
         machines_[kRestarted] = machines_[kRestarted]->restart_as(type_);
         if (type_.copy_unlisted_bytes(object()) != unlisted_before) unlisted_change_ = step_name_;
 
-        // A refusal with an idempotency key changes the digest, because the result is kept.
-        if (step.call && result.status == ASSENT_CALL_REFUSED &&
-            (step.call->idempotency_key ? reference.encode_fields() != fields_before
-                                        : reference.compute_digest() != digest_before))
-            fail(Divergence::kChangeBeforeRefusal,
-                 compare_fields(fields_before, reference.encode_fields(), "before", "after").text);
         compare_replicas(results);
         if (old_machine_) check_versions(step, result);
         run_probes(step);
         repeat_watches(std::exchange(is_switching_, false) ? nullptr : &notified, 0);
+        if (after_write) after_write();
         return result;
     }
 
@@ -548,6 +602,10 @@ class TestReplicas {
             case Divergence::kChangeBeforeRefusal:
                 return "a change before a refusal. Changes are not undone, so check all conditions "
                        "first. Note that operator[] of a map inserts the key.";
+            case Divergence::kChangeBeforeFailure:
+                return "a change before an exception. Changes are not undone, so perform all work "
+                       "that can fail first. To repeat a timer despite failures, use "
+                       "Context::set_periodic_timer().";
             case Divergence::kVersion:
                 return "new behaviour while the old version still runs. Mark new commands with "
                        "since(), and change existing ones or use new fields only if "
@@ -561,10 +619,11 @@ class TestReplicas {
     }
 
     [[noreturn]] void fail(Divergence::Cause cause, const std::string& finding) {
-        const char* start = cause == Divergence::kChangeBeforeRefusal
-                                ? "the state changed in the refused "
-                            : cause == Divergence::kMissingNotify ? "a watch would miss "
-                                                                  : "the replicas diverged after ";
+        const char* start =
+            cause == Divergence::kChangeBeforeRefusal   ? "the state changed in the refused "
+            : cause == Divergence::kChangeBeforeFailure ? "the state changed in the failed "
+            : cause == Divergence::kMissingNotify       ? "a watch would miss "
+                                                        : "the replicas diverged after ";
         divergence_.emplace(cause, start + step_name_ + ": " + finding + ".\nThe likely cause is " +
                                        explain(cause));
         throw *divergence_;

@@ -33,6 +33,29 @@ class Store:
     masters: list[tuple[int, int]] = field(default_factory=list)
     departed: set[int] = field(default_factory=set)
     last_departure: str = ""
+    owners: dict[str, str] = field(default_factory=dict)
+    ticks: int = 0
+
+    @command
+    def set_owner(self, name: str, owner: str | None = f"process {os.getpid()}") -> None:
+        """Has two mistakes: the default differs between replicas, and None is not a str."""
+        self.owners[name] = owner
+
+    @command
+    def start_ticking(self, context: Context) -> None:
+        context.set_periodic_timer("tick", 0.1, Store.tick)
+
+    @command(internal=True)
+    def tick(self) -> None:
+        self.ticks += len(self.owners["clock"])
+
+    @query
+    def count_ticks(self) -> int:
+        return self.ticks
+
+    @query
+    def print_owners(self) -> str:
+        return repr(self.owners)
 
     @command(validate=check_key)
     def put(self, key: str, value: bytes) -> int:

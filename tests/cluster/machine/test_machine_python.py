@@ -5,6 +5,8 @@ parts that need no daemon.
 import asyncio
 import concurrent.futures
 import importlib
+import json
+import multiprocessing
 import os
 import re
 import shutil
@@ -266,3 +268,59 @@ os._exit(0)"""
         assert client.call(Store.put, "later", b"") == 3
         for process in service.by_node.values():
             wait_for(lambda p=process: "was skipped" in read_log(p), 20, "the warning")
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(180)
+def test_mistakes_survive_snapshot_and_restore():
+    with Cluster(assent=STEADY_MASTER + SETTINGS) as cluster, start_service(cluster) as service:
+        am, module = import_modules(cluster)
+        Store = module.Store
+        cluster.start()
+        service.wait_healthy()
+        follower = cluster.others(cluster.wait_master().node)[0]
+        client = am.Client(Store, "kv", address=follower.unix_socket, timeout=TIMEOUT_S)
+        client.join()
+        client.call(Store.start_ticking)
+
+        def call_and_close():
+            with client:
+                client.call(Store.set_owner, "backup", None)
+
+        child = multiprocessing.get_context("fork").Process(target=call_and_close)
+        child.start()
+        child.join(2 * TIMEOUT_S)
+        assert child.exitcode == 0
+        process = service.by_node[follower.node]
+        wait_for(lambda: "tick failed" in read_log(process), 20, "the timer's failure")
+        client.call(Store.set_owner, "clock")
+        owners = client.call(Store.print_owners)
+        client.close()
+
+        def check_replicas():
+            service.wait_healthy()
+            for host in cluster:
+                with am.Client(Store, "kv", address=host.unix_socket, timeout=TIMEOUT_S) as local:
+                    ticks = local.call(Store.count_ticks)
+                    wait_for(lambda: local.call_local(Store.count_ticks) > ticks, 20, "a tick")
+                    assert local.call_local(Store.print_owners) == owners
+
+        check_replicas()
+        dump = json.loads(follower.ctl("machine", "dump", as_json=False).out)
+        assert dump["state"]["owners"]["backup"] == {"wrong_type": ["NoneType", None]}
+        assert dump["timers"]["tick"]["period_us"] == 100_000
+        process.kill()
+        shutil.rmtree(service.store[follower.node])
+        process.start()
+        check_replicas()
+        backup = cluster[1].back_up()
+        cluster[1].restore(backup)
+        check_replicas()
+
+        os.environ["PATH"] += ":" + os.path.dirname(cluster.build.program("assentctl"))
+        testing = importlib.import_module("assent.machine.testing")
+        kit = testing.TestCluster(Store)
+        kit.load_backup(backup)
+        kit.advance(1)
+        assert kit.call(Store.print_owners) == owners
+        pytest.raises(testing.Divergence, kit.call, Store.set_owner, "another", None)

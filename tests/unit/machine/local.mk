@@ -3,6 +3,7 @@ check_PROGRAMS += tests/unit/machine/test_machine_cpp
 nodist_tests_unit_machine_test_machine_cpp_SOURCES = tests/unit/machine/test_machine_cpp.parts.cc
 EXTRA_tests_unit_machine_test_machine_cpp_SOURCES = tests/unit/machine/test_machine_kit.cc \
 	tests/unit/machine/test_machine_methods.cc tests/unit/machine/test_machine_upgrades.cc \
+	tests/unit/machine/test_machine_mistakes.cc \
 	examples/allocator/pool_test.cc
 tests_unit_machine_test_machine_cpp_LDADD = src/libassent/libassent.la $(GTEST_LIBS)
 

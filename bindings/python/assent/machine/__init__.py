@@ -21,7 +21,7 @@ from assent import Error
 from ._client import AsyncClient, Client
 from ._codec import was
 from ._context import Context, Member
-from ._definition import Event, command, on_event, on_upgrade, query
+from ._definition import Event, command, on_event, on_load, on_upgrade, query
 from ._errors import (
     CallError,
     Failed,
@@ -64,6 +64,7 @@ __all__ = [
     "Watch",
     "command",
     "on_event",
+    "on_load",
     "on_upgrade",
     "query",
     "register_type",

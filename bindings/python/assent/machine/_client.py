@@ -8,7 +8,6 @@ import functools
 import itertools
 import os
 import threading
-import time
 from contextlib import suppress
 from typing import Any, Callable, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
@@ -30,6 +29,8 @@ _Self = TypeVar("_Self", bound="Connection[Any]")
 _CALL_SIZE = ctypes.sizeof(_native.Call)
 # Reading a member of an enumeration takes as long as calling a function.
 _INTERNAL, _RESULT = Kind.INTERNAL, Use.RESULT
+# Signal handlers and close() in other threads wait for the library, so each wait there is short.
+_WAIT_MS = 100
 
 
 class Request:
@@ -269,12 +270,12 @@ class Caller(Generic[_S]):
 
         Raises the errors of the query, or NotDone with the exit code 124 after `timeout` seconds.
         """
-        deadline = time.monotonic() + timeout
         with self.watch(method, *args, **kwargs) as watch:
-            while change := watch.get(deadline - time.monotonic()):
+            deadline = watch._clock() + timeout
+            while change := watch.get(deadline - watch._clock()):
                 if is_wanted(change.value):
                     return change.value
-                if time.monotonic() > deadline:
+                if watch._clock() > deadline:
                     break
         raise _make_timeout_error(method, timeout)
 
@@ -333,6 +334,9 @@ class Connection(Generic[_S]):
             fencing_number=fencing_number,
             acks=None if acks is None else ctypes.pointer(assent._acks(acks)),
         )
+        self._options = options
+        # Each child of fork() has its own lock, because it may inherit a lock that is held.
+        self._reopen_locks: dict[int, threading.RLock] = {}
         if replica is None:
             self._open(options)
         else:
@@ -347,13 +351,29 @@ class Connection(Generic[_S]):
     @property
     def id(self) -> int:
         """The number that Context.sender has in this client's commands."""
+        if os.getpid() != self._process:
+            self._require_open()
         return self._id
 
     def _require_open(self) -> None:
-        if os.getpid() != self._process:
-            raise NotDone("a child of fork() cannot use its parent's client; open a new client")
         if self._is_closing:
             raise NotDone("the client is closed")
+        if os.getpid() != self._process:
+            self._reopen()
+
+    def _reopen(self) -> None:
+        """Replaces the handle in a child of fork(). The inherited handle is not freed, because its
+        threads and locks belong to the parent.
+        """
+        if self._replica is not None or isinstance(self, AsyncClient):
+            raise NotDone(
+                "a child of fork() cannot use its parent's replica or event loop; open a new client"
+            )
+        with self._reopen_locks.setdefault(os.getpid(), threading.RLock()):
+            if os.getpid() != self._process:
+                self._changed, self._user_count = threading.Condition(), 0
+                self._open(self._options)
+                self._process = os.getpid()
 
     def _use_handle(self, function: Callable[..., _R], *arguments: Any) -> _R:
         self._require_open()  # In a child of fork(), the lock may never be released.
@@ -367,13 +387,37 @@ class Connection(Generic[_S]):
                 self._user_count -= 1
                 self._changed.notify_all()
 
-    def _wait_for_reply(self, handle: int, function: Any, argument: Any) -> Reply:
-        error, reply = _native.call_for_reply(function, handle, argument)
-        if error != assent.ErrorCode.OK:
-            raise NotDone(_native.get_error_detail())
-        if reply is None:
-            raise OutcomeUnknown("the result was lost, because copying it raised an exception")
-        return reply
+    def _wait_for_reply(self, begin: Any, argument: Any) -> Reply:
+        """Starts a call or a join with `begin`. The main thread runs signal handlers meanwhile."""
+        ticket = ctypes.c_uint64()
+        reply: Reply | None = None
+        wait_ms = _WAIT_MS if threading.current_thread() is threading.main_thread() else -1
+
+        def wait(handle: int) -> Reply | None:
+            if not ticket.value and begin(handle, argument, ticket) != assent.ErrorCode.OK:
+                raise NotDone(_native.get_error_detail())
+            error, reply = _native.call_for_reply(
+                self._library.client_finish, handle, ticket, wait_ms
+            )
+            if reply is None and error == assent.ErrorCode.OK:
+                raise OutcomeUnknown("the result was lost, because copying it raised an exception")
+            if reply is None and error != assent.ErrorCode.TIMEOUT:
+                raise OutcomeUnknown(_native.get_error_detail())
+            return reply
+
+        try:
+            while reply is None:
+                # Signals are deferred around _use_handle(), because a handler may close the client.
+                reply = _native.call_deferring_signals(self._use_handle, wait)
+            return reply
+        except NotDone:
+            if ticket.value:
+                raise OutcomeUnknown("the client was closed before the call returned") from None
+            raise
+        finally:
+            if reply is None and ticket.value:
+                with suppress(NotDone):
+                    self._use_handle(self._library.client_abandon, ticket)
 
     def _start_watch(self, request: Request, callback: Any) -> int:
         watch = ctypes.c_uint64()
@@ -388,18 +432,16 @@ class Connection(Generic[_S]):
 
     def _join(self, timeout: float) -> None:
         timeout_ms = _native.to_milliseconds(timeout)
-        # Signals are deferred around _use_handle(), because a handler may close the client.
-        reply = _native.call_deferring_signals(
-            self._use_handle, self._wait_for_reply, self._library.client_join, timeout_ms
-        )
+        reply = self._wait_for_reply(self._library.client_join_begin, timeout_ms)
         if reply.status != Status.OK:
             raise make_error(reply, None)
 
     def close(self) -> None:
-        """Waits for the blocking calls of other threads and frees the client. A member takes up to
-        a second to report its departure.
+        """Waits for the blocking calls of other threads and frees the client. A call in the main
+        thread raises OutcomeUnknown instead. A member takes up to a second to report its departure.
         """
         if self._handle is None or os.getpid() != self._process:
+            self._is_closing = True
             return
         with self._changed:
             self._is_closing = True
@@ -424,25 +466,36 @@ class Connection(Generic[_S]):
 
 
 class Client(Connection[_S], Caller[_S]):
-    """Calls the methods of a state machine and waits for the results. Any thread may use it."""
+    """Calls the methods of a state machine and waits for the results. Any thread may use it.
+
+    In a child of fork(), the client reconnects with a new ID, and without the parent's membership
+    and watches. If a signal handler interrupts a call with an exception, the command may still run.
+    """
 
     def _perform(self, request: Request) -> Any:
-        reply = _native.call_deferring_signals(
-            self._use_handle, self._wait_for_reply, self._library.client_call_wait, request.call
+        library = self._library
+        begin = (
+            library.client_call_begin if self._replica else library.client_call_begin_keeping_lock
         )
-        return request.decode(reply)
+        return request.decode(self._wait_for_reply(begin, request.call))
 
     def _watch(self, request: Request) -> Watch[Any]:
-        watch = self._start_watch(request, _native.ResultFn(0))
-        cancel = functools.partial(self._stop_watch, watch)
-        return Watch(request.decode, cancel, functools.partial(self._fetch_change, watch))
+        watch, process = self._start_watch(request, _native.ResultFn(0)), os.getpid()
 
-    def _fetch_change(self, watch: int, timeout: float) -> Reply | None:
+        def cancel() -> None:
+            if os.getpid() == process:
+                self._stop_watch(watch)
+
+        return Watch(request.decode, cancel, functools.partial(self._fetch_change, watch, process))
+
+    def _fetch_change(self, watch: int, process: int, timeout: float) -> Reply | None:
+        if os.getpid() != process:
+            raise NotDone("a child of fork() cannot use its parent's watch; start a new watch")
         wait = functools.partial(_native.call_for_reply, self._library.client_watch_wait)
         reply: Reply | None
         try:
             error, reply = _native.call_deferring_signals(
-                self._use_handle, wait, watch, round(timeout * 1000)
+                self._use_handle, wait, watch, round(min(timeout * 1000, _WAIT_MS))
             )
         except NotDone:
             if self._is_closing:

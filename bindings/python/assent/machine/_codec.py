@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import contextvars
+import copy
 import dataclasses
 import enum
 import functools
@@ -15,11 +16,13 @@ import sys
 import threading
 import types
 import typing
-from collections import deque
+from collections import Counter, deque
 from typing import Any, Callable, Iterable
 
 import msgpack  # type: ignore[import]
 
+from ._defaults import is_constant
+from ._mistyped import SCALARS, rebuild, take_apart
 from ._types import Conversion, conversions
 
 _PIECE_BYTES = 1 << 16
@@ -28,6 +31,12 @@ _MAX_UNSCANNED_BYTES = 2048
 _FORMER_NAMES = "assent_former_names"
 # The names that std::variant gives to the corresponding types of C++.
 _TIME_TAGS = {"datetime": "time", "timedelta": "duration"}
+# The author has not registered any type when this module is imported.
+_IMMUTABLE = frozenset((*SCALARS, *conversions))
+_MAX_RECORDED_DEFAULT_BYTES = 4096
+# The extension type of a value in the state that does not match its type hint.
+_MISTYPED = 2
+_MAX_MISTYPED_DEPTH = 16
 # The extension type of an integer in the state that needs more than 64 bits.
 _BIG_INTEGER = 1
 # Set while a result with the flag RESULT_FROM_NEWER_VERSION is being decoded.
@@ -57,6 +66,8 @@ class Mismatch(Exception):
         super().__init__(problem)
         self.problem = problem
         self.path = ""
+        # Whether the value cannot be saved as a value of the wrong type either.
+        self.is_final = False
 
     def within(self, step: str) -> Mismatch:
         self.path = step + self.path
@@ -81,10 +92,14 @@ def _pack_big_integer(value: int) -> Any:
     return msgpack.ExtType(_BIG_INTEGER, data)
 
 
+class _MistypedData(bytes):
+    """The contents of the extension _MISTYPED."""
+
+
 def _unpack_extension(code: int, data: bytes) -> Any:
     if code == _BIG_INTEGER:
         return int.from_bytes(data, "big", signed=True)
-    return msgpack.ExtType(code, data)
+    return _MistypedData(data) if code == _MISTYPED else msgpack.ExtType(code, data)
 
 
 class _Packers(threading.local):
@@ -97,11 +112,29 @@ class _Packers(threading.local):
 packers = _Packers()
 
 
+class Tolerance:
+    """Lets a Writer save values of the wrong type, and counts them by their classes."""
+
+    def __init__(self, limits: Counter[type] | None = None) -> None:
+        self.counts: Counter[type] = Counter()
+        self._limits = limits
+
+    def admit(self, cls: type) -> bool:
+        self.counts[cls] += 1
+        return self._limits is None or self.counts[cls] <= self._limits[cls]
+
+
 class Writer:
     """Collects encoded bytes. With a `sink`, passes them on in pieces of about 64 KiB."""
 
-    def __init__(self, use: Use, sink: Callable[[bytes], None] | None = None) -> None:
+    def __init__(
+        self,
+        use: Use,
+        sink: Callable[[bytes], None] | None = None,
+        tolerance: Tolerance | None = None,
+    ) -> None:
         self.buffer = bytearray()
+        self.tolerance = tolerance
         self.limit = _PIECE_BYTES if sink else sys.maxsize
         self._sink = sink
         if use is Use.STATE:
@@ -154,13 +187,19 @@ class SchemaBuilder:
 
 
 class Codec:
-    """Converts the values of one type. The conversions raise Mismatch."""
+    """Converts the values of one type. The conversions raise Mismatch.
+
+    write() raises a Mismatch that is not final only before it has written anything, so that the
+    enclosing codec can write the value with write_mistyped() instead.
+    """
 
     name = ""
     is_hashable = True
     # The class of the values, and the name under which a union stores them.
     cls: Any = object
     tag = ""
+    # The number of enclosing containers that have no type hint.
+    depth = 0
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
         return {"kind": self.tag}
@@ -176,6 +215,75 @@ class Codec:
         out = Writer(use)
         self.write(value, out)
         return bytes(out.buffer)
+
+    def write_mistyped(self, value: Any, out: Writer, error: Mismatch, step: str) -> None:
+        """Writes a value for which write() has raised `error`, or raises that error with `step`."""
+        parts = None
+        if out.tolerance and not error.is_final and out.tolerance.admit(type(value)):
+            parts = take_apart(value, self.as_dict()._item.cls)
+        try:
+            if parts is None:
+                raise error
+            contents, inner = parts[0], Writer(_STATE, tolerance=out.tolerance)
+            pack = inner.packer.pack
+            inner.buffer += inner.packer.pack_array_header(1 + len(parts))
+            inner.buffer += pack(type(value).__name__)
+            if type(contents) is list:
+                codec = self.as_list()
+                codec._is_set = type(value) in (set, frozenset)
+                codec.write(contents, inner)
+            else:
+                (self.as_dict() if type(contents) is dict else _Plain(0)).write(contents, inner)
+        except Mismatch as final:
+            final.is_final = True
+            raise final.within(step) from None
+        data = b"".join([inner.buffer, *map(pack, parts[1:])])
+        out.buffer += pack(msgpack.ExtType(_MISTYPED, data))
+
+    def read_mistyped(self, data: Any, error: Mismatch, step: str) -> Any:
+        """Reads data for which read() has raised `error`, or raises that error with `step`."""
+        try:
+            if type(data) is not _MistypedData or error.is_final:
+                raise error
+            name, contents, *details = parse(data, _STATE)
+            if type(contents) in (tuple, list):
+                codec = self.as_list() if type(contents) is tuple else self.as_dict()
+                contents = codec.read(contents)
+            return rebuild(name, self.as_dict()._item.cls, contents, *details)
+        except Mismatch as final:
+            raise final.within(step) from None
+        except (ValueError, TypeError, LookupError, ArithmeticError, AttributeError) as cause:
+            problem = f"cannot restore a value of the wrong type: {cause!r:.200}"
+            raise Mismatch(problem).within(step) from None
+
+    def as_list(self) -> _Collection:
+        """Returns a new codec for the elements of a sequence or a set of the wrong type."""
+        return _Collection(list, _Plain(self.depth + 1), _STATE)
+
+    def as_dict(self) -> _Dict:
+        """Returns the codec for the entries of a mapping of the wrong type."""
+        return _Dict(_Plain(self.depth + 1), _Plain(self.depth + 1), _STATE)
+
+
+class _Plain(Codec):
+    """A part of a value of the wrong type, for which no type hint exists."""
+
+    name = "built-in value"
+
+    def __init__(self, depth: int) -> None:
+        self.depth = depth
+
+    def write(self, value: Any, out: Writer) -> None:
+        out.buffer += out.packer.pack(self.read(value))
+
+    def read(self, data: Any) -> Any:
+        if type(data) in SCALARS:
+            return data
+        error = _wrong_value("a built-in value", data)
+        if self.depth > _MAX_MISTYPED_DEPTH:
+            error = Mismatch("a value of the wrong type is nested too deeply")
+            error.is_final = True
+        raise error
 
 
 class _Scalar(Codec):
@@ -288,7 +396,10 @@ class _Union(Codec):
         if codec is None:
             raise _wrong_value(self.name, value)
         out.buffer += out.packer.pack_map_header(1) + out.packer.pack(codec.tag)
-        codec.write(value, out)
+        try:
+            codec.write(value, out)
+        except Mismatch as error:
+            codec.write_mistyped(value, out, error, "")
 
     def read(self, data: Any) -> Any:
         if type(data) is not list or len(data) != 1 or type(data[0][0]) is not str:
@@ -296,7 +407,10 @@ class _Union(Codec):
         tag, item = data[0]
         if tag not in self._by_tag:
             raise Mismatch(f"{self.name} has no alternative {tag!r:.40}")
-        return self._by_tag[tag].read(item)
+        try:
+            return self._by_tag[tag].read(item)
+        except Mismatch as error:
+            return self._by_tag[tag].read_mistyped(item, error, "")
 
 
 class _Optional(Codec):
@@ -316,6 +430,36 @@ class _Optional(Codec):
 
     def read(self, data: Any) -> Any:
         return None if data is None else self._inner.read(data)
+
+    def as_list(self) -> _Collection:
+        return self._inner.as_list()
+
+    def as_dict(self) -> _Dict:
+        return self._inner.as_dict()
+
+
+class _Literal(Codec):
+    def __init__(self, values: list[Any]) -> None:
+        self.name = f"Literal{values}"
+        if {type(value) for value in values} not in ({int}, {str}):
+            raise TypeError(f"the values of {self.name} must be all integers or all strings")
+        self.cls, self._values = type(values[0]), dict.fromkeys(values)
+        self.tag = self.cls.__name__
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"kind": "enum", "values": [{"name": str(v), "value": v} for v in self._values]}
+
+    def write(self, value: Any, out: Writer) -> None:
+        if type(value) is not self.cls:
+            raise _wrong_value(self.name, value)
+        out.buffer += out.packer.pack(self.read(value))
+
+    def read(self, data: Any) -> Any:
+        if type(data) is not self.cls:
+            raise _wrong_data(self.name, data)
+        if data not in self._values:
+            raise Mismatch(f"{data!r:.40} is not a value of {self.name}")
+        return data
 
 
 class _Enum(Codec):
@@ -372,25 +516,32 @@ class _Collection(Codec):
         if self._keeps_maxlen and value.maxlen is not None:
             out.buffer += out.packer.pack_map_header(1) + out.packer.pack(value.maxlen)
         out.buffer += out.packer.pack_array_header(len(value))
-        for position, item in enumerate(self._encode_sorted(value) if self._is_set else value):
+        for position, item in enumerate(self._encode_sorted(value, out) if self._is_set else value):
             if self._is_set:
                 out.buffer += item
             else:
                 try:
                     self._element.write(item, out)
                 except Mismatch as error:
-                    raise error.within(f"[{position}]")
+                    self._element.write_mistyped(item, out, error, f"[{position}]")
             if len(out.buffer) > out.limit:
                 out.flush()
 
-    def _encode_sorted(self, items: Iterable[Any]) -> list[bytes]:
-        scratch, encoded = Writer(self._use), []
+    def as_list(self) -> _Collection:
+        return _Collection(list, self._element, _STATE)
+
+    def _encode_sorted(self, items: Iterable[Any], out: Writer) -> list[bytes]:
+        scratch, encoded = Writer(self._use, tolerance=out.tolerance), []
         for item in items:
             try:
-                self._element.write(item, scratch)
-            except Mismatch:
+                try:
+                    self._element.write(item, scratch)
+                except Mismatch as error:
+                    self._element.write_mistyped(item, scratch, error, "")
+            except Mismatch as error:
                 # Details would depend on the order of the set, which differs between replicas.
-                raise Mismatch(f"an element is not a valid {self._element.name}") from None
+                error.path, error.problem = "", f"an element is not a valid {self._element.name}"
+                raise
             encoded.append(bytes(scratch.buffer))
             scratch.buffer.clear()
         return sorted(encoded)
@@ -401,11 +552,11 @@ class _Collection(Codec):
         if type(data) is not tuple:
             raise _wrong_data(self.name, data)
         items = []
-        try:
-            for item in data:
+        for item in data:
+            try:
                 items.append(self._element.read(item))
-        except Mismatch as error:
-            raise error.within(f"[{len(items)}]")
+            except Mismatch as error:
+                items.append(self._element.read_mistyped(item, error, f"[{len(items)}]"))
         return items if self.cls is list else self.cls(items)
 
 
@@ -432,18 +583,18 @@ class _Tuple(Codec):
             try:
                 element.write(value[position], out)
             except Mismatch as error:
-                raise error.within(f"[{position}]")
+                element.write_mistyped(value[position], out, error, f"[{position}]")
 
     def read(self, data: Any) -> Any:
         if type(data) is not tuple:
             raise _wrong_data(self.name, data)
         self._check_length(data)
         items = []
-        try:
-            for element, item in zip(self._elements, data):
+        for element, item in zip(self._elements, data):
+            try:
                 items.append(element.read(item))
-        except Mismatch as error:
-            raise error.within(f"[{len(items)}]")
+            except Mismatch as error:
+                items.append(element.read_mistyped(item, error, f"[{len(items)}]"))
         return tuple(items)
 
 
@@ -462,7 +613,11 @@ class _Dict(Codec):
 
     @staticmethod
     def _describe_key(key: Any) -> str:
-        return f"[{key!r:.40}]" if type(key) is str else "[...]"
+        is_small = type(key) is int and key.bit_length() <= 64
+        return f"[{key!r:.40}]" if type(key) is str or is_small else "[...]"
+
+    def as_dict(self) -> _Dict:
+        return self
 
     def write(self, value: Any, out: Writer) -> None:
         _check_class(self, dict, value, self._use)
@@ -470,9 +625,12 @@ class _Dict(Codec):
         for key, item in value.items():
             try:
                 self._key.write(key, out)
+            except Mismatch as error:
+                self._key.write_mistyped(key, out, error, self._describe_key(key))
+            try:
                 self._item.write(item, out)
             except Mismatch as error:
-                raise error.within(self._describe_key(key))
+                self._item.write_mistyped(item, out, error, self._describe_key(key))
             if len(out.buffer) > out.limit:
                 out.flush()
 
@@ -482,9 +640,13 @@ class _Dict(Codec):
         result = {}
         for key, item in data:
             try:
-                result[self._key.read(key)] = self._item.read(item)
+                decoded = self._key.read(key)
             except Mismatch as error:
-                raise error.within(self._describe_key(key))
+                decoded = self._key.read_mistyped(key, error, self._describe_key(key))
+            try:
+                result[decoded] = self._item.read(item)
+            except Mismatch as error:
+                result[decoded] = self._item.read_mistyped(item, error, self._describe_key(key))
         if len(result) < len(data) and self._use is Use.ARGUMENT:
             raise Mismatch("the map has a duplicate key")
         return result
@@ -498,7 +660,7 @@ class Record(Codec):
             raise TypeError(f"{cls.__name__} contains itself; store such objects in a dict by ID")
         self.name = cls.__name__
         self.cls, self._use = cls, use
-        self._fields = dataclasses.fields(cls)
+        self._fields = self._list_fields()
         self.tag = vars(cls).get("ASSENT_NAME", cls.__name__)
         self._dropped_names = getattr(cls, "DROPPED", ())
         if isinstance(self._dropped_names, str):
@@ -519,14 +681,61 @@ class Record(Codec):
             codec.is_hashable for codec in self._codecs.values()
         )
 
+    def _list_fields(self) -> list[dataclasses.Field[Any]]:
+        return list(dataclasses.fields(self.cls))
+
+    @functools.cached_property
+    def _defaults(self) -> dict[str, Any]:
+        """The constant defaults. They are fixed once and are part of the schema, through which the
+        runtime handles those that each process has computed differently at import time.
+        """
+        defaults = {}
+        for field in self._fields:
+            factory: Any = field.default_factory
+            if field.default is not dataclasses.MISSING:
+                defaults[field.name] = field.default
+            elif factory is not dataclasses.MISSING and is_constant(factory):
+                defaults[field.name] = factory()
+        return defaults
+
+    @functools.cached_property
+    def _encoded_defaults(self) -> dict[str, bytes]:
+        encoded = {}
+        for name, value in self._defaults.items():
+            with contextlib.suppress(Mismatch):
+                encoded[name] = self._codecs[name].encode(value, self._use)
+        return encoded
+
+    def _describe_default(self, name: str) -> dict[str, Any]:
+        encoded = self._encoded_defaults.get(name)
+        if encoded and len(encoded) <= _MAX_RECORDED_DEFAULT_BYTES:
+            return {"has_default": True, "default": encoded}
+        return {"has_default": name in self._defaults}
+
+    def make_default(self, name: str) -> Any:
+        """Returns the value for a missing field. Raises Mismatch unless its default is constant."""
+        if name not in self._defaults:
+            raise Mismatch(
+                f"the field '{name}' of {self.name} is missing, and has no constant default on "
+                "which all replicas would agree"
+            )
+        if self._use is not _STATE and name in self._encoded_defaults:
+            # The value must equal that of a replica whose runtime has inserted these bytes.
+            return self._codecs[name].read(parse(self._encoded_defaults[name], self._use))
+        value = self._defaults[name]
+        if type(value) in _IMMUTABLE:
+            return value
+        return (
+            value.copy() if type(value) in (list, dict, set) and not value else copy.deepcopy(value)
+        )
+
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
         fields = [
             {
                 "name": field.name,
                 "type": schema.add(self._codecs[field.name]),
                 "was": list(field.metadata.get(_FORMER_NAMES, ())),
-                "has_default": field.default is not dataclasses.MISSING
-                or field.default_factory is not dataclasses.MISSING,
+                **self._describe_default(field.name),
             }
             for field in self._fields
         ]
@@ -541,7 +750,15 @@ class Record(Codec):
             try:
                 codec.write(getattr(value, name), out)
             except Mismatch as error:
-                raise error.within(f".{name}")
+                codec.write_mistyped(getattr(value, name), out, error, f".{name}")
+            except AttributeError as cause:
+                missing = Mismatch(str(cause))
+                missing.is_final = True
+                raise missing.within(f".{name}") from None
+
+    def _find_missing(self, values: dict[str, Any]) -> str | None:
+        """Returns a field that every value has, but that `values` lacks."""
+        return next((name for name in self._codecs if name not in values), None)
 
     def read_fields(self, data: Any) -> dict[str, Any]:
         """Returns the values of the known fields that `data` contains."""
@@ -556,41 +773,104 @@ class Record(Codec):
                 try:
                     values[name] = self._codecs[name].read(item)
                 except Mismatch as error:
-                    raise error.within(f".{name}")
+                    values[name] = self._codecs[name].read_mistyped(item, error, f".{name}")
             elif self._use is not Use.RESULT:
                 raise Mismatch(f"{self.name} has no field {name!r:.40}")
             elif name not in self._dropped_names:
                 unknown_name = name
         # The default of a renamed field must not pass for the result.
-        if unknown_name is not None and len(values) < len(self._codecs):
+        if unknown_name is not None and self._find_missing(values):
             raise Mismatch(
                 f"a field of {self.name} is missing, and may have been renamed to "
                 f"{unknown_name!r:.40}"
             )
-        if len(values) < len(self._codecs) and is_from_newer_version.get():
-            name = next(name for name in self._codecs if name not in values)
+        if is_from_newer_version.get() and (name := self._find_missing(values)):
             raise Mismatch(f"a newer version has dropped {self.name}.{name}. Upgrade this client")
         return values
-
-    def make_default(self, name: str) -> Any:
-        field = self.cls.__dataclass_fields__[name]
-        return field.default_factory() if field.default is dataclasses.MISSING else field.default
 
     def read(self, data: Any) -> Any:
         values = self.read_fields(data)
         # As in pickle, the constructor does not run, because it may not be idempotent.
         result = object.__new__(self.cls)
-        for field in self._fields:
-            if field.name in values:
-                value = values[field.name]
-            elif field.default is not dataclasses.MISSING:
-                value = field.default
-            elif field.default_factory is not dataclasses.MISSING:
-                value = field.default_factory()
-            else:
-                raise Mismatch(f"the field '{field.name}' of {self.name} is missing")
-            object.__setattr__(result, field.name, value)
+        for name in self._codecs:
+            value = values[name] if name in values else self.make_default(name)
+            object.__setattr__(result, name, value)
         return result
+
+
+def _make_field(name: str, default: Any = dataclasses.MISSING) -> Any:
+    field = dataclasses.field(default=default)
+    field.name = name
+    return field
+
+
+def _is_named_tuple(cls: Any) -> bool:
+    return (
+        isinstance(cls, type)
+        and issubclass(cls, tuple)
+        and hasattr(cls, "_fields")
+        and bool(get_field_hints(cls))
+    )
+
+
+class _NamedTuple(Record):
+    def _list_fields(self) -> list[dataclasses.Field[Any]]:
+        defaults = self.cls._field_defaults
+        return [_make_field(n, defaults.get(n, dataclasses.MISSING)) for n in self.cls._fields]
+
+    def read(self, data: Any) -> Any:
+        values = self.read_fields(data)
+        return self.cls._make(
+            values[n] if n in values else self.make_default(n) for n in self._codecs
+        )
+
+
+class _TypedDict(Record):
+    """In the state, the keys keep their order, because a command can observe it."""
+
+    def __init__(self, cls: Any, use: Use, enclosing: tuple[type, ...]) -> None:
+        super().__init__(cls, use, enclosing)
+        self.cls = dict
+        # __required_keys__ ignores the markers in annotations that are strings.
+        self._required = [
+            name
+            for name, hint in typing.get_type_hints(cls, include_extras=True).items()
+            if typing.get_origin(hint) is not typing.NotRequired
+            and (typing.get_origin(hint) is typing.Required or name in cls.__required_keys__)
+        ]
+
+    def _list_fields(self) -> list[dataclasses.Field[Any]]:
+        return [_make_field(name) for name in self.cls.__annotations__]
+
+    def _describe_default(self, name: str) -> dict[str, Any]:
+        return {"has_default": name not in self._required}
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return super().describe(schema) | ({"format": "ordered"} if self._use is _STATE else {})
+
+    def _require_keys(self, value: dict[str, Any]) -> dict[str, Any]:
+        if name := self._find_missing(value):
+            raise Mismatch(f"the key '{name}' of {self.name} is missing")
+        return value
+
+    def write(self, value: Any, out: Writer) -> None:
+        _check_class(self, dict, value, self._use)
+        for name in self._require_keys(value):
+            if name not in self._codecs:
+                raise Mismatch(f"{self.name} has no such key").within(_Dict._describe_key(name))
+        out.buffer += out.packer.pack_map_header(len(value))
+        for name in value if self._use is _STATE else filter(value.__contains__, self._codecs):
+            out.buffer += out.packer.pack(name)
+            try:
+                self._codecs[name].write(value[name], out)
+            except Mismatch as error:
+                self._codecs[name].write_mistyped(value[name], out, error, f"[{name!r}]")
+
+    def _find_missing(self, values: dict[str, Any]) -> str | None:
+        return next((name for name in self._required if name not in values), None)
+
+    def read(self, data: Any) -> Any:
+        return self._require_keys(self.read_fields(data))
 
 
 class Untyped(Codec):
@@ -604,9 +884,11 @@ class Untyped(Codec):
     def write(self, value: Any, out: Writer) -> None:
         if conversion := conversions.get(type(value)):
             return _Converted(type(value), conversion, self, Use.ARGUMENT).write(value, out)
+        cls: Any = type(value)
+        if _is_named_tuple(cls):
+            return self._find_record(cls).write(value, out)
         if dataclasses.is_dataclass(value):
             # Only the type hints show which fields are unions.
-            cls: Any = type(value)
             with contextlib.suppress(TypeError):
                 return self._find_record(cls).write(value, out)
             value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
@@ -633,9 +915,6 @@ class Untyped(Codec):
             return {key: self.read(item, depth + 1) for key, item in data}
         except TypeError:
             raise Mismatch("a key contains a map, so the call needs a typed method") from None
-
-
-SCALARS = (type(None), bool, int, float, str, bytes)
 
 
 def _check_class(codec: Codec, cls: type, value: Any, use: Use) -> None:
@@ -665,6 +944,13 @@ def make_codec(hint: Any, use: Use, where: str, enclosing: tuple[type, ...] = ()
             return _Enum(hint)
         if isinstance(hint, type) and dataclasses.is_dataclass(hint):
             return Record(hint, use, enclosing)
+        if _is_named_tuple(hint):
+            return _NamedTuple(hint, use, enclosing)
+        if typing.is_typeddict(hint):
+            return _TypedDict(hint, use, enclosing)
+        if origin is typing.Literal:
+            literal = _Literal([value for value in arguments if value is not None])
+            return _Optional(literal) if None in arguments else literal
         if origin in (typing.Union, types.UnionType):
             present = [make(argument) for argument in arguments if argument is not type(None)]
             inner = present[0] if len(present) == 1 else _Union(present)
@@ -679,8 +965,9 @@ def make_codec(hint: Any, use: Use, where: str, enclosing: tuple[type, ...] = ()
             return _Dict(make(arguments[0]), make(arguments[1]), use)
         raise TypeError(
             f"the type {inspect.formatannotation(hint)} is not supported. Use None, bool, int, "
-            "float, str, bytes, an enum, a dataclass, a union, or a list, tuple, set, frozenset, "
-            "deque or dict with its element types. For another class, call register_type()."
+            "float, str, bytes, an enum, a Literal, a dataclass, a NamedTuple, a TypedDict, a "
+            "union, or a list, tuple, set, frozenset, deque or dict with its element types. "
+            "For another class, call register_type()."
         )
 
     try:

@@ -46,7 +46,7 @@ class Context:
     def __init__(self, address: int) -> None:
         self._address = address
         # The timers that the method has set, or cancelled (None). The test kit compares them.
-        self._timer_changes: dict[str, tuple[int, str, bytes] | None] = {}
+        self._timer_changes: dict[str, tuple[int, bool, str, bytes] | None] = {}
         # The topics that the method has used, also for the test kit.
         self._topics: set[str] = set()
 
@@ -161,6 +161,49 @@ class Context:
         Replaces any earlier timer of the same name. A negative delay means 0. Raises TypeError if
         `name` is not a str or the arguments do not match, and RuntimeError in a query.
         """
+        self._schedule(name, delay, False, method, args, kwargs)
+
+    @overload
+    def set_periodic_timer(
+        self,
+        name: str,
+        period: float | timedelta,
+        method: Callable[Concatenate[_S, Context, _P], object],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> None:
+        ...
+
+    @overload
+    def set_periodic_timer(
+        self,
+        name: str,
+        period: float | timedelta,
+        method: Callable[Concatenate[_S, _P], object],
+        /,
+        *args: _P.args,
+        **kwargs: _P.kwargs,
+    ) -> None:
+        ...
+
+    def set_periodic_timer(
+        self, name: str, period: float | timedelta, method: Any, /, *args: Any, **kwargs: Any
+    ) -> None:
+        """Like set_timer(), but runs the command every `period` (at least 1 ms) until the timer is
+        cancelled or replaced, even if the command fails. Missed runs are combined into one.
+        """
+        self._schedule(name, period, True, method, args, kwargs)
+
+    def _schedule(
+        self,
+        name: str,
+        delay: float | timedelta,
+        repeats: bool,
+        method: Any,
+        args: Any,
+        kwargs: Any,
+    ) -> None:
         key, target = _encode_name(name), get_mark(method)
         try:
             arguments = target.signature.encode_arguments(args, kwargs)
@@ -171,12 +214,14 @@ class Context:
         seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
         delay_us = round(min(max(seconds * 1_000_000, 0), 2**62))
         command = target.name.encode()
+        library = _native.library()
+        function = library.timer_set_periodic if repeats else library.timer_set
         self._check(
-            _native.library().timer_set(
+            function(
                 self._get_address(), key, len(key), delay_us, command, arguments, len(arguments)
             )
         )
-        self._timer_changes[name] = (delay_us, target.name, arguments)
+        self._timer_changes[name] = (delay_us, repeats, target.name, arguments)
 
     def cancel_timer(self, name: str) -> bool:
         """Cancels a timer, and returns whether it was set. Raises RuntimeError in a query."""

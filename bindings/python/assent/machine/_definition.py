@@ -10,10 +10,11 @@ import typing
 from contextlib import suppress
 from typing import Any, Callable, NoReturn, Sequence, TypeVar, cast, overload
 
-from ._codec import SCALARS, Codec, Mismatch, Record, SchemaBuilder, Use, Writer
+from ._codec import Codec, Mismatch, Record, SchemaBuilder, Use, Writer
 from ._codec import get_field_hints, make_codec, packers, parse
 from ._context import Context
 from ._marks import get_mark, set_mark
+from ._mistyped import SCALARS
 from ._native import Kind, MethodFlag
 
 _F = TypeVar("_F", bound=Callable[..., Any])
@@ -41,11 +42,14 @@ class Signature:
         self.takes_context = bool(parameters) and hints.get(parameters[0].name) is Context
         self._parameters = parameters[self.takes_context :]
         self._signature = inspect.Signature(self._parameters)
+        if self.takes_context and parameters[0].kind is parameters[0].KEYWORD_ONLY:
+            raise TypeError(f"{where}: the context must not be keyword-only")
+        self._keywords = [p.name for p in self._parameters if p.kind is p.KEYWORD_ONLY]
         self._codecs: list[Codec] = []
         for parameter in self._parameters:
             place = f"{where}, parameter '{parameter.name}'"
-            if parameter.kind not in (parameter.POSITIONAL_ONLY, parameter.POSITIONAL_OR_KEYWORD):
-                raise TypeError(f"{place}: *args, **kwargs and keyword-only are not supported")
+            if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+                raise TypeError(f"{place}: *args and **kwargs are not supported")
             if parameter.name not in hints:
                 raise TypeError(f"{place}: the type hint is missing")
             if hints[parameter.name] is Context:
@@ -53,7 +57,7 @@ class Signature:
             self._codecs.append(make_codec(hints[parameter.name], Use.ARGUMENT, place))
         # If all arguments are scalars of exactly these types, they need no conversion.
         self._scalar_types = [hints[parameter.name] for parameter in self._parameters]
-        if not all(hint in SCALARS for hint in self._scalar_types):
+        if self._keywords or not all(hint in SCALARS for hint in self._scalar_types):
             self._scalar_types = [None]
         if "return" not in hints:
             raise TypeError(f"{where}: the result has no type hint. Add one, such as '-> None'.")
@@ -61,9 +65,8 @@ class Signature:
         try:
             # Defaults are kept encoded, so that no mutable default can become part of the state.
             self._defaults = [
-                codec.encode(parameter.default, Use.ARGUMENT)
-                for parameter, codec in zip(self._parameters, self._codecs)
-                if parameter.default is not parameter.empty
+                b"" if p.default is p.empty else codec.encode(p.default, Use.ARGUMENT)
+                for p, codec in zip(self._parameters, self._codecs)
             ]
         except Mismatch as error:
             raise TypeError(f"{where}: a default value does not match its type: {error}") from None
@@ -77,15 +80,23 @@ class Signature:
             {"name": p.name, "type": schema.add(codec), "has_default": p.default is not p.empty}
             for p, codec in zip(self._parameters, self._codecs)
         ]
-        for parameter, default in zip(reversed(parameters), reversed(self._defaults)):
-            parameter["default"] = default
+        for parameter, default in zip(parameters, self._defaults):
+            if default:
+                parameter["default"] = default
         return {"parameters": parameters, "result": schema.add(self.result)}
+
+    def adapt(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Returns a form of `function` that takes the keyword-only arguments by position."""
+        names, split = self._keywords, -len(self._keywords)
+        if not names:
+            return function
+        return lambda *values: function(*values[:split], **dict(zip(names, values[split:])))
 
     def check_validator(self, validate: Callable[..., object], where: str) -> None:
         """Raises TypeError unless `validate` can be called with one argument per parameter."""
         names = [parameter.name for parameter in self._parameters]
         try:
-            inspect.signature(validate).bind(*names)
+            self.adapt(inspect.signature(validate).bind)(*names)
         except ValueError:
             pass  # Some built-in functions do not describe their parameters.
         except TypeError as error:
@@ -100,7 +111,7 @@ class Signature:
                 return packers.strict.pack(values)  # type: ignore[no-any-return]
             except (OverflowError, UnicodeError):
                 pass  # The codecs explain the error.
-        if keywords or len(values) != len(self._codecs):
+        if keywords or self._keywords or len(values) != len(self._codecs):
             try:
                 bound = self._signature.bind(*values, **keywords)
             except TypeError as error:
@@ -110,7 +121,7 @@ class Signature:
                 map(list(self._signature.parameters).index, bound.arguments), default=-1
             )
             bound.apply_defaults()
-            values = bound.args[:count]
+            values = tuple(bound.arguments.values())[:count]
         out = Writer(Use.ARGUMENT)
         out.buffer += out.packer.pack_array_header(len(values))
         for parameter, codec, value in zip(self._parameters, self._codecs, values):
@@ -127,7 +138,7 @@ class Signature:
         if [*map(type, data)] == self._scalar_types:
             return data
         missing = len(self._codecs) - len(data)
-        if not 0 <= missing <= len(self._defaults):
+        if missing < 0 or not all(self._defaults[len(data) :]):
             raise Mismatch(f"expected {len(self._codecs)} arguments, got {len(data)}")
         if missing:
             data += tuple(parse(default, Use.ARGUMENT) for default in self._defaults[-missing:])
@@ -163,6 +174,11 @@ class Method:
         if self.validate is not None:
             signature.check_validator(self.validate, self.function.__qualname__)
         return signature
+
+    @functools.cached_property
+    def invoke(self) -> Callable[..., Any]:
+        """The function, in a form that takes all arguments by position."""
+        return self.signature.adapt(self.function)
 
     def __getitem__(self, _: object) -> NoReturn:
         """Explains a hint such as list[int] that follows a method named "list" in a class."""
@@ -267,6 +283,17 @@ def on_upgrade(version: int, /) -> Callable[[_F], _F]:
     return lambda function: _mark(function, Kind.INTERNAL, since=version, is_upgrade=True)
 
 
+def on_load(function: _F, /) -> _F:
+    """Marks the method that builds the attributes that are derived from the fields, such as an
+    index. It takes only self, and must not change a field. It runs for the initial state, and
+    whenever a replica has loaded a checkpoint or a snapshot.
+    """
+    if not inspect.isfunction(function) or len(inspect.signature(function).parameters) != 1:
+        raise TypeError(f"cannot mark {function!r}: expected a plain method that takes only self")
+    setattr(function, "_assent_on_load", True)
+    return cast(_F, function)
+
+
 def _list_marked_members(cls: type) -> list[tuple[str, Any]]:
     return inspect.getmembers(cls, lambda member: hasattr(member, "_assent_method"))
 
@@ -306,6 +333,10 @@ class Definition:
                     f"{cls.__name__}.{name} would be missing from checkpoints. Add @dataclass to "
                     "the class that declares it."
                 )
+        marked = inspect.getmembers(cls, lambda member: hasattr(member, "_assent_on_load"))
+        if len(marked) > 1:
+            raise TypeError(f"{cls.__name__} has more than one method with @on_load")
+        self.load_handler: Callable[[Any], object] | None = marked[0][1] if marked else None
         newest = _find_newest_version(cls)
         self.version: int = getattr(cls, "VERSION", newest)
         if not newest <= self.version < 2**32:
@@ -355,4 +386,12 @@ class Definition:
                 f"cannot create the initial state of {self.cls.__name__}: {error}. Give every "
                 "field a default."
             ) from None
-        return self.cls()
+        state = self.cls()
+        derived = getattr(state, "__dict__", {}).keys() - state.__dataclass_fields__.keys()
+        if derived and not self.load_handler:
+            raise TypeError(
+                f"the constructor sets {self.cls.__name__}.{min(derived)}, which is not a field, "
+                "so it would be out of date after a restart. Make it a field, or set it in a "
+                "method with @on_load instead."
+            )
+        return state

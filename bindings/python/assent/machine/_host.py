@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import dataclasses
 import gc
 import logging
 import os
@@ -11,7 +12,7 @@ from typing import Any, Callable, Sequence
 import assent
 
 from . import _native
-from ._codec import Mismatch, Use, Writer, parse
+from ._codec import Mismatch, Tolerance, Use, Writer, parse
 from ._context import Context
 from ._definition import Definition, Method
 from ._errors import Refused, ReplicaError
@@ -78,6 +79,7 @@ class Host:
             self.write_state(lambda piece: None)
         except Failure as failure:
             raise TypeError(failure.message) from None
+        self._adopt_fields(self.object)
         # The exception that has stopped the replica.
         self.fatal_error: BaseException | None = None
         self._library = _native.library()
@@ -144,7 +146,7 @@ class Host:
             return method.signature.decode_arguments(data)
         except Mismatch as error:
             message = f"invalid arguments for {method.name}{method.signature}: {error}"
-        except _METHOD_ERRORS as error:  # from the author's __hash__, _missing_ or default factory
+        except _METHOD_ERRORS as error:  # from the author's __hash__, _missing_ or conversion
             if is_confirmed and isinstance(error, _LOCAL_ERRORS):
                 raise
             message = f"decoding the arguments for {method.name} raised {type(error).__name__}"
@@ -155,7 +157,7 @@ class Host:
         arguments = self._decode_arguments(method, data[:length], False)
         if method.validate:
             try:
-                _check_verdict(method, method.validate(*arguments))
+                _check_verdict(method, method.signature.adapt(method.validate)(*arguments))
             except _METHOD_ERRORS as error:
                 raise Failure(Status.REJECTED, str(error) or type(error).__name__) from error
 
@@ -175,9 +177,9 @@ class Host:
                 self.run(method, [], context)
 
     def _reset_new_fields(self, schema: Any, length: int, _output: int) -> None:
-        initial_state = self.definition.create_object()
         try:
-            reset_new_fields(self.definition.state, self.object, initial_state, schema[:length])
+            reset_new_fields(self.definition.state, self.object, schema[:length])
+            self._adopt_fields(self.object)
         except NeedsReload:
             raise Failure(Status.UNSUPPORTED, "") from None
         except Exception as error:
@@ -193,9 +195,9 @@ class Host:
             try:
                 if signature.takes_context:
                     context = self.make_context(context_address)
-                    value = method.function(self.object, context, *arguments)
+                    value = method.invoke(self.object, context, *arguments)
                 else:
-                    value = method.function(self.object, *arguments)
+                    value = method.invoke(self.object, *arguments)
                 return signature.result.encode(value, _RESULT)
             except Refused as refusal:
                 name, message = refusal.name, str(refusal) or refusal.name
@@ -221,27 +223,44 @@ class Host:
     def report_exception(self, method: Method, error: BaseException) -> None:
         logger.error("%s failed", method.function.__qualname__, exc_info=error)
 
-    def write_state(self, sink: Callable[[bytes], None]) -> None:
-        out = Writer(Use.STATE, sink)
+    def write_state(
+        self, sink: Callable[[bytes], None], tolerance: Tolerance | None = None
+    ) -> None:
+        out = Writer(Use.STATE, sink, tolerance)
         try:
             self.definition.state.write(self.object, out)
         except Mismatch as error:
             error.within(self.definition.cls.__name__)
-            raise Failure(Status.FAILED, f"cannot save the state: {error}") from None
+            raise Failure(Status.FAILED, f"cannot save the state: {error}") from error
         out.flush()
 
     def _save(self, output: int) -> None:
         def write_piece(piece: bytes) -> None:
             self._library.output_write(output, piece, len(piece))
 
-        self.write_state(write_piece)
+        tolerance = Tolerance()
+        self.write_state(write_piece, tolerance)
+        if tolerance.counts:
+            # A second pass finds the first path, because tracking paths would slow every save.
+            try:
+                self.write_state(lambda piece: None)
+            except Failure as failure:
+                self._library.output_set_error(output, None, encode_text(str(failure.__cause__)))
+
+    def _adopt_fields(self, source: Any) -> None:
+        """Moves the fields into a new object, which then rebuilds its derived attributes."""
+        self.object = self.definition.create_object()
+        for field in dataclasses.fields(source):
+            object.__setattr__(self.object, field.name, getattr(source, field.name))
+        if self.definition.load_handler:
+            self.definition.load_handler(self.object)
 
     def _load(self, data: Any, length: int, _output: int) -> None:
+        # The old state is freed first, so that two large states never exist at once.
         self.object = self.definition.create_object()
         try:
-            values = self.definition.state.read_fields(parse(data[:length], Use.STATE))
+            loaded = self.definition.state.read(parse(data[:length], Use.STATE))
         except Mismatch as error:
             error.within(self.definition.cls.__name__)
             raise Failure(Status.FAILED, f"cannot load the state: {error}") from None
-        for name, value in values.items():
-            object.__setattr__(self.object, name, value)
+        self._adopt_fields(loaded)

@@ -210,6 +210,7 @@ def library() -> SimpleNamespace:
         "output_write": (None, pointer, text, size),
         "output_set_error": (None, pointer, text, text),
         "timer_set": (c_int, pointer, text, size, c_uint64, text, text, size),
+        "timer_set_periodic": (c_int, pointer, text, size, c_uint64, text, text, size),
         "timer_cancel": (c_int, pointer, text, size),
         "topic_depend": (None, pointer, text, size),
         "topic_notify": (None, pointer, text, size),
@@ -221,13 +222,15 @@ def library() -> SimpleNamespace:
         "client_open": (c_int, POINTER(ClientOptions), out),
         "client_get_id": (c_uint64, pointer),
         "client_call": (c_int, pointer, POINTER(Call), *done),
-        "client_call_wait": (c_int, pointer, POINTER(Call), *done),
         "client_get_fd": (c_int, pointer),
         "client_dispatch": (c_int, pointer, c_int),
         "client_watch": (c_int, pointer, POINTER(Call), *done, POINTER(c_uint64)),
         "client_watch_wait": (c_int, pointer, c_uint64, c_int, *done),
         "client_unwatch": (None, pointer, c_uint64),
-        "client_join": (c_int, pointer, c_uint32, *done),
+        "client_call_begin": (c_int, pointer, POINTER(Call), POINTER(c_uint64)),
+        "client_join_begin": (c_int, pointer, c_uint32, POINTER(c_uint64)),
+        "client_finish": (c_int, pointer, c_uint64, c_int, *done),
+        "client_abandon": (None, pointer, c_uint64),
         "client_close": (None, pointer),
         "machine_create": (c_int, POINTER(MachineType), pointer, out),
         "machine_step": (c_int, pointer, POINTER(Step), *done),
@@ -246,7 +249,7 @@ def library() -> SimpleNamespace:
         declare: Any = ctypes.PYFUNCTYPE if keeps_lock else CFUNCTYPE
         setattr(functions, name, declare(*prototype)(("assent_" + name, assent._library())))
     # A client without a replica never waits for a thread that runs Python code.
-    for name in ("client_call", "client_dispatch"):
+    for name in ("client_call", "client_call_begin", "client_dispatch"):
         function = ctypes.PYFUNCTYPE(*prototypes[name])(("assent_" + name, assent._library()))
         setattr(functions, name + "_keeping_lock", function)
     return functions

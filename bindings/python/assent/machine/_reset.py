@@ -13,7 +13,17 @@ from typing import Any, Callable, Iterable, Iterator
 
 import msgpack  # type: ignore[import]
 
-from ._codec import Codec, Record, _Collection, _Converted, _Dict, _Optional, _Tuple, _Union
+from ._codec import (
+    SCALARS,
+    Codec,
+    Record,
+    _Collection,
+    _Converted,
+    _Dict,
+    _Optional,
+    _Tuple,
+    _Union,
+)
 
 # Returns all values that the state has at one place of its type.
 _Values = Callable[[], Iterable[Any]]
@@ -24,13 +34,12 @@ class NeedsReload(Exception):
     """A value with a new field cannot be changed in place, for example because it is a key."""
 
 
-def reset_new_fields(codec: Record, state: Any, initial_state: Any, older_schema: bytes) -> None:
-    """Changes `state` in place, or raises NeedsReload without having changed it."""
+def reset_new_fields(codec: Record, state: Any, older_schema: bytes) -> None:
+    """Changes `state` in place, or raises NeedsReload."""
     schema = msgpack.unpackb(older_schema, unicode_errors="replace")
     planner = _Planner(schema["types"])
-    get_default = functools.partial(getattr, initial_state)
     older = schema["types"][schema["state"]]
-    for reset in list(planner.plan_record(codec, older, lambda: [state], get_default)):
+    for reset in list(planner.plan_record(codec, older, lambda: [state])):
         reset()
 
 
@@ -47,24 +56,30 @@ class _Planner:
     def __init__(self, older_types: list[dict[str, Any]]) -> None:
         self._types = older_types
 
-    def plan(self, codec: Codec, position: int, candidates: _Values) -> Iterator[_Reset]:
+    def plan(
+        self, codec: Codec, position: int, candidates: _Values, is_alternative: bool = False
+    ) -> Iterator[_Reset]:
         """Yields the resets for the values of `codec`, whose older type is at `position`."""
         older = self._types[position]
         items, cls = older.get("items", ()), codec.cls
 
         def values() -> Iterable[Any]:
-            return (value for value in candidates() if isinstance(value, cls))
+            for value in candidates():
+                if isinstance(value, cls):
+                    yield value
+                elif not is_alternative and not isinstance(value, SCALARS):
+                    raise NeedsReload  # A container of a wrong class may contain records.
 
         if older["kind"] == "optional":
             yield from self.plan(codec, items[0], candidates)
         elif isinstance(codec, _Optional):
             yield from self.plan(codec._inner, position, candidates)
         elif type(codec) is Record:
-            yield from self.plan_record(codec, older, values, codec.make_default)
+            yield from self.plan_record(codec, older, values)
         elif isinstance(codec, _Union):
             for field in older["fields"]:
                 if alternative := codec._by_tag.get(field["name"]):
-                    yield from self.plan(alternative, field["type"], candidates)
+                    yield from self.plan(alternative, field["type"], candidates, True)
         elif isinstance(codec, _Dict):
             self._require_unchanged(codec._key, items[0])
             members = _select(values, dict.values)
@@ -78,15 +93,11 @@ class _Planner:
                 yield from self.plan(element, item, _select(values, itemgetter(number)))
         elif isinstance(codec, _Converted):
             self._require_unchanged(codec._inner, position)
-        elif isinstance(codec, Record) and any(self.plan_record(codec, older, list, str)):
+        elif isinstance(codec, Record) and any(self.plan_record(codec, older, list)):
             raise NeedsReload
 
     def plan_record(
-        self,
-        codec: Record,
-        older: dict[str, Any],
-        records: _Values,
-        get_default: Callable[[str], Any],
+        self, codec: Record, older: dict[str, Any], records: _Values
     ) -> Iterator[_Reset]:
         positions = {
             codec._current_names.get(field["name"], field["name"]): field["type"]
@@ -96,7 +107,7 @@ class _Planner:
             if name in positions:
                 yield from self.plan(inner, positions[name], _select(records, attrgetter(name)))
             else:
-                yield functools.partial(_assign, records, name, get_default)
+                yield functools.partial(_assign, records, name, codec.make_default)
 
     def _require_unchanged(self, codec: Codec, position: int) -> None:
         if any(self.plan(codec, position, list)):

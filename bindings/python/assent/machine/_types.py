@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import uuid
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any, Callable, TypeVar
 
@@ -57,13 +57,13 @@ def _encode_datetime(value: datetime) -> int:
     return (value - EPOCH) // _MICROSECOND
 
 
-def _add_textual_type(cls: type, format: str, **options: Any) -> None:
+def _add_textual_type(cls: type, format: str, decode: Any = None, **options: Any) -> None:
     def encode(value: Any) -> str:
         if type(value) is not cls:  # An interface is an address, but has another text.
             raise ValueError(f"{type(value).__name__} is a subclass")
         return str(value)
 
-    conversions[cls] = Conversion(str, encode, cls, format, **options)
+    conversions[cls] = Conversion(str, encode, decode or cls, format, **options)
 
 
 conversions[datetime] = Conversion(
@@ -81,6 +81,7 @@ _add_textual_type(
     "decimal",
     is_safe=lambda value: value.is_finite() and abs(value.adjusted()) <= _MAX_DECIMAL_EXPONENT,
 )
+_add_textual_type(date, "date", date.fromisoformat)
 _add_textual_type(uuid.UUID, "uuid")
 _add_textual_type(ipaddress.IPv4Address, "ipv4")
 _add_textual_type(ipaddress.IPv6Address, "ipv6")

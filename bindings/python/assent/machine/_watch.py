@@ -13,9 +13,6 @@ from ._native import Reply
 
 _R = TypeVar("_R")
 
-# Signal handlers and close() in other threads wait for the library, so each wait there is short.
-_WAIT_SECONDS = 0.2
-
 
 class Change(Generic[_R]):
     """One result of a watch."""
@@ -78,22 +75,23 @@ class Watch(_BaseWatch[_R]):
         decode: Callable[[Reply], _R],
         cancel: Callable[[], object],
         fetch: Callable[[float], Reply | None],
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """`fetch` waits for the given seconds, and raises EOFError if no reply can follow."""
+        """`fetch` waits up to the given seconds, and raises EOFError if no reply can follow."""
         super().__init__(decode, cancel)
-        self._fetch = fetch
+        self._fetch, self._clock = fetch, clock
 
     def get(self, timeout: float = math.inf) -> Change[_R] | None:
         """Returns the next result, or None after `timeout` seconds or at the end of the watch."""
-        deadline = time.monotonic() + timeout
+        deadline = self._clock() + timeout
         while not self._is_closed:
             try:
-                reply = self._fetch(min(max(deadline - time.monotonic(), 0), _WAIT_SECONDS))
+                reply = self._fetch(max(deadline - self._clock(), 0))
             except EOFError:
                 break
             if reply is not None:
                 return self._make_change(reply)
-            if time.monotonic() >= deadline:
+            if self._clock() >= deadline:
                 break
         return None
 

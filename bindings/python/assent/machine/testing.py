@@ -16,25 +16,29 @@ import copy
 import ctypes
 import dataclasses
 import enum
+import math
 import os
 import random
+import threading
 import weakref
-from collections import deque
+from collections import Counter, deque
 from datetime import timedelta
 from itertools import combinations
-from typing import Any, Collection, Sequence, TypeVar
+from typing import Any, Callable, Collection, Sequence, TypeVar
 
 import assent
 
 from . import _native
 from ._client import Caller, Request
-from ._codec import Mismatch, Untyped, Use, parse
+from ._codec import _IMMUTABLE, Mismatch, Tolerance, Untyped, Use, parse
 from ._context import Context
-from ._definition import Event, Method
+from ._definition import Event, Method, get_method
 from ._errors import Failed, NotDone
 from ._host import Failure, Host
 from ._native import Kind, Reply, Status
 from ._perturb import Environment
+from ._replica import Mastership
+from ._test_task import TaskRun
 from ._watch import Mailbox, Watch
 
 __all__ = ["Divergence", "TestClient", "TestCluster"]
@@ -69,6 +73,8 @@ def _describe(value: Any, depth: int = 0) -> str:
     """Returns a text that is equal for equal values, including those that cannot be saved."""
     if value is None or isinstance(value, (int, float, str, bytes, bytearray, enum.Enum)):
         return repr(value)
+    if type(value) in _IMMUTABLE:
+        return str(value)
     if depth > 16:
         return "..."
     if isinstance(value, dict):
@@ -84,10 +90,14 @@ def _describe(value: Any, depth: int = 0) -> str:
 
 
 def _is_record(value: Any) -> bool:
+    if isinstance(value, tuple):
+        return hasattr(value, "_asdict")
     return dataclasses.is_dataclass(value) and not isinstance(value, type)
 
 
 def _get_attributes(record: Any) -> dict[str, Any]:
+    if isinstance(record, tuple):
+        return dict(getattr(record, "_asdict")())
     fields = {field.name: getattr(record, field.name, None) for field in dataclasses.fields(record)}
     return {**fields, **getattr(record, "__dict__", {})}
 
@@ -162,6 +172,7 @@ class _Execution:
     # A change of the attributes of the class, which are not part of any replica.
     class_change: tuple[str, str, str] | None
     uses: list[str]
+    is_upgrade: bool
 
 
 class _Replica(Host):
@@ -233,6 +244,7 @@ class _Replica(Host):
                 timers,
                 _find_difference(class_before, self._describe_class()),
                 self.environment.uses,
+                method.is_upgrade,
             )
         )
         if failure:
@@ -273,11 +285,12 @@ class _Replica(Host):
         return due_us.value if error == assent.ErrorCode.OK else None
 
 
-def _describe_timer(timer: tuple[int, str, bytes] | None) -> str:
+def _describe_timer(timer: tuple[int, bool, str, bytes] | None) -> str:
     if timer is None:
         return "cancelled"
-    delay_us, method, arguments = timer
-    return f"{method}{_describe(parse(arguments, Use.ARGUMENT))} in {delay_us / 1e6} s"
+    delay_us, repeats, method, arguments = timer
+    when = "every" if repeats else "in"
+    return f"{method}{_describe(parse(arguments, Use.ARGUMENT))} {when} {delay_us / 1e6} s"
 
 
 @dataclasses.dataclass
@@ -354,6 +367,11 @@ class TestCluster(Caller[_S]):
         # A checkpoint from the start of the group's version, and the writes since then.
         self._checkpoint = b""
         self._writes: list[_Write] = []
+        # The values of the wrong type that a backup has brought, counted by their classes.
+        self._mistyped: Counter[type] = Counter()
+        self._task_run: TaskRun | None = None
+        self._fencing_number = 0
+        self._fenced_command: str | None = None
         self._client = self.add_client()
         self._compare_states("the initial state")
         self._step(announced=self._replicas[0])
@@ -391,6 +409,9 @@ class TestCluster(Caller[_S]):
         self._index, self._time_us = position.index, position.time_us or self._time_us
         for replica in self._replicas:
             replica.load(checkpoint, self.now)
+        tolerance = Tolerance()
+        source.write_state(lambda piece: None, tolerance)
+        self._mistyped = tolerance.counts
         self._repeat_watches("the backup", None, _native.RESULT_RESTORED)
         self._start_history()
         for replica in {replica.cls: replica for replica in self._replicas}.values():
@@ -406,15 +427,65 @@ class TestCluster(Caller[_S]):
         end_us = self._time_us + round(seconds * 1_000_000)
         for _ in range(_MAX_TIMER_STEPS):
             due_us = self._replicas[0].get_next_timer_us()
-            if due_us is None or due_us > end_us:
+            wake_us = self._task_run.wake_us if self._task_run else math.inf
+            if due_us is not None and due_us <= min(end_us, wake_us):
+                self._time_us = max(self._time_us, due_us)
+                self._step()
+            elif wake_us <= end_us:
+                self._time_us = max(self._time_us, int(wake_us))
+                self._resume_task()
+            else:
                 self._time_us = end_us
                 return
-            self._time_us = max(self._time_us, due_us)
-            self._step()
         raise RuntimeError(
-            f"timers ran {_MAX_TIMER_STEPS} times in one call of advance(). Check for a timer that "
-            "sets itself without a delay, or advance in smaller steps."
+            f"timers or the master task ran {_MAX_TIMER_STEPS} times in one call of advance(). "
+            "Check for a timer that sets itself without a delay, or advance in smaller steps."
         )
+
+    def start_master_task(self, task: Callable[[Mastership[_S]], object]) -> None:
+        """Starts `task` as the master's Replica would, in place of any earlier task.
+
+        The task and the test take turns. Each method of the cluster returns when the task waits in
+        `cancelled.wait()` or in a watch, which use the simulated time. That method also raises the
+        task's exceptions.
+        """
+        self.stop_master_task()
+        self._fencing_number += 1
+        self._task_run = TaskRun(self, task, self._fencing_number)
+        self._resume_task()
+
+    def stop_master_task(self) -> None:
+        """Cancels the task, and waits until it has returned."""
+        run, self._task_run = self._task_run, None
+        if run:
+            run.set()
+            run.resume()
+
+    def fail_over(self) -> None:
+        """Cancels the task, and starts it again with a higher fencing number."""
+        if not self._task_run:
+            raise RuntimeError("call start_master_task() before fail_over()")
+        self.start_master_task(self._task_run.task)
+
+    def fail_over_before(self, command: Callable[..., object]) -> None:
+        """Causes one failover when the task next calls `command`. That call raises Fenced, so the
+        next run of the task repeats the work that the command would have recorded.
+        """
+        if get_method(command).kind is not Kind.COMMAND:
+            raise TypeError("fail_over_before() takes a command that clients can call")
+        self._fenced_command = command.__name__
+
+    def _resume_task(self) -> None:
+        run = self._task_run
+        if run and run.thread is not threading.current_thread():
+            run.resume()
+            if self._divergence:
+                raise self._divergence
+            if run.is_set():
+                self.fail_over()
+
+    def _is_query(self, name: str) -> bool:
+        return any(_has_query(replica, name) for replica in self._replicas)
 
     def join_node(self, node: int) -> None:
         """Delivers NODE_JOINED. Initially, no node is a member."""
@@ -541,6 +612,7 @@ class TestCluster(Caller[_S]):
         elif first.get_position().index == step.index:
             self._writes.append(_Write(step, title, reply, announced))
         self._repeat_watches(title, None if announced or has_switched else notified)
+        self._resume_task()
         _raise_failure(executions)
         if announced and reply.status != Status.OK:
             raise Failed(reply.message)
@@ -630,10 +702,12 @@ class TestCluster(Caller[_S]):
 
     # ---- Checks
 
-    def _fail(self, title: str, problem: str, causes: Sequence[str]) -> None:
+    def _fail(
+        self, title: str, problem: str, causes: Sequence[str], error: BaseException | None = None
+    ) -> None:
         lines = [f"{title}: {problem}.", *(f"Likely cause: {cause}." for cause in causes)]
         self._divergence = Divergence("\n".join(lines))
-        raise self._divergence
+        raise self._divergence from error
 
     def _check_step(self, replicas: list[_Replica], replies: list[Reply]) -> str:
         """Checks the methods that ran in a step, and returns the title of the last one."""
@@ -669,11 +743,23 @@ class TestCluster(Caller[_S]):
         if execution.kind is Kind.QUERY and change:
             cause = "a query changes the state, but runs on only one replica (use @command)"
             self._fail(title, f"it {changed}", [cause])
-        if execution.failure and execution.failure.status == Status.REFUSED:
-            if change or execution.timers:
-                changed = changed or f"changed {next(iter(execution.timers))}"
+        # A migration that fails never takes effect.
+        if (
+            (failure := execution.failure)
+            and (change or execution.timers)
+            and not execution.is_upgrade
+        ):
+            changed = changed or f"changed {next(iter(execution.timers))}"
+            if failure.status == Status.REFUSED:
                 cause = "a change is made before a refusal, and is not undone (check first)"
-                self._fail(title, f"it {changed} and then raised {execution.failure.name}", [cause])
+                self._fail(title, f"it {changed} and then raised {failure.name}", [cause])
+            error = failure.__cause__
+            ending = failure.message if isinstance(error, Mismatch) else f"raised {error!r}"
+            cause = (
+                "a change is made before an exception, and is not undone (perform the work that "
+                "can fail first, and repeat a timer with set_periodic_timer())"
+            )
+            self._fail(title, f"it {changed} and then {ending}", [cause], error)
 
     def _compare_executions(
         self, title: str, first: tuple[_Replica, _Execution], second: tuple[_Replica, _Execution]
@@ -717,15 +803,18 @@ class TestCluster(Caller[_S]):
     def _check_checkpoint(self, title: str) -> None:
         replica = self._replicas[-1]
         before = replica.take_image().values
+        tolerance = Tolerance(self._mistyped)
         try:
-            replica.write_state(lambda piece: None)
+            replica.write_state(lambda piece: None, tolerance)
+            self._mistyped = tolerance.counts
         except Failure as failure:
             self._fail(title, failure.message, ["a value does not match its field's type hint"])
         replica.load(replica.save(), self.now)
         if difference := _find_difference(before, replica.take_image().values):
             problem = "{} is {}, but after a restart it is {}".format(*difference)
             cause = (
-                "the attribute is missing from the checkpoint (make it a field with a type hint)"
+                "the attribute is missing from the checkpoint (make it a field with a type hint, "
+                "or build it in a method with @on_load)"
             )
             self._fail(title, problem, [cause])
 

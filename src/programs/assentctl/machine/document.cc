@@ -34,8 +34,9 @@ void write_timers(Writer& writer, const pb::MachineState& state) {
     const uint64_t now_us = state.has_clock() ? state.clock().timer_us() : state.time_us();
     writer.begin_map(size_t(state.timers_size()));
     for (const pb::MachineState::Timer& timer : state.timers()) {
-        write_key(writer, timer.name()).begin_map(3);
+        write_key(writer, timer.name()).begin_map(timer.period_us() ? 4 : 3);
         write_key(writer, "delay_us").write_signed(int64_t(timer.due_us() - now_us));
+        if (timer.period_us()) write_key(writer, "period_us").write_unsigned(timer.period_us());
         write_key(writer, "method").write_string(timer.call().method());
         write_encoded(write_key(writer, "arguments"), timer.call().arguments());
     }

@@ -1,0 +1,199 @@
+// Tests how the C++ interface refuses or contains the everyday mistakes of an author.
+#include <assent/testing.hpp>
+#include <gtest/gtest.h>
+
+#include <random>
+
+namespace mistakes_test {
+struct Positive {
+    int value = 1;
+};
+}  // namespace mistakes_test
+
+template <> struct assent::Converter<mistakes_test::Positive> {
+    static int encode(const mistakes_test::Positive& number) {
+        if (number.value < 1) throw std::range_error("not positive");
+        return number.value;
+    }
+    static mistakes_test::Positive decode(int value) { return {value}; }
+};
+
+namespace mistakes_test {
+
+using namespace std::chrono_literals;
+using assent::Divergence;
+using Numbers = std::map<std::string, int>;
+
+template <typename Error> void expect_error(const std::function<void()>& work, const char* part) {
+    try {
+        work();
+        ADD_FAILURE() << "expected an error with: " << part;
+    } catch (const Error& error) {
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, part, error.what());
+    }
+}
+
+// The parameter stands for a value that differs between processes.
+template <int kProcess> struct Jobs {
+    struct Job {
+        uint64_t id = std::random_device()();
+        int64_t created = time(nullptr);
+        int process = kProcess;
+        ASSENT_FIELDS(id, created, process)
+    };
+    std::vector<Job> jobs;
+    ASSENT_FIELDS(jobs)
+
+    int add(Job job) { return jobs.emplace_back(job).process; }
+    static void describe(assent::Methods<Jobs>& methods) { methods.add("add", &Jobs::add); }
+};
+
+TEST(Defaults, VaryingInitializerMakesFieldRequired) {
+    assent::TestCluster<Jobs<3>> cluster;
+    expect_error<assent::Invalid>([&] { cluster.call("add", Numbers{{"created", 1}}); }, "'id'");
+    expect_error<assent::Invalid>([&] { cluster.call("add", Numbers{{"id", 1}}); }, "'created'");
+    const std::multimap<std::string, int> repeated{{"id", 1}, {"id", 1}, {"id", 1}};
+    EXPECT_THROW(cluster.call("add", repeated), assent::Invalid);
+    EXPECT_EQ(cluster.call<int>("add", Numbers{{"id", 1}, {"created", 1}}), 3);
+}
+
+TEST(Defaults, AllReplicasUseTheDefaultsOfTheGroup) {
+    assent::TestCluster<Jobs<4>, Jobs<3>> cluster;
+    EXPECT_EQ(cluster.call<int>("add", Numbers{{"id", 1}, {"created", 1}}), 3);
+}
+
+struct Salted : Jobs<3> {
+    static constexpr uint32_t version = 2;
+    uint64_t salt = std::random_device()();
+    ASSENT_FIELDS(jobs, salt)
+    static void describe(assent::Methods<Salted>&) {}
+};
+
+TEST(Defaults, StateWithoutVaryingFieldIsRefused) {
+    using namespace assent::detail;
+    expect_error<assent::Fatal>(
+        [] { TestMachine(kTestedType<Jobs<3>>).restart_as(kTestedType<Salted>); }, "'salt'");
+}
+
+struct Cron {
+    int workers = 1;
+    int runs = 0;
+    std::map<std::string, std::vector<Positive>> limits;
+    ASSENT_FIELDS(workers, runs, limits)
+
+    void set_workers(int count) { workers = count; }
+    void start(assent::Context& context, int seconds) {
+        context.set_periodic_timer("tick", 1s * seconds, &Cron::tick);
+    }
+    void tick(assent::Context& context) {
+        if (!workers) throw std::runtime_error("no worker");
+        if (++runs == 5) context.cancel_timer("tick");
+    }
+    void fail_late() {
+        ++runs;
+        throw std::runtime_error("late");
+    }
+    void fail_later(assent::Context& context) { context.set_timer("t", 1s, &Cron::fail_late); }
+    void welcome(assent::Member) { fail_late(); }
+    void spoil() { limits["backup"] = {{1}, {0}}; }
+    void mark_done() { --runs; }
+    int count() const { return runs; }
+
+    static void describe(assent::Methods<Cron>& methods) {
+        methods.add("set_workers", &Cron::set_workers);
+        methods.add("start", &Cron::start);
+        methods.add("tick", &Cron::tick);
+        methods.add("fail_late", &Cron::fail_late);
+        methods.add("fail_later", &Cron::fail_later);
+        methods.add("spoil", &Cron::spoil);
+        methods.add("mark_done", &Cron::mark_done);
+        methods.add("count", &Cron::count);
+        methods.on_node_joined(&Cron::welcome);
+    }
+};
+using Cluster = assent::TestCluster<Cron>;
+using Master = assent::Mastership<Cron>;
+
+TEST(Saving, ErrorNamesThePath) {
+    expect_error<assent::Fatal>([] { Cluster().call(&Cron::spoil); },
+                                "field 'limits': key 'backup': element 2: not positive");
+}
+
+TEST(PeriodicTimer, SurvivesFailureAndRestartUntilCancelled) {
+    Cluster cluster;
+    EXPECT_THROW(cluster.call(&Cron::start, 0), assent::Failed);
+    cluster.call(&Cron::start, 10);
+    cluster.advance(20s);
+    EXPECT_EQ(cluster.state().runs, 2);
+    cluster.call(&Cron::set_workers, 0);
+    EXPECT_THROW(cluster.advance(10s), assent::Failed);
+    cluster.call(&Cron::set_workers, 1);
+    cluster.restart();
+    cluster.advance(1h);
+    EXPECT_EQ(cluster.state().runs, 5);
+}
+
+TEST(PartialChange, FailsCommandTimerAndHandler) {
+    const char* part = "the field runs is 0 before and 1 after";
+    expect_error<Divergence>([] { Cluster().call(&Cron::fail_late); }, part);
+    expect_error<Divergence>([] { Cluster().join_node(1); }, part);
+    Cluster cluster;
+    cluster.call(&Cron::fail_later);
+    expect_error<Divergence>([&] { cluster.advance(1s); }, part);
+}
+
+TEST(MasterTask, RepeatsSideEffectAfterFailover) {
+    std::vector<uint64_t> sent;
+    Cluster cluster;
+    cluster.while_master([&sent](Master& master) {
+        while (master.wait_for(1s)) {
+            if (!master.client().call(&Cron::count)) continue;
+            sent.push_back(master.fencing_number());
+            master.client().call(&Cron::mark_done);
+        }
+    });
+    cluster.call(&Cron::tick);
+    EXPECT_TRUE(sent.empty());
+    cluster.fail_over_before(&Cron::mark_done);
+    cluster.advance(10s);
+    cluster.fail_over();
+    cluster.call(&Cron::tick);
+    cluster.advance(1s);
+    EXPECT_EQ(sent, (std::vector<uint64_t>{1, 2, 3}));
+}
+
+TEST(MasterTask, WaitsForChangesAndRestartsAfterException) {
+    std::vector<int> seen;
+    Cluster cluster;
+    cluster.while_master([&seen](Master& master) {
+        auto& client = master.client();
+        client.wait_until([](int count) { return count > 0; }, 1min, &Cron::count);
+        client.call_async([](assent::Result<void>) {}, &Cron::tick);
+        client.wait();
+        const assent::Watch watch =
+            client.watch([&seen](assent::Result<int> count) { seen.push_back(count.value()); },
+                         &Cron::count);
+        while (!master.stop_token().stop_requested()) client.dispatch(1s);
+    });
+    EXPECT_THROW(cluster.advance(1min), assent::NotDone);
+    cluster.advance(1s);
+    cluster.call(&Cron::tick);
+    cluster.call(&Cron::tick);
+    EXPECT_EQ(seen, (std::vector{2, 3}));
+}
+
+TEST(ClientAfterFork, ReconnectsWithAnotherId) {
+    std::optional<assent::Client<Cron>> client;
+    client.emplace("cron", assent::ClientOptions{.address = "/nonexistent", .timeout = 1ms});
+    const uint64_t id = client->id();
+    const auto use_in_child = [&] {
+        client->dispatch();
+        const bool has_new_id = client->id() != id;
+        client.reset();
+        _exit(has_new_id ? 0 : 1);
+    };
+    EXPECT_EXIT(use_in_child(), testing::ExitedWithCode(0), "");
+    EXPECT_EQ(client->id(), id);
+}
+
+}  // namespace mistakes_test
