@@ -65,12 +65,16 @@ struct Accounts {
     }
 
     static void describe(assent::Methods<Accounts>& methods) {
-        methods.add("deposit", &Accounts::deposit).validate(check_transfer);
+        methods.doc("Accounts that cannot be overdrawn.");
+        methods.add("deposit", &Accounts::deposit)
+            .validate(check_transfer)
+            .doc("Returns the new balance.");
         methods.add("withdraw", &Accounts::withdraw).validate(check_transfer);
         methods.add("mark_sent", &Accounts::mark_sent);
         methods.add("list", &Accounts::list);
         methods.add("list_unsent", &Accounts::list_unsent);
-        methods.add_refusal<InsufficientFunds>();
+        methods.add_refusal<InsufficientFunds>().http_status(402).doc("The balance is too low.");
+        methods.add_refusal("Overflow").http_status(422);
     }
 };
 

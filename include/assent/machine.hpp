@@ -181,6 +181,8 @@ template <detail::Method M> class MethodSettings {
     template <typename Check> MethodSettings validate(Check check);
     // Names the parameters, for callers that use JSON. The default names are arg1, arg2 and so on.
     template <typename... Names> MethodSettings parameters(const Names&... names);
+    // Describes the method in the OpenAPI document of assent-gateway(8).
+    MethodSettings doc(std::string text);
     // Makes calls fail with Unsupported until the group has switched to at least `version`.
     MethodSettings since(uint32_t version);
     // Hides the command from clients, so that only timers can call it.
@@ -211,6 +213,25 @@ class FieldSettings {
     std::string_view name_;
 };
 
+// The settings of one refusal, as returned by Methods::add_refusal().
+class RefusalSettings {
+  public:
+    explicit RefusalSettings(detail::SchemaNode& node) : node_(node) {}
+
+    // Makes assent-gateway(8) respond with `code` instead of 409. A replica does not start unless
+    // the code is from 400 to 499, and is none of 401, 407, 408 and 421.
+    RefusalSettings http_status(unsigned code) {
+        return RefusalSettings(node_.set("http_status", code));
+    }
+    // Describes the refusal in the OpenAPI document.
+    RefusalSettings doc(std::string_view text) {
+        return RefusalSettings(node_.set_text("doc", text));
+    }
+
+  private:
+    detail::SchemaNode& node_;
+};
+
 // The argument of `static void T::describe(Methods<T>&)`, which runs once per process.
 template <typename T> class Methods {
   public:
@@ -223,7 +244,14 @@ template <typename T> class Methods {
     // Makes C++ clients throw R, a class derived from Refused, for refusals with the name that R
     // has. R must be constructible from nothing or from a string. Only the name and the message
     // reach the client.
-    template <typename R> void add_refusal();
+    template <typename R> RefusalSettings add_refusal();
+    // Declares a refusal that has no class, for callers that use HTTP.
+    RefusalSettings add_refusal(std::string name);
+
+    // Describes the service, or the struct or enum S, in the OpenAPI document of assent-gateway(8).
+    template <typename S = T> void doc(std::string text) {
+        description_.type_docs[&detail::type_key<S>] = std::move(text);
+    }
 
     // Registers a handler for changes of the members, which are ordered with the commands. A
     // handler is a method with the parameters (Member) or (Context&, Member).

@@ -7,8 +7,11 @@
 #include <charconv>
 #include <cmath>
 #include <nlohmann/json.hpp>
+#include <map>
+#include <set>
 
 #include "base/base64.h"
+#include "calls/times.h"
 
 namespace assent::calls {
 namespace {
@@ -18,7 +21,6 @@ using detail::Item;
 using detail::Reader;
 using schema::Kind;
 using schema::Type;
-// ordered_json is not used for input, because it takes quadratic time for a large object.
 using Json = nlohmann::json;
 
 constexpr const char* kBytesKey = "bytes_b64";
@@ -40,29 +42,101 @@ const Type* find_field_type(const Type* type, std::string_view name) {
 
 // ---- From JSON
 
-Json parse_json(std::string_view text) try {
-    return Json::parse(text);
-} catch (const Json::exception& error) {
-    // The message starts with the name of the exception, and can end with the whole input.
-    constexpr size_t kMaxMessageBytes = 200;
-    const std::string_view message = error.what();
-    throw EncodingError(std::string(message.substr(message.find(' ') + 1, kMaxMessageBytes)));
+// A JSON value whose objects keep their order. nlohmann::ordered_json is not used, because it takes
+// quadratic time for a large object.
+struct Node {
+    // A scalar, or an empty array or object.
+    Json value;
+    // The key, if the node is a member of an object.
+    std::string key{};
+    std::vector<Node> children{};
+};
+
+class NodeBuilder final : public nlohmann::json_sax<Json> {
+  public:
+    Node take_root() { return std::move(open_[0].children[0]); }
+
+    bool null() override { return add(nullptr); }
+    bool boolean(bool value) override { return add(value); }
+    bool number_integer(int64_t value) override { return add(value); }
+    bool number_unsigned(uint64_t value) override { return add(value); }
+    bool number_float(double value, const std::string&) override { return add(value); }
+    bool string(std::string& value) override { return add(std::move(value)); }
+    bool binary(binary_t&) override { return false; }
+    bool start_object(size_t) override { return open(Json::object()); }
+    bool start_array(size_t) override { return open(Json::array()); }
+    bool end_array() override { return close(); }
+
+    bool key(std::string& text) override {
+        key_ = std::move(text);
+        return true;
+    }
+
+    bool end_object() override {
+        std::set<std::string_view> keys;
+        for (const Node& member : open_.back().children) {
+            if (keys.insert(member.key).second) continue;
+            throw EncodingError(fmt::format("an object has the key {} twice",
+                                            quote_text(member.key.substr(0, 64))));
+        }
+        return close();
+    }
+
+    bool parse_error(size_t, const std::string&, const Json::exception& error) override {
+        // The message starts with the name of the exception, and can end with the whole input.
+        constexpr size_t kMaxMessageBytes = 200;
+        const std::string_view message = error.what();
+        throw EncodingError(std::string(message.substr(message.find(' ') + 1, kMaxMessageBytes)));
+    }
+
+  private:
+    bool add(Json value) {
+        open_.back().children.push_back({std::move(value), std::exchange(key_, {})});
+        return true;
+    }
+
+    bool open(Json container) {
+        if (std::ssize(open_) > kMaxArgumentDepth)
+            throw EncodingError(fmt::format("more than {} levels of nesting", kMaxArgumentDepth));
+        open_.push_back({std::move(container), std::exchange(key_, {})});
+        return true;
+    }
+
+    bool close() {
+        open_[open_.size() - 2].children.push_back(std::move(open_.back()));
+        open_.pop_back();
+        return true;
+    }
+
+    // The parent of the root, followed by the unfinished arrays and objects.
+    std::vector<Node> open_ = std::vector<Node>(1);
+    std::string key_;
+};
+
+Node parse_json(std::string_view text) {
+    NodeBuilder builder;
+    Json::sax_parse(text, &builder);
+    return builder.take_root();
+}
+
+bool is_binary(const Node& object) {
+    return object.children.size() == 1 && object.children[0].key == kBytesKey &&
+           object.children[0].value.is_string();
 }
 
 class JsonEncoder {
   public:
     std::string take_bytes() { return std::move(writer_.buffer()); }
 
-    void write_value(const Json& value, const Type* declared) {
+    void write_value(const Node& node, const Type* declared) {
         const Type* type = unwrap(declared);
+        const Json& value = node.value;
         if (value.is_structured()) {
-            if (++depth_ >= kMaxArgumentDepth)
-                throw EncodingError(
-                    fmt::format("more than {} levels of nesting", kMaxArgumentDepth));
-            value.is_array() ? write_array(value, type) : write_object(value, type);
-            --depth_;
+            value.is_array() ? write_array(node.children, type) : write_object(node, type);
         } else if (value.is_string()) {
             write_text(value.get_ref<const std::string&>(), type);
+        } else if (value.is_number() && find_time_format(type)) {
+            write_text(value.dump(), type);
         } else if (value.is_number_unsigned()) {
             writer_.write_unsigned(value);
         } else if (value.is_number_integer()) {
@@ -77,15 +151,34 @@ class JsonEncoder {
     // Writes the value of a parameter in a URL.
     void write_unquoted(const std::string& text, const Type* declared) {
         const Type* type = unwrap(declared);
+        if (declared->kind == Kind::optional && text == "null") {
+            if (type->kind != Kind::string && type->kind != Kind::bytes &&
+                type->kind != Kind::enumeration)
+                return writer_.write_nil();
+            throw EncodingError(
+                "a URL cannot distinguish null from the text \"null\". Send the arguments as JSON "
+                "in the body of a POST request");
+        }
         const bool is_scalar =
             type->kind == Kind::floating || type->kind == Kind::bytes || is_object_key(*type);
         is_scalar ? write_text(text, type) : write_value(parse_json(text), type);
     }
 
   private:
+    // A plain number is accepted only for a duration in seconds, because callers would otherwise
+    // have to guess the unit.
+    void write_time(const std::string& text, const TimeFormat& format) {
+        if (int64_t seconds = 0;
+            format.is_duration && format.unit == "seconds" && parse_number(text, seconds))
+            return writer_.write_signed(seconds);
+        const __int128_t count = format.parse(text);
+        count < 0 ? writer_.write_signed(int64_t(count)) : writer_.write_unsigned(uint64_t(count));
+    }
+
     // A number can be a string, because JSON has no other keys and JavaScript has no 64-bit
     // integers.
     void write_text(const std::string& text, const Type* type) {
+        if (const auto format = find_time_format(type)) return write_time(text, *format);
         if (has_kind(type, Kind::bytes)) return writer_.write_bytes(text);
         if (has_kind(type, Kind::enumeration) && try_enumerator(text, *type)) return;
         if (has_kind(type, Kind::integer) || has_kind(type, Kind::enumeration)) {
@@ -121,13 +214,15 @@ class JsonEncoder {
         return found != type.enumerators.end();
     }
 
-    void write_array(const Json& array, const Type* type) {
-        const auto is_pair = [](const Json& item) { return item.is_array() && item.size() == 2; };
+    void write_array(const std::vector<Node>& array, const Type* type) {
+        const auto is_pair = [](const Node& item) {
+            return item.value.is_array() && item.children.size() == 2;
+        };
         if (has_kind(type, Kind::map) && std::ranges::all_of(array, is_pair)) {
             writer_.begin_map(array.size());
-            for (const Json& pair : array) {
-                write_value(pair[0], type->items[0]);
-                write_value(pair[1], type->items[1]);
+            for (const Node& pair : array) {
+                write_value(pair.children[0], type->items[0]);
+                write_value(pair.children[1], type->items[1]);
             }
             return;
         }
@@ -135,23 +230,27 @@ class JsonEncoder {
         for (size_t i = 0; i < array.size(); ++i) write_value(array[i], find_item_type(type, i));
     }
 
-    void write_object(const Json& object, const Type* type) {
-        if ((has_kind(type, Kind::bytes) || has_kind(type, Kind::string)) && object.size() == 1 &&
-            object.contains(kBytesKey) && object.front().is_string()) {
-            const auto bytes = decode_base64(object.front().get_ref<const std::string&>());
+    void write_object(const Node& object, const Type* type) {
+        if ((has_kind(type, Kind::bytes) || has_kind(type, Kind::string)) && is_binary(object)) {
+            const auto bytes =
+                decode_base64(object.children[0].value.get_ref<const std::string&>());
             if (!bytes) throw EncodingError("the value of bytes_b64 is not base64");
             return writer_.write_bytes(*bytes);
         }
         const bool is_map = has_kind(type, Kind::map);
-        writer_.begin_map(object.size());
-        for (const auto& [key, value] : object.items()) {
-            write_text(key, is_map ? unwrap(type->items[0]) : nullptr);
-            write_value(value, is_map ? type->items[1] : find_field_type(type, key));
+        writer_.begin_map(object.children.size());
+        // The fields of a struct get their declared order, so that a retry with an idempotency key
+        // has the same encoding even if the client has reordered them. Other keys keep their order.
+        std::multimap<const schema::Field*, const Node*> members;
+        for (const Node& member : object.children)
+            members.emplace(type ? type->find_field(member.key) : nullptr, &member);
+        for (const auto& [field, member] : members) {
+            write_text(member->key, is_map ? unwrap(type->items[0]) : nullptr);
+            write_value(*member, is_map ? type->items[1] : field ? field->type : nullptr);
         }
     }
 
     detail::Writer writer_;
-    int depth_ = 0;
 };
 
 // Collects the arguments of a method by name.
@@ -202,18 +301,20 @@ class NamedArguments {
 };
 
 // An object can also be the only argument, if that is a struct, a map or the like.
-bool has_named_arguments(const Json& value, const schema::Method& method) {
-    if (!value.is_object()) return false;
+bool has_named_arguments(const Node& root, const schema::Method& method) {
+    if (!root.value.is_object()) return false;
     const std::vector<schema::Field>& parameters = method.parameters.fields;
-    if (parameters.empty() || (parameters.size() > 1 && !parameters[1].has_default)) return true;
+    if (parameters.empty() ||
+        !std::ranges::all_of(parameters.begin() + 1, parameters.end(), &schema::Field::has_default))
+        return true;
     const Kind kind = unwrap(parameters[0].type)->kind;
     if (kind != Kind::structure && kind != Kind::map && kind != Kind::variant)
-        return !value.contains(kBytesKey);
-    if (value.empty())
+        return !is_binary(root);
+    if (root.children.empty())
         return parameters[0].has_default || parameters[0].type->kind == Kind::optional;
-    for (const auto& [name, argument] : value.items())
-        if (!method.parameters.find_field(name)) return false;
-    return true;
+    return std::ranges::all_of(root.children, [&method](const Node& member) {
+        return method.parameters.find_field(member.key) != nullptr;
+    });
 }
 
 // ---- To JSON
@@ -240,8 +341,8 @@ class JsonPrinter {
         switch (item.type) {
             case Item::kNil: text_ += "null"; break;
             case Item::kBool: text_ += item.number ? "true" : "false"; break;
-            case Item::kUnsigned: text_ += std::to_string(item.number); break;
-            case Item::kNegative: text_ += std::to_string(int64_t(item.number)); break;
+            case Item::kUnsigned:
+            case Item::kNegative: print_integer(item, unwrap(declared), /*is_key=*/false); break;
             case Item::kFloat: print_float(std::bit_cast<double>(item.number)); break;
             case Item::kString:
             case Item::kBytes:
@@ -271,6 +372,17 @@ class JsonPrinter {
             print_value(nullptr);
             reader_ = outer;
         });
+    }
+
+    void print_integer(const Item& item, const Type* type, bool is_key) {
+        const __int128_t number =
+            item.type == Item::kNegative ? __int128_t{int64_t(item.number)} : item.number;
+        const auto format = find_time_format(type);
+        const bool is_large = number > kMaxSafeInteger || number < -kMaxSafeInteger;
+        const char* quote = is_key || format || (type && is_large) ? "\"" : "";
+        text_.append(quote)
+            .append(format ? format->print(number) : fmt::format("{}", number))
+            .append(quote);
     }
 
     void print_float(double number) {
@@ -323,10 +435,11 @@ class JsonPrinter {
         }
         print_elements('{', count, '}', [&](size_t) {
             const Item key = Reader(reader_).read();
-            const char* quote = is_integer(key) ? "\"" : "";
-            text_ += quote;
-            print_value(nullptr);
-            text_.append(quote).append(is_indented_ ? ": " : ":");
+            if (is_integer(key))
+                print_integer(reader_.read(), is_map ? type->items[0] : nullptr, /*is_key=*/true);
+            else
+                print_value(nullptr);
+            text_.append(is_indented_ ? ": " : ":");
             print_value(is_map ? type->items[1] : find_field_type(type, key.bytes));
         });
     }
@@ -347,22 +460,22 @@ std::string quote_text(std::string_view text) {
 }
 
 Result<std::string> encode_arguments(std::string_view text, const schema::Method& method) try {
-    const Json value = parse_json(text);
-    if (has_named_arguments(value, method)) {
+    const Node root = parse_json(text);
+    if (has_named_arguments(root, method)) {
         NamedArguments named(method);
-        for (const auto& item : value.items()) {
-            named.add(item.key(), [&item](JsonEncoder& encoder, const Type* type) {
-                encoder.write_value(item.value(), type);
+        for (const Node& item : root.children) {
+            named.add(item.key, [&item](JsonEncoder& encoder, const Type* type) {
+                encoder.write_value(item, type);
             });
         }
         return named.finish();
     }
     detail::Writer header;
-    const size_t count = value.is_array() ? value.size() : 1;
+    const size_t count = root.value.is_array() ? root.children.size() : 1;
     header.begin_array(count);
     JsonEncoder encoder;
     for (size_t i = 0; i < count; ++i)
-        encoder.write_value(value.is_array() ? value[i] : value,
+        encoder.write_value(root.value.is_array() ? root.children[i] : root,
                             find_item_type(&method.parameters, i));
     return header.buffer() + encoder.take_bytes();
 } catch (const EncodingError& error) {

@@ -1,6 +1,7 @@
 // Converts between JSON text and the MessagePack values of state machines. See JSON VALUES in
 // assentctl(8). A conversion passes on every value that does not match its type, because only the
-// replicas decide which arguments are valid. All functions accept untrusted input.
+// replicas decide which arguments are valid, but refuses a value that they would misread. All
+// functions accept untrusted input.
 #pragma once
 
 #include <string>
@@ -15,6 +16,10 @@ namespace assent::calls {
 
 // The maximum number of nested arrays and objects in arguments.
 inline constexpr int kMaxArgumentDepth = 64;
+
+// The largest integer that JavaScript reads exactly. An integer of a greater magnitude is printed
+// as a string if its type is known.
+inline constexpr int64_t kMaxSafeInteger = (int64_t{1} << 53) - 1;
 
 // Pairs of a parameter's name and its value. A string or an enumerator has no quotation marks.
 using TextArguments = std::vector<std::pair<std::string, std::string>>;

@@ -9,6 +9,7 @@
 
 #include "calls/json.h"
 #include "machine/protocol.h"
+#include "schema/evolution.h"
 
 namespace assent::calls {
 namespace {
@@ -24,6 +25,8 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
     Outcome outcome = make_failure(machine::parse_status(result.status()), result.message());
     outcome.error_name = result.error_name();
     outcome.is_paused = decoded.is_paused();
+    for (const schema::Refusal& refusal : method.schema->refusals())
+        if (refusal.name == outcome.error_name) outcome.refusal_status = refusal.http_status;
     if (outcome.status != ASSENT_CALL_OK) return outcome;
     Result<std::string> text = format_value(result.value(), method.types->result);
     if (!text) {
@@ -47,6 +50,14 @@ Outcome decode_command_failure(const pb::Reply& reply) {
     Outcome outcome = make_not_done(reply);
     if (reply.code() == pb::UNKNOWN) outcome.status = ASSENT_CALL_UNKNOWN;
     return outcome;
+}
+
+// Returns whether the result has a part that a later version of the application has added.
+bool has_unknown_part(const pb::MachineResult& result, const Method& method) try {
+    return result.status() == ASSENT_CALL_OK &&
+           !schema::find_unknown_part(result.value(), *method.types->result).empty();
+} catch (const schema::EncodingError&) {
+    return false;
 }
 
 }  // namespace
@@ -168,7 +179,8 @@ std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
         description.group_schema = std::make_shared<schema::Schema>(bytes);
     for (const pb::MachineMethod& properties : decoded.methods()) {
         if (const schema::Method* types = description.schema->find_method(properties.name()))
-            description.methods.push_back({properties, {description.schema, types}});
+            description.methods.push_back(
+                {properties, {description.schema, types}, description.schema.get()});
     }
     return description;
 } catch (const schema::EncodingError& error) {
@@ -192,24 +204,55 @@ Outcome decode_call_reply(const pb::Reply& reply, const Method& method) {
 
 WatchCursor::WatchCursor(pb::MachineCall call, Method method) : method_(std::move(method)) {
     query_.set_client(generate_id());
-    query_.mutable_watch();
+    query_.mutable_watch()->set_id(1);
     *query_.add_calls() = std::move(call);
 }
 
 pb::Request WatchCursor::make_request() const {
+    if (types_ == Types::outdated) return make_describe_request(pb::LEVEL_NEAREST);
     return make_query_request(query_, pb::LEVEL_NEAREST);
 }
 
+pb::Request WatchCursor::make_cancel_request() const {
+    pb::MachineQuery query;
+    query.set_client(query_.client());
+    query.set_cancel_watch(query_.watch().id());
+    return make_query_request(std::move(query), pb::LEVEL_NEAREST);
+}
+
 std::optional<WatchCursor::Change> WatchCursor::consume_reply(const pb::Reply& reply) {
-    if (reply.code() != pb::DONE) {
-        if (history_ && machine::is_temporary_failure(reply.code())) return std::nullopt;
-        return Change{make_not_done(reply), false, true};
-    }
+    if (reply.code() != pb::DONE) return consume_failure(reply);
+    if (types_ != Types::outdated) return consume_result(reply);
+    // If the query no longer exists, the next read reports that error.
+    const auto decoded = decode_description(reply, "");
+    if (const auto* description = std::get_if<Description>(&decoded))
+        if (const Method* current = description->find_method(method_.properties.name()))
+            method_ = *current;
+    types_ = Types::refreshed;
+    return std::nullopt;
+}
+
+std::optional<WatchCursor::Change> WatchCursor::consume_failure(const pb::Reply& reply) {
+    if (!history_ || !machine::is_temporary_failure(reply.code()))
+        return Change{.outcome = make_not_done(reply), .is_final = true};
+    if (std::exchange(is_contact_lost_, true)) return std::nullopt;
+    // The next replica then responds at once, even if the result is unchanged.
+    query_.mutable_watch()->clear_known_hash();
+    return Change{.outcome = make_not_done(reply), .is_contact_lost = true};
+}
+
+std::optional<WatchCursor::Change> WatchCursor::consume_result(const pb::Reply& reply) {
+    const bool is_refreshed = std::exchange(types_, Types::assumed) == Types::refreshed;
     pb::MachineReply decoded;
     const bool is_valid = decoded.ParseFromString(reply.result()) && decoded.result_hash();
     if (is_valid && decoded.results().empty()) return std::nullopt;
+    if (is_valid && !is_refreshed && has_unknown_part(decoded.results(0), method_)) {
+        types_ = Types::outdated;
+        return std::nullopt;
+    }
     query_.mutable_watch()->set_known_hash(decoded.result_hash());
     Change change{decode_call_reply(reply, method_)};
+    change.is_contact_regained = std::exchange(is_contact_lost_, false);
     change.is_restored = is_valid && history_.value_or(decoded.history()) != decoded.history();
     change.is_final = !is_valid || change.outcome.status == ASSENT_CALL_INVALID;
     history_ = decoded.history();

@@ -29,6 +29,8 @@ struct Outcome {
     uint32_t cause = 0;
     // The command did not run. Send it again after the reply to make_resumption_request().
     bool is_paused = false;
+    // With ASSENT_CALL_REFUSED, the HTTP status code that the refusal has chosen.
+    unsigned refusal_status = schema::kDefaultRefusalStatus;
 };
 
 Outcome make_failure(assent_call_status_t status, std::string message);
@@ -42,6 +44,8 @@ struct Method {
     pb::MachineMethod properties;
     // Keeps its schema alive.
     std::shared_ptr<const schema::Method> types;
+    // The schema that contains `types`.
+    const schema::Schema* schema = nullptr;
 
     bool is_query() const { return properties.kind() == ASSENT_METHOD_QUERY; }
 };
@@ -83,19 +87,33 @@ class WatchCursor {
         bool is_restored = false;
         // The watch cannot continue.
         bool is_final = false;
+        // The group is unreachable for the reason in `outcome`, so the last result may be stale.
+        bool is_contact_lost = false;
+        // This is the first result after a loss of contact. It may equal the previous one.
+        bool is_contact_regained = false;
     };
 
     WatchCursor(pb::MachineCall call, Method method);
 
     pb::Request make_request() const;
-    // Returns nothing if the result is unchanged, or if a later read may succeed where this one has
-    // failed. The failure of the first read is always final.
+    // Returns the request that makes the replica answer the pending read at once.
+    pb::Request make_cancel_request() const;
+    // Returns nothing if there is no change to report. A failure before the first result is final.
     std::optional<Change> consume_reply(const pb::Reply& reply);
 
   private:
-    const Method method_;
+    // An upgrade can add fields to the result, which cannot be printed without their types. While
+    // the types are outdated, the next read requests the description.
+    enum class Types { assumed, outdated, refreshed };
+
+    std::optional<Change> consume_failure(const pb::Reply& reply);
+    std::optional<Change> consume_result(const pb::Reply& reply);
+
+    Method method_;
     pb::MachineQuery query_;
+    Types types_ = Types::assumed;
     std::optional<uint64_t> history_;
+    bool is_contact_lost_ = false;
 };
 
 }  // namespace assent::calls

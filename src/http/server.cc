@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <microhttpd.h>
 #include <netdb.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -44,6 +45,15 @@ Fd open_listener(const std::string& address, uint16_t port) {
                     address, port, reason));
 }
 
+int get_socket(MHD_Connection* connection) {
+    return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+}
+
+bool add_to_poller(const Fd& poller, int fd, uint32_t events, Exchange* exchange) {
+    epoll_event event{events, {exchange}};
+    return ::epoll_ctl(poller.get(), EPOLL_CTL_ADD, fd, &event) == 0;
+}
+
 std::optional<std::string> find_value(const NamedValues& values, std::string_view name) {
     const auto found = std::ranges::find(values, name, &NamedValues::value_type::first);
     return found == values.end() ? std::nullopt : std::optional(found->second);
@@ -82,10 +92,14 @@ void Exchange::respond(Response response) {
     resume();
 }
 
-void Exchange::start_stream(Response response, std::function<void()> on_sent) {
+void Exchange::start_stream(Response response, std::function<void()> on_sent,
+                            std::function<void()> on_abandoned) {
     if (!is_open()) return;
     unsent_ = std::move(response.body);
     on_sent_ = std::move(on_sent);
+    on_abandoned_ = std::move(on_abandoned);
+    // After a failure, a later write reveals that the client has closed the connection.
+    add_to_poller(server_.poller_, get_socket(connection_), EPOLLRDHUP | EPOLLONESHOT, this);
     respond(std::move(response));
 }
 
@@ -190,6 +204,8 @@ struct Server::Callbacks {
         if (!response) return MHD_NO;
         const NamedValues& common = exchange.server_.options_.headers;
         content.headers.insert(content.headers.end(), common.begin(), common.end());
+        if (const auto& make_headers = exchange.server_.options_.make_headers)
+            std::ranges::move(make_headers(exchange.request_), std::back_inserter(content.headers));
         content.headers.insert(content.headers.end(), {{"Content-Type", content.content_type},
                                                        {"X-Content-Type-Options", "nosniff"},
                                                        {"Cache-Control", "no-store"}});
@@ -200,6 +216,7 @@ struct Server::Callbacks {
 
     static ssize_t read_stream(void* state, uint64_t, char* buffer, size_t capacity) try {
         Exchange& exchange = *static_cast<Exchange*>(state);
+        if (exchange.is_abandoned_) return MHD_CONTENT_READER_END_WITH_ERROR;
         if (exchange.unsent_.empty() && !exchange.is_finished_ &&
             !std::exchange(exchange.has_asked_, true))
             exchange.on_sent_();
@@ -220,7 +237,9 @@ struct Server::Callbacks {
         Server& self = *static_cast<Server*>(server);
         auto* exchange = static_cast<Exchange*>(std::exchange(*state, nullptr));
         exchange->connection_ = nullptr;
-        exchange->on_sent_ = nullptr;
+        if (exchange->on_sent_)
+            ::epoll_ctl(self.poller_.get(), EPOLL_CTL_DEL, get_socket(connection), nullptr);
+        exchange->on_sent_ = exchange->on_abandoned_ = nullptr;
         self.buffered_bytes_ -= exchange->request_.body.size();
         self.exchanges_.erase(exchange);
         self.set_timer(connection, true);
@@ -257,12 +276,18 @@ Server::Server(Options options) : options_(std::move(options)) {
         MHD_OPTION_ARRAY, tls_options,
         MHD_OPTION_END);
     // clang-format on
-    if (daemon_) return;
-    if (has_tls)
+    if (daemon_) {
+        if (options_.has_own_thread) return;
+        poller_ = Fd(::epoll_create1(EPOLL_CLOEXEC));
+        const int library_fd = MHD_get_daemon_info(daemon_, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+        if (add_to_poller(poller_, library_fd, EPOLLIN, nullptr)) return;
+        MHD_stop_daemon(daemon_);
+    } else if (has_tls) {
         throw Failure(
             "cannot start the HTTPS server: check that the certificate and the private key are "
             "in PEM format and belong together",
             kExitConfig);
+    }
     throw Failure(
         "cannot start the HTTP server: check the process limits for threads and open files");
 }
@@ -281,10 +306,21 @@ bool Server::is_loopback(const std::string& address) {
     return ::inet_pton(AF_INET6, address.c_str(), &v6) == 1 && IN6_IS_ADDR_LOOPBACK(&v6);
 }
 
-int Server::fd() const { return MHD_get_daemon_info(daemon_, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd; }
+void Server::close_abandoned_streams() {
+    epoll_event events[512];
+    const int count = ::epoll_wait(poller_.get(), events, int(std::size(events)), 0);
+    for (int i = 0; i < count; ++i) {
+        auto* exchange = static_cast<Exchange*>(events[i].data.ptr);
+        if (!exchange) continue;
+        exchange->is_abandoned_ = true;
+        if (exchange->has_asked_) exchange->on_abandoned_();
+        exchange->resume();
+    }
+}
 
 unsigned Server::run() {
     constexpr MHD_UNSIGNED_LONG_LONG kMaxPauseMs = 1000;
+    close_abandoned_streams();
     has_resumed_ = false;
     MHD_run(daemon_);
     MHD_UNSIGNED_LONG_LONG timeout_ms = kMaxPauseMs;
@@ -293,8 +329,7 @@ unsigned Server::run() {
 }
 
 void Server::set_timer(MHD_Connection* connection, bool is_running) {
-    const int fd =
-        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    const int fd = get_socket(connection);
     const std::lock_guard lock(mutex_);
     if (is_running)
         start_times_us_[fd] = raw_now_us();

@@ -10,6 +10,8 @@
 #include <string>
 #include <vector>
 
+#include "base/fd.h"
+
 struct MHD_Connection;
 struct MHD_Daemon;
 
@@ -53,7 +55,9 @@ class Exchange {
     void respond(Response response);
     // Like respond(), but the body continues. `on_sent` is called whenever everything has been
     // sent, and must lead to a call of append() or finish(). It is released when the exchange ends.
-    void start_stream(Response response, std::function<void()> on_sent);
+    // `on_abandoned` is called if the client closes the connection while the stream waits for data.
+    void start_stream(Response response, std::function<void()> on_sent,
+                      std::function<void()> on_abandoned);
     void append(std::string_view bytes);
     void finish(std::string_view bytes);
 
@@ -73,6 +77,8 @@ class Exchange {
     // A stream's unsent bytes, and whether its handler has been asked for more.
     std::string unsent_;
     std::function<void()> on_sent_;
+    std::function<void()> on_abandoned_;
+    bool is_abandoned_ = false;
     bool has_asked_ = false;
     bool is_finished_ = false;
 };
@@ -95,6 +101,8 @@ class Server {
         bool has_own_thread = false;
         // These headers are added to every response.
         NamedValues headers{};
+        // If set, returns further headers for any response to the request.
+        std::function<NamedValues(const Request&)> make_headers{};
         // Sees a request before its body is read, and may return the response.
         std::function<std::optional<Response>(const Request&)> screen{};
         // Must lead to a response within a limited time. With its own thread, the server needs the
@@ -112,7 +120,7 @@ class Server {
     // Returns whether `address` is a numeric address that only this host can reach.
     static bool is_loopback(const std::string& address);
 
-    int fd() const;
+    int fd() const { return poller_.get(); }
     // Performs the pending work. Returns the milliseconds within which it must be called again,
     // unless fd() becomes readable or an exchange is used earlier.
     unsigned run();
@@ -128,8 +136,12 @@ class Server {
 
     // Starts or stops the timeout of a connection.
     void set_timer(MHD_Connection* connection, bool is_running);
+    void close_abandoned_streams();
 
     const Options options_;
+    // An epoll instance with libmicrohttpd's descriptor and the sockets of the streams, because the
+    // library does not observe a suspended connection.
+    Fd poller_;
     std::map<Exchange*, std::shared_ptr<Exchange>> exchanges_;
     size_t buffered_bytes_ = 0;
     // libmicrohttpd does not make its descriptor readable for a connection that has been resumed.

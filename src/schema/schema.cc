@@ -41,7 +41,7 @@ bool read_list(Reader& reader, std::vector<T>& list, const ReadElement& read_ele
 
 bool read_text(Reader& reader, std::string& text) {
     text = reader.read_string();
-    require(detail::is_utf8(text), "a name is not UTF-8");
+    require(detail::is_utf8(text), "a name or a description is not UTF-8");
     return true;
 }
 
@@ -72,6 +72,24 @@ Enumerator read_enumerator(Reader& reader) {
     require(type == Item::kUnsigned || type == Item::kNegative || type == Item::kString,
             "an enumerator is neither an integer nor a string");
     return enumerator;
+}
+
+// HTTP clients react to the excluded codes by asking for credentials or by repeating the request.
+Refusal read_refusal(Reader& reader) {
+    Refusal refusal;
+    uint64_t code = refusal.http_status;
+    read_map(reader, [&](std::string_view key) {
+        if (key == "name") return read_text(reader, refusal.name);
+        if (key == "doc") return read_text(reader, refusal.doc);
+        if (key == "http_status") code = read_number(reader);
+        return key == "http_status";
+    });
+    if (code / 100 != 4 || code == 401 || code == 407 || code == 408 || code == 421)
+        throw EncodingError("the refusal '" + refusal.name + "' has the HTTP status " +
+                            std::to_string(code) +
+                            ". Choose a code from 400 to 499 other than 401, 407, 408 and 421");
+    refusal.http_status = unsigned(code);
+    return refusal;
 }
 
 void check_names(const Type& type) {
@@ -119,6 +137,8 @@ Schema::Schema(std::string_view bytes) : bytes_(bytes) {
     require(bytes.size() <= kMaxSchemaBytes, "the schema exceeds 256 KiB");
     Reader reader(bytes_);
     read_map(reader, [&](std::string_view key) {
+        if (key == "refusals")
+            return read_list(reader, refusals_, [&] { return read_refusal(reader); });
         if (key == "state") state_ = read_reference(reader);
         if (key == "methods") read_list(reader, methods_, [&] { return read_method(reader); });
         if (key == "oldest_version") oldest_version_ = uint32_t(read_number(reader));
@@ -153,7 +173,8 @@ Field Schema::read_field(Reader& reader) const {
         if (key == "type") field.type = read_reference(reader);
         if (key == "has_default") field.has_default = reader.skip() == "\xc3";
         if (key == "default") field.default_value = reader.read_string();
-        return key == "type" || key == "has_default" || key == "default";
+        if (key == "may_be_absent") field.may_be_absent = reader.skip() == "\xc3";
+        return key == "type" || key == "may_be_absent" || key == "has_default" || key == "default";
     });
     require(field.type, "a field has no type");
     return field;
@@ -162,6 +183,7 @@ Field Schema::read_field(Reader& reader) const {
 void Schema::read_type(Reader& reader, Type& type) const {
     read_map(reader, [&](std::string_view key) {
         if (key == "name") return read_text(reader, type.name);
+        if (key == "doc") return read_text(reader, type.doc);
         if (key == "format") return read_text(reader, type.format);
         if (key == "dropped") return read_names(reader, type.dropped_names);
         if (key == "items")
@@ -183,6 +205,7 @@ Method Schema::read_method(Reader& reader) const {
     method.parameters.kind = Kind::tuple;
     read_map(reader, [&](std::string_view key) {
         if (key == "name") return read_text(reader, method.name);
+        if (key == "doc") return read_text(reader, method.doc);
         if (key == "parameters")
             return read_list(reader, method.parameters.fields, [&] { return read_field(reader); });
         if (key == "result") method.result = read_reference(reader);

@@ -35,6 +35,9 @@ inline std::string_view view_mistyped(const detail::Item& item) {
     return item.type == detail::Item::kExtension && item.bytes[0] == 2 ? item.bytes.substr(1) : "";
 }
 
+// The HTTP status code of a refusal that has not chosen one.
+inline constexpr unsigned kDefaultRefusalStatus = 409;
+
 struct Type;
 
 // A field of a structure, an alternative of a variant, or a parameter of a method.
@@ -47,6 +50,8 @@ struct Field {
     bool has_default = false;
     // The encoded default value, or empty.
     std::string default_value{};
+    // Even a result may omit the field.
+    bool may_be_absent = false;
 };
 
 struct Enumerator {
@@ -61,6 +66,8 @@ struct Type {
     std::string name;
     // The meaning of a number or a string, such as "uuid" or "seconds", or empty.
     std::string format;
+    // The author's description, or empty.
+    std::string doc;
     // The range of an integer, if the language limits it.
     std::optional<int64_t> min;
     std::optional<uint64_t> max;
@@ -85,6 +92,16 @@ struct Method {
     Type parameters;
     const Type* result = nullptr;
     bool is_query = false;
+    // The author's description, or empty.
+    std::string doc;
+};
+
+// A cause for which the methods can refuse a call.
+struct Refusal {
+    std::string name;
+    // The author's description, or empty.
+    std::string doc;
+    unsigned http_status = kDefaultRefusalStatus;
 };
 
 // An immutable schema. The pointers in it are valid for its lifetime.
@@ -101,6 +118,7 @@ class Schema {
     uint32_t oldest_version() const { return oldest_version_; }
     const std::vector<Type>& types() const { return types_; }
     const std::vector<Method>& methods() const { return methods_; }
+    const std::vector<Refusal>& refusals() const { return refusals_; }
     // Returns null if there is no such method.
     const Method* find_method(std::string_view name) const;
 
@@ -114,6 +132,7 @@ class Schema {
     std::vector<Type> types_;
     const Type* state_ = nullptr;
     std::vector<Method> methods_;
+    std::vector<Refusal> refusals_;
     uint32_t oldest_version_ = 0;
 };
 

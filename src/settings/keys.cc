@@ -93,6 +93,7 @@ constexpr Setting kSettings[] = {
     {"assent-gateway.port", number, kCluster, kRestart, "5411", 1, 65535},
     {"assent-gateway.timeout_ms", number, kCluster, kRestart, "5000", 10, 60'000},
     {"assent-gateway.keys", words, kCluster, kReload},
+    {"assent-gateway.cors_origins", words, kCluster, kReload},
 };
 
 std::optional<uint64_t> parse_number(std::string_view digits, bool allows_unit = false) {

@@ -3,6 +3,7 @@
 #include <nlohmann/json.hpp>
 
 #include "calls/json.h"
+#include "calls/times.h"
 #include "core/assert.h"
 #include "fuzz/input.h"
 #include "machine/framing.h"
@@ -35,6 +36,16 @@ void convert_values(const schema::Schema& types, const schema::Schema& older, st
     detail::Reader(schema::convert_to_older(converted, types.state(), older.state())).skip();
 }
 
+void convert_time(const calls::TimeFormat& format, std::string_view text) {
+    __int128_t count = 0;
+    try {
+        count = format.parse(text);
+    } catch (const schema::EncodingError&) {
+        return;
+    }
+    ASSENT_ASSERT(format.parse(format.print(count)) == count);
+}
+
 void inspect_checkpoint(std::string_view body) {
     std::string checkpoint =
         std::string(machine::kCheckpointMagic) + machine::encode_u64(0) + std::string(body);
@@ -51,6 +62,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) try {
     const std::string_view schema_bytes = input.piece(), json = input.piece(),
                            bytes = input.piece();
     inspect_checkpoint(bytes);
+    for (const bool is_duration : {false, true})
+        convert_time({"microseconds", 1000, is_duration}, json);
     (void)ctl::inspection::compare_documents(bytes, schema_bytes, 5);
     ctl::inspection::format_machine_write(1, bytes, {});
     calls::Description description;

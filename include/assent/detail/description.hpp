@@ -9,6 +9,7 @@
 #include <any>
 #include <exception>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <set>
@@ -161,6 +162,7 @@ template <typename... Types> std::vector<Parameter> list_parameters(const std::t
 struct MethodEntry {
     std::string name;
     std::string signature;
+    std::string doc;
     assent_method_kind_t kind = ASSENT_METHOD_COMMAND;
     uint32_t since = 1;
     uint32_t flags = 0;
@@ -179,12 +181,15 @@ struct Description {
     struct Refusal {
         std::string name;
         std::exception_ptr (*make)(const Refused& received);
+        SchemaNode node = SchemaNode().set("name", name);
     };
 
     uint32_t version = 1;
     uint32_t oldest_version = 0;
     std::vector<std::unique_ptr<MethodEntry>> methods;
-    std::vector<Refusal> refusals;
+    std::list<Refusal> refusals;
+    // Indexed by type_key.
+    std::map<const void*, std::string> type_docs;
     // Indexed by assent_event_t.
     std::array<std::function<void(void* object, Context&, const Member&)>, 5> event_handlers;
     std::function<void(void* object)> load_handler;
@@ -211,11 +216,15 @@ struct Description {
                 fields.push_back(builder.make_field(parameter.name, parameter.add_type(builder)));
             nodes.push_back(SchemaNode()
                                 .set("name", entry->name)
+                                .set("doc", entry->doc)
                                 .set("is_query", entry->kind == ASSENT_METHOD_QUERY)
                                 .set_nodes("parameters", fields)
                                 .set("result", entry->add_result_type(builder)));
         }
-        return builder.finish(state, nodes, oldest_version);
+        for (const auto& [type, text] : type_docs) builder.set_doc(type, text);
+        std::vector<SchemaNode> refusal_nodes;
+        for (const Refusal& refusal : refusals) refusal_nodes.push_back(refusal.node);
+        return builder.finish(state, nodes, oldest_version, refusal_nodes);
     }
 };
 

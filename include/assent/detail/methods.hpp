@@ -139,6 +139,11 @@ MethodSettings<M> MethodSettings<M>::validate(Check check) {
     return *this;
 }
 
+template <detail::Method M> MethodSettings<M> MethodSettings<M>::doc(std::string text) {
+    entry_.doc = std::move(text);
+    return *this;
+}
+
 template <detail::Method M> MethodSettings<M> MethodSettings<M>::since(uint32_t version) {
     entry_.since = version;
     return *this;
@@ -198,7 +203,7 @@ MethodSettings<M> Methods<T>::add(std::string name, M method) {
     return MethodSettings<M>(entry);
 }
 
-template <typename T> template <typename R> void Methods<T>::add_refusal() {
+template <typename T> template <typename R> RefusalSettings Methods<T>::add_refusal() {
     static_assert(std::is_base_of_v<Refused, R>, "a refusal must be derived from assent::Refused");
     constexpr bool kIsConstructible =
         std::is_default_constructible_v<R> || std::is_constructible_v<R, std::string>;
@@ -220,6 +225,13 @@ template <typename T> template <typename R> void Methods<T>::add_refusal() {
         };
         description_.refusals.push_back({construct().name(), make});
     }
+    return RefusalSettings(description_.refusals.back().node);
+}
+
+template <typename T> RefusalSettings Methods<T>::add_refusal(std::string name) {
+    const auto make = [](const Refused& received) { return std::make_exception_ptr(received); };
+    description_.refusals.push_back({std::move(name), make});
+    return RefusalSettings(description_.refusals.back().node);
 }
 
 template <typename T> template <typename M> void Methods<T>::on(assent_event_t event, M handler) {

@@ -62,10 +62,17 @@ class SchemaBuilder {
         return SchemaNode().set_text("name", name).set("type", type);
     }
 
+    // Describes the type with this type_key, if the schema contains that type.
+    void set_doc(const void* type, std::string_view text) {
+        if (const auto found = positions_.find(type); found != positions_.end())
+            types_[found->second].set_text("doc", text);
+    }
+
     std::string finish(size_t state, const std::vector<SchemaNode>& methods,
-                       uint32_t oldest_version = 0) const {
+                       uint32_t oldest_version = 0,
+                       const std::vector<SchemaNode>& refusals = {}) const {
         Writer writer;
-        writer.begin_map(4);
+        writer.begin_map(5);
         writer.write_string("types");
         writer.buffer() += SchemaNode::encode_nodes(types_);
         writer.write_string("state");
@@ -74,6 +81,8 @@ class SchemaBuilder {
         writer.write_unsigned(oldest_version);
         writer.write_string("methods");
         writer.buffer() += SchemaNode::encode_nodes(methods);
+        writer.write_string("refusals");
+        writer.buffer() += SchemaNode::encode_nodes(refusals);
         return std::move(writer.buffer());
     }
 

@@ -30,6 +30,22 @@ std::string read_pem_file(const std::string& path) {
     return text;
 }
 
+bool is_health_check(const http::Request& request) {
+    return request.path == "/health" || request.path.starts_with("/health/");
+}
+
+// A health check needs no key, so its body must not occupy the server's memory.
+std::optional<http::Response> screen_health_check(const http::Request& request) {
+    if (request.find_header("content-length").value_or("0") == "0" &&
+        !request.find_header("transfer-encoding"))
+        return std::nullopt;
+    return make_refusal(400, "a health check must not have a body. Use GET or HEAD");
+}
+
+http::Response make_health_response(bool is_healthy) {
+    return {is_healthy ? 200u : 503u, kJsonType, fmt::format("{{\"healthy\":{}}}\n", is_healthy)};
+}
+
 }  // namespace
 
 Gateway::Gateway(const Settings& settings, lib::Reactor& reactor)
@@ -37,10 +53,10 @@ Gateway::Gateway(const Settings& settings, lib::Reactor& reactor)
     for (const std::string& group : settings.groups)
         groups_.try_emplace(group, reactor, settings.socket, group);
     reactor.add_without_source(server_.fd());
-    adopt_keys(admin::fetch_local_settings(socket_));
+    adopt_settings(admin::fetch_local_settings(socket_));
 }
 
-void Gateway::adopt_keys(const Result<pb::LocalSettings>& local) {
+void Gateway::adopt_settings(const Result<pb::LocalSettings>& local) {
     key_problem_ = !local ? local.error()
                    : local->accepts_keys()
                        ? ""
@@ -56,6 +72,7 @@ void Gateway::adopt_keys(const Result<pb::LocalSettings>& local) {
                                                                 : key.secret()});
     }
     keys_.replace(keys);
+    origins_ = settings::Values(values).list("assent-gateway.cors_origins");
 }
 
 http::Server::Options Gateway::make_server_options(const Settings& settings) {
@@ -77,6 +94,7 @@ http::Server::Options Gateway::make_server_options(const Settings& settings) {
                 is_loopback ? kMaxConnections : kMaxConnectionsPerAddress,
             .max_body_bytes = kMaxBodyBytes,
             .timeout_s = 30,
+            .make_headers = [this](const auto& request) { return make_cors_headers(request); },
             .screen = [this](const http::Request& request) { return screen(request); },
             .handle = [this](const auto& exchange) { handle(exchange); },
             .describe_error = make_refusal};
@@ -94,7 +112,7 @@ const std::string& Gateway::maintain() {
     server_.close_expired_connections();
     if (key_fetch_.valid() &&
         key_fetch_.wait_for(std::chrono::seconds(0)) == std::future_status::ready)
-        adopt_keys(key_fetch_.get());
+        adopt_settings(key_fetch_.get());
     if (!key_fetch_.valid())
         key_fetch_ = std::async(std::launch::async, admin::fetch_local_settings, socket_);
     return key_problem_;
@@ -120,7 +138,63 @@ std::optional<std::string> Gateway::authenticate(const http::Request& request) c
     return is_valid ? std::optional(user) : std::nullopt;
 }
 
+bool Gateway::has_permitted_origin(const http::Request& request) const {
+    const auto origin = request.find_header("origin");
+    return origin &&
+           (std::ranges::count(origins_, *origin) || std::ranges::count(origins_, *origin + "/"));
+}
+
+http::NamedValues Gateway::make_cors_headers(const http::Request& request) const {
+    if (!has_permitted_origin(request)) return {};
+    return {{"Access-Control-Allow-Origin", *request.find_header("origin")},
+            {"Access-Control-Expose-Headers", "Assent-Index, Retry-After"},
+            {"Vary", "Origin"}};
+}
+
+// The wildcard for headers does not cover Authorization.
+http::Response Gateway::answer_preflight(const http::Request& request) const {
+    if (!has_permitted_origin(request))
+        return make_refusal(403,
+                            "the origin of the page is not permitted. Add it to the setting "
+                            "assent-gateway.cors_origins");
+    return {204,
+            kJsonType,
+            "",
+            {{"Access-Control-Allow-Methods", "GET, POST"},
+             {"Access-Control-Allow-Headers", "Authorization, *"},
+             {"Access-Control-Max-Age", "600"}}};
+}
+
+void Gateway::report_health(const std::shared_ptr<http::Exchange>& exchange) {
+    constexpr std::chrono::seconds kHealthTimeout(1);
+    const std::string& path = exchange->request().path;
+    std::vector<GroupService*> selected;
+    for (auto& [name, group] : groups_)
+        if (path == "/health" || path == "/health/" + name) selected.push_back(&group);
+    if (selected.empty())
+        return exchange->respond(
+            make_refusal(404,
+                         "the gateway does not serve this group. Use /health to check all groups"));
+    if (is_stopping_ || !key_problem_.empty())
+        return exchange->respond(make_health_response(false));
+    struct Progress {
+        size_t pending_count;
+        bool is_healthy = true;
+    };
+    const auto progress = std::make_shared<Progress>(Progress{selected.size()});
+    const auto record = [exchange, progress](const calls::Outcome* failure) {
+        if (failure) progress->is_healthy = false;
+        if (--progress->pending_count == 0)
+            exchange->respond(make_health_response(progress->is_healthy));
+    };
+    for (GroupService* group : selected)
+        group->await_description({lib::Clock::now() + kHealthTimeout, record});
+}
+
 std::optional<http::Response> Gateway::screen(const http::Request& request) const {
+    if (request.method == "OPTIONS" && request.find_header("origin"))
+        return answer_preflight(request);
+    if (is_health_check(request)) return screen_health_check(request);
     if (!key_problem_.empty()) return make_refusal(503, "no key is accepted now: " + key_problem_);
     if (!authenticate(request))
         return make_refusal(
@@ -132,6 +206,7 @@ std::optional<http::Response> Gateway::screen(const http::Request& request) cons
 }
 
 void Gateway::handle(const std::shared_ptr<http::Exchange>& exchange) {
+    if (is_health_check(exchange->request())) return report_health(exchange);
     // The key may have been revoked while the body arrived.
     if (auto refusal = screen(exchange->request())) return exchange->respond(std::move(*refusal));
     if (is_stopping_) return exchange->respond(make_refusal(503, "the gateway is stopping. Retry"));

@@ -37,16 +37,22 @@ class Gateway {
 
   private:
     http::Server::Options make_server_options(const Settings& settings);
-    void adopt_keys(const Result<pb::LocalSettings>& local);
+    void adopt_settings(const Result<pb::LocalSettings>& local);
     // Returns the identity of the key, or nothing.
     std::optional<std::string> authenticate(const http::Request& request) const;
     std::optional<http::Response> screen(const http::Request& request) const;
     void handle(const std::shared_ptr<http::Exchange>& exchange);
+    void report_health(const std::shared_ptr<http::Exchange>& exchange);
+    bool has_permitted_origin(const http::Request& request) const;
+    http::NamedValues make_cors_headers(const http::Request& request) const;
+    http::Response answer_preflight(const http::Request& request) const;
 
     const std::chrono::milliseconds timeout_;
     const std::string socket_;
     // The digests of the keys in the setting assent-gateway.keys.
     net::KeyTable keys_;
+    // The setting assent-gateway.cors_origins.
+    std::vector<std::string> origins_;
     // Why the keys may be outdated, or empty.
     std::string key_problem_;
     std::future<Result<pb::LocalSettings>> key_fetch_;

@@ -11,7 +11,7 @@ namespace assent::gateway {
 namespace {
 
 constexpr std::chrono::seconds kDescriptionLifetime(1);
-// The read of a watch outlives its connection by up to 10 seconds.
+// The read of a watch can outlive its connection, for example during an outage.
 constexpr size_t kMaxWatchReads = 4000;
 
 // The draft of the IETF puts the key in quotation marks, but most clients omit them.
@@ -33,6 +33,7 @@ Result<std::string> encode_request_arguments(const http::Request& request,
 struct GroupService::Watch {
     Visit visit;
     calls::WatchCursor cursor;
+    EventStyle style;
     bool is_streaming = false;
 };
 
@@ -49,8 +50,15 @@ lib::Time GroupService::tick(lib::Time now) {
 }
 
 void GroupService::serve(Visit visit) {
-    if (lib::Clock::now() < description_expiry_) return dispatch(visit);
-    waiting_.push_back(std::move(visit));
+    await_description({visit.deadline, [this, visit](const calls::Outcome* failure) {
+                           failure ? visit.exchange->respond(make_response(*failure))
+                                   : dispatch(visit);
+                       }});
+}
+
+void GroupService::await_description(Waiter waiter) {
+    if (lib::Clock::now() < description_expiry_) return waiter.done(nullptr);
+    waiting_.push_back(std::move(waiter));
     if (waiting_.size() == 1) refresh_description(waiting_.front().deadline);
 }
 
@@ -64,14 +72,12 @@ void GroupService::refresh_description(lib::Time deadline) {
                                    description_ = std::get<calls::Description>(std::move(decoded));
                                    description_expiry_ = lib::Clock::now() + kDescriptionLifetime;
                                }
-                               for (Visit& visit : std::exchange(waiting_, {})) {
-                                   if (!failure) {
-                                       dispatch(visit);
-                                   } else if (machine::is_temporary_failure(failure->code) &&
-                                              lib::Clock::now() < visit.deadline) {
-                                       serve(std::move(visit));
+                               for (Waiter& waiter : std::exchange(waiting_, {})) {
+                                   if (failure && machine::is_temporary_failure(failure->code) &&
+                                       lib::Clock::now() < waiter.deadline) {
+                                       await_description(std::move(waiter));
                                    } else {
-                                       visit.exchange->respond(make_response(*failure));
+                                       waiter.done(failure);
                                    }
                                }
                            });
@@ -83,9 +89,16 @@ void GroupService::dispatch(const Visit& visit) {
     if (visit.name == "openapi.json")
         return exchange.respond({200, kJsonType, generate_openapi(group_, *description_)});
     const calls::Method* method = description_->find_method(visit.name);
+    const bool has_watch_path = !method && visit.name.ends_with(kWatchSuffix);
+    if (has_watch_path)
+        method = description_->find_method(visit.name.substr(0, visit.name.rfind('/')));
     if (!method)
         return exchange.respond(
             make_refusal(404, description_->explain_unknown_method(group_, visit.name).message));
+    if (has_watch_path && !method->is_query())
+        return exchange.respond(
+            make_refusal(404, fmt::format("cannot watch '{}', because it is not a query",
+                                          method->properties.name())));
     if (!method->is_query() && request.method != "POST") {
         http::Response response =
             make_refusal(405, fmt::format("'{}' is a command, so it needs POST", visit.name));
@@ -97,16 +110,19 @@ void GroupService::dispatch(const Visit& visit) {
         return exchange.respond(
             make_refusal(400, "cannot parse the arguments: " + arguments.error()));
     pb::MachineCall encoded;
-    encoded.set_method(visit.name);
+    encoded.set_method(method->properties.name());
     encoded.set_arguments(std::move(*arguments));
     encoded.set_on_behalf_of(visit.user);
-    if (!method->is_query() ||
-        request.find_header("accept").value_or("").find(kEventStreamType) == std::string::npos)
+    const bool accepts_events =
+        request.find_header("accept").value_or("").find(kEventStreamType) != std::string::npos;
+    if (!method->is_query() || !(has_watch_path || accepts_events))
         return call(visit, std::move(encoded), *method);
     if (watches_.requests.outstanding() >= kMaxWatchReads)
         return exchange.respond(make_refusal(503, "the gateway has too many watches. Retry later"));
-    read_change(std::make_shared<Watch>(Watch{visit, {std::move(encoded), *method}}),
-                visit.deadline);
+    read_change(
+        std::make_shared<Watch>(Watch{visit,
+                                      {std::move(encoded), *method},
+                                      has_watch_path ? EventStyle::wrapped : EventStyle::named}));
 }
 
 void GroupService::call(const Visit& visit, pb::MachineCall call, const calls::Method& method) {
@@ -117,20 +133,43 @@ void GroupService::call(const Visit& visit, pb::MachineCall call, const calls::M
             return visit.exchange->respond(
                 make_refusal(400, "the header Idempotency-Key is empty"));
     }
-    calls_.requests.submit(calls::make_call_request(std::move(call), method, pb::LEVEL_MASTER),
-                           visit.deadline, [exchange = visit.exchange, method](pb::Reply&& reply) {
-                               exchange->respond(
-                                   make_response(calls::decode_call_reply(reply, method)));
-                           });
+    send_call(visit, call, method);
 }
 
-void GroupService::read_change(const std::shared_ptr<Watch>& watch, lib::Time deadline) {
-    watches_.requests.submit(watch->cursor.make_request(), deadline,
+void GroupService::send_call(const Visit& visit, const pb::MachineCall& call,
+                             const calls::Method& method) {
+    auto handle_reply = [this, visit, call, method](pb::Reply&& reply) {
+        const calls::Outcome outcome = calls::decode_call_reply(reply, method);
+        if (!outcome.is_paused) return visit.exchange->respond(make_response(outcome));
+        auto resume = [this, visit, call, method, outcome](pb::Reply&& resumed) {
+            if (resumed.code() == pb::DONE || machine::can_resend_after_pause(visit.deadline))
+                return send_call(visit, call, method);
+            visit.exchange->respond(make_response(outcome));
+        };
+        calls_.requests.submit(calls::make_resumption_request(), visit.deadline, std::move(resume));
+    };
+    calls_.requests.submit(calls::make_call_request(call, method, pb::LEVEL_MASTER), visit.deadline,
+                           std::move(handle_reply));
+}
+
+void GroupService::read_change(const std::shared_ptr<Watch>& watch) {
+    constexpr std::chrono::milliseconds kTimeout(machine::kWatchReadTimeoutMs);
+    watches_.requests.submit(watch->cursor.make_request(),
+                             watch->is_streaming ? lib::Clock::now() + kTimeout
+                                                 : watch->visit.deadline,
                              [this, watch](pb::Reply&& reply) { send_change(watch, reply); });
 }
 
+// After a failure, the read occupies its place until it expires.
+void GroupService::cancel_read(const Watch& watch) {
+    watches_.requests.submit(
+        watch.cursor.make_cancel_request(),
+        lib::Clock::now() + std::chrono::milliseconds(machine::kMaxWatchWaitMs), [](pb::Reply&&) {},
+        lib::ClientRequests::AllowRetry::no);
+}
+
 // The next read starts only when the client has received this result, so a slow client costs
-// nothing. The comment for an unchanged result reveals a client that has gone.
+// nothing. The keepalive comment reveals a client whose host has failed.
 void GroupService::send_change(const std::shared_ptr<Watch>& watch, const pb::Reply& reply) {
     http::Exchange& exchange = *watch->visit.exchange;
     std::optional<calls::WatchCursor::Change> change = watch->cursor.consume_reply(reply);
@@ -138,16 +177,14 @@ void GroupService::send_change(const std::shared_ptr<Watch>& watch, const pb::Re
         change = {{ASSENT_CALL_NOT_DONE, pb::NOT_PERMITTED, "the key has been revoked"},
                   false,
                   true};
-    const std::string text = change ? format_events(*change) : ": unchanged\n\n";
+    const std::string text = change ? format_events(*change, watch->style) : ": keepalive\n\n";
     const bool is_final = change && change->is_final;
     if (std::exchange(watch->is_streaming, true))
         return is_final ? exchange.finish(text) : exchange.append(text);
     if (is_final) return exchange.respond(make_response(change->outcome));
-    exchange.start_stream({200, kEventStreamType, text, {{"X-Accel-Buffering", "no"}}}, [this,
-                                                                                         watch] {
-        read_change(watch,
-                    lib::Clock::now() + std::chrono::milliseconds(machine::kWatchReadTimeoutMs));
-    });
+    exchange.start_stream(
+        {200, kEventStreamType, text, {{"X-Accel-Buffering", "no"}}},
+        [this, watch] { read_change(watch); }, [this, watch] { cancel_read(*watch); });
 }
 
 }  // namespace assent::gateway

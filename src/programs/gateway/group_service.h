@@ -12,7 +12,7 @@ namespace assent::gateway {
 // An authenticated request.
 struct Visit {
     std::shared_ptr<http::Exchange> exchange;
-    // The last part of the path.
+    // The part of the path that follows the group.
     std::string name;
     std::string user;
     // Returns whether the user's key is still valid.
@@ -22,10 +22,19 @@ struct Visit {
 
 class GroupService {
   public:
+    struct Waiter {
+        lib::Time deadline;
+        // Receives the reason why the group has not answered, or null.
+        std::function<void(const calls::Outcome* failure)> done;
+    };
+
     GroupService(lib::Reactor& reactor, const std::string& socket, std::string group);
 
     // Responds to the request by its deadline, or starts a watch.
     void serve(Visit visit);
+    // Calls the waiter as soon as the master's replica has described its methods, or at once if it
+    // has done so within the last second.
+    void await_description(Waiter waiter);
     // Handles timeouts and sends pending requests. Returns when it must be called again.
     lib::Time tick(lib::Time now);
     // Returns whether a request that is not a watch is waiting for its reply.
@@ -37,7 +46,10 @@ class GroupService {
     void refresh_description(lib::Time deadline);
     void dispatch(const Visit& visit);
     void call(const Visit& visit, pb::MachineCall call, const calls::Method& method);
-    void read_change(const std::shared_ptr<Watch>& watch, lib::Time deadline);
+    // Sends a call, and sends it again if a switch of the version has paused it.
+    void send_call(const Visit& visit, const pb::MachineCall& call, const calls::Method& method);
+    void read_change(const std::shared_ptr<Watch>& watch);
+    void cancel_read(const Watch& watch);
     void send_change(const std::shared_ptr<Watch>& watch, const pb::Reply& reply);
 
     const std::string group_;
@@ -47,7 +59,7 @@ class GroupService {
     std::optional<calls::Description> description_;
     lib::Time description_expiry_;
     // The requests that wait for a new description.
-    std::vector<Visit> waiting_;
+    std::vector<Waiter> waiting_;
 };
 
 }  // namespace assent::gateway

@@ -1,4 +1,4 @@
-// Describes the methods of a state machine in the format of OpenAPI 3.0.3.
+// Describes the methods of a state machine in the format of OpenAPI 3.1.
 #pragma once
 
 #include "calls/requests.h"

@@ -13,7 +13,7 @@ unsigned select_status_code(const calls::Outcome& outcome) {
     switch (outcome.status) {
         case ASSENT_CALL_OK: return 200;
         case ASSENT_CALL_INVALID: return outcome.error_name == machine::kKeyReusedError ? 422 : 400;
-        case ASSENT_CALL_REFUSED:
+        case ASSENT_CALL_REFUSED: return outcome.refusal_status;
         case ASSENT_CALL_FENCED: return 409;
         case ASSENT_CALL_REJECTED: return 422;
         case ASSENT_CALL_UNSUPPORTED: return 501;
@@ -63,13 +63,24 @@ http::Response make_refusal(unsigned status, const std::string& message) {
 }
 
 // A failure is not called "error", because EventSource uses that event for connection errors.
-std::string format_events(const calls::WatchCursor::Change& change) {
+std::string format_events(const calls::WatchCursor::Change& change, EventStyle style) {
     const calls::Outcome& outcome = change.outcome;
-    std::string text = change.is_restored ? "event: restored\ndata: null\n\n" : "";
+    std::string text;
+    const auto add_event = [&text, style](std::string_view name, std::string_view data) {
+        if (style == EventStyle::named && name != "result")
+            text += fmt::format("event: {}\n", name);
+        text += style == EventStyle::named
+                    ? fmt::format("data: {}\n\n", data)
+                    : fmt::format("data: {{\"event\":\"{}\",\"data\":{}}}\n\n", name, data);
+    };
+    if (change.is_contact_regained) add_event("contact_regained", "null");
+    if (change.is_restored) add_event("restored", "null");
     if (outcome.index) text += fmt::format("id: {}\n", outcome.index);
-    return text + (outcome.status == ASSENT_CALL_OK
-                       ? fmt::format("data: {}\n\n", outcome.result)
-                       : fmt::format("event: failure\ndata: {}\n\n", format_error(outcome)));
+    if (outcome.status == ASSENT_CALL_OK)
+        add_event("result", outcome.result);
+    else
+        add_event(change.is_contact_lost ? "contact_lost" : "failure", format_error(outcome));
+    return text;
 }
 
 }  // namespace assent::gateway

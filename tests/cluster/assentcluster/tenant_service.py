@@ -10,9 +10,10 @@ import signal
 import sys
 import time
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address
+from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
 from assent.machine import Context, Error, Refused, Replica, command, on_upgrade, query, was
@@ -217,6 +218,94 @@ class Repairing(Careless):
     def repair(self) -> None:
         self.notes = self.fallback
         self.quota *= 2
+
+
+class NoSuchCount(Refused):
+    """Nothing was added under this name."""
+
+    http_status = 404
+
+
+class Colour(enum.Enum):
+    RED, BLUE = "red", "blue"
+
+
+class Access(enum.Flag):
+    READ, WRITE = 1, 2
+
+
+class Shift(NamedTuple):
+    day: date
+    part: Literal["early", "late night"]
+
+
+class Labels(TypedDict, total=False):
+    """The place of a machine."""
+
+    zone: str
+    rack: Literal[1, 2]
+
+
+@dataclass
+class Values:
+    """A value of every kind."""
+
+    order: Order
+    nothing: None
+    flag: bool
+    integers: list[int]
+    floats: tuple[float, ...]
+    texts: list[str | None]
+    pair: tuple[str, int]
+    tags: set[str]
+    steps: dict[str, str]
+    grid: dict[tuple[int, int], Colour]
+    by_colour: dict[Colour, Access]
+    schedule: dict[datetime, timedelta]
+    choices: list[Disk | int | timedelta]
+    shift: Shift
+    labels: list[Labels]
+
+
+@dataclass
+class Mirror(Common):
+    """Returns what it receives."""
+
+    @command
+    def reflect(self, values: Values) -> Values:
+        """Returns the argument.
+
+        The state does not change.
+        """
+        return values
+
+    @query
+    def show(self, start: datetime, every: timedelta, text: str = "", *, id: int) -> str:
+        return f"{start} {every} {id} {text}"
+
+    @query
+    def page(self, owner: str | None = "all", limit: int | None = 2) -> str:
+        return repr((owner, limit))
+
+    @query
+    def find(self, name: str) -> Disk:
+        if name not in self.counts:
+            raise NoSuchCount(name)
+        return Disk(self.counts[name])
+
+
+@dataclass
+class AgedDisk(Disk):
+    age: timedelta = timedelta(minutes=1)
+
+
+@dataclass
+class Mirror2(Mirror):
+    VERSION = 2
+
+    @query
+    def find(self, name: str) -> AgedDisk:
+        return AgedDisk(super().find(name).gib)
 
 
 if __name__ == "__main__":

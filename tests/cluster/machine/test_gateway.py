@@ -1,4 +1,4 @@
-"""Tests assent-gateway with curl, and with a client that is generated from its OpenAPI document."""
+"""Tests assent-gateway with curl, Chromium, and clients generated from its OpenAPI document."""
 
 import hashlib
 import json
@@ -6,18 +6,21 @@ import os
 import shutil
 import socket
 import subprocess
+from contextlib import ExitStack
 
 import pytest
 
-from assentcluster import Build, wait_for
+from assentcluster import Build, example, wait_for
+from assentcluster.browser import Browser
+from assentcluster.build import PROGRAMS
 from assentcluster.installation import NOBODY
-from assentcluster.tenants import DEADLINE_S, start_tenants
+from assentcluster.tenants import DEADLINE_S, Tenants, start_tenants
 
 KEYS = {"alice": "a1" * 16, "bob": "b2" * 16}
 URL = "http://127.0.0.1:5411/v1/kv/"
 ORDER = {
     "id": "12345678-1234-5678-1234-567812345678",
-    "created": 1_800_000_000_000_000,
+    "created": "2027-01-15T08:00:00.000001Z",
     "price": "9.90",
     "address": "192.0.2.1",
     "phase": 1,
@@ -25,6 +28,24 @@ ORDER = {
     "disks": {"7": {"gib": 20}},
     "key": {"bytes_b64": "AP8="},
 }
+VALUES = {
+    "order": ORDER,
+    "nothing": None,
+    "flag": True,
+    "integers": [0, 2**53 - 1, str(2**53 + 1), str(2**64 - 1), str(-(2**63))],
+    "floats": [0.1, 1e300, "NaN", "-Infinity"],
+    "texts": ["", "null", None, "7", "é\n\U0001f600"],
+    "pair": ["a", 3],
+    "tags": ["a", "b"],
+    "steps": {"fetch": "", "build": "", "test": "", "deploy": ""},
+    "grid": [[[2, 1], "red"], [[1, 2], "blue"]],
+    "by_colour": {"red": 3, "blue": 0},
+    "schedule": {"2027-01-01T00:00:00Z": "PT60S", "1969-12-31T23:59:59.5Z": "-PT0.25S"},
+    "choices": [{"Disk": {"gib": 1}}, {"int": str(2**60)}, {"duration": "PT1S"}],
+    "shift": {"day": "2027-01-31", "part": "late night"},
+    "labels": [{}, {"zone": "a", "rack": 2}],
+}
+BEARER = f"Bearer alice:{KEYS['alice']}"
 
 
 class Gateway:
@@ -216,7 +237,7 @@ def test_tls_and_slow_clients():
             pass
         assert gateway.post("add", ["a"], "--cacert", certificate, url=url) == (200, 1)
         wait_event(watch, "data: 1\n")
-        wait_event(watch, ": unchanged\n")
+        wait_event(watch, ": keepalive\n")
 
 
 @pytest.mark.quick
@@ -227,44 +248,190 @@ def test_insecure_settings_are_refused():
     assert result.returncode == 78 and "without TLS" in result.stderr, result
 
 
-GENERATED_CLIENT_USER = """
-import { Api, Phase } from "./Api.js";
-const api = new Api({
-    baseUrl: "http://127.0.0.1:5411",
-    baseApiParams: { headers: { Authorization: "Bearer %s" } },
-}).v1;
-const headers = { "Idempotency-Key": "generated" };
-await api.add({ name: "a", step: 5 }, { headers });
-await api.add({ name: "a", step: 5 }, { headers });
-const count: number = (await api.get({ name: "a" })).data;
-const phase: Phase = (await api.echo({ order: %s })).data.phase;
-const status = await api.add({ name: "a", step: 0 }).catch((response) => response.error.status);
-console.log(count, Phase[phase], status);
+@pytest.mark.ci
+def test_values_refusals_and_descriptions_arrive_unchanged():
+    with start_tenants(size=1, release="Mirror") as tenants:
+        gateway = Gateway(tenants, 1)
+        assert repr(gateway.post("reflect", [VALUES])) == repr((200, VALUES))
+        show = "show?start=2027-01-01T01:00:00%2B01:00&id=1&every="
+        assert gateway.request(show + "PT1M") == (200, "2027-01-01 00:00:00+00:00 0:01:00 1 ")
+        expect_error(gateway.request(show + "60"), 400, "invalid", "PT60S")
+        assert gateway.request("page?limit=null") == (200, "('all', None)")
+        expect_error(gateway.request("page?owner=null"), 400, "invalid", "POST")
+        expect_error(gateway.request("find?name=a"), 404, "refused")
+        expect_error(gateway.post("add/watch", ["a"]), 404, "invalid", "not a query")
+
+        document = gateway.request("openapi.json")[1]
+        paths, schemas = document["paths"], document["components"]["schemas"]
+        assert document["info"]["description"] == "Returns what it receives."
+        assert paths["/v1/kv/reflect"]["post"]["description"].endswith(
+            ".\n\nThe state does not change."
+        )
+        assert list(paths["/v1/kv/page"]) == list(paths["/v1/kv/page/watch"]) == ["post"]
+        assert "404" in paths["/v1/kv/find"]["get"]["responses"]
+        assert schemas["NoSuchCountRefusal"]["description"].startswith("Nothing was added")
+        assert "description" in schemas["Values"] and "description" not in schemas["Order"]
+        assert set(schemas["Order"]["required"]) - set(schemas["OrderInput"]["required"]) == {"key"}
+        assert "description" in schemas["Labels"] and "required" not in schemas["Labels"]
+
+        # A watch learns the type of a field that an upgrade adds.
+        watch = gateway.watch("watch", "find/watch?name=a")
+        wait_event(watch, '{"event":"failure","data":{"status":"refused"')
+        tenants.deploy(1, "Mirror2")
+        gateway.post("add", ["a"])
+        wait_event(watch, '{"event":"result","data":{"gib":1,"age":"PT60S"}}')
+
+
+@pytest.mark.ci
+def test_cpp_service_has_descriptions_and_status_codes():
+    with example.attached_cluster(size=1) as cluster, example.accounts(
+        cluster
+    ) as accounts, ExitStack() as stack:
+        cluster.start()
+        accounts.wait_healthy()
+        gateway = Gateway(Tenants(cluster, accounts, stack), 1)
+        expect_error(gateway.post("withdraw", ["ann", 1]), 402, "refused")
+        document = gateway.request("openapi.json")[1]
+        deposit = document["paths"]["/v1/kv/deposit"]["post"]
+        assert document["info"]["description"] == "Accounts that cannot be overdrawn."
+        assert deposit["description"] == "Returns the new balance."
+        assert deposit["responses"].keys() == {"200", "402", "422", "default"}
+
+
+def test_closed_watches_release_their_connections_and_reads():
+    with start_tenants(size=1) as tenants:
+        gateway = Gateway(tenants, 1)
+        # The gateway admits 4000 reads of watches at a time.
+        request = f"GET /v1/kv/total/watch HTTP/1.1\r\nHost: x\r\nAuthorization: {BEARER}\r\n\r\n"
+        for _ in range(45):
+            streams = {each: each.makefile("rb") for each in map(gateway.connect, [request] * 100)}
+            for connection, lines in streams.items():
+                connection.settimeout(DEADLINE_S)
+                assert b" 200 " in lines.readline()
+                assert b'data: {"event":"result","data":0}\n' in lines
+                connection.shutdown(socket.SHUT_WR)
+            for connection, lines in streams.items():
+                with connection, lines:
+                    assert b": keepalive\n" not in lines
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(120)
+def test_watches_and_health_report_a_node_that_is_cut_off():
+    with start_tenants() as tenants:
+        cluster, node = tenants.cluster, tenants.find_follower().node
+        gateway = Gateway(tenants, node)
+
+        def check_health(path, *options):
+            return gateway.request(path, *options, user=None, url="http://127.0.0.1:5411")
+
+        assert check_health("/health") == check_health("/health/kv") == (200, {"healthy": True})
+        assert check_health("/health/other")[0] == 404
+        assert check_health("/health", "-d", "body")[0] == 400
+        changed, same = gateway.watch("changed", "total"), gateway.watch("same", "get/watch?name=b")
+        argv = (cluster.build.program("assentctl"), "call", "kv", "total", "--watch", "--limit=2")
+        text = tenants.start_process(node, "text", *argv)
+        lines = tenants.start_process(node, "lines", *argv, "-o", "json")
+        for process, first in (
+            (changed, "data: 0"),
+            (same, ":0}"),
+            (text, "\n0\n"),
+            (lines, '"result":0'),
+        ):
+            wait_event(process, first)
+
+        cluster.switch.cut(node)
+        wait_event(changed, 'event: contact_lost\ndata: {"status":"not_done"')
+        wait_event(same, '"contact_lost"')
+        wait_event(text, "lost contact")
+        wait_event(lines, '"contact_lost":true')
+        assert check_health("/health") == (503, {"healthy": False})
+        tenants.open_client(cluster.others(node)[0].node).call("add", "a")
+
+        cluster.switch.heal()
+        wait_event(changed, "event: contact_regained\n")
+        wait_event(changed, "data: 1\n")
+        wait_event(text, "regained contact with the group\n1\n")
+        wait_event(lines, '"contact_regained":true')
+
+        def list_events():
+            return [
+                json.loads(line[5:])["event"]
+                for line in same.log_tail(0)
+                if line.startswith("data:")
+            ]
+
+        expected = ["result", "contact_lost", "contact_regained", "result"]
+        wait_for(lambda: list_events() == expected, DEADLINE_S, "the unchanged result")
+        wait_for(lambda: check_health("/health")[0] == 200, DEADLINE_S, "a healthy gateway")
+
+
+PAGE_SCRIPT = """
+(async (url, Authorization) => {
+    const watch = await fetch(url + "total/watch", { headers: { Authorization } });
+    const headers = { Authorization, "Content-Type": "application/json", "Idempotency-Key": "a" };
+    const call = await fetch(url + "add", { method: "POST", headers, body: '["a", 5]' });
+    let events = "";
+    for await (const text of watch.body.pipeThrough(new TextDecoderStream()))
+        if ((events += text).includes('"data":5')) break;
+    return [await call.json(), call.headers.has("Assent-Index"), (await fetch(url)).status];
+})("%s", "%s").catch((error) => error.name).then((outcome) => (window.outcome = outcome));
 """
 
 
+@pytest.mark.time_limit(150)
+def test_browser_calls_and_watches_only_from_a_configured_origin():
+    with start_tenants(size=1) as tenants, Browser(tenants.cluster[1]) as browser:
+        gateway = Gateway(tenants, 1)
+        site = os.path.join(gateway.host.directory, "site")
+        os.mkdir(site)
+        argv = ("/usr/bin/python3", "-um", "http.server", "-b", "127.0.0.1", "-d", site, "8000")
+        wait_event(tenants.start_process(1, "site", *argv), "Serving")
+
+        def run_page(origin):
+            browser.open(origin + "/")
+            browser.evaluate(PAGE_SCRIPT % (URL, BEARER))
+            return wait_for(lambda: browser.evaluate("window.outcome"), DEADLINE_S, "the script")
+
+        origin = "http://127.0.0.1:8000"
+        assert run_page(origin) == "TypeError"
+        gateway.host.change_settings(f"assent-gateway.cors_origins=https://example.org,{origin}")
+        preflight = gateway.make_curl("add", "-iXOPTIONS", "-H", f"Origin: {origin}", user=None)
+        wait_for(lambda: " 204 " in gateway.host.run(*preflight).stdout, DEADLINE_S, "the setting")
+        assert run_page(origin) == [5, True, 401]
+        assert run_page("http://localhost:8000") == "TypeError"
+
+
 @pytest.mark.manual
-@pytest.mark.time_limit(400)
-def test_generated_client():
+@pytest.mark.time_limit(900)
+def test_every_type_passes_through_two_generated_clients():
     """Needs npm and access to its registry."""
     if not shutil.which("npm"):
         pytest.skip("the test requires npm")
-    with start_tenants() as tenants:
+    with start_tenants(size=1, release="Mirror") as tenants:
         gateway = Gateway(tenants, 1)
         directory = os.path.join(gateway.host.directory, "client")
         os.mkdir(directory)
+        with open(os.path.join(PROGRAMS, "generated_clients.ts")) as file:
+            program = file.read().replace("$VALUES", json.dumps(VALUES)).replace("$BEARER", BEARER)
         for name, text in {
-            "package.json": '{"type": "module"}',
+            "package.json": "{}",
             "openapi.json": json.dumps(gateway.request("openapi.json")[1]),
-            "main.ts": GENERATED_CLIENT_USER % (f"alice:{KEYS['alice']}", json.dumps(ORDER)),
+            "main.ts": program,
         }.items():
             with open(os.path.join(directory, name), "w") as file:
                 file.write(text)
         for command in (
-            "npm install --ignore-scripts swagger-typescript-api@13.0.3 typescript@5.1.6",
-            "npx swagger-typescript-api --path openapi.json --output . --name Api.ts",
-            "npx tsc --strict --skipLibCheck --target es2022 --module nodenext main.ts",
+            "npm install --ignore-scripts swagger-typescript-api@13.14 @hey-api/openapi-ts@0.99 "
+            "typescript@5.9",
+            "npx swagger-typescript-api generate --path openapi.json --enum-style union",
+            "npx openapi-ts --input ./openapi.json --output hey",
+            "npx tsc --strict --skipLibCheck --target es2022 --module commonjs main.ts",
         ):
-            subprocess.run(command.split(), cwd=directory, check=True, timeout=200)
+            subprocess.run(command.split(), cwd=directory, check=True, timeout=300)
         output = gateway.host.run("node", os.path.join(directory, "main.js")).stdout
-        assert output == "5 RUNNING rejected\n"
+        swagger, hey, events = map(json.loads, output.splitlines())
+        shown = f"2027-01-01 00:00:00+00:00 0:01:00 {2**53 + 1} a+b &c"
+        pages = ["(None, None)", "('null', 2)"]
+        assert repr(swagger) == repr(hey) == repr([VALUES, shown, *pages, 404, "NoSuchCount"])
+        assert events == ["NoSuchCount", 5]

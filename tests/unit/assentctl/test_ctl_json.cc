@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "calls/json.h"
+#include "calls/times.h"
 #include "machine/framing.h"
 #include "machine/hash.h"
 #include "programs/assentctl/machine/commands.h"
@@ -109,6 +110,54 @@ TEST_F(CallsJson, LimitsDepthInBothDirections) {
     EXPECT_EQ(convert("count", nest(65)), "error: more than 64 levels of nesting");
     EXPECT_EQ(get_text(format_value(std::string(200, '\x91') + "\x01")), nest(200));
     EXPECT_FALSE(format_value(std::string(201, '\x91') + "\x01"));
+}
+
+TEST_F(CallsJson, KeepsTheOrderOfAMapButNotOfAStruct) {
+    EXPECT_EQ(convert("create", R"({"disks":{"2":{},"1":{}},"id":1})"),
+              R"([{"id":1,"disks":{"2":{},"1":{}}}])");
+    EXPECT_EQ(convert("create", R"({"id":1,"tags":[],"id":2})"),
+              R"(error: an object has the key "id" twice)");
+}
+
+TEST(CallsTimes, ConvertsWithoutRounding) {
+    const calls::TimeFormat time{"milliseconds", 1'000'000},
+        duration{"milliseconds", 1'000'000, true};
+    EXPECT_EQ(time.print(-10), "1969-12-31T23:59:59.99Z");
+    EXPECT_EQ(time.print(8'640'000'000'000'000), "+275760-09-13T00:00:00Z");
+    EXPECT_EQ(int64_t(time.parse("2026-12-31t18:30:00.0010000000-05:30")), 1'798'761'600'001);
+    EXPECT_EQ(duration.print(duration.parse("-P1W1DT1.5H1M0.5S")), "-PT696660.5S");
+    for (const char* text :
+         {"", "1798761600", "2027-01-01", "2027-01-01T00:00:00", "2100-02-29T00:00:00Z",
+          "2027-01-01T24:00:00Z", "2027-01-01T00:00:00.0001Z"})
+        EXPECT_THROW(time.parse(text), schema::EncodingError) << text;
+    for (const char* text :
+         {"60", "P", "PT", "PTS", "P1M", "P1DT", "PT1S1M", "PT0.0001S", "P99999999999999999999W"})
+        EXPECT_THROW(duration.parse(text), schema::EncodingError) << text;
+}
+
+TEST(CallsTimes, AcceptsItsOutputForExtremeValues) {
+    for (const char* name : {"nanoseconds", "days", "nanoseconds since 1970", "days since 1970"}) {
+        schema::Type type;
+        type.kind = schema::Kind::integer;
+        type.format = name;
+        const calls::TimeFormat format = calls::find_time_format(&type).value();
+        for (const __int128_t count : std::vector<__int128_t>{INT64_MIN, -1, 0, UINT64_MAX})
+            EXPECT_TRUE(format.parse(format.print(count)) == count) << format.print(count);
+    }
+}
+
+TEST(CallsSchema, RefusalCanChooseOnlyAClientError) {
+    const auto parse_status = [](unsigned code) {
+        const detail::FormerNames former_names;
+        detail::SchemaBuilder builder(former_names);
+        const size_t state = builder.add_type<sample::Disk>(builder);
+        const schema::Schema parsed(
+            builder.finish(state, {}, 0, {detail::SchemaNode().set("http_status", code)}));
+        return parsed.refusals().at(0).http_status;
+    };
+    EXPECT_EQ(parse_status(404), 404u);
+    for (const unsigned code : {200u, 401u, 408u, 503u})
+        EXPECT_THROW(parse_status(code), schema::EncodingError);
 }
 
 // ---- assentctl machine

@@ -170,6 +170,16 @@ def parse(data: bytes, use: Use) -> Any:
         raise Mismatch("the data is not one valid MessagePack value") from None
 
 
+def describe_doc(documented: Any) -> dict[str, str]:
+    """Returns the schema entry for the docstring that the author gave to a class or a function."""
+    text = documented.__doc__ or ""
+    # Python generates a docstring with the signature for a dataclass or a named tuple.
+    is_generated = isinstance(documented, type) and text.startswith(documented.__name__ + "(")
+    if not text or is_generated or documented.__module__ == "builtins":
+        return {}
+    return {"doc": inspect.cleandoc(text).encode(errors="replace").decode()}
+
+
 class SchemaBuilder:
     """Collects the types of a schema. See "Schemas" in doc/reference/machine-format.md."""
 
@@ -180,6 +190,8 @@ class SchemaBuilder:
     def add(self, codec: Codec) -> int:
         """Returns the position of the codec's type."""
         node = codec.describe(self)
+        if node.get("name"):
+            node |= describe_doc(codec.cls)
         position = self._positions.setdefault(repr(node), len(self.types))
         if position == len(self.types):
             self.types.append(node)
@@ -830,7 +842,7 @@ class _TypedDict(Record):
 
     def __init__(self, cls: Any, use: Use, enclosing: tuple[type, ...]) -> None:
         super().__init__(cls, use, enclosing)
-        self.cls = dict
+        self.cls, self._doc = dict, describe_doc(cls)
         # __required_keys__ ignores the markers in annotations that are strings.
         self._required = [
             name
@@ -843,10 +855,11 @@ class _TypedDict(Record):
         return [_make_field(name) for name in self.cls.__annotations__]
 
     def _describe_default(self, name: str) -> dict[str, Any]:
-        return {"has_default": name not in self._required}
+        return dict.fromkeys(("has_default", "may_be_absent"), name not in self._required)
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
-        return super().describe(schema) | ({"format": "ordered"} if self._use is _STATE else {})
+        node = super().describe(schema) | self._doc
+        return node | ({"format": "ordered"} if self._use is _STATE else {})
 
     def _require_keys(self, value: dict[str, Any]) -> dict[str, Any]:
         if name := self._find_missing(value):

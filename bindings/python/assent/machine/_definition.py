@@ -11,8 +11,9 @@ from contextlib import suppress
 from typing import Any, Callable, NoReturn, Sequence, TypeVar, cast, overload
 
 from ._codec import Codec, Mismatch, Record, SchemaBuilder, Use, Writer
-from ._codec import get_field_hints, make_codec, packers, parse
+from ._codec import describe_doc, get_field_hints, make_codec, packers, parse
 from ._context import Context
+from ._errors import describe_refusals
 from ._marks import get_mark, set_mark
 from ._mistyped import SCALARS
 from ._native import Kind, MethodFlag
@@ -366,10 +367,17 @@ class Definition:
         state = schema.add(self.state)
         methods = [
             {"name": m.name, "is_query": m.kind is Kind.QUERY, **m.signature.describe(schema)}
+            | describe_doc(m.function)
             for m in self.methods
         ]
         oldest = getattr(self.cls, "OLDEST_VERSION", 0)
-        return {"types": schema.types, "state": state, "methods": methods, "oldest_version": oldest}
+        return {
+            "types": schema.types,
+            "state": state,
+            "methods": methods,
+            "oldest_version": oldest,
+            "refusals": describe_refusals(self.cls.__module__),
+        }
 
     def encode_schema(self) -> bytes:
         return bytes(packers.strict.pack(self._describe()))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Iterator
+from typing import Any, Iterator
 
 from assent import Error, ErrorCode, _name_cause
 
+from ._codec import describe_doc
 from ._native import Reply, Status
 
 
@@ -18,11 +19,13 @@ class Refused(CallError):
 
     Derive a class for each cause, and raise it before you change the state. The caller receives the
     message in an exception of the class with the same name, or in a Refused if it has no such
-    class. `name` is the name of the class that the method raised.
+    class. `name` is the name of the class that the method raised. Set `http_status` in the class to
+    choose the status code of assent-gateway(8), from 400 to 499 except 401, 407, 408 and 421.
     """
 
     exit_code = 108
     name = "Refused"
+    http_status = 409
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
@@ -100,6 +103,17 @@ def _list_refusals(base: type[Refused]) -> Iterator[type[Refused]]:
     for subclass in reversed(base.__subclasses__()):
         yield subclass
         yield from _list_refusals(subclass)
+
+
+def describe_refusals(module: str) -> list[dict[str, Any]]:
+    """Returns the schema entries for all refusals that the program has defined. Among refusals that
+    share a name, prefers the class that `module` defines.
+    """
+    classes = sorted(_list_refusals(Refused), key=lambda cls: (cls.name, cls.__module__ == module))
+    return [
+        {"name": name, "http_status": cls.http_status, **describe_doc(cls)}
+        for name, cls in {cls.name: cls for cls in classes}.items()
+    ]
 
 
 def make_error(reply: Reply, module: str | None) -> CallError:

@@ -151,6 +151,25 @@ struct Call : Command {
                             number_or_null(outcome.index).dump(), more_fields)};
     }
 
+    Output format_change(calls::WatchCursor::Change change, const Context& context) const {
+        if (change.is_contact_lost)
+            change.outcome.message.insert(
+                0, "the watch has lost contact with the group and keeps retrying: ");
+        const Json flags{{"restored", change.is_restored},
+                         {"contact_lost", change.is_contact_lost},
+                         {"contact_regained", change.is_contact_regained}};
+        std::string fields;
+        for (const auto& flag : flags.items())
+            fields += fmt::format(R"(,"{}":{})", flag.key(), flag.value().dump());
+        Output output = format_result(change.outcome, context, fields);
+        if (output.error) output.json.update(flags);
+        if (change.is_contact_regained)
+            output.notes += "assentctl: the watch has regained contact with the group\n";
+        if (change.is_restored)
+            output.notes += "assentctl: the group was restored, so the next result may be older\n";
+        return output;
+    }
+
     Output watch(calls::WatchCursor cursor, Context& context) const {
         constexpr std::chrono::milliseconds kRetryDelay(100),
             kReadTimeout(machine::kWatchReadTimeoutMs);
@@ -171,17 +190,12 @@ struct Call : Command {
                     client.run(Clock::now() + kRetryDelay, [] { return false; });
                 continue;
             }
-            Output output = format_result(change->outcome, context,
-                                          fmt::format(R"(,"restored":{})", change->is_restored));
+            Output output = format_change(*change, context);
             if (change->is_final) return output;
-            if (output.error) output.json["restored"] = change->is_restored;
-            if (change->is_restored)
-                output.notes =
-                    "assentctl: the group was restored, so the next result may be older\n";
             const Printout printout = render(std::move(output), context);
             std::fputs(printout.err.c_str(), stderr);
             if (!context.emit(printout.out)) return make_print_error();
-            ++count;
+            if (!change->is_contact_lost) ++count;
         }
         return {};
     }
