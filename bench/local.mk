@@ -40,6 +40,11 @@ bench_assent_sync_counter_so_LINK = $(bench_assent_cost_clock_so_LINK)
 bench-machine: all $(machine_bench_programs)
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/machine $(BENCH_FLAGS)
 
+# Measures the cost of watchers and of idempotency keys: make bench-watchers
+EXTRA_DIST += bench/machine-watchers
+bench-watchers: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/machine-watchers $(BENCH_FLAGS)
+
 bench-programs: $(bench_programs)
 bench-peers: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/bench $(BENCH_FLAGS)

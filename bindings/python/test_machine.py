@@ -401,8 +401,12 @@ class CallTest(unittest.TestCase):
 
     def test_idempotency_key_belongs_to_its_principal(self) -> None:
         other = self.bank.add_client(principal="key:web")
-        results = [c.call_idempotent("k", Bank.deposit, "ann") for c in (self.bank, other) * 2]
-        self.assertEqual(results, [1, 2, 1, 2])
+        self.assertEqual(self.bank.call_idempotent("k", Bank.deposit, "ann"), 1)
+        with self.assertRaises(am.Invalid) as refusal:
+            other.call_idempotent("k", Bank.deposit, "ann")
+        self.assertEqual(refusal.exception.cause, "result_unavailable")
+        for client, name in ((self.bank, "ann"), (other, "eve")) * 2:
+            self.assertEqual(client.call_idempotent("k", Bank.deposit, name), 1)
         self.assertRaises(am.Invalid, other.call_idempotent, "k", Bank.deposit, "bob")
         self.assertRaises(am.Invalid, other.call_idempotent, "", Bank.deposit, "bob")
 
@@ -863,7 +867,7 @@ class SwitchTest(unittest.TestCase):
         for replica in (1, None):
             cluster.restart(replica, machine=Plan2)
             self.assertEqual(cluster.call(Plan2.get), Task2("purge"))
-            with self.assertRaisesRegex(am.NoResult, "dropped Task1.is_paused"):
+            with self.assertRaisesRegex(am.NoResult, "dropped Task1.is_paused|is missing"):
                 cluster.add_client(version=1).call(Plan1.get)
 
     def test_switch_resets_new_fields_in_place(self) -> None:

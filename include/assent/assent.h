@@ -1144,6 +1144,8 @@ typedef enum {
  *   suits queries that the application parks, and that the client repeats indefinitely. If an
  *   application exits or hangs while it is running the query, no other application receives the
  *   query, and the read fails with code 1 unless that node recovers within the timeout.
+ *   If the daemon is unreachable or keeps refusing the read, the read fails after about 3 seconds,
+ *   even if its timeout is longer.
  *
  * The other levels ignore `index`.
  *

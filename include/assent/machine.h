@@ -47,7 +47,7 @@ typedef enum {
     ASSENT_CALL_REJECTED = 2,
     /**
      * The method is unknown, the arguments are malformed, or the idempotency key was used for
-     * another call, so nothing ran. Exit code 65.
+     * another call or by another principal, so nothing ran. Exit code 65.
      */
     ASSENT_CALL_INVALID = 3,
     /** The call needs a version to which the group has not switched, so nothing ran. Code 78. */
@@ -80,7 +80,14 @@ enum assent_result_flag {
     /** The group was restored or rolled back, so this result may be older than the previous one. */
     ASSENT_RESULT_RESTORED = 1,
     /** The watch has ended with this error. It must still be freed with assent_client_unwatch(). */
-    ASSENT_RESULT_FINAL = 2
+    ASSENT_RESULT_FINAL = 2,
+    /**
+     * The watch cannot reach a current replica, so its previous result may be out of date. The
+     * status is ASSENT_CALL_NOT_DONE. The watch continues, and reports each outage only once.
+     */
+    ASSENT_RESULT_CONTACT_LOST = 4,
+    /** This is the first result after an outage. It is current, and may equal the previous one. */
+    ASSENT_RESULT_CONTACT_REGAINED = 8
 };
 
 /** The result of a call. */
@@ -126,7 +133,12 @@ typedef enum {
 /** The flags of a method. The numbers are part of the wire format. */
 enum assent_method_flag {
     /** The command is accepted on nearly full disks. See assent_disk_reserve_set(). */
-    ASSENT_METHOD_USE_DISK_RESERVE = 1
+    ASSENT_METHOD_USE_DISK_RESERVE = 1,
+    /**
+     * The binding calls assent_caller_depend() whenever the query reads its caller, so the watches
+     * of different callers may otherwise share a result.
+     */
+    ASSENT_METHOD_SHARE_WATCHES = 16
 };
 
 typedef struct {
@@ -137,7 +149,7 @@ typedef struct {
     uint32_t since;
     /** The parameters and the result for a human reader, such as "(str, int) -> str", or NULL. */
     const char* signature;
-    /** ASSENT_METHOD_USE_DISK_RESERVE or 0. */
+    /** A combination of the values of assent_method_flag. */
     uint32_t flags;
 } assent_method_t;
 
@@ -349,6 +361,24 @@ void assent_topic_depend(const assent_context_t* context, const char* topic, siz
  */
 void assent_topic_notify(const assent_context_t* context, const char* topic, size_t length);
 
+/** The callers for which a result of a query is valid. */
+typedef enum {
+    ASSENT_ANY_CALLER = 0,
+    /** The query has read the context's 'principal'. */
+    ASSENT_SAME_PRINCIPAL = 1,
+    /** The query has read the context's 'client', 'is_member' or 'seed'. */
+    ASSENT_SAME_CLIENT = 2
+} assent_caller_scope_t;
+
+/**
+ * @brief Declare that the result of the running query depends on its caller.
+ *
+ * Watches with the same method and arguments share one run of a query that has the flag
+ * `ASSENT_METHOD_SHARE_WATCHES`. This function restricts the current run to the watches in `scope`.
+ * The narrowest declared scope applies. Outside a watch, the function does nothing.
+ */
+void assent_caller_depend(const assent_context_t* context, assent_caller_scope_t scope);
+
 /* ---- Replicas ---- */
 
 /** A flag of a replica, in addition to ASSENT_DELEGATE_LEASE. */
@@ -508,8 +538,8 @@ typedef struct {
     /**
      * NULL, or 1 to 255 bytes that identify this command among those of the same principal. If the
      * group has run a command with this key, the call returns that command's result instead of
-     * running. The group keeps a key for 24 hours, or for at least 10 minutes if it needs the
-     * space.
+     * running. The same key and call from another principal is ASSENT_CALL_INVALID. By default, the
+     * group keeps a key for 24 hours, or for at least 10 minutes if its principal uses many keys.
      */
     const char* idempotency_key;
     /** NULL, or the user for whom the caller acts: 1 to 64 printable ASCII characters. */
@@ -586,6 +616,7 @@ cs_error_t assent_client_dispatch(assent_client_t* client, int timeout_ms);
  * newer state unless it has the flag `ASSENT_RESULT_RESTORED`. A receiver that is slow misses
  * intermediate results, but always receives the latest one. Errors of the query are results too.
  * The watch continues through outages and failovers, and ends only with `ASSENT_RESULT_FINAL`.
+ * It reports an outage with `ASSENT_RESULT_CONTACT_LOST` and `ASSENT_RESULT_CONTACT_REGAINED`.
  *
  * If `changed` is not NULL, assent_client_dispatch() passes the results to it. Otherwise, fetch
  * them with assent_client_watch_wait(). The ID of the watch is stored in `*watch`.

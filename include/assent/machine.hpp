@@ -117,10 +117,10 @@ class Context {
     // minute. A query sees the time of the last write.
     Time now() const { return Time(std::chrono::microseconds(values_.time_us)); }
     // Returns the ID of the calling client, or 0 in a timer.
-    uint64_t sender() const { return values_.client; }
+    uint64_t sender() const { return read_caller(ASSENT_SAME_CLIENT).client; }
     // Returns the authenticated caller: "user:NAME" on the local socket, "key:ID" over TCP, or ""
     // in a timer, an event or an upgrade. The gateway appends a colon and the name of its user.
-    std::string_view principal() const { return values_.principal; }
+    std::string_view principal() const { return read_caller(ASSENT_SAME_PRINCIPAL).principal; }
     // Returns the node through which the sender is connected, or 0 in a timer or a query.
     uint32_t sender_node() const { return values_.node; }
     // Returns the process ID that the sender or the subject of an event has reported, or 0.
@@ -128,7 +128,7 @@ class Context {
     // In an event handler, returns why the member has joined or left.
     assent_member_reason_t reason() const { return values_.reason; }
     // Returns whether the sender has joined, so that an event will report its departure.
-    bool is_sender_member() const { return values_.is_member != 0; }
+    bool is_sender_member() const { return read_caller(ASSENT_SAME_CLIENT).is_member != 0; }
     // Returns the current members, sorted by ID.
     std::vector<Member> members() const;
     // Returns the version of the application to which the group has switched.
@@ -136,7 +136,7 @@ class Context {
     // Returns the index of the write in the ledger. Several commands may share one write.
     uint64_t index() const { return values_.index; }
     // Returns a number that differs for each call, and a generator that starts from that number.
-    uint64_t seed() const { return values_.seed; }
+    uint64_t seed() const { return read_caller(ASSENT_SAME_CLIENT).seed; }
     Random& random() { return random_; }
 
     // Runs the command `method` once on all replicas after `delay`, and replaces any earlier timer
@@ -162,6 +162,11 @@ class Context {
     template <typename M, typename... Arguments>
     void schedule(decltype(&assent_timer_set) set, std::string_view name, uint64_t delay_us,
                   M method, const Arguments&... arguments);
+    // Returns the values, and keeps the watches outside `scope` from sharing the query's result.
+    const assent_context_t& read_caller(assent_caller_scope_t scope) const {
+        assent_caller_depend(&values_, scope);
+        return values_;
+    }
 
     const assent_context_t& values_;
     const detail::Description& description_;
@@ -317,6 +322,11 @@ template <typename R> class Result {
     // Returns whether the group was restored since the previous result of the watch, so that this
     // result may be older.
     bool is_restored() const { return flags_ & ASSENT_RESULT_RESTORED; }
+    // Returns whether this error reports that the watch cannot reach a current replica, so that its
+    // previous result may be out of date. The watch continues.
+    bool is_contact_lost() const { return flags_ & ASSENT_RESULT_CONTACT_LOST; }
+    // Returns whether this is the first result after such an outage. The value may be unchanged.
+    bool is_contact_regained() const { return flags_ & ASSENT_RESULT_CONTACT_REGAINED; }
     // Returns whether the watch has ended with this error.
     bool is_final() const { return flags_ & ASSENT_RESULT_FINAL; }
     // Returns the method's result, or throws the Error that a blocking call would have thrown.
@@ -397,8 +407,9 @@ template <typename T = void> class Client {
 
     // Like call() and call_async(), but the group runs the command only once for each `key` (1 to
     // 255 bytes) of a principal. A repetition returns the first result, even in another process, so
-    // it is safe after OutcomeUnknown. A repetition with other arguments throws Invalid. The group
-    // keeps a key for 24 hours, or for at least 10 minutes if it needs the space.
+    // it is safe after OutcomeUnknown. A repetition with other arguments, or by another principal,
+    // throws Invalid. By default, the group keeps a key for 24 hours, or for at least 10 minutes if
+    // its principal uses many keys.
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call_idempotent(const std::string& key, M command,
                                         const Arguments&... arguments);

@@ -27,6 +27,7 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
     outcome.is_paused = decoded.is_paused();
     for (const schema::Refusal& refusal : method.schema->refusals())
         if (refusal.name == outcome.error_name) outcome.refusal_status = refusal.http_status;
+    if (result.is_overloaded()) outcome.cause = ASSENT_CAUSE_OVERLOADED;
     if (outcome.status != ASSENT_CALL_OK) return outcome;
     Result<std::string> text = format_value(result.value(), method.types->result);
     if (!text) {

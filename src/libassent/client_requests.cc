@@ -24,6 +24,9 @@ constexpr milliseconds kMaxRefusalMargin{250};
 constexpr milliseconds kMaxRetryDelay{500};
 constexpr milliseconds kMinRetryTime{100};
 constexpr milliseconds kFailoverGrace{200};
+// A read with LEVEL_NEAREST has a long timeout, because the application may park it. It is retried
+// only for this time, so that a watcher learns of an outage promptly.
+constexpr milliseconds kMaxWatchOutage{3'000};
 // How long the client stays with one server after all servers have been unavailable.
 constexpr milliseconds kFailoverPause{5'000};
 // The idle time after which a client ID is replaced. An ID cannot be evicted sooner, because that
@@ -138,6 +141,7 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
     if (pending.request.has_acks()) ++ack_wait_count_;
     timers_.emplace_hint(timers_.end(), deadline, id);
     reactor_.wake_at(deadline);
+    if (!session_.up()) start_outage_timer(id, pending, Clock::now());
     send_queue_.push_back(id);
     return id;
 }
@@ -377,6 +381,7 @@ void ClientRequests::on_down(bool is_permanent) {
         if (sent && can_change_group(pending.request) &&
             session_.out().written() >= pending.end_offset)
             pending.may_have_taken_effect = true;
+        start_outage_timer(current->first, pending, Clock::now());
         if (!sent && !is_permanent) continue;
         // Prefer an earlier reply from the daemon, because it is more specific than a lost session.
         if (pending.code == pb::DONE || is_permanent) {
@@ -429,6 +434,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
         // Resend immediately, because the daemon holds the write until there is a master again.
         if (is_newly_undecided) return enqueue(it->first, pending);
         schedule_retry(it->first, pending, now);
+        start_outage_timer(it->first, pending, now);
         return fail_over_if_unavailable(reply, now);
     }
     if (reply.code() == pb::DONE && requires_master(pending.request)) {
@@ -526,6 +532,14 @@ void ClientRequests::schedule_retry(uint64_t id, Pending& pending, Time now) {
     reactor_.wake_at(pending.retry_at);
 }
 
+void ClientRequests::start_outage_timer(uint64_t id, Pending& pending, Time now) {
+    if (pending.request.read().level() != pb::LEVEL_NEAREST || pending.outage_deadline != kNever)
+        return;
+    pending.outage_deadline = now + kMaxWatchOutage;
+    timers_.emplace(pending.outage_deadline, id);
+    reactor_.wake_at(pending.outage_deadline);
+}
+
 // ---- Finishing
 
 void ClientRequests::expire(Table::iterator it) {
@@ -588,6 +602,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     }
     timers_.erase({pending.deadline, it->first});
     if (pending.retry_at != kNever) timers_.erase({pending.retry_at, it->first});
+    if (pending.outage_deadline != kNever) timers_.erase({pending.outage_deadline, it->first});
     bytes_ -= payload_size(pending.request);
     if (pending.request.has_claim_wait()) --claim_waiter_count_;
     if (pending.request.has_acks()) --ack_wait_count_;
@@ -635,6 +650,9 @@ void ClientRequests::tick(Time now) {
         if (it == table_.end()) continue;
         if (it->second.deadline <= now) {
             expire(it);
+        } else if (time == it->second.outage_deadline) {
+            it->second.outage_deadline = kNever;
+            if (!it->second.is_in_flight) expire(it);
         } else {
             it->second.retry_at = kNever;
             enqueue(id, it->second);

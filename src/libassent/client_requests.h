@@ -152,6 +152,8 @@ class ClientRequests {
         // one counter.
         uint64_t attempt = 0;
         Time retry_at = kNever;
+        // A read with LEVEL_NEAREST fails at this time unless it is in flight.
+        Time outage_deadline = kNever;
         std::chrono::milliseconds backoff{10};
         // The result of the last attempt, or DONE if there has been none.
         pb::Code code = pb::DONE;
@@ -174,6 +176,7 @@ class ClientRequests {
     bool has_room_to_send() const;
     const std::shared_ptr<ClientIdState>& current_client_id(const Pending& pending) const;
     void assign_write_id(Pending& pending);
+    void start_outage_timer(uint64_t id, Pending& pending, Time now);
     void schedule_retry(uint64_t id, Pending& pending, Time now);
     bool should_try_other_server(pb::Code code, Time now);
     void fail_over_if_unavailable(const pb::Reply& reply, Time now);

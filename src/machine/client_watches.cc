@@ -80,7 +80,7 @@ void ClientWatches::start_read(Watch& watch) {
     if (!watch.is_reading) fail(watch, assent_error_detail(), 1);
 }
 
-// libassent has already retried a read with a temporary failure until its timeout, so the next read
+// libassent has already retried a read with a temporary failure for seconds, so the next read
 // needs no delay.
 void ClientWatches::on_reply(assent_handle_t, const assent_reply_t* reply, void* user) {
     Watch& watch = *static_cast<Watch*>(user);
@@ -93,6 +93,8 @@ void ClientWatches::on_reply(assent_handle_t, const assent_reply_t* reply, void*
         self.handle_result(watch, *reply);
     } else if (!is_temporary_failure(reply->code)) {
         self.fail(watch, reply->reason, reply->code, reply->cause);
+    } else if (!watch.is_contact_lost) {
+        self.report_lost_contact(watch, *reply);
     }
     self.request_change(watch.id);
 }
@@ -108,7 +110,18 @@ void ClientWatches::handle_result(Watch& watch, const assent_reply_t& reply) {
     if (watch.history.value_or(response.history()) != response.history())
         change.flags |= ASSENT_RESULT_RESTORED;
     if (change.result.status() == ASSENT_CALL_INVALID) change.flags |= ASSENT_RESULT_FINAL;
+    if (std::exchange(watch.is_contact_lost, false)) change.flags |= ASSENT_RESULT_CONTACT_REGAINED;
     watch.history = response.history();
+    store_change(watch, std::move(change));
+}
+
+void ClientWatches::report_lost_contact(Watch& watch, const assent_reply_t& reply) {
+    watch.is_contact_lost = true;
+    // The next replica then responds at once, even if the result is unchanged.
+    watch.query.mutable_watch()->clear_known_hash();
+    Change change{watch.id, {}, 0, ASSENT_RESULT_CONTACT_LOST, reply.code, reply.cause};
+    set_failure(change.result, ASSENT_CALL_NOT_DONE,
+                "the watch has lost contact with the group and keeps retrying: " + watch.outage);
     store_change(watch, std::move(change));
 }
 

@@ -67,6 +67,8 @@ class ClientWatches {
         std::optional<uint64_t> history{};
         std::optional<Change> change{};
         std::string outage{};
+        // An outage has been reported, and no result has arrived since.
+        bool is_contact_lost = false;
         bool is_reading = false;
         // The watch has delivered its final result, or the program has removed it. A removed watch
         // exists until its read has ended.
@@ -77,6 +79,7 @@ class ClientWatches {
     void start_read(Watch& watch);
     static void on_reply(assent_handle_t, const assent_reply_t* reply, void* watch);
     void handle_result(Watch& watch, const assent_reply_t& reply);
+    void report_lost_contact(Watch& watch, const assent_reply_t& reply);
     void store_change(Watch& watch, Change change);
     void fail(Watch& watch, const std::string& message, int code,
               assent_cause_t cause = ASSENT_CAUSE_OTHER_ERROR);

@@ -209,8 +209,8 @@ cs_error_t assent_timer_cancel(const assent_context_t* context, const char* name
 // A lack of memory only delays the watch until its next periodic run.
 void assent_topic_depend(const assent_context_t* context, const char* topic, size_t length) {
     (void)run_api_call([&] {
-        if (Topics* topics = static_cast<const CallContext*>(context)->dependencies)
-            topics->push_back(hash_bytes({topic, length}));
+        if (Dependencies* dependencies = static_cast<const CallContext*>(context)->dependencies)
+            dependencies->topics.push_back(hash_bytes({topic, length}));
     });
 }
 
@@ -219,6 +219,11 @@ void assent_topic_notify(const assent_context_t* context, const char* topic, siz
         if (StateMachine* machine = static_cast<const CallContext*>(context)->machine)
             machine->notify_topic(hash_bytes({topic, length}));
     });
+}
+
+void assent_caller_depend(const assent_context_t* context, assent_caller_scope_t scope) {
+    if (Dependencies* dependencies = static_cast<const CallContext*>(context)->dependencies)
+        dependencies->scope = std::clamp(scope, dependencies->scope, ASSENT_SAME_CLIENT);
 }
 
 // ---- Replicas

@@ -36,12 +36,20 @@ void set_failure(pb::MachineResult& result, assent_call_status_t status, std::st
     result.set_message(std::move(message));
 }
 
+void set_overloaded(pb::MachineResult& result, std::string message) {
+    set_failure(result, ASSENT_CALL_NOT_DONE, std::move(message));
+    result.set_is_overloaded(true);
+}
+
 assent_result_t view_result(const pb::MachineResult& result, uint64_t index) {
     assent_result_t view{};
     view.size = sizeof view;
     view.status = assent_call_status_t(result.status());
     view.exit_code = exit_code_of(view.status);
     view.cause = status::select_cause(view.exit_code, cause_of(view.status));
+    if (result.is_overloaded()) view.cause = ASSENT_CAUSE_OVERLOADED;
+    if (view.status == ASSENT_CALL_INVALID && result.error_name() == kKeyOfOtherPrincipalError)
+        view.cause = ASSENT_CAUSE_RESULT_UNAVAILABLE;
     view.index = index;
     if (result.is_from_newer_version()) view.flags = ASSENT_RESULT_FROM_NEWER_VERSION;
     view.data = result.value().data();

@@ -22,6 +22,8 @@ std::string make_printable(std::string_view text);
 
 // Replaces the contents of `result` with an error.
 void set_failure(pb::MachineResult& result, assent_call_status_t status, std::string message);
+// Replaces `result` with ASSENT_CALL_NOT_DONE and the cause ASSENT_CAUSE_OVERLOADED.
+void set_overloaded(pb::MachineResult& result, std::string message);
 
 // Returns the view of `result` that the C interface exposes. The view points into `result`.
 assent_result_t view_result(const pb::MachineResult& result, uint64_t index);

@@ -13,9 +13,10 @@
 
 namespace assent::machine {
 
-// The value of the `format` fields.
+// The value of the `format` fields of requests.
 constexpr uint32_t kFormat = 2;
-// The oldest format of a saved state that can be restored.
+// The format of a saved state, and the oldest one that can be restored.
+constexpr uint32_t kStateFormat = 3;
 constexpr uint32_t kMinStateFormat = 1;
 // The maximum number of calls in one write or read. It bounds the time for which one request
 // occupies a replica.
@@ -26,6 +27,10 @@ constexpr size_t kMaxNameBytes = 64;
 constexpr size_t kMaxIdempotencyKeyBytes = 255;
 // The error name of a call that reuses an idempotency key with another method or other arguments.
 constexpr char kKeyReusedError[] = "IdempotencyKeyReused";
+// The error name of a call that another principal has already made with the same idempotency key.
+constexpr char kKeyOfOtherPrincipalError[] = "IdempotencyKeyOfOtherPrincipal";
+// The highest limit for all idempotency keys, which must fit into one protobuf message.
+constexpr uint32_t kMaxKeySpaceMib = 1'536;
 // The reason for refusing a control operation of an unprivileged sender. assentctl relies on
 // there being no other reason for refusing its control operations.
 constexpr char kNeedsAdminPermission[] = "the request needs admin permission for the group";
@@ -35,7 +40,7 @@ constexpr char kCommandsArePaused[] =
 constexpr uint32_t kMaxWatchWaitMs = 10'000;
 // The timeout of a watch's read. It leaves time for a replica to restart after a crash.
 constexpr uint32_t kWatchReadTimeoutMs = 30'000;
-constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE;
+constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE | ASSENT_METHOD_SHARE_WATCHES;
 // Ends the message for an unknown method, because an old replica cannot recognize a new one.
 constexpr std::string_view kUpgradeHint =
     "If the method is new, finish the upgrade of the application on all nodes";

@@ -14,6 +14,11 @@ namespace assent::machine {
 
 namespace {
 
+// Queries take turns with writes and with the daemon's pings, so that a replica with too many
+// queries does not count as hung. Another master would receive the same queries.
+constexpr std::chrono::milliseconds kQueryTimePerTurn{20};
+constexpr std::chrono::seconds kMaxReadWait{2};
+
 thread_local bool is_in_callback = false;
 
 // Marks this thread as running callbacks of a replica.
@@ -218,6 +223,7 @@ void Replica::process() noexcept {
     run_locked([&] {
         require_ok(error);
         apply_deferred_writes();
+        serve_waiting_reads();
         const lib::Time now = lib::Clock::now();
         if (now >= reactor_deadline_) {
             reactor_.run_ready();
@@ -227,6 +233,7 @@ void Replica::process() noexcept {
         was_ready_ = is_ready();
         reactor_deadline_ =
             std::min({reactor_deadline_, tick_components(now), publish_report(now)});
+        if (!waiting_reads_.empty()) reactor_deadline_ = now;
         reactor_.wake_at(reactor_deadline_);
         if (state_loss_.empty()) fencing_number = coordinator_.fencing_number();
     });
@@ -420,6 +427,7 @@ void Replica::discard_state(uint64_t index, const SwitchFailure& failure) {
         fmt::format("the group has switched its version, but on this node {}", failure.what());
     logger_.write(LOG_ERR, "{}. The replica waits for a snapshot from another node", state_loss_);
     is_state_valid_ = was_ready_ = is_ready_due_ = is_change_due_ = false;
+    waiting_reads_.clear();
     switch_voter_.cancel_job();
     checkpointer_.cancel_jobs();
     // The write counts as applied, because the daemon would otherwise suggest skipping it.
@@ -453,23 +461,32 @@ void Replica::handle_query(uint64_t token, const void* data, size_t length) {
         return watches_.start(token, query_, std::move(sender));
     } else if (query_.control_case() != pb::MachineQuery::CONTROL_NOT_SET) {
         error = run_control_query(sender);
+    } else if (waiting_reads_.empty() && query_time_ < kQueryTimePerTurn) {
+        return run_queries(token, query_, sender);
     } else {
-        const QueryScope scope(handle_.get(), token);
-        run_queries(sender);
+        return waiting_reads_.push_back({token, query_, std::move(sender), lib::Clock::now()});
     }
+    send_reply(token, error);
+}
+
+void Replica::send_reply(uint64_t token, const char* error) {
     reply_.SerializeToString(&encoded_reply_);
     require_response_sent(
         assent_answer(handle_.get(), token, error, encoded_reply_.data(), encoded_reply_.size()));
 }
 
 const char* Replica::run_control_query(const Sender& sender) {
-    if ((query_.has_captured() || query_.has_checkpoint()) && !sender.is_privileged)
+    if ((query_.has_captured() || query_.has_checkpoint() || query_.has_key_usage()) &&
+        !sender.is_privileged)
         return kNeedsAdminPermission;
     if (query_.has_cancel_watch()) watches_.cancel(query_.client(), query_.cancel_watch());
     if (query_.has_results())
         result_cache_.copy_results(query_.results().index(), query_.results().first(), reply_);
     if (query_.has_captured()) checkpointer_.read_capture(query_.captured(), reply_);
     if (query_.has_checkpoint()) checkpointer_.request_checkpoint(machine_.applied_index());
+    if (query_.has_key_usage())
+        *reply_.mutable_key_usage() =
+            machine_.kept_results().describe_usage(machine_.timer_clock_us());
     if (query_.has_describe()) machine_.describe(reply_);
     if (query_.has_describe() || query_.has_checkpoint()) describe_replica();
     return nullptr;
@@ -491,16 +508,37 @@ void Replica::describe_replica() {
 }
 
 // The client repeats the queries that get no result, so slow ones take turns with other work.
-void Replica::run_queries(const Sender& sender) {
-    const lib::Time deadline = lib::Clock::now() + std::chrono::milliseconds(20);
+void Replica::run_queries(uint64_t token, const pb::MachineQuery& query, const Sender& sender) {
+    const QueryScope scope(handle_.get(), token);
+    const lib::Time start = lib::Clock::now();
     size_t bytes = 0;
-    for (const pb::MachineCall& call : query_.calls()) {
+    for (const pb::MachineCall& call : query.calls()) {
         pb::MachineResult& result = *reply_.add_results();
-        machine_.run_query(call, query_.client(), sender, result);
+        machine_.run_query(call, query.client(), sender, result);
         bytes += measure_result(result);
-        if (bytes > kMaxReplyBytes) return reply_.mutable_results()->RemoveLast();
-        if (lib::Clock::now() >= deadline) return;
+        if (bytes > kMaxReplyBytes || lib::Clock::now() - start >= kQueryTimePerTurn) break;
     }
+    if (bytes > kMaxReplyBytes) reply_.mutable_results()->RemoveLast();
+    query_time_ += lib::Clock::now() - start;
+    send_reply(token);
+}
+
+void Replica::serve_waiting_reads() {
+    for (; !waiting_reads_.empty() && query_time_ < kQueryTimePerTurn; waiting_reads_.pop_front()) {
+        const WaitingRead& read = waiting_reads_.front();
+        reply_.Clear();
+        if (lib::Clock::now() - read.arrival < kMaxReadWait) {
+            run_queries(read.token, read.query, read.sender);
+            continue;
+        }
+        while (reply_.results_size() < read.query.calls_size()) {
+            set_overloaded(*reply_.add_results(),
+                           "the query did not run, because the replica is overloaded. Retry later, "
+                           "or use watches or local queries to reduce the load");
+        }
+        send_reply(read.token);
+    }
+    query_time_ = {};
 }
 
 std::optional<uint64_t> Replica::try_query(const pb::MachineCall& call, assent_read_level_t level,
@@ -546,7 +584,10 @@ void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_clust
 
 void Replica::handle_attachment(const assent_application_state_t* state) {
     coordinator_.set_attached(state->state == ASSENT_ATTACHED);
-    if (state->state != ASSENT_ATTACHED) watches_.clear();
+    if (state->state != ASSENT_ATTACHED) {
+        watches_.clear();
+        waiting_reads_.clear();
+    }
     report_hash_ = 0;
     next_report_ = {};
     if (state->state == ASSENT_REFUSED) {

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <atomic>
+#include <deque>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -64,6 +65,13 @@ class Replica {
         std::string payload;
     };
 
+    struct WaitingRead {
+        uint64_t token = 0;
+        pb::MachineQuery query;
+        Sender sender;
+        lib::Time arrival;
+    };
+
     assent_model_v1_data_t make_model(const assent_replica_options_t& options,
                                       uint32_t version) const;
     // Runs `work` with the state locked. If it throws, the replica stops.
@@ -103,7 +111,12 @@ class Replica {
     void discard_state(uint64_t index, const SwitchFailure& failure);
     // Fills `reply_`, or returns why the query is refused.
     const char* run_control_query(const Sender& sender);
-    void run_queries(const Sender& sender);
+    // Runs the calls of `query`, and answers the read.
+    void run_queries(uint64_t token, const pb::MachineQuery& query, const Sender& sender);
+    // Runs waiting reads for the rest of this turn, and refuses those that have waited too long.
+    void serve_waiting_reads();
+    // Answers a read with `reply_`, or with `error` unless that is null.
+    void send_reply(uint64_t token, const char* error = nullptr);
     void describe_replica();
     void log_failure(std::string_view source, const pb::MachineResult& result) const;
 
@@ -150,6 +163,10 @@ class Replica {
     // The confirmed writes that process() applies after it has sent its acceptances. The daemon's
     // window bounds their size.
     std::vector<DeferredWrite> deferred_writes_;
+    // The time that queries have taken in this call of process(), and the reads that were left for
+    // a later call. The daemon's window bounds their number.
+    lib::Clock::duration query_time_{};
+    std::deque<WaitingRead> waiting_reads_;
 
     // Combines the handle's descriptor, the next tick and `stop_event_`.
     lib::Reactor reactor_;

@@ -203,7 +203,7 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
 }
 
 void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
-                             pb::MachineResult& result, Topics* dependencies) {
+                             pb::MachineResult& result, Dependencies* dependencies) {
     if (const char* problem = check_call_options(call))
         return set_failure(result, ASSENT_CALL_INVALID, problem);
     // A query cannot make the replicas differ, so it need not wait for the other voters' versions.
@@ -213,6 +213,8 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
         std::string buffer;
         context.principal = select_principal(call, sender, buffer).c_str();
         context.dependencies = dependencies;
+        if (dependencies && methods_[*method].flags() & ASSENT_METHOD_SHARE_WATCHES)
+            dependencies->scope = ASSENT_ANY_CALLER;
         uint64_t seed_state = time_us_ ^ client;
         context.seed = next_random(seed_state);
         execute(*method, call.arguments(), context, result);
@@ -316,6 +318,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
 void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp) {
     if (write.has_program()) versions_.announce(write.program(), stamp.node);
     if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
+    if (write.has_key_limits()) kept_results_.change_limits(write.key_limits());
     if (write.has_clear_faults()) faults_ = Faults();
     for (const std::string& method : write.differing_results().methods()) {
         const std::string name = make_printable(method);
@@ -395,34 +398,16 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
                               const char* fence, pb::MachineResult& result) {
     std::string buffer;
     const std::string& principal = select_principal(call, stamp.sender, buffer);
-    const std::string& key = call.idempotency_key();
-    const uint64_t call_hash =
-        key.empty() ? 0 : hash_bytes(call.arguments(), hash_bytes(call.method()));
-    if (const auto* kept = key.empty() ? nullptr : kept_results_.find(principal, key)) {
-        if (kept->call_hash() == call_hash) return void(result = kept->result());
-        set_failure(result, ASSENT_CALL_INVALID,
-                    "a command with this idempotency key has already run, but with another method "
-                    "or differently encoded arguments. Repeat a call exactly, and give each "
-                    "operation its own key");
-        return result.set_error_name(kKeyReusedError);
-    }
+    std::optional<KeptResults::Id> key;
+    if (!call.idempotency_key().empty()) key = KeptResults::identify(principal, call);
+    if (key && kept_results_.find_result(principal, *key, result)) return;
     if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
-    if (!key.empty() && !kept_results_.make_room(principal, clock_.timer_us())) {
-        return set_failure(result, ASSENT_CALL_NOT_DONE,
-                           "the command did not run, because the idempotency keys of the last 10 "
-                           "minutes have used up their space. Retry later");
-    }
+    if (key && !kept_results_.check_room(principal, result)) return;
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
     context.pid = stamp.pid;
-    if (!run_command(call, context, result) || key.empty()) return;
-    KeptResults::Entry entry;
-    entry.set_principal(principal);
-    entry.set_key(key);
-    entry.set_call_hash(call_hash);
-    entry.set_time_us(clock_.timer_us());
-    *entry.mutable_result() = result;
-    kept_results_.add(std::move(entry));
+    if (run_command(call, context, result) && key)
+        kept_results_.add(principal, *key, clock_.timer_us(), result);
 }
 
 // All replicas know the group's schema, so they agree on the calls that it does not support. Any
@@ -750,9 +735,10 @@ pb::MachineState StateMachine::export_tables(bool includes_results) const {
         saved.mutable_call()->set_method(method_name(timer.method));
         saved.mutable_call()->set_arguments(timer.arguments);
     }
-    for (const KeptResults::Entry& entry : kept_results_.entries()) {
-        KeptResults::Entry& saved = *state.add_kept_results() = entry;
-        if (!includes_results) saved.clear_result();
+    if (includes_results) {
+        kept_results_.save(state);
+    } else {
+        state.set_key_digest(kept_results_.digest());
     }
     return state;
 }
@@ -775,18 +761,20 @@ std::string StateMachine::export_object() try {
 }
 
 void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
-    sink(frame_message(state));
-    if (!versions_.converts_state()) return save_object(sink);
     // The sink may pace its writes, so it receives pieces.
-    constexpr size_t kPieceBytes = 64 << 10;
-    const std::string bytes = export_object();
-    for (size_t offset = 0; offset < bytes.size(); offset += kPieceBytes)
-        sink(std::string_view(bytes).substr(offset, kPieceBytes));
+    const auto write_pieces = [&sink](std::string_view bytes) {
+        constexpr size_t kPieceBytes = 64 << 10;
+        for (size_t offset = 0; offset < bytes.size(); offset += kPieceBytes)
+            sink(bytes.substr(offset, kPieceBytes));
+    };
+    write_pieces(frame_message(state));
+    if (!versions_.converts_state()) return save_object(sink);
+    write_pieces(export_object());
 }
 
 void StateMachine::save(const Sink& sink) {
     pb::MachineState state = export_tables(true);
-    state.set_format(kFormat);
+    state.set_format(kStateFormat);
     versions_.save(state);
     faults_.save(state);
     if (switch_.is_active()) *state.mutable_pending_switch() = switch_.state();
@@ -817,7 +805,8 @@ pb::MachineState StateMachine::read_tables(std::string_view bytes) {
 
 void StateMachine::load(std::string_view bytes, uint64_t index) {
     pb::MachineState state;
-    if (!take_message(bytes, state) || state.format() < kMinStateFormat || state.format() > kFormat)
+    if (!take_message(bytes, state) || state.format() < kMinStateFormat ||
+        state.format() > kStateFormat)
         throw FatalError("the saved state has an unknown format. Upgrade libassent");
     versions_.load(state);
     faults_.load(state);
@@ -841,9 +830,7 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     for (const pb::MachineState::Member& member : state.members())
         members_[member.client()] = member;
     update_member_views();
-    kept_results_ = KeptResults();
-    for (KeptResults::Entry& entry : *state.mutable_kept_results())
-        kept_results_.add(std::move(entry));
+    kept_results_.load(state);
     history_ = {state.input_hash(), state.result_hash()};
     time_us_ = state.time_us();
     clock_ = state.clock();

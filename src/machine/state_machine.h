@@ -36,6 +36,12 @@ struct Sender {
 // The hashes of topics. A collision only causes an unnecessary query.
 using Topics = std::vector<uint64_t>;
 
+// The inputs that one run of a watched query has declared.
+struct Dependencies {
+    Topics topics;
+    assent_caller_scope_t scope = ASSENT_SAME_CLIENT;
+};
+
 // The contents of a MEMBERS entry. The field `cluster` of the members is not set.
 struct MemberChange {
     std::vector<pb::MachineState::Member> members;
@@ -68,8 +74,8 @@ class StateMachine;
 struct CallContext : assent_context_t {
     // The machine whose timers the callback may change, or null in a query.
     StateMachine* machine = nullptr;
-    // Collects the topics on which a watch depends, or is null.
-    Topics* dependencies = nullptr;
+    // Collects the dependencies of a watch, or is null.
+    Dependencies* dependencies = nullptr;
 };
 
 class StateMachine {
@@ -115,10 +121,10 @@ class StateMachine {
     // Applies a confirmed write, and appends one result per call to `reply`. Can also throw
     // SwitchFailure.
     void apply(const pb::MachineWrite& write, const WriteStamp& stamp, pb::MachineReply& reply);
-    // Runs a query of `client`, and stores the outcome in the empty `result`. Appends the topics on
-    // which the query depends to `dependencies`, unless that is null.
+    // Runs a query of `client`, and stores the outcome in the empty `result`. Also fills in
+    // `dependencies`, unless that is null.
     void run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
-                   pb::MachineResult& result, Topics* dependencies = nullptr);
+                   pb::MachineResult& result, Dependencies* dependencies = nullptr);
     // Appends the methods that clients may call to `reply`.
     void describe(pb::MachineReply& reply) const;
 
@@ -180,6 +186,7 @@ class StateMachine {
     const pb::MachineClock& clock() const { return clock_; }
     uint64_t fencing_number() const { return fencing_number_; }
     const Members& members() const { return members_; }
+    const KeptResults& kept_results() const { return kept_results_; }
     const Timer* first_timer() const { return timers_.first(); }
     const std::string& method_name(size_t method) const { return methods_[method].name(); }
 

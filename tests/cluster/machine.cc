@@ -76,6 +76,7 @@ struct Journal {
         return std::string(count, letter.at(0));
     }
     std::vector<std::string> get_lines() const { return lines; }
+    uint64_t get_sender(const assent::Context& context) const { return context.sender(); }
     std::vector<Stamp> get_stamps() const { return stamps; }
     std::vector<assent::Member> get_members(const assent::Context& context) const {
         return context.members();
@@ -101,6 +102,7 @@ struct Journal {
         methods.add("diverge", &Journal::diverge);
         methods.add("repeat", &Journal::repeat);
         methods.add("lines", &Journal::get_lines);
+        methods.add("sender", &Journal::get_sender);
         methods.add("stamps", &Journal::get_stamps);
         methods.add("members", &Journal::get_members);
         methods.on_client_joined(&Journal::note_join);
@@ -204,6 +206,8 @@ void run_watch(assent::Client<Journal>& client, const std::string& last_line) {
     std::string current;
     const assent::Watch watch = client.watch(
         [&current](assent::Result<Lines> lines) {
+            if (lines.is_contact_lost()) return report("contact lost");
+            if (lines.is_contact_regained()) report("contact regained");
             report("watched " + (current = lines.value().back()));
         },
         &Journal::get_lines);

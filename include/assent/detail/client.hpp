@@ -241,7 +241,7 @@ class Connection : public std::enable_shared_from_this<Connection> {
             Waiter<R> waiter{description_};
             const cs_error_t error = assent_client_watch_wait(handle_, id, clamp_ms(remaining, 0),
                                                               &Waiter<R>::receive, &waiter);
-            if (error != CS_ERR_TIMEOUT) {
+            if (error != CS_ERR_TIMEOUT && !(waiter.result && waiter.result->is_contact_lost())) {
                 check(error);
                 if (R value = waiter.take(); is_wanted(std::as_const(value))) return value;
             }

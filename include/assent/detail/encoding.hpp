@@ -619,8 +619,7 @@ template <typename T> std::string to_bytes(const T& value) {
 }
 
 // Decodes a result, which may come from another version of the application.
-template <typename T>
-void from_bytes(std::string_view bytes, T& value) {
+template <typename T> void from_bytes(std::string_view bytes, T& value) {
     Reader reader(bytes);
     detail::decode(reader, value);
     reader.require_end();

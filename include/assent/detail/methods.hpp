@@ -344,7 +344,8 @@ class Instance {
         : description_(description) {
         for (const auto& entry : description.methods)
             methods_.push_back({entry->name.c_str(), entry->kind, entry->since,
-                                entry->signature.c_str(), entry->flags});
+                                entry->signature.c_str(),
+                                entry->flags | ASSENT_METHOD_SHARE_WATCHES});
         type_.size = sizeof type_;
         type_.version = description.version;
         type_.methods = methods_.data();

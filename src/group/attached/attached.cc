@@ -1,6 +1,7 @@
 #include "group/attached/attached.h"
 
 #include "core/text.h"
+#include "group/requests/requests.h"
 
 namespace assent::attached {
 
@@ -465,8 +466,17 @@ void AttachedHost::handle_skip_change(Index target) {
 
 // ---- Updates from the core
 
+// The master admits only as many writes as its application can apply in kMaxBacklogUs. Further
+// writes wait outside the ledger, where they can still be refused.
 Result<WriteTraits> AttachedHost::inspect_write(std::string_view request) const {
-    if (request.size() <= options_.max_write_bytes) return WriteTraits();
+    if (request.size() <= options_.max_write_bytes) {
+        constexpr int64_t kMaxBacklogUs = 500'000;
+        const int64_t cost_us = attachment_ ? attachment_->write_cost.cost_us() : 0;
+        WriteTraits traits;
+        traits.work =
+            Requests::kMaxWorkInFlight * uint64_t(std::min(cost_us, kMaxBacklogUs)) / kMaxBacklogUs;
+        return traits;
+    }
     return Error{fmt::format("the write is {} bytes long, but max_write_bytes is {}",
                              request.size(), options_.max_write_bytes)};
 }

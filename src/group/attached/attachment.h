@@ -66,6 +66,34 @@ class InitialSource {
     int64_t peer_deadline_us_ = 0;
 };
 
+// Estimates the time that an application needs per write while it has a backlog of writes.
+class WriteCostMeter {
+  public:
+    // Takes a sample. `current` is the write that the application is applying, or 0.
+    void sample(Index current, Index last_delivered, int64_t now_us) {
+        constexpr int64_t kNegligibleUs = 100;
+        const Index delivered_before = std::exchange(last_delivered_, last_delivered);
+        if (current && start_ && current <= delivered_before) {
+            const int64_t elapsed_us = now_us - start_us_;
+            if (current <= start_) return void(cost_us_ = std::max(cost_us_, elapsed_us));
+            cost_us_ = elapsed_us / int64_t(current.value - start_.value);
+        } else {
+            cost_us_ = cost_us_ > kNegligibleUs ? cost_us_ / 2 : 0;
+        }
+        start_ = current;
+        start_us_ = now_us;
+    }
+    // Returns 0 if the application keeps up.
+    int64_t cost_us() const { return cost_us_; }
+
+  private:
+    Index last_delivered_;
+    // The write and the time at which the current measurement began.
+    Index start_;
+    int64_t start_us_ = 0;
+    int64_t cost_us_ = 0;
+};
+
 struct Attachment {
     Attachment(const AttachingProcess& owner, const pb::Attach& attach, const SessionLimits& limits,
                ports::Clients& clients, const Core& core)
@@ -85,12 +113,16 @@ struct Attachment {
         const bool is_known = progress_page && request.tracks_queries();
         return is_known ? std::optional(progress_page->read().query) : std::nullopt;
     }
-    // An application cannot answer a Ping during a step. It renames a long step to show progress.
+    // A Ping waits behind the application's backlog, so each new step counts as a sign of life. An
+    // application renames a long step to show progress.
     void track_step_progress(int64_t now_us) {
+        const std::optional<ports::ApplicationStep> step = read_current_step();
+        write_cost.sample(step ? step->position.index : Index(), session.last_write(), now_us);
         if (!progress_page || !session.ping_sent_us()) return;
         const ports::ApplicationStep previous =
             std::exchange(last_seen_step, progress_page->read());
-        if (previous.position == last_seen_step.position && previous.name != last_seen_step.name)
+        if (previous.position != last_seen_step.position || previous.name != last_seen_step.name ||
+            previous.query != last_seen_step.query)
             step_progress_us = now_us;
     }
     // The limits keep the status small, because the nodes exchange it.
@@ -162,9 +194,10 @@ struct Attachment {
     // How the write results differ from the majority's, or empty if they do not.
     std::string result_mismatch;
     bool has_logged_mismatch = false;
-    // The step that was named when a Ping was last seen pending, and the time of its last renaming.
+    // The step that was named when a Ping was last seen pending, and the time of its last change.
     ports::ApplicationStep last_seen_step;
     int64_t step_progress_us = 0;
+    WriteCostMeter write_cost;
 };
 
 // Limits the log messages about the sessions of one group.

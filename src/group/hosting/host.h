@@ -67,7 +67,7 @@ class Host {
     // Returns whether the application is part of the daemon. Such an application accepts every
     // write, uses no stamps, and cannot be crashed by a query.
     virtual bool is_built_in() const { return false; }
-    // See Application::inspect_write(). A write to an attached application has no special traits.
+    // See Application::inspect_write(). A write to an attached application has only `work`.
     virtual Result<WriteTraits> inspect_write(std::string_view request) const = 0;
 
     // These methods concern client leases, which only the built-in application has. See the methods

@@ -86,6 +86,10 @@ Requests::Explanation Requests::explain_wait_for_group(const PendingRequest& pen
                                 availability.reason.code == ReasonCode::master_disk_full))
         return {pb::BUSY, cause, reason + "; try again"};
     if (availability.reason) return {pb::NO_MAJORITY, cause, refusal_prefix(request) + reason};
+    if (pending.stage == Stage::throttled)
+        return {pb::TIMED_OUT, ASSENT_CAUSE_OVERLOADED,
+                "timed out before the master accepted the request, because the group receives more "
+                "writes than it can apply. Retry later, or reduce the load"};
     return {pb::TIMED_OUT, cause,
             refusal_prefix(request) + "timed out before the master accepted the request"};
 }

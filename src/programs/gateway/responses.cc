@@ -12,7 +12,11 @@ namespace {
 unsigned select_status_code(const calls::Outcome& outcome) {
     switch (outcome.status) {
         case ASSENT_CALL_OK: return 200;
-        case ASSENT_CALL_INVALID: return outcome.error_name == machine::kKeyReusedError ? 422 : 400;
+        case ASSENT_CALL_INVALID:
+            return outcome.error_name == machine::kKeyReusedError ||
+                           outcome.error_name == machine::kKeyOfOtherPrincipalError
+                       ? 422
+                       : 400;
         case ASSENT_CALL_REFUSED: return outcome.refusal_status;
         case ASSENT_CALL_FENCED: return 409;
         case ASSENT_CALL_REJECTED: return 422;

@@ -4,6 +4,7 @@ Usage: tenant_service.py DIRECTORY CLASS
 """
 
 import enum
+import itertools
 import logging
 import os
 import signal
@@ -86,6 +87,43 @@ class Common:
         if self.total() > limit:
             os._exit(3)
         return os.getpid()
+
+
+RUNS = itertools.count()
+
+
+@dataclass
+class Loaded(Common):
+    """Has the methods for the tests and the benchmark of load."""
+
+    @query
+    def scan(self) -> int:
+        return self.total() + sum(1 for number in range(50_000) if number)
+
+    @query
+    def count_runs(self, context: Context) -> tuple[int, int]:
+        return self.get(context, "a"), next(RUNS)
+
+    @query
+    def get_sender(self, context: Context) -> int:
+        return context.sender
+
+    @query
+    def get_principal(self, context: Context) -> str:
+        return context.principal
+
+    @query
+    def read_slowly(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    @command
+    def add_slowly(self, context: Context, seconds: float) -> int:
+        time.sleep(seconds)
+        return self.add(context, "a")
+
+    @command
+    def produce(self, size: int) -> bytes:
+        return bytes(size)
 
 
 @dataclass

@@ -24,7 +24,8 @@ def report(*fields):
 
 def follow(client, *query):
     for change in client.watch(*query):
-        report("restored" if change.is_restored else "watched", query[-1], change.value)
+        if not change.is_contact_lost:
+            report("restored" if change.is_restored else "watched", query[-1], change.value)
 
 
 def add_once(rng, key, counter):

@@ -3,9 +3,11 @@
 import hashlib
 import json
 import os
+import pathlib
 import shutil
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
@@ -153,7 +155,8 @@ def test_calls_errors_watches_and_credentials():
 
         key = ("-H", "Idempotency-Key: one")
         assert [gateway.post("add", ["k"], *key) for _ in range(2)] == [(200, 1)] * 2
-        assert gateway.post("add", ["k"], *key, user="bob") == (200, 2)
+        expect_error(gateway.post("add", ["k"], *key, user="bob"), 422, "invalid", "principal")
+        assert gateway.post("add", ["k", 1], *key, user="bob") == (200, 2)
         expect_error(gateway.post("add", ["other"], *key), 422, "invalid", "has already run")
 
         expect_error(gateway.request("total", user=None), 401, "not_done")
@@ -435,3 +438,20 @@ def test_every_type_passes_through_two_generated_clients():
         pages = ["(None, None)", "('null', 2)"]
         assert repr(swagger) == repr(hey) == repr([VALUES, shown, *pages, 404, "NoSuchCount"])
         assert events == ["NoSuchCount", 5]
+
+
+def test_command_waits_for_the_end_of_a_switch():
+    with start_tenants(size=1) as tenants, ThreadPoolExecutor() as pool:
+        gateway = Gateway(tenants, 1)
+        markers = [pathlib.Path(tenants.replicas.store[1], f"wait-{count}") for count in (0, 1)]
+        for marker in markers:
+            marker.touch()
+        tenants.deploy(1, "Migrating")
+        tenants.wait_logged(1, "rehearsing")
+        assert gateway.post("add", ["wait"]) == (200, 1)
+        markers[0].unlink()
+        tenants.wait_logged(1, "pausing the commands")
+        paused = pool.submit(gateway.post, "add", ["paused"])
+        wait_for(lambda: "paused" in tenants.run_ctl(1, "machine", "log").out, 30, "the command")
+        markers[1].unlink()
+        assert paused.result() == (200, 1)

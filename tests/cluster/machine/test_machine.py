@@ -190,6 +190,30 @@ def test_calls_events_and_timers():
         assert all(count_logged(replica, " start: ") == 1 for replica in service.replicas.values())
 
 
+@pytest.mark.time_limit(180)
+def test_cpp_watches_are_shared_and_report_contact():
+    with start_service() as service:
+        host = service.cluster.others(service.wait_settled().node)[0]
+        for client in [service.open_client(host) for _ in range(10)]:
+            client.wait_until(bool, DEADLINE_S, "members")
+            assert client.wait_until(bool, DEADLINE_S, "sender") == client.id
+
+        def count_calls(name):
+            return sum(
+                m["calls"] for m in host.status()["application"]["methods"] if m["name"] == name
+            )
+
+        wait_for(lambda: count_calls("sender") == 10, DEADLINE_S, "the replica's counters")
+        assert count_calls("members") < 5
+
+        watcher = service.start_program(host, "watcher", "watch", GROUP, "never")
+        wait_output(watcher, "watched ")
+        host.daemon.kill()
+        wait_output(watcher, "contact lost")
+        host.daemon.start()
+        wait_output(watcher, "contact regained")
+
+
 def check_watch_in_cpp(service):
     host = service.cluster.others(service.wait_settled().node)[0]
     watcher = service.start_program(host, "watcher", "watch", GROUP, "second")

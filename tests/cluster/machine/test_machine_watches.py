@@ -12,11 +12,18 @@ from assentcluster import wait_for
 from assentcluster.tenants import DEADLINE_S, start_tenants
 
 
+def get_result(watch):
+    """Returns the next change that does not merely report an outage."""
+    while (change := watch.get(DEADLINE_S)) and change.is_contact_lost:
+        pass
+    return change
+
+
 def follow(watch, last):
     """Reads the results of a watch up to the value `last`, and returns them."""
     changes = []
     while not changes or changes[-1].value != last:
-        changes.append(watch.get(DEADLINE_S))
+        changes.append(get_result(watch))
         values = [change.value for change in changes[:-1]]
         assert changes[-1], f"the watch did not reach {last} after {values}"
     return changes
@@ -84,7 +91,7 @@ def test_watch_survives_failures_and_reports_a_restore():
 
         master.restore(backup)
         assert follow(watch, 3)[0].is_restored
-        assert other.get(DEADLINE_S).is_restored, "an equal result reports the restore too"
+        assert get_result(other).is_restored, "an equal result reports the restore too"
         wait_for(lambda: (3, True) in list_shell_results(), DEADLINE_S, "assentctl's notice")
 
         async def wait_and_add():

@@ -279,6 +279,26 @@ TEST_F(AttachedStepTest, LongStepIsHealthyOnlyWhileItIsRenamed) {
     EXPECT_EQ(host_->status().state, AppState::hung);
 }
 
+TEST_F(AttachedStepTest, BacklogThrottlesWritesAndIsNotAHang) {
+    pb::Attach request = store(0);
+    request.set_progress_page(true);
+    attach(request);
+    for (uint64_t index = 1; index <= 3; ++index) append(write_at(index));
+    decide(3);
+    EXPECT_EQ(host_->inspect_write("")->work, 0u);
+    for (uint32_t step = 0; step < 12; ++step) {
+        step_.position = {Index(1 + step / 4), 1 + step % 4};
+        host_->tick(now_us += kHungUs / 4);
+        EXPECT_TRUE(healthy_);
+    }
+    EXPECT_GT(host_->inspect_write("")->work, 0u);
+    for (step_ = {}; step_.query < 20; ++step_.query) {
+        host_->tick(now_us += kHungUs / 4);
+        EXPECT_TRUE(healthy_);
+    }
+    EXPECT_EQ(host_->inspect_write("")->work, 0u);
+}
+
 TEST_F(AttachedTest, ReportsIdleApplicationAsHungWithoutPong) {
     FakeApplication& app = attach(0);
     host_->tick(now_us += kHungUs);

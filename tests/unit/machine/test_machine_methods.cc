@@ -336,7 +336,9 @@ TEST(DiskReserve, OnlyMarkedCommandHasTheFlagInCallsAndInTheType) {
     const assent::detail::InstanceOf<Journal> instance;
     for (size_t i = 0; i < instance.type().method_count; ++i) {
         const assent_method_t& method = instance.type().methods[i];
-        EXPECT_EQ(method.flags != 0, method.name == std::string("cancel")) << method.name;
+        EXPECT_EQ((method.flags & ASSENT_METHOD_USE_DISK_RESERVE) != 0,
+                  method.name == std::string("cancel"))
+            << method.name;
     }
 }
 

@@ -280,7 +280,9 @@ TEST(MachineIdempotency, KeyBelongsToItsPrincipalAndExpires) {
     EXPECT_EQ(same.call_idempotent("k", &Counters::add, "a", true), 1);
     EXPECT_MESSAGE(assent::Invalid, same.call_idempotent("k", &Counters::add, "b", true),
                    "has already run");
-    EXPECT_EQ(other.call_idempotent("k", &Counters::add, "a", true), 2);
+    EXPECT_MESSAGE(assent::Invalid, other.call_idempotent("k", &Counters::add, "a", true),
+                   "another principal");
+    EXPECT_EQ(other.call_idempotent("k", &Counters::add, "a", false), 2);
     cluster.advance(2h);
     EXPECT_EQ(same.call_idempotent("k", &Counters::add, "a", true), 3);
     for (int i = 0; i < 2; ++i)
@@ -289,25 +291,40 @@ TEST(MachineIdempotency, KeyBelongsToItsPrincipalAndExpires) {
 }
 
 // One machine is enough here, because a cluster would copy the keys after every step.
-TEST(MachineIdempotency, FullSpaceRefusesNewKeysInsteadOfForgettingRecentOnes) {
-    assent::detail::TestMachine machine(assent::detail::kTestedType<Counters>);
-    uint64_t index = 0;
-    const auto call = [&](const std::string& key, const char* principal,
-                          std::chrono::microseconds time) {
+class MachineKeySpace : public ::testing::Test {
+  protected:
+    assent_call_status_t call(const std::string& key, const char* principal,
+                              std::chrono::microseconds time, size_t result_bytes = 0) {
         const auto encoded =
-            assent::detail::make_idempotent_call<Counters>(key, &Counters::pad, 60'000);
+            assent::detail::make_idempotent_call<Counters>(key, &Counters::pad, result_bytes);
         const assent_call_t view = encoded.view();
-        return machine
-            .run({sizeof(assent_step_t), 1, uint64_t(time.count()), ++index, 0, 1, 1, 0, &view,
+        return machine_
+            .run({sizeof(assent_step_t), 1, uint64_t(time.count()), ++index_, 0, 1, 1, 0, &view,
                   principal, nullptr, 0})
             .status;
-    };
-    while (call(std::to_string(index), "greedy", 1s) == ASSENT_CALL_OK) ASSERT_LT(index, 300u);
-    EXPECT_GT(index, 250u);
-    EXPECT_EQ(call("0", "greedy", 9min), ASSENT_CALL_OK);
+    }
+    // Reuses a key with other arguments, which fails if the key is still known.
+    bool probe_key(const std::string& key, const char* principal, std::chrono::microseconds time) {
+        return call(key, principal, time, 1) == ASSENT_CALL_INVALID;
+    }
+
+    assent::detail::TestMachine machine_{assent::detail::kTestedType<Counters>};
+    uint64_t index_ = 0;
+};
+
+TEST_F(MachineKeySpace, FullPrincipalIsRefusedAndDisplacesOnlyItsOwnKeys) {
+    EXPECT_EQ(call("early", "modest", 1s), ASSENT_CALL_OK);
+    while (call(std::to_string(index_), "greedy", 2s, 60'000) == ASSENT_CALL_OK)
+        ASSERT_LT(index_, 5'000u);
+    const std::string newest = std::to_string(index_ - 2);
+    EXPECT_GT(index_, 4'000u);
+    EXPECT_TRUE(probe_key("1", "greedy", 9min));
     EXPECT_EQ(call("new", "greedy", 9min), ASSENT_CALL_NOT_DONE);
-    EXPECT_EQ(call("new", "modest", 9min), ASSENT_CALL_OK);
+    EXPECT_EQ(call("other", "modest", 9min), ASSENT_CALL_OK);
     EXPECT_EQ(call("new", "greedy", 11min), ASSENT_CALL_OK);
+    EXPECT_FALSE(probe_key("1", "greedy", 11min));
+    EXPECT_TRUE(probe_key(newest, "greedy", 23h));
+    EXPECT_TRUE(probe_key("early", "modest", 23h));
 }
 
 }  // namespace upgrades_test

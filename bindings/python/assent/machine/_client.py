@@ -198,8 +198,9 @@ class Caller(Generic[_S]):
         """Like call(), but the group runs the command only once for each `key` of a principal.
 
         A repetition returns the first result, even in another process, so it is safe after
-        OutcomeUnknown. A repetition with other arguments raises Invalid. The group keeps a key for
-        24 hours, or for at least 10 minutes if it needs the space.
+        OutcomeUnknown. A repetition with other arguments, or by another principal, raises Invalid.
+        By default, the group keeps a key for 24 hours, or for at least 10 minutes if its principal
+        uses many keys.
         """
         return self._perform(Request(method, args, kwargs, self._version).make_idempotent(key))
 
@@ -273,7 +274,7 @@ class Caller(Generic[_S]):
         with self.watch(method, *args, **kwargs) as watch:
             deadline = watch._clock() + timeout
             while change := watch.get(deadline - watch._clock()):
-                if is_wanted(change.value):
+                if not change.is_contact_lost and is_wanted(change.value):
                     return change.value
                 if watch._clock() > deadline:
                     break
@@ -732,7 +733,7 @@ class AsyncClient(Connection[_S]):
         with suppress(TimeoutError), self.watch(method, *args, **kwargs) as watch:
             async with asyncio.timeout(timeout):
                 async for change in watch:
-                    if is_wanted(change.value):
+                    if not change.is_contact_lost and is_wanted(change.value):
                         return change.value
             raise NotDone("the client is closed")
         raise _make_timeout_error(method, timeout)

@@ -58,6 +58,11 @@ class Context:
     def _get_values(self) -> _native.Context:
         return _native.Context.from_address(self._get_address())
 
+    def _read_caller(self, scope: int) -> _native.Context:
+        """Returns the values, and keeps the watches outside `scope` from sharing the result."""
+        _native.library().caller_depend(self._get_address(), scope)
+        return self._get_values()
+
     @property
     def now(self) -> float:
         """The master's time in seconds since 1970. It decreases only if a clock is corrected by
@@ -75,12 +80,12 @@ class Context:
         """The authenticated caller: "user:NAME" on the local socket, "key:ID" over TCP, or "" in a
         timer, an event or an upgrade. The gateway appends a colon and the name of its user.
         """
-        return assent._text(self._get_values().principal)
+        return assent._text(self._read_caller(_native.SAME_PRINCIPAL).principal)
 
     @property
     def sender(self) -> int:
         """The ID of the calling client, or of the subject of an event; 0 in a timer."""
-        return int(self._get_values().client)
+        return int(self._read_caller(_native.SAME_CLIENT).client)
 
     @property
     def sender_node(self) -> int:
@@ -100,12 +105,12 @@ class Context:
     @property
     def is_sender_member(self) -> bool:
         """Whether the sender has joined, so that an event will report its departure."""
-        return bool(self._get_values().is_member)
+        return bool(self._read_caller(_native.SAME_CLIENT).is_member)
 
     @property
     def seed(self) -> int:
         """A 64-bit number that differs for each call. It is not suitable for secrets."""
-        return int(self._get_values().seed)
+        return int(self._read_caller(_native.SAME_CLIENT).seed)
 
     @functools.cached_property
     def random(self) -> random.Random:

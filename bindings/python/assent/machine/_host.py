@@ -85,7 +85,13 @@ class Host:
         self._library = _native.library()
         self._status = ctypes.c_int()
         methods = [
-            _native.Method(m.name.encode(), m.kind, m.since, str(m.signature).encode(), m.flags)
+            _native.Method(
+                m.name.encode(),
+                m.kind,
+                m.since,
+                str(m.signature).encode(),
+                m.flags | _native.MethodFlag.SHARE_WATCHES,
+            )
             for m in definition.methods
         ]
         schema = definition.encode_schema()

@@ -22,6 +22,10 @@ SIGNAL_READINESS = 1 << 16
 RESULT_FROM_NEWER_VERSION = 1 << 8
 RESULT_RESTORED = 1
 RESULT_FINAL = 2
+RESULT_CONTACT_LOST = 4
+RESULT_CONTACT_REGAINED = 8
+SAME_PRINCIPAL = 1
+SAME_CLIENT = 2
 ERROR_INTERRUPT = 16
 # Slicing such a pointer copies the bytes.
 Bytes = POINTER(ctypes.c_char)
@@ -50,6 +54,7 @@ class Kind(enum.IntEnum):
 
 class MethodFlag(enum.IntFlag):
     USE_DISK_RESERVE = 1
+    SHARE_WATCHES = 16
 
 
 class Result(ctypes.Structure):
@@ -214,6 +219,7 @@ def library() -> SimpleNamespace:
         "timer_cancel": (c_int, pointer, text, size),
         "topic_depend": (None, pointer, text, size),
         "topic_notify": (None, pointer, text, size),
+        "caller_depend": (None, pointer, c_int),
         "replica_open": (c_int, POINTER(ReplicaOptions), POINTER(MachineType), pointer, out),
         "replica_get_fd": (c_int, pointer),
         "replica_dispatch": (c_int, pointer, c_int),
@@ -245,7 +251,7 @@ def library() -> SimpleNamespace:
     for name, prototype in prototypes.items():
         # These functions take no locks. They keep the interpreter's lock, because regaining it from
         # a busy thread takes milliseconds.
-        keeps_lock = name.startswith(("output_", "timer_", "topic_"))
+        keeps_lock = name.startswith(("output_", "timer_", "topic_", "caller_"))
         declare: Any = ctypes.PYFUNCTYPE if keeps_lock else CFUNCTYPE
         setattr(functions, name, declare(*prototype)(("assent_" + name, assent._library())))
     # A client without a replica never waits for a thread that runs Python code.

@@ -22,6 +22,11 @@ class Change(Generic[_R]):
         self.index = reply.write_index
         # Whether the group was restored since the previous result, so that this one may be older.
         self.is_restored = bool(reply.flags & _native.RESULT_RESTORED)
+        # Whether the watch cannot reach a current replica, so that its previous result may be out
+        # of date. `error` is then a NotDone, and the watch continues.
+        self.is_contact_lost = bool(reply.flags & _native.RESULT_CONTACT_LOST)
+        # Whether this is the first result after such an outage. The value may be unchanged.
+        self.is_contact_regained = bool(reply.flags & _native.RESULT_CONTACT_REGAINED)
         # The error of the query, or None.
         self.error: CallError | None = None
         try:
@@ -112,16 +117,22 @@ class Mailbox:
 
     def __init__(self) -> None:
         self.reply: Reply | None = None
+        # The flags that the reader has not seen yet, and that the next result inherits.
+        self._unseen_flags = 0
         self.is_closed = False
         self.changed = asyncio.Event()
 
     def put(self, reply: Reply) -> None:
-        missed_flags = self.reply.flags if self.reply else 0
-        self.reply = reply._replace(flags=reply.flags | missed_flags)
+        if not reply.flags & _native.RESULT_CONTACT_LOST:
+            self._unseen_flags |= reply.flags
+            reply = reply._replace(flags=self._unseen_flags)
+        self.reply = reply
         self.changed.set()
 
     def take(self) -> Reply | None:
         reply, self.reply = self.reply, None
+        if reply:
+            self._unseen_flags &= ~reply.flags
         self.changed.clear()
         return reply
 

@@ -150,6 +150,12 @@ class ReplicaAccess {
         return info.checkpoint_index();
     }
 
+    pb::MachineKeyUsage read_key_usage() {
+        pb::MachineQuery query;
+        query.set_key_usage(true);
+        return read(query, 0, "cannot get the idempotency keys", pb::LEVEL_MASTER).key_usage();
+    }
+
   private:
     static pb::MachineReplicaInfo require_replica(
         const std::variant<calls::Description, calls::Outcome>& fetched) {
@@ -178,8 +184,8 @@ class ReplicaAccess {
 
     // `node` is 0 for the connected node.
     pb::MachineReply read(const pb::MachineQuery& query, uint32_t node,
-                          const std::string& failed_action) {
-        pb::Request request = calls::make_query_request(query, pb::LEVEL_LOCAL);
+                          const std::string& failed_action, pb::ReadLevel level = pb::LEVEL_LOCAL) {
+        pb::Request request = calls::make_query_request(query, level);
         request.mutable_read()->set_node(node);
         const pb::Reply reply = client_.call(std::move(request), time_limit_.end);
         if (reply.code() != pb::DONE) require_permitted(reply, failed_action);
@@ -312,6 +318,69 @@ struct Checkpoint : Command {
     }
 };
 
+Output format_key_usage(const pb::MachineKeyUsage& usage) {
+    constexpr double kMib = 1 << 20;
+    const pb::MachineKeyLimits& limits = usage.limits();
+    std::string text = fmt::format(
+        "retention:  {} s; {} s for the newest {} MiB of each principal\n"
+        "limits:     {} MiB per principal, {} MiB in total\n"
+        "in use:     {} keys, {:.1f} MiB\n",
+        limits.min_age_s(), std::max(limits.min_age_s(), limits.max_age_s()),
+        limits.long_term_mib(), limits.principal_mib(), limits.total_mib(), usage.keys(),
+        double(usage.bytes()) / kMib);
+    Json principals = Json::array();
+    for (const pb::MachineKeyUsage::Principal& principal : usage.principals()) {
+        const std::string name = escape_text(principal.name());
+        text += fmt::format("  {}: {} keys, {:.1f} MiB, up to {} s old\n", name, principal.keys(),
+                            double(principal.bytes()) / kMib, principal.oldest_age_s());
+        principals.push_back({{"name", name},
+                              {"keys", principal.keys()},
+                              {"bytes", principal.bytes()},
+                              {"oldest_age_s", principal.oldest_age_s()}});
+    }
+    return {text,
+            {{"min_age_s", limits.min_age_s()},
+             {"max_age_s", limits.max_age_s()},
+             {"long_term_mib", limits.long_term_mib()},
+             {"principal_mib", limits.principal_mib()},
+             {"total_mib", limits.total_mib()},
+             {"keys", usage.keys()},
+             {"bytes", usage.bytes()},
+             {"principals", principals}}};
+}
+
+struct Keys : Command {
+    uint32_t min_age_s = 0, max_age_s = 0, long_term_mib = 0, principal_mib = 0, total_mib = 0;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_number("--min-age SECONDS", min_age_s, "keep every key for this time");
+        arguments.add_number("--max-age SECONDS", max_age_s, "keep long-term keys for this time");
+        arguments.add_number("--long-term-mib N", long_term_mib,
+                             "the newest N MiB of each principal are long-term");
+        arguments.add_number("--principal-mib N", principal_mib,
+                             "refuse a principal's keys beyond N MiB");
+        arguments.add_number("--total-mib N", total_mib, "refuse all keys beyond N MiB");
+    }
+    Output run(Context& context) override {
+        if (total_mib > machine::kMaxKeySpaceMib) {
+            throw Failure(fmt::format("invalid value {} for --total-mib: the maximum is {}",
+                                      total_mib, machine::kMaxKeySpaceMib),
+                          int(ExitCode::usage));
+        }
+        pb::MachineWrite write;
+        pb::MachineKeyLimits& changes = *write.mutable_key_limits();
+        changes.set_min_age_s(min_age_s);
+        changes.set_max_age_s(max_age_s);
+        changes.set_long_term_mib(long_term_mib);
+        changes.set_principal_mib(principal_mib);
+        changes.set_total_mib(total_mib);
+        ReplicaAccess replicas(context);
+        replicas.describe();
+        if (changes.ByteSizeLong()) replicas.write(std::move(write), "cannot change the limits");
+        return format_key_usage(replicas.read_key_usage());
+    }
+};
+
 struct SetHold : Command {
     explicit SetHold(bool should_hold) : holds(should_hold) {}
     const bool holds;
@@ -364,6 +433,7 @@ struct ClearFaults : Command {
 // Returns the name of the write's control operation, or null.
 const char* name_operation(const pb::MachineWrite& write) {
     switch (write.control_case()) {
+        case pb::MachineWrite::kKeyLimits: return "key limits changed";
         case pb::MachineWrite::kLead: return "master started";
         case pb::MachineWrite::kHoldUpgrade:
             return write.hold_upgrade() ? "upgrade held" : "upgrade permitted";
@@ -516,6 +586,7 @@ std::unique_ptr<Command> make_machine_checkpoint() {
 std::unique_ptr<Command> make_machine_clear() {
     return std::make_unique<inspection::ClearFaults>();
 }
+std::unique_ptr<Command> make_machine_keys() { return std::make_unique<inspection::Keys>(); }
 std::unique_ptr<Command> make_machine_hold() { return std::make_unique<inspection::SetHold>(true); }
 std::unique_ptr<Command> make_machine_upgrade() {
     return std::make_unique<inspection::SetHold>(false);

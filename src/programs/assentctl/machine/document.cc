@@ -134,7 +134,7 @@ Result<std::string> make_document(std::string_view checkpoint) try {
     if (machine::decode_u64(body.data() + body.size()) != machine::hash_bytes(body))
         return Error{"its checksum is wrong"};
     if (!machine::take_checkpoint_header(body, header) || !machine::take_message(body, state) ||
-        state.format() < machine::kMinStateFormat || state.format() > machine::kFormat)
+        state.format() < machine::kMinStateFormat || state.format() > machine::kStateFormat)
         return Error{"its format is unknown. Upgrade assentctl"};
     Writer writer;
     writer.begin_map(11);
@@ -145,7 +145,9 @@ Result<std::string> make_document(std::string_view checkpoint) try {
     write_key(writer, "version").write_unsigned(state.version());
     write_key(writer, "upgrade_held").write_bool(state.is_upgrade_held());
     write_key(writer, "fencing_number").write_unsigned(state.fencing_number());
-    write_key(writer, "idempotency_keys").write_signed(state.kept_results_size());
+    int64_t key_count = state.kept_results_size();
+    for (const pb::MachineState::Keys& keys : state.keys()) key_count += keys.result_sizes_size();
+    write_key(writer, "idempotency_keys").write_signed(key_count);
     write_members(write_key(writer, "members"), state);
     write_timers(write_key(writer, "timers"), state);
     write_encoded(write_key(writer, "state"), body);
