@@ -171,7 +171,9 @@ def test_failed_timer_and_differing_results_are_reported_until_they_are_cleared(
         wait_no_fault(tenants)
 
 
-@pytest.mark.parametrize("can_be_saved,has_checkpoint", [(True, True), (False, True), (False, False)])
+@pytest.mark.parametrize(
+    "can_be_saved,has_checkpoint", [(True, True), (False, True), (False, False)]
+)
 def test_value_of_a_wrong_type_is_reported_and_a_migration_repairs_it(can_be_saved, has_checkpoint):
     with start_tenants(release="Careless") as tenants:
         client = tenants.open_client(1)

@@ -13,17 +13,8 @@ from typing import Any, Callable, Iterable, Iterator
 
 import msgpack  # type: ignore[import]
 
-from ._codec import (
-    SCALARS,
-    Codec,
-    Record,
-    _Collection,
-    _Converted,
-    _Dict,
-    _Optional,
-    _Tuple,
-    _Union,
-)
+from ._codec import Codec, Record, _Collection, _Converted, _Dict, _Optional, _Tuple, _Union
+from ._mistyped import SCALARS
 
 # Returns all values that the state has at one place of its type.
 _Values = Callable[[], Iterable[Any]]
