@@ -852,6 +852,24 @@ class Plan2:
         return Task2("purge")
 
 
+@dataclass
+class Indexed:
+    names: list[str] = field(default_factory=list)
+
+    @am.on_upgrade(2)
+    def migrate(self) -> None:
+        self.names.append("migrated")
+
+    @command
+    def add(self, name: str) -> None:
+        self.names.append(name)
+
+    @am.on_load
+    def build_index(self) -> None:
+        self.count = len(self.names)
+        self.names.sort()
+
+
 class SwitchTest(unittest.TestCase):
     def test_failed_migration_keeps_the_old_version_and_its_state(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Fleet1)
@@ -870,13 +888,21 @@ class SwitchTest(unittest.TestCase):
             with self.assertRaisesRegex(am.NoResult, "dropped Task1.is_paused|is missing"):
                 cluster.add_client(version=1).call(Plan1.get)
 
-    def test_switch_resets_new_fields_in_place(self) -> None:
+    def test_switch_finds_a_changed_new_field_in_nested_records(self) -> None:
         from assent.machine._definition import Definition
         from assent.machine._reset import reset_new_fields
 
-        state = Plan2({"a": [(1, Task2("x", "early")), (2, None), (3, "text")]}, ["early"])
-        reset_new_fields(Definition(Plan2).state, state, Definition(Plan1).encode_schema())
-        self.assertEqual(state, Plan2({"a": [(1, Task2("x")), (2, None), (3, "text")]}))
+        state = Plan2({"a": [(1, Task2("x")), (2, None), (3, "text")]})
+        arguments = Definition(Plan2).state, state, Definition(Plan1).encode_schema()
+        reset_new_fields(*arguments)
+        state.tasks["a"].append((4, Task2("y", "early")))
+        self.assertRaisesRegex(Exception, "Task2.owner", reset_new_fields, *arguments)
+
+    def test_load_handler_follows_a_migration_and_must_not_change_a_field(self) -> None:
+        cluster = TestCluster(Indexed)
+        self.assertEqual(cluster.state.count, 1)
+        with self.assertRaisesRegex(am.ReplicaError, "has changed a field"):
+            cluster.call(Indexed.add, "another")
 
 
 @dataclass

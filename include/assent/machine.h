@@ -277,6 +277,7 @@ typedef struct {
     uint32_t newest_upgrade;
     /**
      * Gives each field that the encoded older 'schema' lacks its default value, before 'upgrade'.
+     * It returns FAILED if that would lose another value.
      * If this is NULL or returns UNSUPPORTED, the runtime saves and loads the state instead.
      */
     assent_call_status_t (*reset_new_fields)(void* object, const void* schema, size_t length,

@@ -40,9 +40,10 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
 
 Outcome decode_command_failure(const pb::Reply& reply) {
     if (reply.no_result() || (reply.code() == pb::UNKNOWN && reply.index() != 0)) {
-        return make_failure(ASSENT_CALL_NO_RESULT,
-                            "the command is confirmed, but its result is no longer known, or the "
-                            "replica stopped while running it. Use a query to check its effect");
+        return make_failure(
+            ASSENT_CALL_UNKNOWN,
+            fmt::format("{}. Retry with its idempotency key, or use a query to check its effect",
+                        machine::kReplyIsMissing));
     }
     if (reply.cause() == ASSENT_CAUSE_WRITE_REJECTED) {
         if (const auto rejection = machine::parse_rejection(reply.result()))

@@ -149,20 +149,21 @@ class RuleRunner {
             add({"diverged", Severity::danger, diverged.make_title("has diverged"),
                  "a replica has incorrect data, so it does not count towards a majority",
                  "the store's digest differs from that of the majority on " + diverged.list_nodes(),
-                 fmt::format(
-                     "run '{0} backup FILE' on a healthy node, and '{0} repair replica FILE' on "
-                     "each diverged node. See 'A replica has diverged' in the runbook",
-                     ctl_)});
+                 fmt::format("run '{0} backup DIRECTORY' on a healthy node, and '{0} repair "
+                             "replica FILE' on "
+                             "each diverged node. See 'A replica has diverged' in the runbook",
+                             ctl_)});
         if (!status_.mismatch) return;
         const Status::Mismatch& mismatch = *status_.mismatch;
         add({"replicas-differ", Severity::danger, "The replicas have diverged",
              "reads return different data depending on which node serves them",
              fmt::format("{} report different digests at index {}, and no digest has a majority",
                          join_list(name_nodes(mismatch.nodes)), mismatch.index),
-             fmt::format("if an application is attached, check that it is deterministic. Decide "
-                         "which node has the correct data, run '{0} backup FILE' there, and '{0} "
-                         "repair replica FILE' on the other nodes",
-                         ctl_)});
+             fmt::format(
+                 "if an application is attached, check that it is deterministic. Decide "
+                 "which node has the correct data, run '{0} backup DIRECTORY' there, and '{0} "
+                 "repair replica FILE' on the other nodes",
+                 ctl_)});
     }
 
     void check_application_faults() {
@@ -205,10 +206,10 @@ class RuleRunner {
                                         "command deterministic in a new version{}",
                                         ctl_, then_clear)});
             case FaultKind::state_invalid:
-                return add(
-                    {"state-invalid", Severity::outage, "The state has an invalid value",
-                     "queries, checkpoints and backups may fail", details,
-                     "correct the value with a command, or with the migration of a new version"});
+                return add({"state-invalid", Severity::outage, "The state has an invalid value",
+                            "queries, checkpoints and backups may fail", details,
+                            "correct the value or the program as the guide 'Repair a state "
+                            "machine' describes"});
             case FaultKind::state_discarded:
                 return add({"state-discarded", Severity::outage, "A replica waits for a snapshot",
                             "this node accepts no writes", details,

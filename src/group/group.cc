@@ -366,6 +366,19 @@ void Group::report_snapshot_progress() {
         run(event::SnapshotProgress{loading});
 }
 
+bool Group::is_own_application_bottleneck(int64_t now_us) const {
+    constexpr uint64_t kMinSlowdown = 4;
+    const uint64_t cost_us = attached_->write_cost_us();
+    if (!is_master() || !cost_us) return false;
+    // A follower that applies writes just as slowly can still accept them quickly.
+    for (const auto& [node, times] : status_.reports.times)
+        if (node != options_.node && times.write_cost_us > cost_us / kMinSlowdown) return false;
+    const std::optional<Bottleneck> found =
+        timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
+                            host_->latencies(now_us), now_us);
+    return found && found->node == options_.node;
+}
+
 void Group::on_timer() {
     scheduled_wakeup_us_ = kNever;
     const int64_t now_us = ports_.clock.raw_us();
@@ -384,6 +397,7 @@ void Group::on_timer() {
     if (now_us >= next_periodic_tick_us_) {
         if (next_periodic_tick_us_) timings_.record_timer_delay(next_periodic_tick_us_, now_us);
         next_periodic_tick_us_ = now_us + Host::kTickUs;
+        if (attached_) attached_->sample_slowness(is_own_application_bottleneck(now_us), now_us);
         host_->tick(now_us);
         if (is_master()) comparisons_.start_if_due(connections_, replica_->last().index, now_us);
         check_store_ahead_of_ledger();
@@ -803,6 +817,7 @@ pb::GroupReport Group::report(bool with_status) {
         *ack.mutable_times() = to_proto_times(acks.recent_percentiles(now_us));
     }
     group_report.set_stall_us(timings_.stall_us(now_us));
+    if (attached_) group_report.set_write_cost_us(attached_->write_cost_us());
     group_report.set_has_writers(
         bool(requests_->write_latencies().recent_percentiles(now_us, Timings::kRecentWindowUs)));
     if (is_master()) identify_bottleneck(application, now_us, group_report);

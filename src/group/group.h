@@ -221,6 +221,8 @@ class Group : private Core, private HostListener {
     LeaseKeeper::Hooks lease_hooks();
     MemberService::Options member_options();
     void report_waiting_subscribers();
+    // Requires an attached application.
+    bool is_own_application_bottleneck(int64_t now_us) const;
     void end_leases(const std::vector<Lease>& leases);
     void on_daemon_request_reply(const pb::Reply& reply);
     void deliver_decided_entries(std::vector<DecidedEntry>&& entries);

@@ -178,6 +178,8 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     // A confirmed write also has its result if an acknowledgement is missing.
     const bool is_parsed = (reply->error == CS_OK || reply->outcome == ASSENT_CONFIRMED) &&
                            self.reply_.ParseFromArray(reply->data, int(reply->length));
+    if (reply->outcome == ASSENT_CONFIRMED)
+        lane.has_run = is_parsed && !self.reply_.is_paused() && !self.reply_.results().empty();
     if (is_parsed && self.reply_.is_paused()) {
         self.await_resumption(lane);
     } else if (reply->error != CS_OK) {
@@ -286,12 +288,15 @@ void CallBatcher::requeue_batch(Lane& lane) {
     lane.confirmed_index = lane.received_count = 0;
 }
 
-// The commands of a confirmed write have run, whatever has failed since.
+// Only the reply shows that the commands of a confirmed write have run, because the write may have
+// been paused or fenced.
 void CallBatcher::fail_batch(Lane& lane, assent_call_status_t status, const std::string& message,
                              int daemon_code, assent_cause_t cause) {
     for (CallPtr& call : std::exchange(lane.sent, {})) {
         call->index = lane.confirmed_index;
-        if (cause == ASSENT_CAUSE_NOT_ACKNOWLEDGED) {
+        if (lane.confirmed_index && !lane.has_run) {
+            fail_call(std::move(call), ASSENT_CALL_UNKNOWN, kReplyIsMissing + (": " + message));
+        } else if (cause == ASSENT_CAUSE_NOT_ACKNOWLEDGED) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT, message, daemon_code, cause);
         } else if (lane.confirmed_index) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT,

@@ -93,6 +93,8 @@ class CallBatcher {
         // are being fetched. `received_count` results have arrived so far.
         uint64_t confirmed_index = 0;
         uint32_t received_count = 0;
+        // Whether a replica has reported that it has run the calls of that write.
+        bool has_run = false;
         // The reason why the last request failed, or an empty string if it succeeded.
         std::string last_failure;
 

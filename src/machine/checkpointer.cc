@@ -281,7 +281,7 @@ void Checkpointer::finish_digest(const ForkedJob::Outcome& outcome, lib::Time no
 void Checkpointer::record_state_flaw(const std::string& flaw) {
     if (std::exchange(state_flaw_, flaw).empty() == flaw.empty()) return;
     if (flaw.empty()) return logger_.write(LOG_NOTICE, "the state is valid again");
-    logger_.write(LOG_ERR, "{}. Correct the value with a command or a migration", flaw);
+    logger_.write(LOG_ERR, "the state is invalid: {}", flaw);
 }
 
 // ---- Captures

@@ -12,9 +12,13 @@ namespace assent::machine {
 
 namespace {
 
-// The space that is charged for a key without its result, and for a principal without its keys.
-constexpr size_t kKeyOverheadBytes = 128;
-constexpr size_t kAccountOverheadBytes = 1'024;
+// The space that is charged for a key, the part of that space that is meant for the key's result,
+// and the space that is charged for a principal without its keys.
+constexpr size_t kKeyBytes = 256;
+constexpr size_t kSmallResultBytes = 128;
+constexpr size_t kAccountOverheadBytes = 2'048;
+// Large results may take this fraction of a limit in addition to the keys.
+constexpr uint64_t kExcessDivisor = 4;
 constexpr size_t kMaxKeptValueBytes = 64 << 10;
 constexpr size_t kMaxKeptMessageBytes = 256;
 constexpr size_t kMinKeyBuckets = 16;
@@ -85,7 +89,13 @@ bool KeptResults::find_result(const std::string& principal, const Id& id,
         // The owner is compared too, because the hashes do not resist deliberate collisions.
         const auto own = accounts_.find(principal);
         const bool is_own = own != accounts_.end() && entry->account == &own->second;
-        if (is_own && entry->id == id && result.ParseFromString(entry->result)) return true;
+        if (is_own && entry->id == id && result.ParseFromString(entry->result)) {
+            if (result.status() == ASSENT_CALL_NO_RESULT && result.message().empty())
+                result.set_message(
+                    "the command with this idempotency key has already run, but its result was too "
+                    "large to keep. Use a query to check its effect");
+            return true;
+        }
         set_failure(result, ASSENT_CALL_INVALID,
                     "a command with this idempotency key has already run, but with another method "
                     "or differently encoded arguments. Repeat a call exactly, and give each "
@@ -118,26 +128,41 @@ bool KeptResults::check_room(const std::string& principal, pb::MachineResult& re
 
 void KeptResults::add(const std::string& principal, const Id& id, uint64_t now_us,
                       pb::MachineResult result) {
-    if (result.value().size() > kMaxKeptValueBytes) {
-        set_failure(result, ASSENT_CALL_NO_RESULT,
-                    "the command with this idempotency key has already run, but its result was not "
-                    "kept, because it exceeded 64 KiB. Use a query to check its effect");
-    }
+    if (result.value().size() > kMaxKeptValueBytes) set_failure(result, ASSENT_CALL_NO_RESULT, "");
     if (result.message().size() > kMaxKeptMessageBytes)
         result.set_message(truncate_text(result.message().c_str(), kMaxKeptMessageBytes));
-    // An error has a fixed charge, because its wording may differ between replicas.
-    const size_t bytes =
-        kKeyOverheadBytes +
-        (result.status() == ASSENT_CALL_OK ? result.value().size() : kMaxKeptMessageBytes);
     if (++count_ > buckets_.size()) rebuild_indexes(2 * buckets_.size());
     const auto [named_account, is_new] = accounts_.try_emplace(principal);
     Account& account = named_account->second;
-    account.entries.push_back({id, now_us, result.SerializeAsString(), &account, uint32_t(bytes)});
+    account.entries.push_back({id, now_us, result.SerializeAsString(), &account});
     link(account.entries.back());
-    account.bytes += bytes;
-    total_bytes_ += bytes + (is_new ? kAccountOverheadBytes : 0);
+    account.bytes += kKeyBytes;
+    total_bytes_ += kKeyBytes + (is_new ? kAccountOverheadBytes : 0);
     checksum_ += hash_bytes(view_key_id(id), now_us);
     if (account.next_expiry_us != compute_expiry_us(account)) schedule_expiry(*named_account);
+    Entry& entry = account.entries.back();
+    if (entry.result.size() <= kSmallResultBytes) return;
+    account.large_entries.push_back(&entry);
+    account.excess_bytes += entry.result.size() - kSmallResultBytes;
+    total_excess_bytes_ += entry.result.size() - kSmallResultBytes;
+    limit_large_results(account);
+}
+
+void KeptResults::limit_large_results(Account& account) {
+    while (!account.large_entries.empty() &&
+           (account.excess_bytes > mib_to_bytes(limits_.principal_mib()) / kExcessDivisor ||
+            total_excess_bytes_ > mib_to_bytes(limits_.total_mib()) / kExcessDivisor))
+        drop_oldest_large_result(account);
+}
+
+void KeptResults::drop_oldest_large_result(Account& account) {
+    std::string& result = account.large_entries.front()->result;
+    account.large_entries.pop_front();
+    account.excess_bytes -= result.size() - kSmallResultBytes;
+    total_excess_bytes_ -= result.size() - kSmallResultBytes;
+    pb::MachineResult dropped;
+    dropped.set_status(ASSENT_CALL_NO_RESULT);
+    dropped.SerializeAsString().swap(result);
 }
 
 // ---- Expiry
@@ -172,14 +197,15 @@ void KeptResults::expire(uint64_t now_us) {
 
 void KeptResults::remove_oldest(Account& account) {
     const Entry& entry = account.entries.front();
+    if (entry.result.size() > kSmallResultBytes) drop_oldest_large_result(account);
     for (const Index index : {kByPrincipal, kByCall}) {
         Entry** slot = &buckets_[select_bucket(entry.id[index])][index];
         while (*slot != &entry) slot = &(*slot)->next[index];
         *slot = entry.next[index];
     }
     --count_;
-    account.bytes -= entry.charged_bytes;
-    total_bytes_ -= entry.charged_bytes;
+    account.bytes -= kKeyBytes;
+    total_bytes_ -= kKeyBytes;
     checksum_ -= hash_bytes(view_key_id(entry.id), entry.time_us);
     account.entries.pop_front();
 }
@@ -192,7 +218,10 @@ void KeptResults::change_limits(const pb::MachineKeyLimits& changes) {
     if (changes.long_term_mib()) limits_.set_long_term_mib(changes.long_term_mib());
     if (changes.principal_mib()) limits_.set_principal_mib(changes.principal_mib());
     if (changes.total_mib()) limits_.set_total_mib(std::min(changes.total_mib(), kMaxKeySpaceMib));
-    for (auto& named_account : accounts_) schedule_expiry(named_account);
+    for (auto& named_account : accounts_) {
+        schedule_expiry(named_account);
+        limit_large_results(named_account.second);
+    }
 }
 
 pb::MachineKeyUsage KeptResults::describe_usage(uint64_t now_us) const {

@@ -2,6 +2,9 @@
 // so a retry finds the first result on any node and after any restart. The time at which a key
 // expires depends only on the limits and on the keys of the same principal. Times are readings of
 // the clock of the timers. The class is deterministic, and not thread-safe.
+//
+// The sizes of results never decide which keys exist, because results can differ between replicas.
+// Every key is charged the same space, and larger results have a budget of their own.
 #pragma once
 
 #include <array>
@@ -57,10 +60,9 @@ class KeptResults {
     struct Entry {
         Id id;
         uint64_t time_us = 0;
-        // An encoded MachineResult.
+        // An encoded MachineResult. If the result was dropped, it has only a status.
         std::string result;
         const Account* account = nullptr;
-        uint32_t charged_bytes = 0;
         // The next entry of the same bucket in each index.
         std::array<Entry*, 2> next{};
     };
@@ -69,6 +71,9 @@ class KeptResults {
         std::deque<Entry> entries;
         uint64_t bytes = 0;
         uint64_t next_expiry_us = 0;
+        // The entries whose results exceed a key's charge, oldest first, and the sum of the excess.
+        std::deque<Entry*> large_entries;
+        uint64_t excess_bytes = 0;
     };
     using Accounts = std::map<std::string, Account, std::less<>>;
 
@@ -76,6 +81,9 @@ class KeptResults {
     const Entry* find_entry(Index index, const Id& id) const;
     void link(Entry& entry);
     void rebuild_indexes(size_t bucket_count);
+    // Drops the account's oldest large results until the budgets are met.
+    void limit_large_results(Account& account);
+    void drop_oldest_large_result(Account& account);
     void remove_oldest(Account& account);
     uint64_t compute_expiry_us(const Account& account) const;
     void schedule_expiry(Accounts::value_type& named_account);
@@ -88,6 +96,7 @@ class KeptResults {
     std::vector<std::array<Entry*, 2>> buckets_;
     uint64_t count_ = 0;
     uint64_t total_bytes_ = 0;
+    uint64_t total_excess_bytes_ = 0;
     // The sum of the hashes of all entries.
     uint64_t checksum_ = 0;
 };

@@ -29,7 +29,9 @@ struct assent_machine {
               if (first_failure.status() != ASSENT_CALL_OK) return;
               first_failure = result;
               first_failure.set_message(fmt::format("{} failed: {}", source, result.message()));
-          }) {}
+          }) {
+        state.permit_loss_of_new_fields();
+    }
 
     StateMachine state;
     // The first failure of a timer or an event handler in the current step.

@@ -36,6 +36,8 @@ constexpr uint32_t kMaxKeySpaceMib = 1'536;
 constexpr char kNeedsAdminPermission[] = "the request needs admin permission for the group";
 constexpr char kCommandsArePaused[] =
     "the command did not run, because the group is switching to a new version. Retry it";
+constexpr char kReplyIsMissing[] =
+    "the command is in the ledger, but no replica has reported whether it ran";
 // A replica answers a watch after this time even if its result has not changed.
 constexpr uint32_t kMaxWatchWaitMs = 10'000;
 // The timeout of a watch's read. It leaves time for a replica to restart after a crash.

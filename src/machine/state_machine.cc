@@ -531,8 +531,8 @@ void StateMachine::decide_switch_alone() {
     }
 }
 
-// The new fields get their default values on every replica, because a replica that has been
-// restarted since it first ran the new program has lost any other values.
+// The new fields must have their default values, because a replica that was running the old program
+// until recently has no others.
 void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& start) {
     const uint32_t previous = versions_.group_version();
     versions_.require_program_version(version);
@@ -755,7 +755,13 @@ void StateMachine::save_object(const Sink& sink) {
 std::string StateMachine::export_object() try {
     std::string bytes;
     save_object([&bytes](std::string_view piece) { bytes += piece; });
-    return versions_.export_state(bytes);
+    std::string lost_field;
+    bytes = versions_.export_state(bytes, lost_field);
+    if (lost_field.empty() || !protects_new_fields_) return bytes;
+    throw FatalError(fmt::format(
+        "a command has changed the new field {} before the switch, so a checkpoint would lose its "
+        "value. Deploy a build that tests the context's version, or the previous program",
+        make_printable(lost_field)));
 } catch (const schema::EncodingError& error) {
     throw FatalError(fmt::format("the application has saved a malformed state: {}", error.what()));
 }

@@ -167,6 +167,8 @@ class StateMachine {
     // Prepares the state of a real group for a test kit. The clock of the timers then follows the
     // wall clock, and only the kit's own replicas decide about an upgrade.
     void adapt_to_test_kit();
+    // Lets save() drop the values of new fields, because the test kits explain that mistake.
+    void permit_loss_of_new_fields() { protects_new_fields_ = false; }
 
     // ---- Accessors
 
@@ -293,6 +295,7 @@ class StateMachine {
     Topics notified_topics_;
     std::vector<StepResult> step_results_;
     std::string save_warning_;
+    bool protects_new_fields_ = true;
     std::vector<Counters> counters_;
 };
 

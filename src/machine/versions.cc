@@ -310,8 +310,9 @@ std::optional<std::string> Versions::import_state(std::string_view state) const 
     return schema::convert_to_newer(state, type);
 }
 
-std::string Versions::export_state(std::string_view state) const {
-    return schema::convert_state_to_older(state, program_schema_->state(), group_schema_->state());
+std::string Versions::export_state(std::string_view state, std::string& lost_field) const {
+    return schema::convert_state_to_older(state, program_schema_->state(), group_schema_->state(),
+                                          lost_field);
 }
 
 }  // namespace assent::machine

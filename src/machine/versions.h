@@ -83,7 +83,8 @@ class Versions {
     uint32_t digest_domain() const;
     // These two functions throw EncodingError.
     std::optional<std::string> import_state(std::string_view state) const;
-    std::string export_state(std::string_view state) const;
+    // See schema::convert_state_to_older() for `lost_field`.
+    std::string export_state(std::string_view state, std::string& lost_field) const;
 
   private:
     // The relation of one of the program's methods to the group's.

@@ -238,8 +238,9 @@ std::string find_unknown_part(Reader& reader, const Type& declared) {
 // Converts to the names of `newer` if `older` is null, and otherwise to those of `older`.
 class Converter {
   public:
-    explicit Converter(bool marks_nil = false, int depth = 0)
-        : marks_nil_(marks_nil), depth_(depth) {}
+    // `lost_field` is set only for a state. See convert_state_to_older().
+    explicit Converter(std::string* lost_field = nullptr, int depth = 0)
+        : lost_field_(lost_field), depth_(depth) {}
 
     std::string convert(std::string_view value, const Type& newer, const Type* older) {
         Reader reader(value);
@@ -254,10 +255,12 @@ class Converter {
         writer_.write(value.data(), value.size());
     }
 
-    void convert_value(Reader& reader, const Type& declared, const Type* older) {
+    // `initial` is the default of the enclosing field, or empty.
+    void convert_value(Reader& reader, const Type& declared, const Type* older,
+                       std::string_view initial = {}) {
         const Type& newer = unwrap_optional(declared);
         const Item::Type item_type = reader.peek_type();
-        if (item_type == Item::kNil && marks_nil_ && declared.kind == Kind::optional &&
+        if (item_type == Item::kNil && lost_field_ && declared.kind == Kind::optional &&
             older->kind != Kind::optional && older->kind != Kind::nil) {
             reader.skip();
             return write_mistyped("\x92\xa8NoneType\xc0");
@@ -270,7 +273,8 @@ class Converter {
         const Nesting nesting(depth_);
         if (item_type == Item::kArray) return convert_array(reader, newer, older);
         if (newer.kind == Kind::structure || newer.kind == Kind::variant)
-            return older ? restore_fields(reader, newer, *older) : rename_fields(reader, newer);
+            return older ? restore_fields(reader, newer, *older, initial)
+                         : rename_fields(reader, newer);
         if (newer.kind != Kind::map && newer.kind != Kind::list) return copy_value(reader);
         // A list in the state can be wrapped in a map, whose key is the list's maximum length.
         const bool is_map = newer.kind == Kind::map;
@@ -300,7 +304,7 @@ class Converter {
             return copy_value(reader);
         reader.skip();
         std::string converted(contents.substr(0, contents.size() - inner.rest().size()));
-        converted += Converter(marks_nil_, depth_).convert(inner.skip(), newer, older);
+        converted += Converter(lost_field_, depth_).convert(inner.skip(), newer, older);
         write_mistyped(converted.append(inner.rest()));
     }
 
@@ -339,8 +343,28 @@ class Converter {
         }
     }
 
+    // The default of a structure, `initial`, can override the defaults of its fields.
+    static std::string_view find_default(const Field& field, std::string_view initial) {
+        if (Reader reader(initial); !initial.empty() && reader.peek_type() == Item::kMap) {
+            for (const auto& [name, value] : split_fields(reader))
+                if (name == field.name) return value;
+        }
+        return field.default_value;
+    }
+
+    // Python converts the default 0 of a float in an argument, but keeps it in the state.
+    static bool is_default(std::string_view value, const Field& field, std::string_view initial) {
+        if (field.default_value.empty()) return !field.may_be_absent;
+        if (value == field.default_value || value == find_default(field, initial)) return true;
+        const Item actual = Reader(value).read(), expected = Reader(field.default_value).read();
+        return actual.type == Item::kFloat &&
+               (expected.type == Item::kUnsigned || expected.type == Item::kNegative) &&
+               std::bit_cast<double>(actual.number) == double(int64_t(expected.number));
+    }
+
     // A new alternative is kept.
-    void restore_fields(Reader& reader, const Type& newer, const Type& older) {
+    void restore_fields(Reader& reader, const Type& newer, const Type& older,
+                        std::string_view initial) {
         const Reader start = reader;
         const EncodedFields fields = split_fields(reader);
         std::vector<std::tuple<const Field*, const Field*, std::string_view>> kept;
@@ -352,18 +376,25 @@ class Converter {
             if (found != fields.end()) kept.emplace_back(&older_field, field, found->second);
         }
         if (kept.empty() && newer.kind == Kind::variant) return copy_value(reader = start);
+        for (const auto& [name, value] : fields) {
+            if (!lost_field_ || kept.size() == fields.size()) break;
+            const Field* field = newer.find_field(name);
+            const auto is_kept = [field](const auto& item) { return std::get<1>(item) == field; };
+            if (field && std::ranges::none_of(kept, is_kept) && !is_default(value, *field, initial))
+                *lost_field_ = newer.name + "." + field->name;
+        }
         if (older.format == "ordered")
             std::ranges::sort(kept, {}, [](const auto& item) { return std::get<2>(item).data(); });
         writer_.begin_map(kept.size());
         for (const auto& [older_field, field, value] : kept) {
             Reader inner(value);
             writer_.write_string(older_field->name);
-            convert_value(inner, *field->type, older_field->type);
+            convert_value(inner, *field->type, older_field->type, find_default(*field, initial));
         }
     }
 
     Writer writer_;
-    const bool marks_nil_;
+    std::string* const lost_field_;
     int depth_;
 };
 
@@ -442,8 +473,9 @@ std::string convert_to_older(std::string_view value, const Type& newer, const Ty
     return Converter().convert(value, newer, &older);
 }
 
-std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older) {
-    return Converter(true).convert(value, newer, &older);
+std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older,
+                                   std::string& lost_field) {
+    return Converter(&lost_field).convert(value, newer, &older);
 }
 
 std::string add_defaults(std::string_view value, const Type& type) {

@@ -43,8 +43,10 @@ std::string convert_to_newer(std::string_view value, const Type& newer);
 std::string convert_to_older(std::string_view value, const Type& newer, const Type& older);
 
 // Like convert_to_older(), but also marks a nil that only `newer` permits as a value of the wrong
-// type, as the older program does.
-std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older);
+// type, as the older program does. If a new field does not have its default value, which the
+// conversion thus loses, stores its name in `lost_field` as STRUCT.FIELD.
+std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older,
+                                   std::string& lost_field);
 
 // Adds the omitted fields and trailing parameters for which `type` records a default.
 std::string add_defaults(std::string_view value, const Type& type);

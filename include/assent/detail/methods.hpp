@@ -371,6 +371,12 @@ class Instance {
     // Replaces the object with a new one that has the fields in `bytes`.
     virtual void load(std::string_view bytes) = 0;
 
+    std::string encode_fields() {
+        Writer writer;
+        save(writer);
+        return std::move(writer.buffer());
+    }
+
     // The Server that owns this instance, if any.
     Server* server = nullptr;
     TopicLog* topic_log = nullptr;
@@ -449,9 +455,12 @@ class Instance {
         Instance& instance = *static_cast<Instance*>(self);
         return guard(output, ASSENT_CALL_FAILED, true, [&instance, previous_version, values] {
             Context context(*values, instance.description_, instance.topic_log);
-            for (const auto& [version, handler] : instance.description_.upgrade_handlers)
-                if (version > previous_version && version <= values->version)
-                    handler(instance.object(), context);
+            for (const auto& [version, handler] : instance.description_.upgrade_handlers) {
+                if (version <= previous_version || version > values->version) continue;
+                handler(instance.object(), context);
+                // The derived members must equal those of a replica that restarts now.
+                if (instance.description_.load_handler) instance.load(instance.encode_fields());
+            }
         });
     }
 
@@ -491,7 +500,11 @@ template <typename T> class InstanceOf final : public Instance {
         // The old object is destroyed first, so that two large states never exist at once.
         detail::decode(reader, object_.emplace());
         reader.require_end();
-        if (description_.load_handler) description_.load_handler(object());
+        if (!description_.load_handler) return;
+        const size_t digest = std::hash<std::string>()(encode_fields());
+        description_.load_handler(object());
+        if (std::hash<std::string>()(encode_fields()) != digest)
+            throw std::logic_error("the handler for on_load() has changed a field");
     }
 
   private:

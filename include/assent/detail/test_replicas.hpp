@@ -123,11 +123,7 @@ class TestMachine {
         check(assent_machine_get_digest(handle_, &digest));
         return digest;
     }
-    std::string encode_fields() const {
-        Writer writer;
-        instance_->save(writer);
-        return std::move(writer.buffer());
-    }
+    std::string encode_fields() const { return instance_->encode_fields(); }
     assent_machine_t* handle() const { return handle_; }
     void* object() const { return instance_->object(); }
 

@@ -789,6 +789,10 @@ HostStatus AttachedHost::status(int64_t now_us) const {
         status.reason = fmt::format(
             "the application has not completed any pending work within the timeout ({}){}",
             attachment_->process.name, describe_current_step());
+    } else if (is_master_ && attachment_->lone_slowness.is_reported(now_us)) {
+        status.state = AppState::slow;
+        status.reason = fmt::format("the application is much slower than those of other nodes ({})",
+                                    attachment_->process.name);
     } else if (feed_.is_behind()) {
         status.state = AppState::behind;
         status.reason = fmt::format("the application is catching up; it has applied index {}",

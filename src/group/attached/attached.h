@@ -70,6 +70,14 @@ class AttachedHost final : public ApplicationHost {
     // application stays attached, because its state may still be correct. An empty `reason` clears
     // the condition.
     void set_result_mismatch(const std::string& reason);
+    // Returns the time that the application needs per write, or 0 if it has no backlog.
+    uint64_t write_cost_us() const {
+        return attachment_ ? uint64_t(attachment_->write_cost.cost_us()) : 0;
+    }
+    // Must be called at each tick. See LoneSlowness.
+    void sample_slowness(bool is_slower_than_others, int64_t now_us) {
+        if (attachment_) attachment_->lone_slowness.sample(is_slower_than_others, now_us);
+    }
     // See StoreValidity::unchecked_index(). `history_end` is the master's reply to the check.
     Index unchecked_store_index() const { return store_.unchecked_index(); }
     void check_store_index(Index applied, Index history_end) {

@@ -94,6 +94,24 @@ class WriteCostMeter {
     int64_t cost_us_ = 0;
 };
 
+// Decides when the master's application counts as slow although it makes progress. That is the case
+// if it keeps a backlog while another voter is much faster, because a handover then helps.
+class LoneSlowness {
+  public:
+    void sample(bool is_slower_than_others, int64_t now_us) {
+        constexpr int64_t kPatienceUs = 4'000'000, kReportUs = 1'000'000, kRepeatUs = 60'000'000;
+        if (!is_slower_than_others) due_us_ = std::max(due_us_, now_us + kPatienceUs);
+        if (now_us < due_us_) return;
+        reported_until_us_ = now_us + kReportUs;
+        due_us_ = now_us + kRepeatUs;
+    }
+    bool is_reported(int64_t now_us) const { return now_us < reported_until_us_; }
+
+  private:
+    int64_t due_us_ = 0;
+    int64_t reported_until_us_ = 0;
+};
+
 struct Attachment {
     Attachment(const AttachingProcess& owner, const pb::Attach& attach, const SessionLimits& limits,
                ports::Clients& clients, const Core& core)
@@ -198,6 +216,7 @@ struct Attachment {
     ports::ApplicationStep last_seen_step;
     int64_t step_progress_us = 0;
     WriteCostMeter write_cost;
+    LoneSlowness lone_slowness;
 };
 
 // Limits the log messages about the sessions of one group.

@@ -29,6 +29,7 @@ Reports extract_reports(const pb::Hosts& hosts, const std::string& group, NodeId
             reports.times[node].application = percentiles_of(report.application());
             reports.times[node].stall_us = report.stall_us();
             reports.times[node].has_writers = report.has_writers();
+            reports.times[node].write_cost_us = report.write_cost_us();
             if (node != master) continue;
             for (const pb::AckTimes& ack : report.acks())
                 reports.times[NodeId(ack.node())].ack = percentiles_of(ack.times());

@@ -23,6 +23,8 @@ struct NodeTimes {
     uint64_t stall_us = 0;
     // Whether clients have written through the node in the last few seconds.
     bool has_writers = false;
+    // See GroupReport.write_cost_us.
+    uint64_t write_cost_us = 0;
 };
 
 // A node that delays writes.

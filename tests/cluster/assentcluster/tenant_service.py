@@ -122,6 +122,10 @@ class Loaded(Common):
         return self.add(context, "a")
 
     @command
+    def add_slowly_if_marked(self, context: Context) -> int:
+        return self.add_slowly(context, 0.2 if has_marker("slow") else 0)
+
+    @command
     def produce(self, size: int) -> bytes:
         return bytes(size)
 
@@ -231,6 +235,19 @@ class Migrating(Release1):
             self.quota = os.getpid()
         if has_marker("fails-alone") and os.getpid() == REPLICA_PROCESS:
             raise MemoryError
+
+
+@dataclass
+class Hasty(Release1):
+    """Uses a new field before the switch."""
+
+    VERSION = 2
+    machines: list[Vm1] = field(default_factory=list)
+
+    @command
+    def create(self, vm: Vm1) -> int:
+        self.machines.append(vm)
+        return len(self.machines)
 
 
 @dataclass

@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import pathlib
 import time
 
 import pytest
@@ -51,9 +52,15 @@ def check_key_limits(tenants):
     tenants.run_ctl(1, *remote, "machine", "keys", code=77)
     tenants.run_ctl(1, *remote, "machine", "keys", "--min-age", "1", code=77)
     tenants.run_ctl(2, "machine", "keys", "--principal-mib", "1")
+
+    async def use_all_keys():
+        address = tenants.cluster[1].unix_socket
+        with tenants.api.AsyncClient(object, "kv", address=address, timeout=DEADLINE_S) as busy:
+            await asyncio.gather(*(busy.call_idempotent(str(n), "produce", 0) for n in range(4095)))
+
+    asyncio.run(use_all_keys())
     with pytest.raises(tenants.api.NotDone) as error:
-        for number in range(20):
-            client.call_idempotent(str(number), "produce", 60_000)
+        client.call_idempotent("excess", "produce", 0)
     assert error.value.cause == "overloaded"
     assert tenants.run_ctl(1, *remote, *retry, "second").json["result"] == 2
 
@@ -65,7 +72,7 @@ def check_key_limits(tenants):
     usage = tenants.run_ctl(3, "machine", "keys").json
     assert (usage["principal_mib"], usage["min_age_s"]) == (1, 600)
     assert [(p["name"], p["keys"]) for p in usage["principals"]] == [
-        ("user:root", 19),
+        ("user:root", 4096),
         ("anonymous", 1),
     ]
     assert tenants.open_client(2).call_idempotent("first", "add", "k") == 1
@@ -130,3 +137,21 @@ def test_overloaded_group_refuses_work_and_keeps_its_master(method):
         # A busy machine can cause an election for another reason.
         for host in tenants.cluster:
             assert "application is not responding" not in "".join(host.daemon.log_tail(0))
+
+
+@pytest.mark.time_limit(180)
+def test_master_that_alone_is_slow_hands_over():
+    async def call_until_handover(api, host):
+        with api.AsyncClient(object, "kv", address=host.unix_socket, timeout=DEADLINE_S) as client:
+            while "handing over" not in "".join(master.daemon.log_tail(0)[logged:]):
+                await client.call("add_slowly_if_marked")
+
+    async def load(api, hosts):
+        calls = asyncio.gather(*(call_until_handover(api, host) for host in hosts * 3))
+        await asyncio.wait_for(calls, 2 * DEADLINE_S)
+
+    with start_tenants(release="Loaded") as tenants:
+        master = tenants.cluster.wait_master()
+        logged = len(master.daemon.log_tail(0))
+        pathlib.Path(tenants.replicas.store[master.node], "slow").touch()
+        asyncio.run(load(tenants.api, list(tenants.cluster)))

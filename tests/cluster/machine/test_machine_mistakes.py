@@ -138,6 +138,35 @@ def test_paused_commands_run_once_after_the_switch_has_ended(ending):
             check_migrated_once(tenants)
 
 
+def test_paused_command_without_a_reply_is_not_reported_as_having_run():
+    with start_tenants() as tenants, ThreadPoolExecutor() as pool:
+        deploy_on_trial(tenants, "Migrating")
+        upgrade, rehearsal, final = start_blocked_switch(tenants, pool, tenants.open_client(1))
+        rehearsal.unlink()
+        tenants.wait_logged(3, "pausing the commands")
+        master = tenants.cluster.wait_master().node
+        client = tenants.open_client(master, tenants.classes.Migrating, timeout=0.3)
+        tenants.replicas.by_node[master].pause()
+        with pytest.raises((tenants.api.OutcomeUnknown, tenants.api.NotDone)):
+            client.call(tenants.classes.Migrating.add, "paused")
+        tenants.replicas.by_node[master].resume()
+        final.unlink()
+        upgrade.result()
+
+
+def test_new_field_that_is_used_before_the_switch_loses_no_command():
+    with start_tenants() as tenants:
+        deploy_on_trial(tenants, "Hasty")
+        tenants.open_client(1).call("create", {"name": "early"})
+        wait_fault(tenants, "state-invalid", "Hasty.machines")
+        assert "machines" in tenants.run_ctl(1, "machine", "upgrade", code=1, as_json=False).err
+        for node in NODES:
+            tenants.deploy(node, "Migrating")
+        tenants.run_ctl(1, "machine", "upgrade")
+        check_migrated_once(tenants)
+        assert tenants.open_client(1).call("list_names") == ["early"]
+
+
 def test_commit_that_fails_everywhere_is_repeated_after_a_restart():
     with start_tenants() as tenants:
         client = tenants.open_client(1)

@@ -116,7 +116,7 @@ TEST_F(CtlCall, MapsWriteRepliesToExitCodes) {
         {pb::CANCELLED, "the master changed", 5, 109, "never will"},
         {pb::NO_MASTER, "", 0, 114, "Nothing was written"},
         {pb::UNKNOWN, "timed out", 0, 112, "outcome unknown"},
-        {pb::UNKNOWN, "", 5, 1, "the command is confirmed"}};
+        {pb::UNKNOWN, "", 5, 112, "no replica has reported whether it ran"}};
     for (const auto& [reply_code, reason, index, exit_code, text] : cases) {
         queue_methods();
         pb::Reply reply;

@@ -134,6 +134,30 @@ TEST(MachineUpgrade, FailedMigrationKeepsTheOldVersionAndItsState) {
     EXPECT_EQ(cluster.state().quota, 5);
 }
 
+struct Indexed {
+    static constexpr uint32_t version = 2;
+    std::vector<int> numbers;
+    size_t count = 0;
+    ASSENT_FIELDS(numbers)
+    void migrate() { numbers.push_back(5); }
+    void add(int number) { numbers.push_back(number); }
+    void build_index() {
+        count = numbers.size();
+        std::sort(numbers.begin(), numbers.end());
+    }
+    static void describe(assent::Methods<Indexed>& methods) {
+        methods.add("add", &Indexed::add);
+        methods.on_upgrade(2, &Indexed::migrate);
+        methods.on_load(&Indexed::build_index);
+    }
+};
+
+TEST(MachineUpgrade, LoadHandlerFollowsAMigrationAndMustNotChangeAField) {
+    TestCluster<Indexed> cluster;
+    EXPECT_EQ(cluster.state().count, 1u);
+    EXPECT_MESSAGE(assent::Fatal, cluster.call(&Indexed::add, 1), "has changed a field");
+}
+
 struct Job1 {
     int id = 0;
     bool is_paused = false;
@@ -312,15 +336,19 @@ class MachineKeySpace : public ::testing::Test {
     uint64_t index_ = 0;
 };
 
-TEST_F(MachineKeySpace, FullPrincipalIsRefusedAndDisplacesOnlyItsOwnKeys) {
+TEST_F(MachineKeySpace, SizesOfResultsDoNotDecideWhichKeysExist) {
+    while (index_ < 1'200)
+        ASSERT_EQ(call(std::to_string(index_), "greedy", 1s, 60'000), ASSENT_CALL_OK);
+    EXPECT_EQ(call("0", "greedy", 23h, 60'000), ASSENT_CALL_NO_RESULT);
+    EXPECT_EQ(call("1199", "greedy", 23h, 60'000), ASSENT_CALL_OK);
+    EXPECT_FALSE(probe_key("1199", "greedy", 25h));
+}
+
+TEST_F(MachineKeySpace, BusyPrincipalDisplacesOnlyItsOwnKeys) {
     EXPECT_EQ(call("early", "modest", 1s), ASSENT_CALL_OK);
-    while (call(std::to_string(index_), "greedy", 2s, 60'000) == ASSENT_CALL_OK)
-        ASSERT_LT(index_, 5'000u);
-    const std::string newest = std::to_string(index_ - 2);
-    EXPECT_GT(index_, 4'000u);
+    while (index_ < 5'000) ASSERT_EQ(call(std::to_string(index_), "greedy", 2s), ASSENT_CALL_OK);
+    const std::string newest = std::to_string(index_ - 1);
     EXPECT_TRUE(probe_key("1", "greedy", 9min));
-    EXPECT_EQ(call("new", "greedy", 9min), ASSENT_CALL_NOT_DONE);
-    EXPECT_EQ(call("other", "modest", 9min), ASSENT_CALL_OK);
     EXPECT_EQ(call("new", "greedy", 11min), ASSENT_CALL_OK);
     EXPECT_FALSE(probe_key("1", "greedy", 11min));
     EXPECT_TRUE(probe_key(newest, "greedy", 23h));

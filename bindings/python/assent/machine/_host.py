@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import dataclasses
 import gc
+import hashlib
 import logging
 import os
 from typing import Any, Callable, Sequence
@@ -77,9 +78,9 @@ class Host:
         self.object = definition.create_object()
         try:
             self.write_state(lambda piece: None)
+            self._adopt_fields(self.object)
         except Failure as failure:
             raise TypeError(failure.message) from None
-        self._adopt_fields(self.object)
         # The exception that has stopped the replica.
         self.fatal_error: BaseException | None = None
         self._library = _native.library()
@@ -181,15 +182,15 @@ class Host:
         for version, method in sorted(self.definition.upgrades.items()):
             if previous_version < version <= Context(context).version:
                 self.run(method, [], context)
+                self._adopt_fields(self.object)
 
     def _reset_new_fields(self, schema: Any, length: int, _output: int) -> None:
         try:
             reset_new_fields(self.definition.state, self.object, schema[:length])
-            self._adopt_fields(self.object)
         except NeedsReload:
             raise Failure(Status.UNSUPPORTED, "") from None
         except Exception as error:
-            raise Failure(Status.FAILED, f"the new fields cannot be reset: {error!r}") from None
+            raise Failure(Status.FAILED, str(error) or repr(error)) from None
 
     def make_context(self, address: int) -> Context:
         return Context(address)
@@ -258,8 +259,17 @@ class Host:
         self.object = self.definition.create_object()
         for field in dataclasses.fields(source):
             object.__setattr__(self.object, field.name, getattr(source, field.name))
-        if self.definition.load_handler:
-            self.definition.load_handler(self.object)
+        if handler := self.definition.load_handler:
+            digest = self._compute_digest()
+            handler(self.object)
+            if self._compute_digest() != digest:
+                message = f"the @on_load method {handler.__name__} has changed a field"
+                raise Failure(Status.FAILED, message)
+
+    def _compute_digest(self) -> bytes:
+        digest = hashlib.blake2b()
+        self.write_state(digest.update, Tolerance())
+        return digest.digest()
 
     def _load(self, data: Any, length: int, _output: int) -> None:
         # The old state is freed first, so that two large states never exist at once.

@@ -13,7 +13,8 @@ from typing import Any, Callable, Iterable, Iterator
 
 import msgpack  # type: ignore[import]
 
-from ._codec import Codec, Record, _Collection, _Converted, _Dict, _Optional, _Tuple, _Union
+from ._codec import Codec, Mismatch, Record
+from ._codec import _Collection, _Converted, _Dict, _Optional, _Tuple, _Union
 from ._mistyped import SCALARS
 
 # Returns all values that the state has at one place of its type.
@@ -26,7 +27,7 @@ class NeedsReload(Exception):
 
 
 def reset_new_fields(codec: Record, state: Any, older_schema: bytes) -> None:
-    """Changes `state` in place, or raises NeedsReload."""
+    """Changes `state` in place, or raises NeedsReload. Raises Mismatch to keep a value."""
     schema = msgpack.unpackb(older_schema, unicode_errors="replace")
     planner = _Planner(schema["types"])
     older = schema["types"][schema["state"]]
@@ -40,6 +41,11 @@ def _assign(records: _Values, name: str, get_default: Callable[[str], Any]) -> N
     for record in records():
         if getattr(record, name) is not default:
             default = get_default(name)
+            value = getattr(record, name)
+            # A NaN, or a dataclass without __eq__, differs from its own copy.
+            if value != default and repr(value) != repr(default):
+                place = f"{type(record).__name__}.{name}"
+                raise Mismatch(f"a command has changed the new field {place} before the switch")
             object.__setattr__(record, name, default)
 
 
