@@ -74,8 +74,9 @@ std::function<void()> EventTranslator::translate_message(const assent_member_eve
     if (!receiver_->model.cpg_deliver_fn) return nullptr;
     // Programs cast the message to their structures, so it needs the alignment of operator new.
     const auto* bytes = static_cast<const char*>(event.data);
-    std::vector<char> message(bytes, bytes + event.length);
-    message.reserve(1);
+    std::vector<char> message;
+    message.reserve(std::max<size_t>(event.length, 1));
+    message.assign(bytes, bytes + event.length);
     return
         [receiver = receiver_, message = std::move(message), sender = event.process,
          delivery = assent_cpg_delivery_t{event.may_be_repeated, event.fencing_number}]() mutable {
