@@ -65,7 +65,8 @@ class Participation {
 
   private:
     using Lock = std::unique_lock<std::mutex>;
-    // In the stage `rejoining`, the program has been told of its departure, or its first join is overdue.
+    // In the stage `rejoining`, the program has been notified of its departure, or its first join
+    // is overdue.
     enum class Stage : uint8_t { joining, member, rejoining, leaving, ended };
     struct PendingAck {
         Participation* owner;

@@ -577,7 +577,7 @@ void StateMachine::run_migration(uint32_t previous_version, const SwitchAttempt:
     clock_.set_timer_us(timer_us);
 }
 
-// A client that joins and leaves within the pause causes no event, but it has run no command either.
+// A client that joins and leaves within the pause causes no event, and has run no command.
 void StateMachine::defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
                                pb::MachineReply& reply) {
     reply.set_is_paused(true);

@@ -240,7 +240,7 @@ class StateMachine {
     // Returns false if the binding cannot reset the new fields without reloading the object.
     bool reset_new_fields();
     void run_migration(uint32_t previous_version, const SwitchAttempt::Start& start);
-    // Tells the client to send the calls again, and keeps a change of the members for later.
+    // Marks the calls as paused so that the client resends them, and keeps a change of the members.
     void defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
                      pb::MachineReply& reply);
     void apply_deferred_change();

@@ -172,13 +172,11 @@ void Versions::adopt_schema(std::string_view bytes) try {
         MethodPlan& plan = plans_.emplace_back();
         plan.has_former_names = schema::has_former_names(method.parameters);
         plan.in_group = group_schema_ ? group_schema_->find_method(method.name) : nullptr;
-        plan.has_other_defaults =
-            plan.in_group && !method.is_query &&
-            schema::compare_types(plan.in_group->parameters, method.parameters, "")
-                .has_other_defaults;
         if (!plan.in_group) continue;
-        plan.has_other_parameters =
-            !schema::compare_types(plan.in_group->parameters, method.parameters, "").is_identical;
+        const schema::Comparison parameters =
+            schema::compare_types(plan.in_group->parameters, method.parameters, "");
+        plan.has_other_defaults = !method.is_query && parameters.has_other_defaults;
+        plan.has_other_parameters = !parameters.is_identical;
         const schema::Comparison results =
             schema::compare_types(*plan.in_group->result, *method.result, "");
         plan.has_other_result = !results.is_identical;

@@ -470,11 +470,10 @@ void AttachedHost::handle_skip_change(Index target) {
 // writes wait outside the ledger, where they can still be refused.
 Result<WriteTraits> AttachedHost::inspect_write(std::string_view request) const {
     if (request.size() <= options_.max_write_bytes) {
-        constexpr int64_t kMaxBacklogUs = 500'000;
-        const int64_t cost_us = attachment_ ? attachment_->write_cost.cost_us() : 0;
+        constexpr uint64_t kMaxBacklogUs = 500'000;
         WriteTraits traits;
         traits.work =
-            Requests::kMaxWorkInFlight * uint64_t(std::min(cost_us, kMaxBacklogUs)) / kMaxBacklogUs;
+            Requests::kMaxWorkInFlight * std::min(write_cost_us(), kMaxBacklogUs) / kMaxBacklogUs;
         return traits;
     }
     return Error{fmt::format("the write is {} bytes long, but max_write_bytes is {}",
