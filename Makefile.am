@@ -88,6 +88,7 @@ include src/settings/local.mk
 include src/corosync/local.mk
 include src/net/local.mk
 include src/app/local.mk
+include src/rocks/local.mk
 include src/kv/local.mk
 include src/group/local.mk
 include src/programs/assentd/local.mk

@@ -105,7 +105,7 @@ ASSENT_HEADER([xxhash.h], [libxxhash-dev])
 AS_IF([test "x$enable_tests" = xyes],
     [ASSENT_PKG([SQLITE], [sqlite3], [libsqlite3-dev])])
 AS_IF([test "x$with_rocksdb" != xno], [
-    ASSENT_PKG([ROCKSDB], [rocksdb >= 6.11], [librocksdb-dev])
+    ASSENT_PKG([ROCKSDB], [rocksdb >= 7.8], [librocksdb-dev])
     AC_DEFINE([ASSENT_WITH_ROCKSDB], [1], [The kv application is built in.])
 ])
 AS_IF([test "x$enable_etcd" != xno], [
@@ -114,7 +114,6 @@ AS_IF([test "x$enable_etcd" != xno], [
     ASSENT_PKG([SODIUM], [libsodium], [libsodium-dev])
     ASSENT_PKG([CRYPT], [libxcrypt], [libcrypt-dev])
     ASSENT_PKG([ZLIB], [zlib], [zlib1g-dev])
-    ASSENT_PKG([ETCD_ROCKSDB], [rocksdb >= 7.8], [librocksdb-dev])
     ASSENT_HEADER([boost/beast/version.hpp], [libboost-dev])
     AC_SUBST([ETCD_CFLAGS],
         ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $CRYPT_CFLAGS $ZLIB_CFLAGS $PUGIXML_CFLAGS"])

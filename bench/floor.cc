@@ -19,7 +19,7 @@
 #include <rocksdb/db.h>
 #include <rocksdb/write_batch.h>
 
-#include "base/rocksdb_pointer.h"
+#include "rocks/pointer.h"
 #endif
 
 #include "connection.h"

@@ -25,9 +25,8 @@ base_sources = \
 	src/base/exit_code.h \
 	src/base/failure.h \
 	src/base/fd.h \
+	src/base/file_system_space.h \
 	src/base/files.h \
-	src/base/rocksdb_log.h \
-	src/base/rocksdb_pointer.h \
 	src/base/hex.h src/base/histogram.h src/base/lifetime.h \
 	src/base/quarantine_files.h \
 	src/base/snapshot_file.cc src/base/snapshot_file.h \

@@ -29,12 +29,11 @@ kv_sources = \
 	src/kv/kv.h \
 	src/kv/empty_range_cache.cc src/kv/empty_range_cache.h \
 	src/kv/write_buffer.cc src/kv/write_buffer.h \
-	src/kv/retrying_files.cc src/kv/retrying_files.h \
 	src/kv/rocks_loader.cc src/kv/rocks_loader.h \
 	src/kv/rocks_store.cc src/kv/rocks_store.h \
 	src/kv/rocks_view.cc
 nodist_src_kv_libassent_kv_a_SOURCES = src/kv/libassent_kv_a.parts.cc
 EXTRA_src_kv_libassent_kv_a_SOURCES = $(kv_sources)
-kv_library = src/kv/libassent_kv.a src/kv/libassent_kvmachine.a
+kv_library = src/kv/libassent_kv.a src/kv/libassent_kvmachine.a src/rocks/libassent_rocks.a
 kv_external_libs = $(ROCKSDB_LIBS)
 endif

@@ -8,17 +8,15 @@
 #include <filesystem>
 #include <utility>
 
-#include "base/rocksdb_pointer.h"
-#include "kv/retrying_files.h"
+#include "rocks/pointer.h"
+#include "rocks/retrying_files.h"
 
 namespace assent::kv {
 
 namespace {
 
-constexpr uint64_t kFileBytes = 64 << 20;
-
 std::unique_ptr<rocksdb::Env> env_without_retries() {
-    auto files = std::make_shared<RetryingFiles>();
+    auto files = std::make_shared<rocks::RetryingFiles>();
     files->stop_retrying_after({});
     return rocksdb::NewCompositeEnv(files);
 }
@@ -50,7 +48,7 @@ rocksdb::Status RocksLoader::put(std::string_view key, std::string_view value) {
             return open_status;
     }
     const rocksdb::Status put = file_->Put({key.data(), key.size()}, {value.data(), value.size()});
-    return put.ok() && file_->FileSize() >= kFileBytes ? end_file() : put;
+    return put.ok() && file_->FileSize() >= options_.target_file_size_base ? end_file() : put;
 }
 
 rocksdb::Status RocksLoader::end_file() {

@@ -1,40 +1,31 @@
 #include "kv/rocks_store.h"
 
 #include <fmt/format.h>
-#include <rocksdb/cache.h>
-#include <rocksdb/convenience.h>
 #include <rocksdb/db.h>
-#include <rocksdb/experimental.h>
-#include <rocksdb/filter_policy.h>
 #include <rocksdb/sst_file_writer.h>
-#include <rocksdb/table.h>
-#include <rocksdb/version.h>
 #include <rocksdb/write_batch.h>
 
-#include <fcntl.h>
 #include <pthread.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
-#include <cstdarg>
 #include <cstring>
 #include <filesystem>
 #include <iterator>
 #include <utility>
 
-#include "kv/background_steps.h"
-#include "kv/format.h"
-#include "kv/retrying_files.h"
-#include "kv/rocks_loader.h"
 #include "base/clock.h"
 #include "base/directory.h"
-#include "base/fd.h"
 #include "base/log.h"
-#include "base/rocksdb_log.h"
-#include "base/rocksdb_pointer.h"
-#include "base/spare_fds.h"
+#include "kv/background_steps.h"
+#include "kv/format.h"
+#include "kv/rocks_loader.h"
+#include "rocks/compactor.h"
+#include "rocks/errors.h"
+#include "rocks/options.h"
+#include "rocks/pointer.h"
+#include "rocks/retrying_files.h"
+#include "rocks/space.h"
 
 namespace assent::kv {
 
@@ -42,17 +33,13 @@ namespace {
 
 rocksdb::Slice slice(std::string_view bytes) { return {bytes.data(), bytes.size()}; }
 
-// RocksDB needs this much free space to open a database, because it writes several small files.
-constexpr uint64_t kMinFreeBytesToOpen = 1 << 20;
 // The free space that the final flush needs in addition to the buffered data.
 constexpr uint64_t kMinFreeBytesToClose = 8 << 20;
-constexpr uint64_t kReserveFileBytes = 4 << 20;
 constexpr std::chrono::seconds kShutdownGracePeriod{5};
 // The number of rotated write buffers that are kept as a read cache.
 constexpr size_t kOlderBufferCount = 2;
 // The free space is checked each time this many bytes of a snapshot have been loaded.
 constexpr uint64_t kSpaceCheckIntervalBytes = 1 << 20;
-constexpr uint64_t kMaxReservedBytes = 256 << 20;
 // The maximum total size of the values that one prefetch reads.
 constexpr uint64_t kMaxPrefetchBytes = 1 << 20;
 // The number of changes between two progress reports.
@@ -63,15 +50,8 @@ constexpr size_t kReadFilterBits = 1 << 20;
 // The fraction of a range's keys that must be deleted before the range is compacted. It is high
 // because a compaction rewrites all remaining keys.
 constexpr double kCompactionThreshold = 0.5;
-// The same threshold when the disk is nearly full.
-constexpr double kFullDiskCompactionThreshold = 0.25;
 
-// Returns the amount of free space that is reserved for the ledger and must not be used for
-// compactions or snapshots.
-uint64_t reserved_space(const std::filesystem::space_info& space) {
-    return std::min<uint64_t>(space.capacity / 20, kMaxReservedBytes);
-}
-
+std::string reserve_file(const RocksOptions& options) { return options.dir + ".reserve"; }
 std::string changes_file(const RocksOptions& options) { return options.dir + ".changes"; }
 
 void sync_directory_or_throw(const std::filesystem::path& directory) {
@@ -80,17 +60,8 @@ void sync_directory_or_throw(const std::filesystem::path& directory) {
                                   std::strerror(errno)));
 }
 
-bool has_table_files(const std::string& directory) {
-    std::error_code ignored_error;
-    for (const auto& file : std::filesystem::directory_iterator(directory, ignored_error)) {
-        if (file.path().extension() == ".sst") return true;
-    }
-    return false;
-}
-
-// Filters out deletions of keys that do not exist in RocksDB. RocksDB subtracts every deletion from
-// its estimated number of keys. If that estimate is too low, a compaction that appears to fit could
-// fill the disk.
+// Filters out deletions of keys that do not exist in RocksDB, because every deletion counts in the
+// estimate of the garbage and would cause needless compactions.
 //
 // Looking up an existing key costs several times as much as writing its deletion. After a run of
 // existing keys, the following keys are therefore assumed to exist. That is safe, because an
@@ -119,67 +90,31 @@ class DeletionFilter {
 };
 
 rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
-    rocksdb::BlockBasedTableOptions table;
-    table.block_cache = rocksdb::NewLRUCache(options.cache_bytes, 0);
-    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
-    // Each open file keeps its index and filter in memory, about 2 % of its size. Keeping them in
-    // the block cache would make reads 50 % slower, and much slower still if they were evicted.
-    table.cache_index_and_filter_blocks = false;
-    // RocksDB 9 (Debian 13) defaults to version 6, which RocksDB 7.8 (Debian 12) cannot read.
-    table.format_version = 5;
-
-    rocksdb::Options out;
-    out.create_if_missing = true;
-    out.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-    out.compression = rocksdb::kNoCompression;
+    rocksdb::Options out =
+        rocks::make_options("kv store", measure_space(options.dir), options.cache_bytes);
     out.write_buffer_size = 2 * options.write_buffer_bytes;
-    out.max_background_jobs = 2;
-    // Compact level 0 rarely, because each compaction rewrites most of a small store.
-    out.level0_file_num_compaction_trigger = 7 + int(4 * options.first_buffer_scale);
-    // Each file is about 64 MB. Reads become several times slower if a store has more files than
-    // this limit.
-    out.max_open_files = 512;
-    // Write large files back gradually, so that they do not delay the ledger's syncs on the same
-    // disk.
-    out.bytes_per_sync = 1 << 20;
-    // The destructor of RocksStore performs the final flush itself.
-    out.avoid_flush_during_shutdown = true;
-    // Without this, RocksDB would never count the keys in existing files. file_stats() needs that
-    // count.
-    out.skip_stats_update_on_db_open = false;
-    out.stats_dump_period_sec = 0;
-    out.stats_persist_period_sec = 0;
     out.env = env;
-    out.info_log = std::make_shared<RocksdbLog>("kv store");
     return out;
 }
 
 }  // namespace
 
 RocksStore::RocksStore(const RocksOptions& options)
-    : options_(options), files_(std::make_shared<RetryingFiles>()),
+    : options_(options), files_(std::make_shared<rocks::RetryingFiles>()),
       env_(rocksdb::NewCompositeEnv(files_)), batch_(std::make_unique<rocksdb::WriteBatch>()),
       active_buffer_(std::make_unique<WriteBuffer>(options.write_buffer_bytes)) {
-    // All stores in this process share RocksDB's thread pools. Provide one thread per store,
+    // All stores in this process share RocksDB's threads for flushes. Provide one per store,
     // because each store can block a thread while it waits for disk space.
     static std::atomic<int> store_count = 0;
-    const int threads = ++store_count;
+    env_->IncBackgroundThreadsIfNeeded(++store_count, rocksdb::Env::HIGH);
     buffer_scale_ = options.first_buffer_scale;
     read_filter_.resize(kReadFilterBits);
     while (older_buffers_.size() < kOlderBufferCount)
         older_buffers_.push_back(std::make_unique<WriteBuffer>(options.write_buffer_bytes));
-    for (const auto pool : {rocksdb::Env::HIGH, rocksdb::Env::LOW})
-        env_->IncBackgroundThreadsIfNeeded(threads, pool);
-    open();
-    rocksdb::ReadOptions verification;
-    verification.fill_cache = false;
-    check(db_->VerifyChecksum(verification), "verifying it");
+    open(true);
 }
 
-void RocksStore::begin_shutdown() {
-    closing_ = true;
-    files_->stop_retrying_after(kShutdownGracePeriod);
-}
+void RocksStore::begin_shutdown() { files_->stop_retrying_after(kShutdownGracePeriod); }
 
 RocksStore::~RocksStore() {
     if (!db_) return;
@@ -189,13 +124,14 @@ RocksStore::~RocksStore() {
     try {
         wait_for_flush();
         if (options_.flush_on_close && is_committed_ && !read_only_ &&
-            has_space(kMinFreeBytesToClose + 2 * active_buffer_->bytes())) {
+            measure_space(options_.dir).free >=
+                kMinFreeBytesToClose + 2 * active_buffer_->bytes()) {
             flush_buffer(*active_buffer_, applied_, memtable_is_dirty_);
         }
     } catch (const std::exception& e) {
         ASSENT_WARNING("{}", e.what());
     }
-    rocksdb::CancelAllBackgroundWork(db_.get());
+    if (compactor_) compactor_->stop();
     files_->stop_retrying_after(std::chrono::seconds(0));
 }
 
@@ -206,26 +142,22 @@ void RocksStore::set_initial_index(Index applied) {
 
 void RocksStore::check(const rocksdb::Status& status, const char* operation) const {
     if (status.ok()) return;
-    if (status.IsCorruption()) throw_damaged(fmt::format("{}: {}", operation, status.ToString()));
+    const rocks::ErrorClass error = rocks::classify_error(status);
+    if (error == rocks::ErrorClass::newer_format)
+        throw rocks::make_newer_format_failure(name(), status);
+    // A directory that could not be created is also reported as a missing path.
+    if (error == rocks::ErrorClass::damaged && std::filesystem::exists(options_.dir))
+        throw_damaged(fmt::format("{}: {}", operation, status.ToString()));
+    if (error == rocks::ErrorClass::locked) {
+        throw Failure(
+            fmt::format("{} is in use by another process ({}). Stop the other assentd that uses "
+                        "this state directory",
+                        name(), status.ToString()));
+    }
     throw Failure(
         fmt::format("{} failed while {}: {}. Check the free disk space, the permissions and the "
                     "kernel log, then restart assentd. No confirmed writes will be lost",
                     name(), operation, status.ToString()));
-}
-
-bool RocksStore::has_space(uint64_t bytes) const {
-    std::error_code error;
-    const auto space =
-        std::filesystem::space(std::filesystem::path(options_.dir).parent_path(), error);
-    return error || space.available >= bytes;
-}
-
-// Creates the reserve file if it is missing and there is enough space. Errors are ignored.
-void RocksStore::create_reserve_file() const {
-    const std::string path = options_.dir + ".reserve";
-    if (std::filesystem::exists(path) || !has_space(8 * kReserveFileBytes)) return;
-    const Fd fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0640));
-    if (!fd || ::posix_fallocate(fd.get(), 0, kReserveFileBytes) != 0) ::unlink(path.c_str());
 }
 
 // Replaces the store with DIR.whole if that directory exists. If this is interrupted by a crash, it
@@ -247,7 +179,7 @@ void RocksStore::finish_pending_install() const {
     }
 }
 
-void RocksStore::open() {
+void RocksStore::open(bool verifies_files) {
     finish_pending_install();
     std::error_code ignored_error;
     // Remove the temporary file that a killed process may have left behind, because its space may
@@ -255,16 +187,10 @@ void RocksStore::open() {
     std::filesystem::remove(changes_file(options_), ignored_error);
     // RocksDB would also create the directory, but it would log an error first.
     std::filesystem::create_directory(options_.dir, ignored_error);
-    // RocksDB would create an empty database and delete the data.
-    if (!std::filesystem::exists(options_.dir + "/CURRENT") && has_table_files(options_.dir))
-        throw_damaged("the file CURRENT is missing");
+    if (rocks::has_lost_current_file(options_.dir)) throw_damaged("the file CURRENT is missing");
     RocksdbPointer db = nullptr;
     rocksdb::Options options = store_options(options_, env_.get());
-    if (!has_space(kMinFreeBytesToOpen) && ::unlink((options_.dir + ".reserve").c_str()) == 0) {
-        ASSENT_WARNING("{}: the disk is full, so the reserve file was deleted to open the store",
-                       name());
-    }
-    read_only_ = !has_space(kMinFreeBytesToOpen);
+    read_only_ = !rocks::make_room_to_open(reserve_file(options_));
     if (read_only_ && !std::filesystem::exists(options_.dir + "/CURRENT")) {
         throw Failure(fmt::format(
             "{} cannot be created: the disk is full. Free some space and restart assentd", name()));
@@ -278,29 +204,21 @@ void RocksStore::open() {
     const rocksdb::Status status = read_only_
                                        ? rocksdb::DB::OpenForReadOnly(options, options_.dir, &db)
                                        : rocksdb::DB::Open(options, options_.dir, &db);
-    if (status.ok()) {
-        db_ = take_database(db);
-        if (!read_only_) ensure_nonzero_sequence_number();
-        // The directory may be new, and it must be durable before the ledger drops applied entries.
-        sync_directory_or_throw(options_.dir + "/..");
-        create_reserve_file();
-        return;
-    }
-    if (status.IsIOError() && status.ToString().find("lock") != std::string::npos) {
-        throw Failure(
-            fmt::format("{} is in use by another process ({}). Stop the other assentd that uses "
-                        "this state directory",
-                        name(), status.ToString()));
-    }
-    if (status.ToString().find("unsupported format_version") != std::string::npos) {
-        throw Failure(
-            fmt::format("{} was written by a newer RocksDB version than the one on this host ({}): "
-                        "{}. Nothing was changed. What to do: install the RocksDB version that "
-                        "wrote the store, then restart assentd",
-                        name(), rocksdb::GetRocksVersionAsString(), status.ToString()));
-    }
-    if (status.IsPathNotFound() && has_table_files(options_.dir)) throw_damaged(status.ToString());
     check(status, "opening it");
+    db_ = take_database(db);
+    if (verifies_files) {
+        rocksdb::ReadOptions verification;
+        verification.fill_cache = false;
+        check(db_->VerifyChecksum(verification), "verifying it");
+    }
+    // The directory may be new, and it must be durable before the ledger drops applied entries.
+    sync_directory_or_throw(options_.dir + "/..");
+    if (read_only_) return;
+    ensure_nonzero_sequence_number();
+    rocks::create_reserve_file(reserve_file(options_));
+    compactor_ =
+        std::make_unique<rocks::Compactor>(*db_, std::vector{db_->DefaultColumnFamily()},
+                                           rocks::CompactorOptions{{}, options_.min_leveled_bytes});
 }
 
 // Works around facebook/rocksdb#13155. Ingesting files may leave the sequence number at 0, and
@@ -309,48 +227,13 @@ void RocksStore::open() {
 // this function runs each time the database is opened.
 void RocksStore::ensure_nonzero_sequence_number() {
     if (db_->GetLatestSequenceNumber()) return;
-    rocksdb::WriteOptions no_wal_options;
-    no_wal_options.disableWAL = true;
-    check(db_->Delete(no_wal_options, ""), "writing");
-}
-
-// Returns whether the disk is nearly full and flushing the buffered deletes now would allow a
-// compaction that frees space. The remaining keys must fit on the disk, because a compaction
-// rewrites them before it deletes the old files.
-bool RocksStore::should_flush_to_free_space() {
-    // To save time, the check runs only once per kDeletesPerCheck deletes.
-    constexpr uint64_t kDeletesPerCheck = 64;
-    if (deletes_since_rotation_ < deletes_at_last_check_ + kDeletesPerCheck) return false;
-    deletes_at_last_check_ = deletes_since_rotation_;
-    if (has_plenty_of_space()) return false;
-    const auto [keys, bytes] = file_stats();
-    const double live_fraction = 1 - std::min(double(deletes_since_rotation_) / (keys + 1), 1.0);
-    return double(deletes_since_rotation_) >= kFullDiskCompactionThreshold * keys &&
-           has_space_to_compact(uint64_t(live_fraction * bytes));
-}
-
-RocksStore::FileStats RocksStore::file_stats() const {
-    uint64_t keys = 0;
-    uint64_t bytes = 0;
-    db_->GetIntProperty(rocksdb::DB::Properties::kEstimateNumKeys, &keys);
-    db_->GetIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize, &bytes);
-    return {double(keys), double(bytes)};
-}
-
-bool RocksStore::has_plenty_of_space() const {
-    std::error_code error;
-    const auto space = std::filesystem::space(options_.dir, error);
-    return error || space.available > 2 * reserved_space(space);
-}
-
-bool RocksStore::has_space_to_compact(uint64_t live_bytes) const {
-    // The approximate maximum size of one compaction.
-    constexpr uint64_t kMaxCompactionBytes = 1 << 30;
-    return has_space(std::min(live_bytes + live_bytes / 8, kMaxCompactionBytes));
+    check(db_->Delete(rocks::make_write_options(), ""), "writing");
+    // RocksDB orders the files of level 0 by their sequence numbers, so this write must be flushed
+    // before any file is ingested.
+    memtable_is_dirty_ = true;
 }
 
 bool RocksStore::poll_ready() {
-    if (is_committed_ && !read_only_ && should_flush_to_free_space()) (void)rotate_write_buffer({});
     const auto is_below = [this](double part) {
         return double(active_buffer_->bytes()) <
                    part * double(scaled_limit(options_.write_buffer_bytes)) &&
@@ -379,9 +262,9 @@ void RocksStore::request_flush() {
 }
 
 // Returns whether more changes may be buffered in memory although a flush is due. That is allowed,
-// up to a limit, while the disk is full or a compaction is freeing space.
+// up to a limit, while the disk is full.
 bool RocksStore::can_defer_flush() const {
-    return !read_only_ && (files_->is_waiting() || is_compacting_) &&
+    return !read_only_ && files_->is_waiting() &&
            active_buffer_->bytes() < options_.full_disk_buffer_bytes &&
            applied_entry_bytes_ < options_.full_disk_buffer_bytes;
 }
@@ -393,14 +276,14 @@ bool RocksStore::rotate_write_buffer(std::chrono::milliseconds timeout) {
     if (flush_.valid() && flush_.wait_for(timeout) != std::future_status::ready) return false;
     wait_for_flush();
     if (read_only_ && !try_reopen_writable()) return false;
-    if (active_buffer_->has_changes() && has_too_many_files()) return false;
+    if (active_buffer_->has_changes() && compactor_->is_overloaded()) return false;
     older_buffers_.push_front(std::move(active_buffer_));
     active_buffer_ = std::move(older_buffers_.back());
     older_buffers_.pop_back();
     active_buffer_->clear();
     active_copy_.reset();
     applied_entry_bytes_ = 0;
-    deletes_since_rotation_ = deletes_at_last_check_ = 0;
+    deletes_since_rotation_ = 0;
     buffer_scale_ = 1;
     if (older_buffers_.front()->has_changes() || memtable_is_dirty_) {
         flush_is_urgent_ = false;
@@ -425,22 +308,10 @@ void RocksStore::wait_for_flush() {
     is_committed_ = was_committed;
 }
 
-// Returns whether RocksDB has stopped writes until compaction reduces the number of files.
-bool RocksStore::has_too_many_files() const {
-    uint64_t is_write_stopped = 0;
-    // Compaction stops after a background error, so let the next write proceed and report the
-    // error.
-    uint64_t error_count = 0;
-    db_->GetIntProperty(rocksdb::DB::Properties::kBackgroundErrors, &error_count);
-    return !error_count &&
-           db_->GetIntProperty(rocksdb::DB::Properties::kIsWriteStopped, &is_write_stopped) &&
-           is_write_stopped != 0;
-}
-
 // Reopens a read-only database for writing if there is space now. Returns whether it is writable.
 bool RocksStore::try_reopen_writable() {
     if (!read_only_) return true;
-    if (!has_space(kMinFreeBytesToOpen)) return false;
+    if (!rocks::make_room_to_open(reserve_file(options_))) return false;
     db_.reset();
     open();
     if (!read_only_)
@@ -556,11 +427,9 @@ void RocksStore::cache_value(std::string_view key, WriteBuffer::Value value) {
 }
 
 uint64_t RocksStore::estimated_bytes() const {
-    uint64_t file_bytes = 0;
     uint64_t memory_bytes = 0;
-    db_->GetIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize, &file_bytes);
     db_->GetIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables, &memory_bytes);
-    return file_bytes + memory_bytes + active_buffer_->bytes();
+    return rocks::measure_file_bytes(*db_) + memory_bytes + active_buffer_->bytes();
 }
 
 void RocksStore::put(std::string_view key, std::string_view value) {
@@ -597,8 +466,7 @@ bool RocksStore::write_to_memtable(const WriteBuffer& buffer) {
                            : batch_->Delete(slice(change.key)),
               "writing");
     }
-    rocksdb::WriteOptions no_wal_options;
-    no_wal_options.disableWAL = true;
+    rocksdb::WriteOptions no_wal_options = rocks::make_write_options();
     no_wal_options.no_slowdown = true;
     const rocksdb::Status write_status = db_->Write(no_wal_options, batch_.get());
     if (write_status.IsIncomplete()) return false;
@@ -607,41 +475,26 @@ bool RocksStore::write_to_memtable(const WriteBuffer& buffer) {
 }
 
 // Requests a compaction once a large enough share of the keys in the affected range has been
-// deleted. Only a compaction frees their space and removes the tombstones that slow down scans.
-// RocksDB would not start one by itself until it has many files.
+// deleted. Only a compaction removes the tombstones that slow down scans.
 void RocksStore::compact_deleted_range(const std::vector<WriteBuffer::Change>& changes) {
     for (const WriteBuffer::Change& change : changes) {
         if (change.value) continue;
         if (!deletes_since_compaction_++ || change.key < deleted_from_) deleted_from_ = change.key;
         if (change.key > deleted_to_) deleted_to_ = change.key;
     }
-    if (!deletes_since_compaction_ || closing_) return;
+    if (!deletes_since_compaction_) return;
     const rocksdb::Slice from(deleted_from_);
     const rocksdb::Slice to(deleted_to_);
     const rocksdb::Range deleted_range(from, to);
     uint64_t bytes = 0;
     db_->GetApproximateSizes(&deleted_range, 1, &bytes);
-    const auto [all_keys, all_bytes] = file_stats();
+    uint64_t all_keys = 0;
+    db_->GetIntProperty(rocksdb::DB::Properties::kEstimateNumKeys, &all_keys);
     // Add the deleted keys back, because RocksDB has already subtracted them from its estimate.
-    const double keys = all_keys + double(deletes_since_compaction_) + 1;
-    const bool space_is_plentiful = has_plenty_of_space();
-    if (double(deletes_since_compaction_) * (all_bytes + 1) <
-        (space_is_plentiful ? kCompactionThreshold : kFullDiskCompactionThreshold) * double(bytes) *
-            keys)
-        return;
-    // With enough space, a hint is sufficient, and RocksDB decides when to compact.
-    if (space_is_plentiful) {
-        (void)rocksdb::experimental::SuggestCompactRange(db_.get(), &from, &to);
-    } else if (has_space_to_compact(uint64_t(all_keys / keys * all_bytes))) {
-        // Compact the whole range at once, because a gradual compaction would first use more space.
-        rocksdb::CompactRangeOptions compact_options;
-        compact_options.canceled = &closing_;
-        is_compacting_ = true;
-        (void)db_->CompactRange(compact_options, &from, &to);
-        is_compacting_ = false;
-    } else {
-        return;
-    }
+    const double keys_in_range = double(all_keys + deletes_since_compaction_ + 1) * double(bytes) /
+                                 double(rocks::measure_file_bytes(*db_) + 1);
+    if (double(deletes_since_compaction_) < kCompactionThreshold * keys_in_range) return;
+    compactor_->suggest_compaction(from, to);
     deletes_since_compaction_ = 0;
     deleted_from_.clear();
     deleted_to_.clear();
@@ -687,7 +540,7 @@ std::vector<WriteBuffer::Change> RocksStore::write_changes_file(const WriteBuffe
 // Makes the state at `applied` durable. Flushes the memtable first, because it holds older changes,
 // and then ingests the buffer's changes atomically as one file.
 void RocksStore::flush_buffer(const WriteBuffer& buffer, Index applied, bool memtable_is_dirty) {
-    create_reserve_file();
+    rocks::create_reserve_file(reserve_file(options_));
     if (memtable_is_dirty) {
         rocksdb::FlushOptions flush_options;
         // A write stall is harmless, because no other thread writes during a flush.
@@ -697,32 +550,8 @@ void RocksStore::flush_buffer(const WriteBuffer& buffer, Index applied, bool mem
     const std::vector<WriteBuffer::Change> changes = write_changes_file(buffer);
     if (!changes.empty()) check(ingest_sst_files({changes_file(options_)}, *db_), "writing");
     durable_ = applied.value;
-    if (changes.empty()) return;
-    if (!has_plenty_of_space()) merge_small_files();
     compact_deleted_range(changes);
-}
-
-// Merges the newest level-0 files if they are small. On a nearly full disk, the store is flushed up
-// to once a second. With that many files, RocksDB would compact the whole level. That compaction
-// might not fit on the disk, and would then occupy all remaining space until an operator frees
-// some.
-void RocksStore::merge_small_files() {
-    constexpr uint64_t kSmallFileBytes = 1 << 20;
-    rocksdb::ColumnFamilyMetaData store;
-    db_->GetColumnFamilyMetaData(&store);
-    std::vector<std::string> names;
-    uint64_t bytes = 0;
-    for (const rocksdb::SstFileMetaData& file : store.levels.front().files) {  // newest first
-        if (file.being_compacted || file.size > kSmallFileBytes) break;
-        names.push_back(file.name);
-        bytes += file.size;
-    }
-    if (names.size() < 2 || closing_ || !has_space(2 * bytes)) return;
-    rocksdb::CompactionOptions options;
-    options.compression = rocksdb::kNoCompression;
-    // The result can be ignored. The call fails if RocksDB is already compacting these files, and
-    // any I/O error is reported again at the next write.
-    (void)db_->CompactFiles(options, names, 0);
+    compactor_->wake();
 }
 
 // ---- Loading a snapshot
@@ -730,7 +559,7 @@ void RocksStore::merge_small_files() {
 Result<void> RocksStore::load(std::string_view key, std::string_view value) {
     bytes_since_space_check_ += key.size() + value.size();
     if (!loader_ || bytes_since_space_check_ >= kSpaceCheckIntervalBytes) {
-        if (const Result<void> result = check_space_for_snapshot(); !result)
+        if (const Result<void> result = rocks::check_space_for_snapshot(options_.dir); !result)
             return result.failure();
         bytes_since_space_check_ = 0;
     }
@@ -747,21 +576,9 @@ Result<void> RocksStore::to_load_result(const rocksdb::Status& status) const {
         fmt::format("cannot write the snapshot to {}.new: {}", options_.dir, status.ToString())};
 }
 
-// Returns an error if there is too little space to continue loading.
-// The live store and the ledger still need space until the snapshot is complete.
-Result<void> RocksStore::check_space_for_snapshot() const {
-    std::error_code error;
-    const auto space = std::filesystem::space(options_.dir, error);
-    const uint64_t reserved_bytes = reserved_space(space);
-    if (error || space.available >= reserved_bytes) return {};
-    return Error{fmt::format(
-        "the file system containing {} does not have enough space for a snapshot alongside the "
-        "current store: {} MiB are available, and {} MiB must remain free",
-        options_.dir, space.available >> 20, reserved_bytes >> 20)};
-}
-
 Result<void> RocksStore::install(Index applied) {
-    if (const Result<void> result = check_space_for_snapshot(); !result) return result.failure();
+    if (const Result<void> result = rocks::check_space_for_snapshot(options_.dir); !result)
+        return result.failure();
     if (auto finished = to_load_result(loader_->finish()); !finished) return finished;
     loader_.reset();
     prefetched_.reset();
@@ -770,13 +587,14 @@ Result<void> RocksStore::install(Index applied) {
     for (const auto& recent : older_buffers_) recent->clear();
     pending_reads_.clear();
     applied_entry_bytes_ = 0;
+    compactor_.reset();
     db_.reset();
     empty_ranges_.clear();
     const std::filesystem::path parent = std::filesystem::path(options_.dir).parent_path();
     std::filesystem::rename(options_.dir + ".new", options_.dir + ".whole");
     sync_directory_or_throw(parent);
-    open();
     memtable_is_dirty_ = false;
+    open();
     active_copy_.reset();
     applied_ = applied;
     durable_ = applied.value;

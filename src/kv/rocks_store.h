@@ -22,6 +22,7 @@
 #include <memory>
 #include <optional>
 
+#include "base/file_system_space.h"
 #include "kv/empty_range_cache.h"
 #include "kv/write_buffer.h"
 #include "kv/store.h"
@@ -34,9 +35,13 @@ class Status;
 class WriteBatch;
 }  // namespace rocksdb
 
+namespace assent::rocks {
+class Compactor;
+class RetryingFiles;
+}  // namespace assent::rocks
+
 namespace assent::kv {
 
-class RetryingFiles;
 class RocksLoader;
 
 struct RocksOptions {
@@ -58,6 +63,13 @@ struct RocksOptions {
     bool flush_on_close = true;
     // The maximum number of changes that view() writes to RocksDB on the calling thread.
     size_t max_inline_changes = 8'192;
+    // See rocks::CompactorOptions.
+    uint64_t min_leveled_bytes = 1 << 30;
+
+    // Makes the flushed files small enough to be compacted when the volume is full.
+    void fit_to_volume(const FileSystemSpace& space) {
+        flush_bytes = std::min(flush_bytes, space.file_bytes());
+    }
 };
 
 class RocksStore : public KvStore {
@@ -105,26 +117,15 @@ class RocksStore : public KvStore {
 
     class RocksView;
     struct PrefetchedValues;
-    void open();
+    void open(bool verifies_files = false);
     void finish_pending_install() const;
     void ensure_nonzero_sequence_number();
-    Result<void> check_space_for_snapshot() const;
     Result<void> to_load_result(const rocksdb::Status& status) const;
     bool try_reopen_writable();
-    bool has_too_many_files() const;
     bool can_defer_flush() const;
     bool rotate_write_buffer(std::chrono::milliseconds timeout);
     void wait_for_flush();
-    bool has_plenty_of_space() const;
-    struct FileStats {
-        double keys, bytes;
-    };
-    // Returns RocksDB's estimate of the number of keys and bytes in its files.
-    FileStats file_stats() const;
-    bool should_flush_to_free_space();
-    bool has_space_to_compact(uint64_t live_bytes) const;
     void compact_deleted_range(const std::vector<WriteBuffer::Change>& changes);
-    void merge_small_files();
     void record_background_progress();
     std::vector<WriteBuffer::Change> write_changes_file(const WriteBuffer& buffer);
     void flush_buffer(const WriteBuffer& buffer, Index applied, bool memtable_is_dirty);
@@ -134,14 +135,14 @@ class RocksStore : public KvStore {
     void cache_pending_reads();
     void cache_value(std::string_view key, WriteBuffer::Value value);
     uint64_t scaled_limit(uint64_t bytes) const { return uint64_t(buffer_scale_ * double(bytes)); }
-    bool has_space(uint64_t bytes) const;
-    void create_reserve_file() const;
     void check(const rocksdb::Status& status, const char* operation) const;
 
     const RocksOptions options_;
-    std::shared_ptr<RetryingFiles> files_;
+    std::shared_ptr<rocks::RetryingFiles> files_;
     std::unique_ptr<rocksdb::Env> env_;
     std::shared_ptr<rocksdb::DB> db_;
+    // Null while the database is read-only.
+    std::unique_ptr<rocks::Compactor> compactor_;
     std::unique_ptr<rocksdb::WriteBatch> batch_;
     std::unique_ptr<WriteBuffer> active_buffer_;
     // The rotated buffers, newest first.
@@ -184,12 +185,8 @@ class RocksStore : public KvStore {
     std::unique_ptr<RocksLoader> loader_;
     uint64_t bytes_since_space_check_ = 0;
     bool read_only_ = false;
-    std::atomic<bool> closing_ = false;
-    // True during a compaction that frees space on a nearly full disk.
-    std::atomic<bool> is_compacting_ = false;
     // The number of keys deleted since the last rotation.
     uint64_t deletes_since_rotation_ = 0;
-    uint64_t deletes_at_last_check_ = 0;
     // The number of keys that were deleted since compact_deleted_range() last requested a
     // compaction, and the range that they span.
     uint64_t deletes_since_compaction_ = 0;

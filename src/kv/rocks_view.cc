@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <span>
 
-#include "kv/retrying_files.h"
+#include "rocks/retrying_files.h"
 #include "kv/rocks_store.h"
 #include "base/clock.h"
 

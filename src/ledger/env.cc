@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 
 #include <algorithm>
 #include <array>
@@ -172,11 +171,7 @@ class PosixEnv : public Env {
         return {};
     }
 
-    FileSystemSpace space(const std::string& dir) override {
-        struct statvfs fs {};
-        if (::statvfs(dir.c_str(), &fs) != 0 || fs.f_blocks == 0) return {};
-        return {uint64_t(fs.f_bavail) * fs.f_frsize, uint64_t(fs.f_blocks) * fs.f_frsize};
-    }
+    FileSystemSpace space(const std::string& dir) override { return measure_space(dir); }
 
     bool is_missing(const std::string& path) override {
         struct stat info {};

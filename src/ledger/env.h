@@ -11,19 +11,11 @@
 #include <vector>
 
 #include "base/failure.h"
+#include "base/file_system_space.h"
 
 namespace assent::ledger {
 
 constexpr size_t kPageBytes = 4096;
-
-// The free and total size of a file system in bytes.
-struct FileSystemSpace {
-    uint64_t free = UINT64_MAX;
-    uint64_t total = UINT64_MAX;
-    // Returns the amount of free space below which new writes are refused. The reserve leaves room
-    // for writes that are in flight and for the store of the built-in application.
-    uint64_t reserve() const { return std::min<uint64_t>(total / 20, 256 << 20); }
-};
 
 // An open file, which is closed by the destructor. read_at() and drop_cache() are thread-safe. The
 // other methods must be called by one thread at a time.

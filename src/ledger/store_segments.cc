@@ -59,12 +59,15 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
     }
     if (!new_file_) {
         const FileSystemSpace space = env_.space(options_.dir);
-        if (space_waiter_ && space.free < space.reserve() + options_.segment_bytes) {
+        // The deletions that free the volume need segments too. Other writes remain refused, because
+        // less than the reserve is then free.
+        const uint64_t kept_free = is_segment_nearly_full() ? space.reserve() / 2 : space.reserve();
+        if (space_waiter_ && space.free < kept_free + options_.segment_bytes) {
             return abandon_next_segment(
                 {fmt::format("the file system of {} has {} MiB left, but the next ledger "
                              "segment needs {} MiB",
                              options_.dir, space.free >> 20,
-                             (space.reserve() + options_.segment_bytes) >> 20),
+                             (kept_free + options_.segment_bytes) >> 20),
                  true});
         }
         auto file = env_.open(path("new"), Env::Access::create);

@@ -55,6 +55,8 @@ void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& 
     constexpr uint64_t kMaxSegments = 8192;
     const uint64_t segment = config.ledger_segment_bytes = values.number("ledger_segment_bytes");
     config.ledger_retain_bytes = values.number("ledger_retain_bytes");
+    config.is_segment_size_default = !values.has("ledger_segment_bytes");
+    config.is_retention_default = !values.has("ledger_retain_bytes");
     config.ledger_quota_bytes = values.number("ledger_quota_bytes");
     config.max_write_bytes = values.number("max_write_bytes");
     config.max_attached_write_bytes = values.has("max_write_bytes")

@@ -20,6 +20,7 @@ include tests/unit/libassent/local.mk
 include tests/unit/machine/local.mk
 if WITH_ETCD
 include tests/unit/etcd/local.mk
+include tests/unit/rocks/local.mk
 endif
 
 # Every test program runs under AddressSanitizer and under ThreadSanitizer, with the following

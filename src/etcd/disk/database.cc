@@ -17,7 +17,6 @@
 #include "etcd/disk/database.h"
 
 #include <endian.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -31,15 +30,21 @@
 #include "etcd/disk/encoding.h"
 #include "etcd/disk/snapshot.h"
 #include "etcd/store/checksum.h"
+#include "rocks/options.h"
+#include "rocks/space.h"
 
 namespace assent::etcd {
 namespace {
 
-constexpr uint32_t kDatabaseFormat = 2;
+constexpr uint32_t kDatabaseFormat = 3;
 constexpr size_t kMinLargeValueBytes = 1024;
 constexpr uint64_t kIdsPerSnapshot = uint64_t{1} << 48;
 // stage_snapshot() writes a batch when it reaches this size.
 constexpr size_t kBatchBytes = 4 << 20;
+// A flush is due when it would turn this much data into garbage that can be freed.
+constexpr uint64_t kMaxUnflushedRemovedBytes = 8 << 20;
+constexpr int64_t kFullDiskFlushIntervalUs = 1'000'000;
+constexpr std::chrono::seconds kShutdownGracePeriod{5};
 constexpr int64_t kProgressIntervalUs = 2'000'000;
 
 constexpr char kRecordPrefix = 'd';
@@ -118,29 +123,6 @@ std::string read_stored_value(const DatabaseFiles& files, const Record& record,
     return value;
 }
 
-void flush_families(const DatabaseFiles& files) {
-    files.check(files.db().Flush({}, {files.main_family(), files.value_family()}),
-                StorageStep::sync);
-}
-
-// Compacts a column family. See WriteGate for why writes pause until its flush has begun.
-rocksdb::Status compact_family(const DatabaseFiles& files, rocksdb::ColumnFamilyHandle* family,
-                               const rocksdb::CompactRangeOptions& options) {
-    {
-        // Afterwards, the only data in memory is a deletion that has no effect. The next flush is
-        // then certain to be the one of the compaction.
-        const auto entered = files.gate().enter();
-        flush_families(files);
-        rocksdb::WriteOptions write_options;
-        write_options.disableWAL = true;
-        files.check(files.db().Delete(write_options, family, "~"), StorageStep::write);
-        files.gate().close_until_flush();
-    }
-    rocksdb::Status status = files.db().CompactRange(options, family, nullptr, nullptr);
-    files.gate().open();
-    return status;
-}
-
 }  // namespace
 
 // The sums over a range of records.
@@ -172,6 +154,10 @@ class Database::Contents {
             load();
         }
         files->open(DatabaseFiles::OpenMode::read_write);
+        *live_bytes_ = totals_.bytes;
+        files->start_compactor([bytes = live_bytes_] { return bytes->load(); });
+        files->create_reserve_file();
+        flush_bytes_ = measure_space(files->directory()).file_bytes();
         if (header_.format() == 0) {
             write_with_header(Store().metadata(), {}, 0);
             flush();
@@ -180,53 +166,59 @@ class Database::Contents {
         loaded_image.metadata = header_.metadata();
         loaded_image.next_id = header_.next_id();
         loaded_image.read_value = make_reader(readers_);
-        live_bytes = totals_.bytes;
         // A crash may have left the records of an earlier or of an incomplete snapshot behind.
         may_have_unused_records = has_records_outside_range();
     }
 
     void write(const StoreChanges& changes, const Position& position) {
-        for (const RecordPtr& record : changes.added_records)
-            put_record(*record, *changes.values->find(*record), totals_);
-        for (const RecordPtr& record : changes.removed_records) {
-            totals_.add(*record, -1);
-            const std::string key = make_record_key(record->id);
-            check_write(batch_.Delete(key));
-            if (has_large_value(*record)) check_write(batch_.Delete(files->value_family(), key));
-        }
-        for (const int64_t id : changes.removed_leases) remove_other(make_key(kLeasePrefix, id));
-        for (const pb::Lease& lease : changes.changed_leases)
-            put_other(make_key(kLeasePrefix, lease.id()), lease);
-        if (changes.auth) put_other(kAuthKey, changes.auth->state());
         std::erase_if(earlier_readers_, [](const auto& readers) { return readers.expired(); });
         if (earlier_readers_.empty() && may_have_unused_records.exchange(false)) {
             remove_records(0, header_.first_id());
             remove_records(get_staging_id(), UINT64_MAX);
         }
+        for (const RecordPtr& record : changes.added_records)
+            put_record(*record, *changes.values->find(*record), totals_);
+        for (const RecordPtr& record : changes.removed_records) {
+            totals_.add(*record, -1);
+            remove_record(*record);
+        }
+        for (const int64_t id : changes.removed_leases) remove_other(make_key(kLeasePrefix, id));
+        for (const pb::Lease& lease : changes.changed_leases)
+            put_other(make_key(kLeasePrefix, lease.id()), lease);
+        if (changes.auth) put_other(kAuthKey, changes.auth->state());
         write_with_header(changes.metadata, position, changes.next_id);
     }
 
     void flush() {
-        const auto entered = files->gate().enter();
-        flush_families(*files);
+        files->check(files->db().Flush({}, {files->main_family(), files->value_family()}),
+                     StorageStep::sync);
         durable_position = get_written_position();
+        unflushed_bytes_ = unflushed_removed_bytes_ = 0;
+        last_flush_us_ = raw_now_us();
+        files->compactor().wake();
+        files->create_reserve_file();
+    }
+
+    bool is_flush_due() const {
+        return unflushed_bytes_ >= flush_bytes_ ||
+               unflushed_removed_bytes_ >= kMaxUnflushedRemovedBytes ||
+               (files->compactor().is_space_short() &&
+                raw_now_us() - last_flush_us_ >= kFullDiskFlushIntervalUs);
     }
 
     StoreImage stage_snapshot(int fd, uint64_t length) {
         staged_totals_ = {};
         may_have_unused_records = true;
         uint64_t next_id = get_staging_id();
-        files->run_guarded([&] {
-            remove_records(next_id, UINT64_MAX);
-            write_batch();
-        });
+        files->run_guarded([&] { remove_records(next_id, UINT64_MAX); });
         // An invalid snapshot is not an error of the database, so only the writes are guarded.
         StoreImage image = read_snapshot(fd, length, [&](Record& record, const std::string& value) {
             record.id = next_id++;
-            files->run_guarded([&] {
-                put_record(record, value, staged_totals_);
-                if (batch_.GetDataSize() >= kBatchBytes) write_batch();
-            });
+            files->run_guarded([&] { put_record(record, value, staged_totals_); });
+            if (batch_.GetDataSize() < std::min<uint64_t>(kBatchBytes, flush_bytes_)) return;
+            *live_bytes_ = totals_.bytes + staged_totals_.bytes;
+            files->run_guarded([&] { write_batch(); });
+            check_space_for_snapshot();
         });
         files->run_guarded([&] { write_batch(); });
         image.next_id = next_id;
@@ -251,7 +243,6 @@ class Database::Contents {
     const std::shared_ptr<DatabaseFiles> files;
     StoreImage loaded_image;
     Position durable_position;
-    std::atomic<uint64_t> live_bytes = 0;
     std::atomic<bool> may_have_unused_records = false;
 
   private:
@@ -280,6 +271,7 @@ class Database::Contents {
         if (!entry->Valid() || entry->key() != kHeaderKey) return check_headerless(*entry);
         parse_stored(*files, entry->value(), header_);
         check_format(header_, kDatabaseFormat, "the database in " + files->directory());
+        if (header_.format() < kDatabaseFormat) refuse_earlier_format();
         files->check_intact(files->value_family(), "its values are missing", StorageStep::verify);
         files->check_value_files();
         for (entry->Next(); entry->Valid(); entry->Next()) {
@@ -296,16 +288,18 @@ class Database::Contents {
                             "its contents do not match its checksum", StorageStep::verify);
     }
 
+    [[noreturn]] void refuse_earlier_format() const {
+        throw Failure(fmt::format("cannot read the database in {}: it has the format of an "
+                                  "earlier version. See OLD DATA in assent-etcd(8)",
+                                  files->directory()),
+                      kExitConfig);
+    }
+
     // Returns only if the database is empty, because its creation was interrupted.
     void check_headerless(rocksdb::Iterator& entry) const {
         entry.SeekToFirst();
         files->check(entry.status(), StorageStep::read);
-        if (entry.Valid() && !files->value_family()) {
-            throw Failure(fmt::format("cannot read the database in {}: it has the format of an "
-                                      "earlier version. See OLD DATA in assent-etcd(8)",
-                                      files->directory()),
-                          kExitConfig);
-        }
+        if (entry.Valid() && !files->value_family()) refuse_earlier_format();
         files->check_intact(!entry.Valid(), "its header is missing", StorageStep::verify);
     }
 
@@ -359,11 +353,33 @@ class Database::Contents {
         check_write(batch_.Put(key, encoded_record_));
     }
 
+    void remove_record(const Record& record) {
+        const std::string key = make_record_key(record.id);
+        check_write(batch_.Delete(key));
+        if (has_large_value(record)) check_write(batch_.Delete(files->value_family(), key));
+        unflushed_removed_bytes_ += estimate_disk_bytes(record);
+    }
+
+    // Removes records outside the valid range, in batches of their own. A range deletion would be
+    // faster, but its compaction could not be divided into steps.
     void remove_records(uint64_t first_id, uint64_t end_id) {
-        if (first_id == end_id) return;
-        for (auto* family : {files->main_family(), files->value_family()})
-            check_write(
-                batch_.DeleteRange(family, make_record_key(first_id), make_record_key(end_id)));
+        // An invalid snapshot may have left records in the batch.
+        batch_.Clear();
+        const std::string end = make_record_key(end_id);
+        const std::unique_ptr<rocksdb::Iterator> entry(files->db().NewIterator({}));
+        for (entry->Seek(make_record_key(first_id));
+             entry->Valid() && entry->key().compare(end) < 0; entry->Next()) {
+            remove_record(parse_record(*files, *entry, stored_record_));
+            if (batch_.GetDataSize() >= kBatchBytes / 16) write_batch();
+        }
+        files->check(entry->status(), StorageStep::read);
+        write_batch();
+    }
+
+    // Waiting would not help, because the incomplete snapshot occupies the space itself.
+    void check_space_for_snapshot() const {
+        if (const Result<void> fits = rocks::check_space_for_snapshot(files->directory()); !fits)
+            throw Failure(fits.error());
     }
 
     void add_checksum(const std::string& key, const std::string& value) {
@@ -384,10 +400,10 @@ class Database::Contents {
     }
 
     void write_batch() {
-        rocksdb::WriteOptions options;
-        options.disableWAL = true;
-        const auto entered = files->gate().enter();
-        const rocksdb::Status status = files->db().Write(options, &batch_);
+        const rocksdb::Status status = files->db().Write(rocks::make_write_options(), &batch_);
+        // RocksDB also flushes by itself, whenever its memory table is full.
+        const uint64_t before = unflushed_bytes_.fetch_add(batch_.GetDataSize());
+        if (unflushed_bytes_ / kBatchBytes != before / kBatchBytes) files->compactor().wake();
         if (batch_.GetDataSize() > 2 * kBatchBytes) batch_ = rocksdb::WriteBatch();
         batch_.Clear();
         check_write(status);
@@ -404,7 +420,7 @@ class Database::Contents {
         header_.set_next_id(next_id);
         check_write(batch_.Put(kHeaderKey, header_.SerializeAsString()));
         write_batch();
-        live_bytes = totals_.bytes;
+        *live_bytes_ = totals_.bytes;
     }
 
     pb::StoreHeader header_;
@@ -412,6 +428,13 @@ class Database::Contents {
     RecordTotals totals_;
     std::unordered_map<std::string, uint64_t> other_checksums_;
     RecordTotals staged_totals_;
+    // The compactor reads this size, and can outlive this object.
+    const std::shared_ptr<std::atomic<uint64_t>> live_bytes_ =
+        std::make_shared<std::atomic<uint64_t>>();
+    uint64_t flush_bytes_ = 0;
+    std::atomic<uint64_t> unflushed_bytes_ = 0;
+    std::atomic<uint64_t> unflushed_removed_bytes_ = 0;
+    std::atomic<int64_t> last_flush_us_ = 0;
     // See make_reader().
     std::shared_ptr<bool> readers_ = std::make_shared<bool>();
     std::shared_ptr<bool> staged_readers_;
@@ -496,42 +519,30 @@ uint64_t Database::verify_values(uint64_t first_id, size_t max_bytes) {
     return next_id;
 }
 
-bool Database::defragment() {
-    // The ledger may be on the same file system, and must not run out of space.
-    constexpr uint64_t kSpareBytes = 512 << 20;
-    DatabaseFiles& files = *contents_->files;
-    struct statvfs space {};
-    if (::statvfs(files.directory().c_str(), &space) != 0 ||
-        uint64_t(space.f_bavail) * space.f_frsize < contents_->live_bytes + kSpareBytes)
-        return false;
-    rocksdb::CompactRangeOptions options;
-    options.exclusive_manual_compaction = false;
-    options.allow_write_stall = true;
-    options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForce;
-    options.blob_garbage_collection_policy = rocksdb::BlobGarbageCollectionPolicy::kForce;
-    options.blob_garbage_collection_age_cutoff = 1;
-    bool is_complete = true;
-    files.run_guarded([&] {
-        for (auto* family : {files.main_family(), files.value_family()}) {
-            const rocksdb::Status status = compact_family(files, family, options);
-            is_complete = is_complete && status.ok();
-            if (!status.IsIncomplete()) files.check(status, StorageStep::write);
-        }
-    });
-    return is_complete;
+bool Database::is_flush_due() const { return contents_->is_flush_due(); }
+
+bool Database::is_overloaded() const { return contents_->files->compactor().is_overloaded(); }
+
+void Database::begin_shutdown() {
+    contents_->files->file_system().stop_retrying_after(kShutdownGracePeriod);
 }
 
-void Database::stop_defragmenting() { contents_->files->db().DisableManualCompaction(); }
+Result<void> Database::defragment() {
+    DatabaseFiles& files = *contents_->files;
+    const rocksdb::Status status = files.compactor().sweep_completely();
+    if (status.IsShutdownInProgress()) return Error{"assent-etcd is stopping"};
+    if (status.IsNoSpace()) {
+        return Error{fmt::format("{}. Free that much space on the file system of {}",
+                                 status.ToString(), files.directory())};
+    }
+    files.run_guarded([&] { files.check(status, StorageStep::write); });
+    return {};
+}
 
-DatabaseUsage Database::measure_usage() const {
-    const auto sum = [this](const std::string& property) {
-        uint64_t value = 0;
-        contents_->files->db().GetAggregatedIntProperty(property, &value);
-        return value;
-    };
-    using Properties = rocksdb::DB::Properties;
-    return {sum(Properties::kLiveSstFilesSize) + sum(Properties::kLiveBlobFileSize),
-            contents_->live_bytes, sum(Properties::kNumBlobFiles)};
+void Database::stop_defragmenting() { contents_->files->compactor().stop(); }
+
+uint64_t Database::measure_disk_bytes() const {
+    return rocks::measure_file_bytes(contents_->files->db());
 }
 
 }  // namespace assent::etcd

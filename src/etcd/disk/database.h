@@ -17,22 +17,9 @@ enum class StorageStep { lock, open, read, verify, write, sync, quarantine };
 // for damaged data.
 using FaultInjector = std::function<int(StorageStep)>;
 
-struct DatabaseUsage {
-    // The size of the files.
-    uint64_t disk_bytes = 0;
-    // An estimate of the size that defragment() would leave.
-    uint64_t live_bytes = 0;
-    uint64_t value_file_count = 0;
-
-    // Returns whether enough space is wasted to justify rewriting the live data.
-    bool is_fragmented() const {
-        return disk_bytes > 2 * live_bytes + (64 << 20) ||
-               value_file_count > 256 + live_bytes / (256 << 10);
-    }
-};
-
 // All methods block on the disk and throw Failure on errors. One thread at a time may call those
 // that are not marked as thread-safe. The files stay open while an image's `read_value` exists.
+// On a full disk, writes wait for space. Garbage is freed in the background once it is flushed.
 class Database {
   public:
     // Opens or creates the database in `directory`, locks it against other processes, and loads and
@@ -55,6 +42,13 @@ class Database {
     // not durable before the next flush().
     void write(const StoreChanges& changes, const Position& position);
     void flush();
+    // Returns whether an early flush would let the ledger or the database free needed space.
+    // Thread-safe.
+    bool is_flush_due() const;
+    // Returns whether write() should be delayed until compactions have caught up. Thread-safe.
+    bool is_overloaded() const;
+    // Makes writes fail if they still lack disk space after a few seconds. Thread-safe.
+    void begin_shutdown();
     // Returns whether a later write() has to remove the records of another snapshot. Thread-safe.
     bool may_have_unused_records() const;
 
@@ -68,12 +62,13 @@ class Database {
     // Reads and verifies about `max_bytes` of values, starting at the record `first_id`. Returns
     // the ID at which to continue, or 0 at the end. Thread-safe.
     uint64_t verify_values(uint64_t first_id, size_t max_bytes);
-    // Rewrites the files without the removed records. Returns false and does nothing if the disk
-    // has no room for that, or after stop_defragmenting(). Both methods are thread-safe.
-    bool defragment();
+    // Frees the space of all records whose removal has been flushed. Returns an error if not even a
+    // step fits on the disk, or after stop_defragmenting(). Thread-safe.
+    Result<void> defragment();
+    // No flush is possible afterwards. Thread-safe.
     void stop_defragmenting();
-    // Thread-safe.
-    DatabaseUsage measure_usage() const;
+    // Returns the size of the files. Thread-safe.
+    uint64_t measure_disk_bytes() const;
 
   private:
     class Contents;

@@ -2,8 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <rocksdb/filter_policy.h>
-#include <rocksdb/table.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -12,58 +10,32 @@
 #include <filesystem>
 
 #include "base/directory.h"
-#include "base/rocksdb_log.h"
-#include "base/rocksdb_pointer.h"
 #include "etcd/disk/abort_guard.h"
+#include "rocks/errors.h"
+#include "rocks/options.h"
+#include "rocks/pointer.h"
+#include "rocks/space.h"
 
 namespace assent::etcd {
 namespace {
 
 constexpr char kDamageMarker[] = "DAMAGED";
 constexpr char kValueFamily[] = "values";
+constexpr char kReserveFile[] = "/RESERVE";
 
-rocksdb::DBOptions make_database_options() {
-    rocksdb::DBOptions options;
-    options.create_if_missing = true;
+rocksdb::Options make_database_options(const std::string& directory, rocksdb::Env* env) {
+    rocksdb::Options options = rocks::make_options("database", measure_space(directory), 8 << 20);
+    options.env = env;
     options.create_missing_column_families = true;
     // The ledger is the write-ahead log, so only a flush of both families makes a state durable.
+    // Only the writing thread may flush, because RocksDB 7.8 selects the families before it stops
+    // the writers (see its pull request 11148).
     options.atomic_flush = true;
-    options.avoid_flush_during_shutdown = true;
     // With one writer, the memtable inserts ascending keys without searching.
     options.allow_concurrent_memtable_write = false;
-    // Removals must be compacted even while all values are being rewritten.
-    options.max_background_jobs = 3;
+    // Blob files are smaller than table files.
     options.max_open_files = 1024;
-    options.max_manifest_file_size = 8 << 20;
-    options.info_log_level = rocksdb::WARN_LEVEL;
-    options.info_log = std::make_shared<RocksdbLog>("database");
-    options.stats_dump_period_sec = 0;
-    options.stats_persist_period_sec = 0;
     return options;
-}
-
-rocksdb::ColumnFamilyOptions make_family_options(bool has_large_values) {
-    rocksdb::ColumnFamilyOptions options;
-    options.write_buffer_size = 16 << 20;
-    options.compression = rocksdb::kNoCompression;
-    // A quiet store flushes small files that overlap all older ones. Universal compaction merges
-    // them with each other, whereas leveled compaction would rewrite large files each time.
-    options.compaction_style = rocksdb::kCompactionStyleUniversal;
-    options.level0_file_num_compaction_trigger = 8;
-    options.level0_slowdown_writes_trigger = 128;
-    options.level0_stop_writes_trigger = 256;
-    // Compactions do not copy values in blob files. Database::defragment() frees their space.
-    options.enable_blob_files = has_large_values;
-    options.blob_file_size = 64 << 20;
-    rocksdb::BlockBasedTableOptions table;
-    table.block_cache = rocksdb::NewLRUCache(4 << 20, 0);
-    table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
-    options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
-    return options;
-}
-
-bool is_data_file(std::string_view name) {
-    return name.ends_with(".sst") || name.ends_with(".blob");
 }
 
 const char* describe_step(StorageStep step) {
@@ -81,6 +53,11 @@ const char* describe_step(StorageStep step) {
 
 }  // namespace
 
+DatabaseFiles::~DatabaseFiles() {
+    file_system_->stop_retrying_after({});
+    close();
+}
+
 void DatabaseFiles::check(rocksdb::Status status, StorageStep step) const {
     if (const int error = status.ok() && inject_fault_ ? inject_fault_(step) : 0) {
         status = error == EBADMSG ? rocksdb::Status::Corruption(std::strerror(error))
@@ -89,8 +66,10 @@ void DatabaseFiles::check(rocksdb::Status status, StorageStep step) const {
     if (status.ok()) return;
     const std::string message = fmt::format("cannot {} the database in {}: {}", describe_step(step),
                                             directory_, status.ToString());
-    if (status.IsCorruption() || status.IsPathNotFound() || status.IsNotFound())
-        throw DamagedDatabase(message);
+    const rocks::ErrorClass error = rocks::classify_error(status);
+    if (error == rocks::ErrorClass::newer_format)
+        throw rocks::make_newer_format_failure("the database in " + directory_, status);
+    if (error == rocks::ErrorClass::damaged) throw DamagedDatabase(message);
     throw Failure(message);
 }
 
@@ -116,7 +95,11 @@ void DatabaseFiles::run_guarded(const std::function<void()>& work) {
         message = fmt::format("{}. The next start sets the damaged files aside", damage.what());
     } catch (const Failure& error) {
         // The message for an unsupported format has its own advice.
-        if (error.exit_code() == kExitConfig) throw;
+        if (error.exit_code() == kExitConfig) {
+            const std::lock_guard lock(mutex_);
+            if (!failure_) failure_.emplace(error);
+            throw;
+        }
         message = error.what();
     } catch (const std::exception& error) {
         message = fmt::format("cannot use the database in {}: {}", directory_, error.what());
@@ -164,22 +147,24 @@ bool DatabaseFiles::has_database() const {
     const bool has_current = std::ranges::count(names, "CURRENT") > 0;
     check_intact(std::ranges::count(names, kDamageMarker) == 0,
                  "an earlier run has found it to be damaged", StorageStep::open);
-    check_intact(has_current || std::ranges::none_of(names, is_data_file),
-                 "the file CURRENT is missing", StorageStep::open);
+    check_intact(!rocks::has_lost_current_file(directory_), "the file CURRENT is missing",
+                 StorageStep::open);
     return has_current;
 }
 
 void DatabaseFiles::open(OpenMode mode) {
     close();
-    rocksdb::DBOptions options = make_database_options();
-    options.listeners.push_back(gate_);
+    const rocksdb::Options options = make_database_options(directory_, env_.get());
     std::vector<rocksdb::ColumnFamilyDescriptor> families{{rocksdb::kDefaultColumnFamilyName,
-                                                           make_family_options(false)},
-                                                          {kValueFamily,
-                                                           make_family_options(true)}};
+                                                           options},
+                                                          {kValueFamily, options}};
+    // Most compactions do not copy the values in blob files.
+    families.back().options.enable_blob_files = true;
     RocksdbPointer opened = nullptr;
     rocksdb::Status status;
     if (mode == OpenMode::read_write) {
+        if (!rocks::make_room_to_open(directory_ + kReserveFile))
+            check(rocksdb::Status::NoSpace("the disk is full"), StorageStep::open);
         status = rocksdb::DB::Open(options, directory_, families, &families_, &opened);
     } else {
         std::vector<std::string> names;
@@ -192,8 +177,19 @@ void DatabaseFiles::open(OpenMode mode) {
     check(status, StorageStep::open);
 }
 
+void DatabaseFiles::start_compactor(std::function<uint64_t()> count_live_bytes) {
+    compactor_ =
+        std::make_unique<rocks::Compactor>(*db_, families_,
+                                           rocks::CompactorOptions{std::move(count_live_bytes)});
+}
+
+void DatabaseFiles::create_reserve_file() const {
+    rocks::create_reserve_file(directory_ + kReserveFile);
+}
+
 void DatabaseFiles::close() {
     const AbortGuard guard;
+    compactor_.reset();
     for (rocksdb::ColumnFamilyHandle* family : std::exchange(families_, {}))
         (void)db_->DestroyColumnFamilyHandle(family);
     db_.reset();
@@ -219,7 +215,7 @@ std::string DatabaseFiles::quarantine_files() const {
     check_call(::mkdir(target.c_str(), 0755) == 0, StorageStep::quarantine);
     std::vector<std::string> names = list_files();
     std::ranges::sort(names, {}, [](const std::string& name) {
-        return std::pair(name != "CURRENT", is_data_file(name));
+        return std::pair(name != "CURRENT", rocks::is_data_file(name));
     });
     for (const std::string& name : names) {
         const std::string from = directory_ + "/" + name, to = target + "/" + name;

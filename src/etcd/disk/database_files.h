@@ -14,7 +14,8 @@
 #include "base/failure.h"
 #include "base/fd.h"
 #include "etcd/disk/database.h"
-#include "etcd/disk/write_gate.h"
+#include "rocks/compactor.h"
+#include "rocks/retrying_files.h"
 
 namespace assent::etcd {
 
@@ -30,12 +31,13 @@ class DatabaseFiles {
 
     DatabaseFiles(std::string directory, FaultInjector inject_fault)
         : directory_(std::move(directory)), inject_fault_(std::move(inject_fault)) {}
-    ~DatabaseFiles() { close(); }
+    ~DatabaseFiles();
 
     const std::string& directory() const { return directory_; }
     rocksdb::DB& db() const { return *db_; }
-    // Every write and every flush must enter this gate.
-    WriteGate& gate() const { return *gate_; }
+    // Exists only after start_compactor().
+    rocks::Compactor& compactor() const { return *compactor_; }
+    rocks::RetryingFiles& file_system() const { return *file_system_; }
     // The column family of the records, the leases and the header.
     rocksdb::ColumnFamilyHandle* main_family() const { return families_[0]; }
     // The column family of the large values. It is null in a read-only database that lacks it.
@@ -48,7 +50,11 @@ class DatabaseFiles {
     // incomplete or has been marked as damaged.
     bool has_database() const;
     void open(OpenMode mode);
+    // Starts to free garbage in a writable database. See rocks::CompactorOptions.
+    void start_compactor(std::function<uint64_t()> count_live_bytes);
     void close();
+    // Sets space aside with which the database can be opened on a full disk.
+    void create_reserve_file() const;
     // Throws DamagedDatabase if a file of large values is missing or truncated.
     void check_value_files() const;
     // Returns the path of the file whose existence marks the database as damaged.
@@ -74,9 +80,12 @@ class DatabaseFiles {
     const std::string directory_;
     const FaultInjector inject_fault_;
     Fd lock_;
-    const std::shared_ptr<WriteGate> gate_ = std::make_shared<WriteGate>();
+    const std::shared_ptr<rocks::RetryingFiles> file_system_ =
+        std::make_shared<rocks::RetryingFiles>();
+    const std::unique_ptr<rocksdb::Env> env_ = rocksdb::NewCompositeEnv(file_system_);
     std::unique_ptr<rocksdb::DB> db_;
     std::vector<rocksdb::ColumnFamilyHandle*> families_;
+    std::unique_ptr<rocks::Compactor> compactor_;
     mutable std::mutex mutex_;
     std::optional<Failure> failure_;  // Guarded by mutex_.
 };

@@ -9,7 +9,6 @@ etcd_disk_sources = \
 	src/etcd/disk/database_files.h \
 	src/etcd/disk/encoding.h \
 	src/etcd/disk/snapshot.cc \
-	src/etcd/disk/snapshot.h \
-	src/etcd/disk/write_gate.h
+	src/etcd/disk/snapshot.h
 nodist_src_etcd_disk_libetcd_disk_a_SOURCES = src/etcd/disk/libetcd_disk_a.parts.cc
 EXTRA_src_etcd_disk_libetcd_disk_a_SOURCES = $(etcd_disk_sources)

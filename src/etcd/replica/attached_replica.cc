@@ -699,11 +699,12 @@ void LedgerReplica::save_changes() {
     const size_t bytes = std::exchange(unsaved_bytes_, 0);
     unflushed_bytes_ += bytes;
     next_save_us_ = now_us + kSaveIntervalUs;
-    const bool is_durable =
-        !is_flushing_ && (now_us >= next_flush_us_ || unflushed_bytes_ >= kFlushBytes);
     std::vector<DoneFn> requests;
-    if (!garbage_timer_ && !store().has_removable_records())
+    if (!is_flushing_ && !garbage_timer_ && !store().has_removable_records())
         requests.swap(defragmentation_requests_);
+    const bool is_durable =
+        !is_flushing_ && (now_us >= next_flush_us_ || unflushed_bytes_ >= kFlushBytes ||
+                          storage_.is_flush_due() || !requests.empty());
     const auto defragment = [this, requests] {
         for (const DoneFn& done : requests) {
             storage_.defragment([done](const std::string& error) {

@@ -1,5 +1,7 @@
 #include "etcd/replica/storage.h"
 
+#include <thread>
+
 #include "base/clock.h"
 #include "base/failure.h"
 #include "base/log.h"
@@ -14,8 +16,7 @@ constexpr size_t kVerificationStepBytes = 1 << 20;
 constexpr int64_t kVerificationStepUs = 125'000;
 constexpr int64_t kVerificationPauseUs = 86'400'000'000;
 constexpr int64_t kUsageCheckIntervalUs = 5'000'000;
-// The minimum time between the starts of two automatic defragmentations.
-constexpr int64_t kDefragmentationPauseUs = 60'000'000;
+constexpr std::chrono::milliseconds kOverloadDelay{100};
 
 // Runs `job`, and returns the message of its exception or an empty string.
 std::string capture_error(const std::function<void()>& job) {
@@ -33,7 +34,10 @@ Storage::Storage(Loop& loop, const std::string& directory, FaultInjector inject_
     : database_(directory, std::move(inject_fault)), database_worker_(std::in_place, loop),
       snapshot_worker_(loop), upkeep_worker_(loop) {}
 
-Storage::~Storage() { database_.stop_defragmenting(); }
+Storage::~Storage() {
+    database_.begin_shutdown();
+    database_.stop_defragmenting();
+}
 
 std::unique_ptr<StateMachine> Storage::take_machine() {
     queued_position_ = durable_position_ = database_.position();
@@ -62,6 +66,8 @@ bool Storage::save_changes(StateMachine& machine, size_t bytes, bool is_durable,
     database_worker_->submit(
         [this, is_durable, flush_us] {
             capture_error([&] {
+                // The growing queue slows down the acceptance of writes.
+                if (database_.is_overloaded()) std::this_thread::sleep_for(kOverloadDelay);
                 write_oldest_save();
                 if (!is_durable) return;
                 const int64_t start_us = raw_now_us();
@@ -100,6 +106,7 @@ void Storage::wait_for_disk(size_t max_bytes) {
 }
 
 void Storage::save_and_close(StateMachine& machine) {
+    database_.begin_shutdown();
     database_worker_.reset();
     // The database may already contain the snapshot, to which the changes do not belong.
     if (loads_in_progress_) return;
@@ -169,16 +176,9 @@ void Storage::run_due_tasks(int64_t now_us) {
     if (upkeep_worker_.pending() > 0) return;
     if (now_us >= next_usage_check_us_) {
         next_usage_check_us_ = now_us + kUsageCheckIntervalUs;
-        const auto usage = std::make_shared<DatabaseUsage>();
-        upkeep_worker_.submit([this, usage] { *usage = database_.measure_usage(); },
-                              [this, usage, now_us] {
-                                  statistics_.disk_bytes = usage->disk_bytes;
-                                  if (!usage->is_fragmented() || loads_in_progress_) return;
-                                  next_usage_check_us_ = now_us + kDefragmentationPauseUs;
-                                  defragment([](const std::string& error) {
-                                      if (!error.empty()) ASSENT_WARNING("{}", error);
-                                  });
-                              });
+        const auto bytes = std::make_shared<uint64_t>();
+        upkeep_worker_.submit([this, bytes] { *bytes = database_.measure_disk_bytes(); },
+                              [this, bytes] { statistics_.disk_bytes = *bytes; });
     } else if (now_us >= next_verification_us_) {
         const auto next_id = std::make_shared<uint64_t>(next_verified_id_);
         upkeep_worker_.submit(
@@ -202,25 +202,23 @@ void Storage::defragment(DoneFn done) {
 void Storage::start_defragmenting() {
     struct Run {
         std::string error;
-        DatabaseUsage usage;
+        uint64_t disk_bytes = 0;
     };
     const auto run = std::make_shared<Run>();
     is_defragmenting_ = true;
     upkeep_worker_.submit(
         [this, run] {
             run->error = capture_error([this] {
-                if (database_.defragment()) return;
-                throw Failure(
-                    "cannot defragment the database, because its file system needs room for a copy "
-                    "of the data and 512 MiB more. Free some space");
+                if (const Result<void> result = database_.defragment(); !result)
+                    throw Failure("cannot defragment the database: " + result.error());
             });
-            run->usage = database_.measure_usage();
+            run->disk_bytes = database_.measure_disk_bytes();
         },
         [this, run, requests = std::exchange(defragmentation_requests_, {})] {
             is_defragmenting_ = false;
-            statistics_.disk_bytes = run->usage.disk_bytes;
+            statistics_.disk_bytes = run->disk_bytes;
             if (run->error.empty())
-                ASSENT_INFO("defragmented the database to {} MiB", run->usage.disk_bytes >> 20);
+                ASSENT_INFO("defragmented the database to {} MiB", run->disk_bytes >> 20);
             if (!defragmentation_requests_.empty()) start_defragmenting();
             for (const DoneFn& done : requests) done(run->error);
         });

@@ -40,6 +40,8 @@ class Storage {
     // Returns whether `done` will be called.
     bool save_changes(StateMachine& machine, size_t bytes, bool is_durable,
                       std::function<void()> done);
+    // See Database::is_flush_due().
+    bool is_flush_due() const { return database_.is_flush_due(); }
     // Returns the total `bytes` of the queued changes.
     size_t get_queued_bytes() const;
     // Blocks until get_queued_bytes() is at most `max_bytes`, or for at most a second.
@@ -57,11 +59,11 @@ class Storage {
     // Destroys a machine in the background.
     void discard_machine(std::unique_ptr<StateMachine> machine);
 
-    // Verifies the next values if that is due, and defragments the database if it wastes space.
+    // Verifies the next values if that is due, and measures the database.
     // Call it regularly with the monotonic time.
     void run_due_tasks(int64_t now_us);
-    // Frees the space of all records that have been removed so far. Requests that arrive during a
-    // run share the next one.
+    // Frees the space of all records whose removal has been flushed. Requests that arrive during
+    // a run share the next one.
     void defragment(DoneFn done);
 
   private:

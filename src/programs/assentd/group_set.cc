@@ -43,6 +43,9 @@ HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const Grou
     options.ledger_segment_bytes = config.ledger_segment_bytes;
     options.ledger_retain_bytes = config.ledger_retain_bytes;
     options.ledger_quota_bytes = config.ledger_quota_bytes;
+    options.fits_segments_to_volume = config.is_segment_size_default;
+    if (config.is_retention_default)
+        options.retention_divisor = 8 * std::max<size_t>(config.groups.size(), 1);
     options.max_write_bytes = group.application == ApplicationKind::kv
                                   ? config.max_write_bytes
                                   : config.max_attached_write_bytes;

@@ -60,6 +60,7 @@ std::unique_ptr<Application> open_application(ledger::Env& env, const std::strin
 #ifdef ASSENT_WITH_ROCKSDB
     kv::KvOptions kv_options;
     kv_options.dir = store;
+    kv_options.fit_to_volume(env.space(options.state_dir));
     kv_options.max_write_bytes = options.max_write_bytes;
     // All nodes apply the same writes, so they would all flush their stores at the same time.
     // Stagger the first flush by node ID, so that a majority can always respond quickly. Multiples
@@ -74,6 +75,19 @@ std::unique_ptr<Application> open_application(ledger::Env& env, const std::strin
                               options.name),
                   kExitConfig);
 #endif
+}
+
+HostedGroupOptions fit_to_volume(HostedGroupOptions options, const FileSystemSpace& space) {
+    if (options.fits_segments_to_volume) {
+        const uint64_t fitting = std::max<uint64_t>(
+            {space.file_bytes() >> 20 << 20, 2 * options.max_write_bytes, 1 << 20});
+        options.ledger_segment_bytes = std::min(options.ledger_segment_bytes, fitting);
+    }
+    if (options.retention_divisor) {
+        options.ledger_retain_bytes =
+            std::min(options.ledger_retain_bytes, space.total / options.retention_divisor);
+    }
+    return options;
 }
 
 // Returns null if the watermark is unavailable, in which case the ledger is opened as unverified.
@@ -158,7 +172,7 @@ class InvariantChecker : public StepObserver {
 }  // namespace
 
 HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options)
-    : loop_(loop), env_(env), options_(options) {
+    : loop_(loop), env_(env), options_(fit_to_volume(options, env.space(options.state_dir))) {
     ledger::LedgerOptions ledger_options;
     ledger_options.dir = options_.state_dir;
     ledger_options.segment_bytes = options_.ledger_segment_bytes;

@@ -35,6 +35,10 @@ struct HostedGroupOptions {
     NodeId node;
     uint64_t ledger_segment_bytes = 64ull << 20;
     uint64_t ledger_retain_bytes = 256ull << 20;
+    // Whether the segments are made smaller on a small volume.
+    bool fits_segments_to_volume = false;
+    // If not 0, the retention is at most the size of the volume divided by this number.
+    uint64_t retention_divisor = 0;
     uint64_t ledger_quota_bytes = 8ull << 30;
     uint64_t max_write_bytes = 1 << 20;
     int64_t request_timeout_us = 5'000'000;

@@ -25,7 +25,7 @@ src_programs_etcd_assent_etcd_LDADD = \
 	src/etcd/api/libetcd_api.a \
 	src/etcd/replica/libetcd_replica.a $(status_library) \
 	src/etcd/http/libetcd_http.a \
-	src/etcd/disk/libetcd_disk.a \
+	src/etcd/disk/libetcd_disk.a src/rocks/libassent_rocks.a \
 	src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) $(local_settings_libs) src/libassent/libassent.la $(MALLOC_LIBS)
 

@@ -9,7 +9,7 @@ tests_unit_etcd_test_etcd_replica_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_replica_SOURCES = tests/unit/etcd/test_etcd_replica.cc
 tests_unit_etcd_test_etcd_replica_LDADD = \
 	src/etcd/replica/libetcd_replica.a $(status_library) \
-	src/etcd/disk/libetcd_disk.a \
+	src/etcd/disk/libetcd_disk.a src/rocks/libassent_rocks.a \
 	src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) src/libassent/libassent.la $(GTEST_LIBS)
 
@@ -28,7 +28,7 @@ check_PROGRAMS += tests/unit/etcd/test_etcd_disk
 tests_unit_etcd_test_etcd_disk_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_disk_SOURCES = tests/unit/etcd/test_etcd_disk.cc
 tests_unit_etcd_test_etcd_disk_LDADD = src/etcd/disk/libetcd_disk.a src/etcd/store/libetcd_store.a \
-	$(etcd_base_libs) $(GTEST_LIBS)
+	src/rocks/libassent_rocks.a $(etcd_base_libs) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/etcd/test_etcd_watch
 tests_unit_etcd_test_etcd_watch_CPPFLAGS = $(etcd_cppflags)

@@ -13,14 +13,12 @@
 #include <fstream>
 #include <future>
 #include <random>
-#include <semaphore>
-#include <thread>
 #include <set>
 #include <sstream>
 
 #include "base/failure.h"
 #include "base/fd.h"
-#include "base/rocksdb_pointer.h"
+#include "rocks/pointer.h"
 #include "etcd/disk/database.h"
 #include "etcd/disk/database_files.h"
 #include "etcd/disk/snapshot.h"
@@ -248,7 +246,7 @@ TEST_F(EtcdFiles, ReplacedValuesStayReadableUntilTheirLastReaderHasGone) {
     const auto defragment = [&] {
         save_changes(database, other.take_changes(), {1, 3, 4});
         EXPECT_TRUE(database.defragment());
-        return database.measure_usage().disk_bytes;
+        return database.measure_disk_bytes();
     };
     EXPECT_GT(defragment(), 2'000'000u);
     EXPECT_EQ(describe(*old), describe(store_.make_image()));
@@ -263,41 +261,22 @@ TEST_F(EtcdFiles, DefragmentationFreesTheSpaceBetweenLiveValues) {
     save_changes(database, store_.take_changes(), {7, 1, 2});
     run(make_compaction(store_.revision()));
     store_.collect_garbage(SIZE_MAX);
-    database.write(store_.take_changes(), {8, 1, 2});
+    save_changes(database, store_.take_changes(), {8, 1, 2});
     EXPECT_TRUE(database.defragment());
-    EXPECT_LT(database.measure_usage().disk_bytes, 250'000u);
+    EXPECT_LT(database.measure_disk_bytes(), 250'000u);
     EXPECT_EQ(database.verify_values(0, SIZE_MAX), 0u);
 }
 
-TEST_F(EtcdFiles, DefragmentationNeverFlushesAPartOfAWrite) {
-    for (int i = 0; i < 20'000; ++i) run(make_put(std::to_string(i), "small"));
+// A flush on another thread than the writer's could make a part of a write durable.
+TEST_F(EtcdFiles, DefragmentationNeverFlushes) {
+    save_to_database({7, 1, 2});
     run(make_put("large", std::string(2000, 'x')));
-    const StoreChanges changes = store_.take_changes();
-    // The defragmentation starts when the batch is nearly complete, and fails at one of its steps.
-    const auto write_while_defragmenting = [&](int failing_step) {
-        const auto writer = std::this_thread::get_id();
-        int64_t remaining_items = -1;
-        std::binary_semaphore is_batch_complete(0);
-        Database database(path("db"), [&](StorageStep step) {
-            if (step != StorageStep::write) return 0;
-            if (std::this_thread::get_id() != writer) return --failing_step == 0 ? EIO : 0;
-            if (--remaining_items == 0) is_batch_complete.release();
-            return 0;
-        });
-        database.write(Store(database.take_image()).take_changes(), {1, 1, 2});
-        remaining_items = int64_t(changes.added_records.size());
-        const std::jthread defragmentation([&] {
-            is_batch_complete.acquire();
-            std::this_thread::sleep_for(std::chrono::milliseconds(2));  // The write takes longer.
-            EXPECT_THROW(database.defragment(), Failure);
-        });
-        database.write(changes, {2, 1, 2});
-    };
-    for (const int failing_step : {1, 2}) {
-        std::filesystem::remove_all(path("db"));
-        write_while_defragmenting(failing_step);
-        EXPECT_EQ(Database(path("db")).verify_values(0, SIZE_MAX), 0u);
+    {
+        Database database(path("db"));
+        database.write(store_.take_changes(), {8, 1, 2});
+        EXPECT_TRUE(database.defragment());
     }
+    EXPECT_EQ(Database(path("db")).position(), (Position{7, 1, 2}));
 }
 
 TEST_F(EtcdFiles, DatabaseWithoutItsIndexFileIsKeptButNotLoaded) {

@@ -747,37 +747,6 @@ TEST_F(KvTest, MissingFileIsReportedAsDamageAndDestroysNoData) {
     }
 }
 
-// Simulates a host that was downgraded from Debian 13 to Debian 12.
-TEST_F(KvTest, FilesOfNewerRocksDbAreNotReportedAsDamaged) {
-    write(random_writes(100));
-    kv_.reset();
-    for (const auto& table : fs::directory_iterator(options_.dir)) {
-        if (table.path().extension() != ".sst") continue;
-        std::fstream file(table.path(), std::ios::in | std::ios::out | std::ios::binary);
-        // Overwrite the format version, which precedes the 8-byte magic number of the SST file.
-        file.seekp(-12, std::ios::end);
-        file.put(99);
-    }
-    const std::string message = capture_failure([&] { open(); });
-    EXPECT_NE(message.find("a newer RocksDB"), std::string::npos) << message;
-    EXPECT_EQ(message.find("system log"), std::string::npos) << message;
-}
-
-// RocksDB 7.8 (Debian 12) and 9.10 (Debian 13) must be able to read each other's files.
-TEST_F(KvTest, WritesFileFormatThatOlderRocksDbCanRead) {
-    write(random_writes(100));
-    kv_.reset();
-    int tables = 0;
-    for (const auto& table : fs::directory_iterator(options_.dir)) {
-        if (table.path().extension() != ".sst") continue;
-        std::ifstream file(table.path(), std::ios::binary);
-        file.seekg(-12, std::ios::end);
-        EXPECT_EQ(file.get(), 5);
-        ++tables;
-    }
-    EXPECT_GT(tables, 0);
-}
-
 TEST_F(KvTest, MissingFileReportsRecoveryInstructions) {
     write(random_writes(100));
     kv_.reset();

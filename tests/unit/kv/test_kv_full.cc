@@ -3,8 +3,6 @@
 #include <gtest/gtest.h>
 
 #include <fcntl.h>
-#include <sched.h>
-#include <sys/mount.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -13,8 +11,8 @@
 
 #include "kv/kv.h"
 #include "kv/requests.h"
-#include "kv/retrying_files.h"
-#include "base/fd.h"
+#include "rocks/retrying_files.h"
+#include "../../support/small_volume.h"
 
 namespace assent::kv {
 namespace {
@@ -23,21 +21,7 @@ namespace fs = std::filesystem;
 
 constexpr uint64_t kValueBytes = 100'000;
 
-// All tests share one mount, because RocksDB's threads see it only if they start after it exists.
-std::string mount_small_disk() {
-    static const std::string directory = [] {
-        std::string name = (fs::temp_directory_path() / "assent-full-XXXXXX").string();
-        if (!::mkdtemp(name.data())) return std::string();
-        const bool mounted = ::unshare(CLONE_NEWNS) == 0 &&
-                             ::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0 &&
-                             ::mount("tmpfs", name.c_str(), "tmpfs", 0, "size=48m") == 0;
-        static const std::string made = name;
-        if (mounted) std::atexit([] { ::umount(made.c_str()), ::rmdir(made.c_str()); });
-        if (!mounted) fs::remove(name);
-        return mounted ? name : std::string();
-    }();
-    return directory;
-}
+std::string mount_small_disk() { return mount_small_volume("size=48m"); }
 
 class FullDisk : public testing::Test {
   protected:
@@ -58,12 +42,7 @@ class FullDisk : public testing::Test {
         kv_ = std::make_unique<Kv>(options_);
         next_ = kv_->durable_applied().value + 1;
     }
-    void fill() {
-        const Fd fd(::open(filler().c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600));
-        for (const size_t size : {size_t(1) << 20, size_t(4096)}) {
-            while (::write(fd.get(), std::string(size, 'x').data(), size) > 0) continue;
-        }
-    }
+    void fill() { fill_volume(filler()); }
     void free_space() { fs::remove(filler()); }
     // Writes values of kValueBytes to new keys until the store is no longer ready. Returns their
     // number.
@@ -180,7 +159,7 @@ TEST_F(FullDisk, RetainsOnlyFewScans) {
 }
 
 TEST_F(FullDisk, DeletesNoFileAfterFailedSync) {
-    RetryingFiles files;
+    rocks::RetryingFiles files;
     const std::string path = mount_small_disk() + "/file";
     const Fd fd(::open(path.c_str(), O_WRONLY | O_CREAT, 0600));
     errno = EIO;

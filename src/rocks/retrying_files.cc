@@ -1,4 +1,4 @@
-#include "kv/retrying_files.h"
+#include "rocks/retrying_files.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -10,8 +10,9 @@
 
 #include "base/log.h"
 #include "base/spare_fds.h"
+#include "rocks/space.h"
 
-namespace assent::kv {
+namespace assent::rocks {
 
 namespace {
 
@@ -21,6 +22,7 @@ using rocksdb::IOStatus;
 using rocksdb::Slice;
 
 constexpr std::chrono::milliseconds kRetryInterval{200};
+constexpr uint64_t kBlockBytes = 4096;
 
 IOStatus errno_status(const char* action, const std::string& path, int error) {
     const std::string message = fmt::format("{} {}: {}", action, path, std::strerror(error));
@@ -38,6 +40,7 @@ class RetryingFile : public rocksdb::FSWritableFile {
     IOStatus Append(const Slice& data, const IOOptions&, IODebugContext*) override {
         size_t written_bytes = 0;
         while (written_bytes < data.size()) {
+            SpaceReservation::release(data.size() - written_bytes + kBlockBytes);
             const ssize_t n =
                 ::write(fd_.get(), data.data() + written_bytes, data.size() - written_bytes);
             if (n < 0 && errno == EINTR) continue;
@@ -200,4 +203,4 @@ RetryingFiles::IO RetryingFiles::NewDirectory(const std::string& path, const IOO
                            [&] { return target()->NewDirectory(path, options, directory, debug); });
 }
 
-}  // namespace assent::kv
+}  // namespace assent::rocks

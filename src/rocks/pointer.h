@@ -1,4 +1,4 @@
-// Hides a difference between RocksDB's versions. Only code that links RocksDB includes this file.
+// Hides a difference between RocksDB's versions.
 #pragma once
 
 #include <rocksdb/db.h>

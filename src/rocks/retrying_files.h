@@ -10,7 +10,7 @@
 #include <condition_variable>
 #include <mutex>
 
-namespace assent::kv {
+namespace assent::rocks {
 
 // This class is thread-safe.
 class RetryingFiles : public rocksdb::FileSystemWrapper {
@@ -69,4 +69,4 @@ class RetryingFiles : public rocksdb::FileSystemWrapper {
     Clock::time_point retry_deadline_ = Clock::time_point::max();
 };
 
-}  // namespace assent::kv
+}  // namespace assent::rocks

@@ -1,0 +1,46 @@
+#include "rocks/errors.h"
+
+#include <fmt/format.h>
+#include <rocksdb/version.h>
+
+#include <filesystem>
+
+namespace assent::rocks {
+
+// RocksDB has no codes for a newer format and for a lock, so this function reads its messages.
+ErrorClass classify_error(const rocksdb::Status& status) {
+    const std::string text = status.ToString();
+    const auto mentions = [&](const char* part) { return text.find(part) != std::string::npos; };
+    if (mentions("unsupported format_version") || mentions("VersionEdit: unknown tag") ||
+        mentions("custom field not supported"))
+        return ErrorClass::newer_format;
+    if (status.IsCorruption() || status.IsPathNotFound() || status.IsNotFound())
+        return ErrorClass::damaged;
+    if (mentions("While lock file") || mentions("lock hold by")) return ErrorClass::locked;
+    return ErrorClass::environment;
+}
+
+Failure make_newer_format_failure(const std::string& database, const rocksdb::Status& status) {
+    return Failure(
+        fmt::format("{} was written by a newer RocksDB version than the one on this host ({}): {}. "
+                    "Nothing was changed. Install the RocksDB version that wrote the files, and "
+                    "then restart this service",
+                    database, rocksdb::GetRocksVersionAsString(), status.ToString()),
+        kExitConfig);
+}
+
+bool has_lost_current_file(const std::string& directory) {
+    bool has_data = false;
+    std::error_code ignored_error;
+    for (const auto& file : std::filesystem::directory_iterator(directory, ignored_error)) {
+        if (file.path().filename() == "CURRENT") return false;
+        has_data = has_data || is_data_file(file.path().native());
+    }
+    return has_data;
+}
+
+bool is_data_file(std::string_view name) {
+    return name.ends_with(".sst") || name.ends_with(".blob");
+}
+
+}  // namespace assent::rocks

@@ -1,0 +1,202 @@
+"""Runs kv and assent-etcd with the default settings on two nodes with small volumes.
+
+ASSENT_CHURN_MINUTES sets the duration of the churn (default: 1).
+"""
+
+import asyncio
+import os
+import random
+import statistics
+import time
+from contextlib import ExitStack, contextmanager, suppress
+
+import pytest
+
+from assentcluster import Cluster, etcd, example, small_disk, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.shim import STATE
+
+MIB = 1 << 20
+CHURN_S = 60 * float(os.environ.get("ASSENT_CHURN_MINUTES", "1"))
+# The churn writes at most this many batches of half a MiB per second.
+BATCH_RATE = 8
+
+
+class KvStore:
+    """A failed request raises OSError or ValueError. An empty value stands for a missing key."""
+
+    settings, directory = "", STATE + "/kv/kv"
+
+    def __init__(self, cluster, stack):
+        self.processes = [host.daemon for host in cluster]
+        self._assent = example.python_binding(cluster.build)
+        self._kv = example.python_binding(cluster.build, "assent.kv")
+
+    def _run(self, host, operations):
+        async def run():
+            async with self._assent.Client("kv", host.unix_socket, 5000) as client:
+                return await self._kv.txn(client, operations)
+
+        try:
+            return asyncio.run(run())
+        except self._assent.Error as error:
+            raise ValueError(str(error)) from error
+
+    def write(self, host, values):
+        kv, items = self._kv, [(key.encode(), value.encode()) for key, value in values.items()]
+        return self._run(host, [kv.put(*item) if item[1] else kv.delete(item[0]) for item in items])
+
+    def read(self, host, key):
+        return (self._run(host, [self._kv.get(key.encode())]).found[0].value or b"").decode()
+
+
+class EtcdStore:
+    """Like KvStore. It compacts the history after each write."""
+
+    settings, directory = "\nkv {\napplication: attached\n}\n", STATE + "/etcd-db"
+
+    def __init__(self, cluster, stack):
+        self.processes = [host.daemon for host in cluster]
+        for host in cluster:
+            host.write_secret("assent-etcd.conf", etcd.format_config(self.directory, "").encode())
+            self.processes.append(server := etcd.Server(host))
+            server.start()
+            stack.callback(server.kill)
+
+    def write(self, host, values):
+        client = etcd.Client(host)
+        operations = [
+            {"request_put": {"key": etcd.text(key), "value": etcd.text(value)}}
+            if value
+            else {"request_delete_range": {"key": etcd.text(key)}}
+            for key, value in values.items()
+        ]
+        revision = client.call("kv/txn", success=operations)["header"]["revision"]
+        return client.call("kv/compaction", revision=revision)
+
+    def read(self, host, key):
+        return etcd.Client(host).get(key) or ""
+
+
+@contextmanager
+def start_store(kind):
+    with ExitStack() as stack:
+        cluster = stack.enter_context(Cluster(2, assent=Arbiters.conf(1) + kind.settings))
+        arbiters = stack.enter_context(Arbiters(cluster, 1))
+        for host in cluster:
+            small_disk.mount(host, megabytes=512)
+        store = kind(cluster, stack)
+        arbiters.start(cluster.start())
+        wait_until_writable(cluster, store)
+        yield cluster, store
+        assert all(process.alive for process in store.processes)
+
+
+def wait_until_writable(cluster, store):
+    for host in cluster:
+        wait_for(
+            lambda host=host: store.write(host, {"probe": "1"}) and host.status()["can_write"],
+            120,
+            f"a write through node {host.node}",
+            interval=0.5,
+        )
+
+
+def measure_database(host, store):
+    size = 0
+    for file in os.scandir(host.namespaces.path(store.directory)):
+        with suppress(FileNotFoundError):
+            size += file.stat().st_size
+    return size
+
+
+def measure_volume(host):
+    volume = os.statvfs(host.namespaces.path(STATE))
+    return (volume.f_blocks - volume.f_bfree) * volume.f_frsize
+
+
+def measure_memory(process):
+    with open(f"/proc/{process.pid}/statm", encoding="ascii") as statm:
+        return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+def assert_flat(name, samples):
+    """Compares the last third of the samples with the middle third. Caches fill in the first."""
+    third = len(samples) // 3
+    middle, last = statistics.mean(samples[third : 2 * third]), statistics.mean(samples[-third:])
+    print(f"# {name}: {middle / MIB:.0f}, then {last / MIB:.0f}, peak {max(samples) >> 20} MiB")
+    # A short run ends before the ledger and the caches have reached their sizes.
+    assert len(samples) < 2000 or last <= 1.1 * middle + 8 * MIB, name
+
+
+@pytest.mark.parametrize("kind", [KvStore, EtcdStore])
+@pytest.mark.time_limit(CHURN_S + 400)
+def test_churn_with_kills_keeps_disk_and_memory_use_flat(kind):
+    """Rewrites 10 MiB continually. Each batch also has a value that stays for 2,000 batches.
+
+    Kills hit both nodes in the first third, and then spare node 1, so that its memory is comparable.
+    """
+    rng, expected, samples = random.Random(1), {}, {"database": [], "volume": [], "memory": []}
+    with start_store(kind) as (cluster, store):
+        start, batches, kills = time.monotonic(), 0, 0
+        while (elapsed := time.monotonic() - start) < CHURN_S:
+            batches += 1
+            values = {f"hot/{n}": f"{batches:8}" * 4096 for n in rng.sample(range(320), 16)}
+            values[f"kept/{batches % 2000}"] = f"{batches:8}" * rng.choice((50, 200))
+
+            def write():
+                try:
+                    return store.write(cluster[1], values)
+                except ValueError as error:
+                    assert "space" not in str(error), error
+                    raise
+
+            wait_for(write, 120, "a write", interval=0.2)
+            expected.update(values)
+            size = max(measure_database(host, store) for host in cluster)
+            assert size <= 3 * sum(map(len, expected.values())) + 64 * MIB, size
+            samples["database"].append(size)
+            samples["volume"].append(max(map(measure_volume, cluster)))
+            samples["memory"].append(sum(map(measure_memory, store.processes[::2])))
+            if batches % 150 == 0:
+                wait_until_writable(cluster, store)
+                is_early = elapsed < CHURN_S / 3
+                victim = rng.choice(store.processes if is_early else store.processes[1::2])
+                assert victim.alive
+                victim.kill()
+                victim.start()
+                kills += 1
+            time.sleep(max(0, start + elapsed + 1 / BATCH_RATE - time.monotonic()))
+        wait_until_writable(cluster, store)
+        for key, value in expected.items():
+            assert store.read(cluster[rng.choice((1, 2))], key) == value, key
+        print(f"# {batches // 2} MiB were written, with {kills} kills")
+        for name, series in samples.items():
+            assert_flat(name, series)
+
+
+@pytest.mark.parametrize("kind", [KvStore, EtcdStore])
+@pytest.mark.time_limit(600)
+def test_full_volume_recovers_after_deletes_and_a_restart(kind):
+    with start_store(kind) as (cluster, store):
+        for host in cluster:
+            small_disk.fill(host, leave=160 * MIB)
+        value, batches, refusals = "x" * 32_000, 0, 0
+        while refusals < 3:
+            try:
+                store.write(cluster[1], {f"{n}/{batches}": value for n in range(16)})
+                batches, refusals = batches + 1, 0
+            except ValueError as error:
+                refusals += "space" in str(error)
+        print(f"# {batches // 2} MiB fit into 160 MiB")
+        assert batches // 2 > 90
+        for process in store.processes:
+            process.kill()
+            process.start()
+        for first in range(0, batches, 16):
+            keys = {f"{n}/{first + batch}": "" for batch in range(16) for n in range(0, 16, 2)}
+            wait_for(lambda: store.write(cluster[2], keys), 120, "a deletion", interval=0.5)
+        for batch in range(batches // 4):
+            values = {f"new/{n}/{batch}": value for n in range(16)}
+            wait_for(lambda: store.write(cluster[1], values), 120, "new space", interval=0.5)
+        assert all(store.read(cluster[2], f"1/{batch}") == value for batch in range(batches))
