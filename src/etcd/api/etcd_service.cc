@@ -22,6 +22,7 @@ namespace {
 constexpr uint64_t kMaxInlineTxnUnits = 4096;
 // This limit is below WriteBatcher::kMaxCalls, so that the master can always add lease expiries.
 constexpr size_t kMaxPendingRenewals = 32'000;
+constexpr size_t kMaxLeaseTimeRefreshes = 256;
 
 // A call that requires a leader fails once no master has been known for this long. A normal
 // failover is shorter.
@@ -89,6 +90,8 @@ class ReplicaService final : public EtcdService {
     void finish_renewal(Renewals& renewals, const Status& status, pb::CommandResult& result);
     void handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                              const pb::LeaseTimeToLiveRequest& request);
+    void answer_time_to_live(const CallPtr& call, const pb::Caller& caller,
+                             const pb::LeaseTimeToLiveRequest& request);
     void handle_leases(const CallPtr& call, const pb::Caller& caller);
     void handle_admin(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
     void handle_health(const CallPtr& call, std::string_view request);
@@ -112,6 +115,7 @@ class ReplicaService final : public EtcdService {
     // The number of lease renewals that are being replicated, in total and for each connection.
     size_t pending_renewals_ = 0;
     std::unordered_map<const Peer*, size_t> renewals_by_connection_;
+    size_t lease_time_refreshes_ = 0;
     // The master's ID at the last notification, and the time since which no master has been known.
     uint32_t master_;
     int64_t masterless_since_us_ = raw_now_us();
@@ -468,7 +472,25 @@ void ReplicaService::finish_renewal(Renewals& renewals, const Status& status,
 
 void ReplicaService::handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                                          const pb::LeaseTimeToLiveRequest& request) {
-    runner_.scan_linearizably(call, [this, caller, request](const CallPtr& reader) {
+    runner_.read_linearizably(call, [this, caller, request](const CallPtr& reader) {
+        if (!replica_.state().is_lease_time_stale ||
+            lease_time_refreshes_ >= kMaxLeaseTimeRefreshes)
+            return answer_time_to_live(reader, caller, request);
+        // No lease has the ID 0, so this renewal only obtains a stamp.
+        pb::Command command;
+        command.mutable_caller()->set_is_server(true);
+        command.mutable_keep_alive()->set_id(0);
+        ++lease_time_refreshes_;
+        runner_.write(reader, std::move(command), [=, this](const Status&, pb::CommandResult&) {
+            --lease_time_refreshes_;
+            answer_time_to_live(reader, caller, request);
+        });
+    });
+}
+
+void ReplicaService::answer_time_to_live(const CallPtr& call, const pb::Caller& caller,
+                                         const pb::LeaseTimeToLiveRequest& request) {
+    runner_.scan(call, [this, caller, request](const CallPtr& reader) {
         const Store& store = replica_.store();
         if (!access_.admit(*reader,
                            store.check_lease_readable(caller, request.keys() ? request.id() : 0)))

@@ -36,6 +36,8 @@ constexpr int64_t kDetachedGraceUs = 1'000'000;
 constexpr size_t kMaxUnsavedBytes = 32 << 20;
 // Entries that are confirmed already need no acceptance, so a replica that catches up must block.
 constexpr size_t kMaxUnsavedBytesWhileCatchingUp = 96 << 20;
+// An entry whose stamp is older than this was applied late.
+constexpr int64_t kMaxStampAgeUs = 250'000;
 constexpr size_t kGarbageStepRecords = 2'000;
 constexpr size_t kMaxParsedEntries = 64;
 // A write times out this much earlier in libassent than in the batcher, so that the client learns
@@ -90,7 +92,11 @@ class LedgerReplica final : public AttachedReplica {
     void forward(pb::Command command, int64_t timeout_us, WriteDone done) override;
     void wait_until_current(int64_t timeout_us, ReadDone done) override;
     int64_t lease_time_to_live(int64_t lease) const override {
-        return machine_->lease_deadlines().time_to_live_s(lease, read_lease_clock_us());
+        return machine_->measure_remaining_us(lease) / 1'000'000;
+    }
+    void set_compaction_listener(std::function<void(int64_t)> listener) override {
+        on_compaction_ = std::move(listener);
+        machine_->store().set_compaction_listener(on_compaction_);
     }
     void observe(std::function<void()> observer) override {
         observers_.push_back(std::move(observer));
@@ -171,7 +177,7 @@ class LedgerReplica final : public AttachedReplica {
     DispatchedHandle application_;
     // A handle for the stamped writes that may use the ledger's disk reserve.
     DispatchedHandle reserve_client_;
-    // Handles without stamps, whose requests do not queue behind the application's writes.
+    // Handles whose requests do not queue behind the application's writes.
     DispatchedHandle local_client_;
     std::optional<DispatchedHandle> any_daemon_client_;
     std::optional<DispatchedHandle> any_daemon_reserve_client_;
@@ -186,6 +192,7 @@ class LedgerReplica final : public AttachedReplica {
 
     State state_;
     std::deque<std::function<void()>> observers_;
+    std::function<void(int64_t)> on_compaction_;
     bool has_changed_ = false;
     bool has_failed_ = false;
     bool is_attached_ = false;
@@ -232,12 +239,12 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
     if (!options_.other_daemons.empty()) {
         std::string addresses = options_.socket;
         for (const std::string& address : options_.other_daemons) addresses += "," + address;
-        assent_model_v1_data_t model = make_client_model();
+        assent_model_v1_data_t model = make_client_model(ASSENT_STAMP_WRITES);
         model.address = addresses.c_str();
         if (!options_.other_daemons_key.empty())
             model.key_file = options_.other_daemons_key.c_str();
         any_daemon_client_.emplace(loop, model, nullptr, make_dispatch_handler());
-        model.flags = ASSENT_USE_DISK_RESERVE;
+        model.flags |= ASSENT_USE_DISK_RESERVE;
         any_daemon_reserve_client_.emplace(loop, model, nullptr, make_dispatch_handler());
     }
     connect_machine();
@@ -368,6 +375,12 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
                                   parsed.status.message),
                       kExitConfig);
     }
+    // The wall clocks are only a hint. If they differ, a query for a TTL costs a write.
+    if (entry->time_us != 0) {
+        state_.is_lease_time_stale =
+            parsed.message->origin() != batcher_.origin() &&
+            std::abs(wall_now_us() - int64_t(entry->time_us)) > kMaxStampAgeUs;
+    }
     if (parsed.message->wants_result()) {
         report_applied(machine_->apply_forwarded_entry(*entry, *parsed.message));
     } else {
@@ -430,8 +443,7 @@ void LedgerReplica::report_applied(std::string_view result) {
 }
 
 void LedgerReplica::report_longest_lease() {
-    (void)assent_longest_lease_set(application_.get(),
-                                   uint64_t(machine_->lease_deadlines().longest_ttl_us() / 1000));
+    (void)assent_longest_lease_set(application_.get(), uint64_t(store().longest_ttl_us() / 1000));
 }
 
 void LedgerReplica::handle_query(uint64_t query, std::string_view) {
@@ -457,7 +469,7 @@ void LedgerReplica::handle_digest(uint64_t index) {
 void LedgerReplica::handle_role(bool is_master, uint64_t epoch) {
     if (is_master) {
         ASSENT_INFO("this node is the master in epoch {}", epoch);
-        machine_->lease_deadlines().extend_after_election(read_lease_clock_us());
+        machine_->start_grace_period();
         state_.master = state_.node;
     } else if (state_.is_master) {
         ASSENT_INFO("this node is no longer the master");
@@ -679,12 +691,14 @@ void LedgerReplica::connect_machine() {
         const std::string name = fmt::format("{} keys changed", changed_keys);
         (void)assent_step_begin(application_.get(), state_.applied, current_step_, name.c_str());
     });
+    machine_->store().set_compaction_listener(on_compaction_);
+    state_.is_lease_time_stale = true;
     machine_->start_lease_deadlines([this] { return read_lease_clock_us(); });
     report_longest_lease();
 }
 
 void LedgerReplica::run_maintenance() {
-    maintenance_.run_due_tasks(*machine_, raw_now_us(), read_lease_clock_us());
+    maintenance_.run_due_tasks(*machine_, raw_now_us());
     if (is_store_valid_ == true && !machine_->is_awaiting_bump() && is_behind_replaced_store())
         maintenance_.raise_revision(replaced_store_.revision() + kGapForLostRevisions);
 }

@@ -13,9 +13,10 @@ Status parse_entry(std::string_view data, pb::Entry& entry) {
     for (const pb::Command& command : entry.commands())
         is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
     if (is_valid && entry.format() == kEntryFormat) return {};
-    const bool lacks_only_format =
-        is_valid && entry.format() == 0 && (entry.origin() != 0 || entry.commands_size() > 0);
-    if (has_obsolete_format(data) || lacks_only_format) {
+    const bool has_earlier_format =
+        is_valid && entry.format() < kEntryFormat &&
+        (entry.format() != 0 || entry.origin() != 0 || entry.commands_size() > 0);
+    if (has_obsolete_format(data) || has_earlier_format) {
         return {Code::invalid_argument,
                 "the write has the format of an earlier assent-etcd, which is no longer supported. "
                 "See OLD DATA in assent-etcd(8)"};

@@ -16,13 +16,15 @@ constexpr int64_t kSamplesPerRetention = 20;
 
 }  // namespace
 
-void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us, int64_t lease_clock_us) {
+void Maintenance::run_due_tasks(StateMachine& machine, int64_t now_us) {
     const bool is_master = replica_.state().is_master;
-    if (is_master && machine.needs_stamp())
+    const bool is_lease_stamp_due = machine.is_lease_stamp_due();
+    if (is_lease_stamp_due) next_stamp_us_ = 0;
+    if (is_master && (is_lease_stamp_due || machine.needs_stamp()))
         propose_stamp(now_us);
     else
         next_stamp_us_ = stamp_delay_us_ = 0;
-    if (is_master) expire_leases(machine, lease_clock_us);
+    if (is_master) expire_leases(machine);
     log_alarm_change(machine.store());
 
     // A new master checks immediately, so that its quota applies to the first writes of clients.
@@ -58,17 +60,13 @@ void Maintenance::log_alarm_change(const Store& store) {
     }
 }
 
-void Maintenance::expire_leases(StateMachine& machine, int64_t lease_clock_us) {
+void Maintenance::expire_leases(StateMachine& machine) {
     const size_t limit = kMaxExpiriesInFlight - expiries_in_flight_;
-    for (const int64_t id : machine.lease_deadlines().take_expired(lease_clock_us, limit)) {
-        const auto found = machine.store().leases().find(id);
-        if (found == machine.store().leases().end()) {
-            machine.lease_deadlines().remove(id);
-            continue;
-        }
+    for (const int64_t id : machine.take_expired_leases(limit)) {
         pb::Command command;
         command.mutable_expire()->set_id(id);
-        command.mutable_expire()->set_renewal_index(found->second.lease.renewal_index());
+        command.mutable_expire()->set_renewal_index(
+            machine.store().leases().at(id).lease.renewal_index());
         ++expiries_in_flight_;
         replica_.write(std::move(command), kMaintenanceTimeoutUs,
                        [this, id](const Status& status, pb::CommandResult&) {

@@ -17,9 +17,8 @@ class Maintenance {
     Maintenance(const ReplicaOptions& options, Replica& replica, DispatchedHandle& stamped_handle)
         : options_(options), replica_(replica), stamped_handle_(stamped_handle) {}
 
-    // Starts the work that is due. Call it regularly on every node, with the monotonic time and
-    // the lease clock.
-    void run_due_tasks(StateMachine& machine, int64_t now_us, int64_t lease_clock_us);
+    // Starts the work that is due. Call it regularly on every node, with the monotonic time.
+    void run_due_tasks(StateMachine& machine, int64_t now_us);
     // Proposes to raise the revision, unless another setting is in flight. Works on every node.
     void raise_revision(int64_t minimum);
 
@@ -30,7 +29,7 @@ class Maintenance {
     };
 
     void log_alarm_change(const Store& store);
-    void expire_leases(StateMachine& machine, int64_t lease_clock_us);
+    void expire_leases(StateMachine& machine);
     void propose_stamp(int64_t now_us);
     void limit_history(StateMachine& machine, int64_t now_us);
     void propose_setting(pb::Command command);

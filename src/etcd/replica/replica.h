@@ -33,6 +33,9 @@ class Replica {
         bool is_forwarding = false;
         // Increases whenever a snapshot replaces the store.
         uint64_t generation = 0;
+        // Whether the last stamped entry may have been applied late, as after a restart.
+        // lease_time_to_live() is then too high until the next write.
+        bool is_lease_time_stale = false;
     };
 
     virtual ~Replica() = default;
@@ -57,6 +60,8 @@ class Replica {
     // Calls `observer` at most once per batch of the loop, after the store or the state has changed
     // and before the transports write. The observer stays registered for the replica's lifetime.
     virtual void observe(std::function<void()> observer) = 0;
+    // Like Store::set_compaction_listener(), but also for the stores of later snapshots.
+    virtual void set_compaction_listener(std::function<void(int64_t)> listener) = 0;
 };
 
 }  // namespace assent::etcd

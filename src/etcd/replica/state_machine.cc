@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/clock.h"
 #include "base/failure.h"
 #include "base/log.h"
 #include "etcd/replica/entries.h"
@@ -24,13 +25,44 @@ int64_t get_affected_lease(const pb::Command& command, const pb::CommandResult& 
 StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t program_version,
                            uint64_t max_work_units)
     : store_(std::move(image)), position_(position), program_version_(program_version),
-      max_work_units_(max_work_units) {}
+      max_work_units_(max_work_units), stamped_at_us_(raw_now_us()) {}
 
 void StateMachine::start_lease_deadlines(LeaseClockFn read_lease_clock) {
     read_lease_clock_ = std::move(read_lease_clock);
+    for (const auto& [id, state] : store_.leases()) lease_deadlines_.set(id, 0);
+}
+
+// This also discards the local deadlines of renewals that were applied late, as in a replay.
+void StateMachine::start_grace_period() {
+    is_grace_unstamped_ = true;
     const int64_t now_us = read_lease_clock_();
     for (const auto& [id, state] : store_.leases())
-        lease_deadlines_.renew(id, state.lease.ttl_s(), now_us);
+        lease_deadlines_.set(id, now_us + get_ttl_us(state.lease) / 2);
+}
+
+std::vector<int64_t> StateMachine::take_expired_leases(size_t limit) {
+    const int64_t now_us = read_lease_clock_();
+    std::vector<int64_t> ids = lease_deadlines_.take_expired(now_us, limit);
+    std::erase_if(ids, [&](int64_t id) {
+        if (!store_.leases().contains(id)) {
+            lease_deadlines_.remove(id);
+            return true;
+        }
+        const int64_t remaining_us = measure_remaining_us(id);
+        if (remaining_us > 0) lease_deadlines_.set(id, now_us + remaining_us);
+        return remaining_us > 0;
+    });
+    return ids;
+}
+
+int64_t StateMachine::measure_remaining_us(int64_t lease) const {
+    return store_.measure_remaining_us(store_.leases().at(lease).lease,
+                                       raw_now_us() - stamped_at_us_);
+}
+
+bool StateMachine::is_lease_stamp_due() const {
+    return !store_.leases().empty() &&
+           (is_grace_unstamped_ || raw_now_us() - stamped_at_us_ >= store_.stamp_interval_us());
 }
 
 void StateMachine::set_cluster(const assent_cluster_id_t& cluster) {
@@ -69,6 +101,11 @@ void StateMachine::enable_version(const assent_entry_t& entry) {
 void StateMachine::apply_stamp(const assent_entry_t& entry) {
     if (entry.version > store_.metadata().version()) enable_version(entry);
     position_.applied = entry.index;
+    if (entry.time_us != 0) {
+        store_.advance_lease_time(entry.epoch, entry.elapsed_us);
+        stamped_at_us_ = raw_now_us();
+        is_grace_unstamped_ = false;
+    }
     if (is_new()) store_.set_cluster(entry.history.high, entry.history.low);
     if (!has_revision_of(entry.history)) start_history(entry);
     if (is_plausible_time(entry.time_us)) store_.set_time(entry.time_us);
@@ -160,7 +197,8 @@ void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {
     if (found == store_.leases().end())
         lease_deadlines_.remove(id);
     else if (found->second.lease.renewal_index() == index)
-        lease_deadlines_.renew(id, found->second.lease.ttl_s(), read_lease_clock_());
+        lease_deadlines_.set(id, read_lease_clock_() +
+                                     store_.measure_remaining_us(found->second.lease));
 }
 
 }  // namespace assent::etcd

@@ -31,11 +31,19 @@ class StateMachine {
     StateMachine(StoreImage image, const Position& position,
                  uint32_t program_version = kStoreVersion, uint64_t max_work_units = kMaxWorkUnits);
 
-    // Gives every lease its full TTL on `read_lease_clock`. Call it before applying an entry.
+    // Sets the clock of the local deadlines. Call it before applying an entry.
     void start_lease_deadlines(LeaseClockFn read_lease_clock);
+    // Ensures that this node, as a new master, ends no lease within half of its TTL.
+    void start_grace_period();
+    // Returns at most `limit` leases that the master should end. See LeaseDeadlines.
+    std::vector<int64_t> take_expired_leases(size_t limit);
+    // Returns the time until the replicated deadline of an existing lease. The result is too high
+    // by the delay with which the last stamped entry was applied.
+    int64_t measure_remaining_us(int64_t lease) const;
+    // Returns whether the master must propose a stamped entry to keep the lease time running.
+    bool is_lease_stamp_due() const;
 
     Store& store() { return store_; }
-    LeaseDeadlines& lease_deadlines() { return lease_deadlines_; }
     const Position& position() const { return position_; }
     bool is_cluster_known() const { return position_.cluster_high || position_.cluster_low; }
     // Records the cluster to which assentd has attached this store.
@@ -83,6 +91,10 @@ class StateMachine {
     bool has_reported_clock_ = false;
     LeaseDeadlines lease_deadlines_;
     LeaseClockFn read_lease_clock_;
+    // The monotonic time at which the last stamped entry was applied or the store was loaded.
+    int64_t stamped_at_us_;
+    // Whether a grace period has started that no stamped entry has replicated yet.
+    bool is_grace_unstamped_ = false;
 };
 
 }  // namespace assent::etcd

@@ -23,7 +23,7 @@ uint64_t hash_record(const Record& record) {
 
 uint64_t hash_lease(const pb::Lease& lease) {
     return hash_numbers(lease.id(), lease.ttl_s(), lease.renewal_index(), lease.holder().node(),
-                        lease.holder().uid());
+                        lease.holder().uid(), lease.deadline_us());
 }
 
 uint64_t hash_metadata(const pb::StoreMetadata& metadata) {
@@ -34,7 +34,8 @@ uint64_t hash_metadata(const pb::StoreMetadata& metadata) {
         lists += hash_numbers(fragment.id(), fragment.data().size());
     return hash_numbers(metadata.revision(), metadata.compact_revision(), metadata.quota_bytes(),
                         metadata.no_space_member(), metadata.version(), metadata.cluster_high(),
-                        metadata.cluster_low(), metadata.time_us(), lists);
+                        metadata.cluster_low(), metadata.time_us(), lists,
+                        metadata.lease_time().now_us());
 }
 
 }  // namespace assent::etcd

@@ -7,6 +7,7 @@ namespace assent::etcd {
 void LeaseTable::put(pb::Lease lease) {
     const auto [entry, is_new] = leases_.try_emplace(lease.id());
     if (!is_new) digest_ -= hash_lease(entry->second.lease);
+    if (is_new) ttls_us_.insert(get_ttl_us(lease));
     digest_ += hash_lease(lease);
     changed_.insert(lease.id());
     entry->second.lease = std::move(lease);
@@ -14,6 +15,7 @@ void LeaseTable::put(pb::Lease lease) {
 
 void LeaseTable::remove(int64_t id) {
     digest_ -= hash_lease(leases_.at(id).lease);
+    ttls_us_.erase(ttls_us_.find(get_ttl_us(leases_.at(id).lease)));
     leases_.erase(id);
     changed_.insert(id);
 }

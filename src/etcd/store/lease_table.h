@@ -14,7 +14,7 @@ inline constexpr uint64_t kLeaseBytes = 256;
 
 class LeaseTable {
   public:
-    // Adds a lease, or replaces it and keeps its keys.
+    // Adds a lease, or replaces it and keeps its keys. The TTL must not change.
     void put(pb::Lease lease);
     // The lease must exist and have no keys.
     void remove(int64_t id);
@@ -29,10 +29,14 @@ class LeaseTable {
     const std::map<int64_t, LeaseState>& leases() const { return leases_; }
     uint64_t size_bytes() const { return leases_.size() * kLeaseBytes; }
     uint64_t digest() const { return digest_; }
+    // These methods return 0 if there are no leases.
+    int64_t shortest_ttl_us() const { return ttls_us_.empty() ? 0 : *ttls_us_.begin(); }
+    int64_t longest_ttl_us() const { return ttls_us_.empty() ? 0 : *ttls_us_.rbegin(); }
 
   private:
     std::map<int64_t, LeaseState> leases_;
     std::set<int64_t> changed_;
+    std::multiset<int64_t> ttls_us_;
     uint64_t digest_ = 0;
 };
 

@@ -13,6 +13,10 @@ namespace assent::etcd {
 namespace {
 
 constexpr int64_t kMinLeaseTtlSeconds = 2;
+// These constants determine the lease time, so they are part of the replicated format.
+constexpr int64_t kStampsPerTtl = 5;
+constexpr int64_t kMaxStampIntervalUs = 30'000'000;
+constexpr int64_t kStampMarginUs = 500'000;
 // The member for which the NOSPACE alarm is reported if no request has named one.
 constexpr uint64_t kUnknownAlarmMember = 1;
 // The limits for the commands whose last fragment has not arrived.
@@ -41,6 +45,11 @@ class RollbackGuard {
 
 }  // namespace
 
+int64_t get_ttl_us(const pb::Lease& lease) {
+    constexpr int64_t kMaxSeconds = 1'000'000'000'000;
+    return std::clamp<int64_t>(lease.ttl_s(), 0, kMaxSeconds) * 1'000'000;
+}
+
 // Applies commands to the data.
 class Store::State {
   public:
@@ -57,8 +66,7 @@ class Store::State {
             case pb::Command::kPut:
             case pb::Command::kDeleteRange:
             case pb::Command::kTxn: return change_keys(command, context, work, result);
-            case pb::Command::kGrant:
-                return grant_lease(command.grant(), command.caller(), context.index, result);
+            case pb::Command::kGrant: return grant_lease(command, context.index, result);
             case pb::Command::kKeepAlive:
                 return renew_lease(command.keep_alive().id(), command.caller(), context.index,
                                    result);
@@ -87,7 +95,10 @@ class Store::State {
         }
     }
 
+    int64_t lease_time_us() const { return data.metadata().lease_time().now_us(); }
+
     StoreData data;
+    std::function<void(int64_t)> on_compaction;
 
   private:
     int64_t revision() const { return data.metadata().revision(); }
@@ -214,6 +225,7 @@ class Store::State {
     Status compact(int64_t target) {
         if (target <= data.metadata().compact_revision()) return kCompacted;
         if (target > revision()) return kFutureRevision;
+        if (on_compaction) on_compaction(target);
         data.compact(target);
         return {};
     }
@@ -226,8 +238,9 @@ class Store::State {
         response.set_ttl(ttl_s);
     }
 
-    Status grant_lease(const pb::LeaseGrantRequest& request, const pb::Caller& caller,
-                       uint64_t index, pb::CommandResult* result) {
+    Status grant_lease(const pb::Command& command, uint64_t index, pb::CommandResult* result) {
+        const pb::LeaseGrantRequest& request = command.grant();
+        const pb::Caller& caller = command.caller();
         if (has_alarm()) return kNoSpace;
         // The proposer picks the ID if the client has not, so 0 is never available.
         if (data.leases().find(request.id()) || request.id() == 0) {
@@ -239,6 +252,9 @@ class Store::State {
         pb::Lease lease;
         lease.set_id(request.id());
         lease.set_ttl_s(std::max(request.ttl(), kMinLeaseTtlSeconds));
+        const uint64_t limit_us = command.remaining_us() ? command.remaining_us() : UINT64_MAX;
+        lease.set_deadline_us(lease_time_us() +
+                              int64_t(std::min<uint64_t>(get_ttl_us(lease), limit_us)));
         lease.set_renewal_index(index);
         lease.mutable_holder()->set_node(caller.node());
         lease.mutable_holder()->set_uid(caller.uid());
@@ -255,6 +271,7 @@ class Store::State {
             return {};
         }
         pb::Lease lease = state->lease;
+        lease.set_deadline_us(lease_time_us() + get_ttl_us(lease));
         lease.set_renewal_index(index);
         if (lease.holder().node() != caller.node() || lease.holder().uid() != caller.uid()) {
             lease.mutable_holder()->set_node(0);
@@ -358,12 +375,13 @@ void Store::set_version(uint32_t version) { state_->data.metadata().set_version(
 
 void Store::set_cluster(uint64_t high, uint64_t low) {
     // After a restore or a forced recovery, a lease may have ended in the lost history. The renewal
-    // index 0 marks a lease that can only expire.
+    // index 0 marks a lease that can only expire. Its holder may also rely on a renewal in the lost
+    // history, so the lease lasts for a whole TTL.
     const uint64_t previous = metadata().cluster_high();
     for (const auto& [id, state] : leases()) {
-        if (!previous || previous == high) break;
         pb::Lease lease = state.lease;
-        lease.set_renewal_index(0);
+        if (previous && previous != high) lease.set_renewal_index(0);
+        lease.set_deadline_us(state_->lease_time_us() + get_ttl_us(lease));
         state_->data.leases().put(std::move(lease));
     }
     state_->data.metadata().set_cluster_high(high);
@@ -374,6 +392,37 @@ void Store::set_time(uint64_t time_us) {
     state_->data.metadata().set_time_us(time_us);
     state_->expire_fragments();
 }
+
+void Store::advance_lease_time(uint64_t epoch, uint64_t elapsed_us) {
+    pb::LeaseTime& time = *state_->data.metadata().mutable_lease_time();
+    const bool is_new_epoch = epoch != time.epoch();
+    const uint64_t gap_us =
+        elapsed_us - (is_new_epoch ? 0 : std::min(elapsed_us, time.elapsed_us()));
+    time.set_now_us(time.now_us() +
+                    int64_t(std::min<uint64_t>(gap_us, stamp_interval_us() + kStampMarginUs)));
+    time.set_epoch(epoch);
+    time.set_elapsed_us(elapsed_us);
+    if (!is_new_epoch) return;
+    for (const auto& [id, state] : leases()) {
+        const int64_t grace_end_us = time.now_us() + get_ttl_us(state.lease) / 2;
+        if (state.lease.deadline_us() >= grace_end_us) continue;
+        pb::Lease lease = state.lease;
+        lease.set_deadline_us(grace_end_us);
+        state_->data.leases().put(std::move(lease));
+    }
+}
+
+int64_t Store::measure_remaining_us(const pb::Lease& lease, int64_t since_stamp_us) const {
+    const int64_t now_us =
+        state_->lease_time_us() + std::min(since_stamp_us, stamp_interval_us() + kStampMarginUs);
+    return std::clamp(lease.deadline_us(), now_us, now_us + get_ttl_us(lease)) - now_us;
+}
+
+int64_t Store::stamp_interval_us() const {
+    return std::min(state_->data.leases().shortest_ttl_us() / kStampsPerTtl, kMaxStampIntervalUs);
+}
+
+int64_t Store::longest_ttl_us() const { return state_->data.leases().longest_ttl_us(); }
 
 bool Store::collect_garbage(size_t max_records) {
     return state_->data.collect_garbage(max_records);
@@ -449,6 +498,10 @@ StoreImage FrozenStore::make_image() const {
 
 void Store::set_progress_listener(std::function<void(size_t)> listener) {
     state_->data.set_progress_listener(std::move(listener));
+}
+
+void Store::set_compaction_listener(std::function<void(int64_t)> listener) {
+    state_->on_compaction = std::move(listener);
 }
 
 bool Store::has_removable_records() const { return state_->data.has_removable_records(); }

@@ -35,6 +35,9 @@ struct Event {
     RecordPtr previous;
 };
 
+// Returns the TTL of a lease, limited so that adding it to a time cannot overflow.
+int64_t get_ttl_us(const pb::Lease& lease);
+
 struct LeaseState {
     pb::Lease lease;
     std::set<std::string> keys;
@@ -120,6 +123,9 @@ class Store {
     void set_version(uint32_t version);
     void set_cluster(uint64_t high, uint64_t low);
     void set_time(uint64_t time_us);
+    // Advances the lease time to an entry with this stamp. The first entry of an epoch extends each
+    // lease to at least half of its TTL, because clients need time to find the new master.
+    void advance_lease_time(uint64_t epoch, uint64_t elapsed_us);
 
     // Frees at most `max_records` records that compactions have made obsolete, and returns whether
     // more remain. No other method's result depends on this progress, except for take_changes().
@@ -129,6 +135,8 @@ class Store {
 
     // `listener` regularly receives the number of keys that a large command has changed so far.
     void set_progress_listener(std::function<void(size_t)> listener);
+    // `listener` receives the revision of a valid compaction before any event is discarded.
+    void set_compaction_listener(std::function<void(int64_t)> listener);
 
     const pb::StoreMetadata& metadata() const;
     int64_t revision() const { return metadata().revision(); }
@@ -148,6 +156,12 @@ class Store {
     StoreView make_view() const;
     const Values& values() const;
     const std::map<int64_t, LeaseState>& leases() const;
+    // Returns the time that a lease has left `since_stamp_us` after the last stamped entry, or 0.
+    int64_t measure_remaining_us(const pb::Lease& lease, int64_t since_stamp_us = 0) const;
+    // Returns how often the master must stamp an entry while leases exist. A longer gap is an
+    // outage, which does not count against them.
+    int64_t stamp_interval_us() const;
+    int64_t longest_ttl_us() const;
 
     // The pointer changes whenever the users or roles do.
     const std::shared_ptr<const AuthTable>& auth() const;

@@ -24,6 +24,8 @@ StoreData::StoreData(StoreImage image)
     require_of_image(metadata_.revision() >= 1 && metadata_.compact_revision() >= 0 &&
                          metadata_.compact_revision() <= metadata_.revision(),
                      "its revisions are invalid");
+    require_of_image(uint64_t(metadata_.lease_time().now_us()) < uint64_t{1} << 62,
+                     "its lease time is invalid");
     if (metadata_.quota_bytes() == 0) metadata_.set_quota_bytes(kDefaultQuotaBytes);
     for (pb::Lease& lease : image.leases) {
         require_of_image(lease.id() != 0 && !leases_.find(lease.id()),

@@ -61,6 +61,9 @@ class QueuedReplica : public Replica {
         requests_.push_back([this, done] { done(read_status); });
     }
     int64_t lease_time_to_live(int64_t) const override { return 1; }
+    void set_compaction_listener(std::function<void(int64_t)> listener) override {
+        store_.set_compaction_listener(std::move(listener));
+    }
     void observe(std::function<void()> observer) override { observers_.push_back(observer); }
 
     // Applies a command that another node has proposed.

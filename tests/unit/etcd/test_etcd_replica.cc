@@ -33,43 +33,16 @@ pb::Command make_put(size_t value_bytes = 1) {
     return command;
 }
 
-TEST(LeaseDeadlines, LeaseExpiresOneTtlAfterItsLastRenewal) {
-    LeaseDeadlines deadlines;
-    deadlines.renew(1, 10, 0);
-    deadlines.renew(1, 10, 4 * kSecondUs);
-    EXPECT_EQ(deadlines.time_to_live_s(1, 5 * kSecondUs), 9);
-    EXPECT_EQ(deadlines.take_expired(14 * kSecondUs - 1, kNoLimit), Ids{});
-    EXPECT_EQ(deadlines.take_expired(14 * kSecondUs, kNoLimit), Ids{1});
-    EXPECT_EQ(deadlines.time_to_live_s(1, 20 * kSecondUs), 0);
-}
-
 TEST(LeaseDeadlines, ExpiryIsRetriedUntilTheLeaseIsRemoved) {
     LeaseDeadlines deadlines;
-    deadlines.renew(1, 3, 0);
-    deadlines.renew(2, 2, 0);
+    deadlines.set(1, 3);
+    deadlines.set(2, 2);
     const int64_t now_us = 5 * kSecondUs;
     EXPECT_EQ(deadlines.take_expired(now_us, 1), Ids{2});
     EXPECT_EQ(deadlines.take_expired(now_us, kNoLimit), Ids{1});
     EXPECT_EQ(deadlines.take_expired(now_us, kNoLimit), Ids{});
     deadlines.remove(2);
     EXPECT_EQ(deadlines.take_expired(now_us + LeaseDeadlines::kRetryUs, kNoLimit), Ids{1});
-}
-
-TEST(LeaseDeadlines, NewMasterLeavesHalfOfTheTtl) {
-    LeaseDeadlines deadlines;
-    deadlines.renew(1, 10, 0);
-    deadlines.renew(2, 10, 19 * kSecondUs);
-    deadlines.extend_after_election(20 * kSecondUs);
-    EXPECT_EQ(deadlines.time_to_live_s(1, 20 * kSecondUs), 5);
-    EXPECT_EQ(deadlines.time_to_live_s(2, 20 * kSecondUs), 9);
-    EXPECT_EQ(deadlines.take_expired(25 * kSecondUs - 1, kNoLimit), Ids{});
-    EXPECT_EQ(deadlines.take_expired(25 * kSecondUs, kNoLimit), Ids{1});
-}
-
-TEST(LeaseDeadlines, HugeTtlDoesNotOverflow) {
-    LeaseDeadlines deadlines;
-    deadlines.renew(1, INT64_MAX, kSecondUs);
-    EXPECT_EQ(deadlines.take_expired(1000 * kSecondUs, kNoLimit), Ids{});
 }
 
 struct ReadBarrierTest : testing::Test {
@@ -320,14 +293,91 @@ TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {
     EXPECT_EQ(machine.store().revision(), 3);
 }
 
-TEST(StateMachine, ForwardedGrantStartsTheDeadlineOfItsLease) {
-    StateMachine machine(Store().make_image(), {0, 1, 2});
-    machine.start_lease_deadlines([] { return 0; });
-    pb::Command command;
-    command.mutable_grant()->set_id(7);
-    pb::CommandResult result;
-    ASSERT_EQ(apply_forwarded(machine, command, result), Status{});
-    EXPECT_EQ(machine.lease_deadlines().take_expired(INT64_MAX / 2, kNoLimit), Ids{7});
+// Lease 7 has a TTL of 100 seconds, so the master stamps an entry every 20 seconds.
+struct LeaseTime : testing::Test {
+    void SetUp() override {
+        load(Store().make_image());
+        grant.mutable_grant()->set_id(7);
+        grant.mutable_grant()->set_ttl(100);
+        renewal.mutable_keep_alive()->set_id(7);
+    }
+    void load(StoreImage image) {
+        machine.emplace(std::move(image), Position{0, 1, 2});
+        machine->start_lease_deadlines([this] { return local_s * kSecondUs; });
+    }
+    void stamp(uint64_t epoch, int64_t elapsed_s, const pb::Command* command = nullptr) {
+        assent_entry_t entry = make_next_entry(*machine);
+        entry.time_us = kStartUs;
+        entry.epoch = epoch;
+        entry.elapsed_us = elapsed_s * kSecondUs;
+        pb::Entry parsed;
+        if (!command) return machine->apply_entry(entry, parsed, {});
+        *parsed.add_commands() = *command;
+        machine->apply_forwarded_entry(entry, parsed);
+    }
+    int64_t get_remaining_s() {
+        const Store& store = machine->store();
+        return store.measure_remaining_us(store.leases().at(7).lease) / kSecondUs;
+    }
+
+    std::optional<StateMachine> machine;
+    int64_t local_s = 0;
+    pb::Command grant, renewal;
+};
+
+TEST_F(LeaseTime, LoadingAStoreRenewsNothing) {
+    stamp(1, 5, &grant);
+    stamp(1, 25);
+    load(machine->store().make_image());
+    stamp(1, 30);
+    EXPECT_EQ(get_remaining_s(), 75);
+    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{});
+}
+
+TEST_F(LeaseTime, OutageCountsAsOneStampInterval) {
+    stamp(1, 0, &grant);
+    stamp(1, 1000);
+    EXPECT_EQ(get_remaining_s(), 79);
+    stamp(2, 1000);
+    EXPECT_EQ(get_remaining_s(), 59);
+    stamp(3, 20);
+    EXPECT_EQ(get_remaining_s(), 50);
+}
+
+TEST_F(LeaseTime, ShorterFirstDeadlineDoesNotAffectRenewals) {
+    grant.set_remaining_us(8 * kSecondUs);
+    stamp(1, 0, &grant);
+    EXPECT_EQ(get_remaining_s(), 8);
+    stamp(1, 1, &renewal);
+    EXPECT_EQ(get_remaining_s(), 100);
+}
+
+TEST_F(LeaseTime, SlowConfirmationDoesNotShortenALease) {
+    stamp(1, 0, &grant);
+    for (int64_t second = 20; second <= 100; second += 20) stamp(1, second);
+    local_s = 99;
+    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{});
+    local_s = 100;
+    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{7});
+}
+
+TEST_F(LeaseTime, NewMasterDoesNotCountFromAReplayedRenewal) {
+    stamp(1, 0, &grant);
+    for (int64_t second = 20; second <= 100; second += 20) stamp(1, second);
+    machine->start_grace_period();
+    EXPECT_TRUE(machine->is_lease_stamp_due());
+    local_s = 49;
+    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{});
+    local_s = 50;
+    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{7});
+}
+
+TEST_F(LeaseTime, NewHistoryAllowsForALostRenewal) {
+    stamp(1, 0, &grant);
+    stamp(1, 20);
+    machine->set_cluster({3, 4});
+    stamp(1, 1);
+    EXPECT_EQ(get_remaining_s(), 100);
 }
 
 TEST(StateMachine, ForwardedRequestWithAnOversizedResultChangesNothing) {

@@ -86,6 +86,9 @@ class WatchedReplica : public Replica {
         done(current.master ? Status{} : kTimedOut);
     }
     int64_t lease_time_to_live(int64_t) const override { return 0; }
+    void set_compaction_listener(std::function<void(int64_t)> listener) override {
+        data->set_compaction_listener(std::move(listener));
+    }
     void observe(std::function<void()> observer) override { notify = std::move(observer); }
 
     std::unique_ptr<Store> data = std::make_unique<Store>();
