@@ -64,6 +64,8 @@ constexpr Setting kSettings[] = {
     {"assent-etcd.tls_certificate", certificate_file, kHost, kRestart},
     {"assent-etcd.tls_key", key_file, kHost, kRestart},
     {"assent-etcd.tls_client_ca", certificate_file, kHost, kRestart},
+    {"assent-etcd.tls_min_version", choice, kHost, kRestart, "1.2", 0, 0, "1.2,1.3"},
+    {"assent-etcd.tls_max_version", choice, kHost, kRestart, "1.3", 0, 0, "1.2,1.3"},
     {"assent-etcd.tls_urls", words, kHost, kRestart},
     {"assent-etcd.other_daemons", words, kHost, kRestart},
     {"assent-etcd.other_daemons_key", key_file, kHost, kRestart},

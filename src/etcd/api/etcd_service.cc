@@ -152,6 +152,10 @@ void ReplicaService::start_call(const CallPtr& call, std::string_view request) {
         return;
     }
     switch (call->method()) {
+        // RabbitMQ checks for a leader before it authenticates, and never sends a token with Status.
+        case Method::status:
+            if (!access_.auth().is_enabled() || !call->token().empty()) break;
+            [[fallthrough]];
         // Patroni lists the members before it authenticates.
         case Method::member_list:
             if (access_.admit(*call, access_.check_connection(call->peer())))

@@ -12,6 +12,7 @@ namespace {
 
 constexpr size_t kMaxPendingMaintenanceCalls = 16'384;
 constexpr int64_t kMoveTimeoutUs = 7'000'000;
+constexpr int64_t kPublicSizeStepBytes = 1 << 20;
 
 // Returns the URL with which the client has reached this node, or an empty string if the client has
 // not sent a plain host and port.
@@ -84,7 +85,11 @@ void MaintenanceService::answer_status(Call& call) {
     pb::StatusResponse response;
     response.set_version(kEtcdVersion);
     // Some clients take a size of 0 as a sign of a broken member.
-    response.set_dbsize(std::max<int64_t>(int64_t(store.size_bytes()), 1));
+    int64_t size = std::max<int64_t>(int64_t(store.size_bytes()), 1);
+    // The exact size would reveal the length of each new value to a client without credentials.
+    if (pb::Caller caller; !runner_.access().identify(call.peer(), call.token(), caller).is_ok())
+        size = (size / kPublicSizeStepBytes + 1) * kPublicSizeStepBytes;
+    response.set_dbsize(size);
     response.set_dbsizeinuse(response.dbsize());
     response.set_leader(node_.cluster().master);
     response.set_raftterm(kRaftTerm);

@@ -1,5 +1,7 @@
 #include "etcd/http/exchange.h"
 
+#include <strings.h>
+
 #include "base/clock.h"
 #include "base/log.h"
 #include "etcd/http/gzip.h"
@@ -22,6 +24,14 @@ constexpr size_t kOutputBytesCeiling = 256 << 20;
 constexpr size_t kMaxInlineJsonBytes = 64 << 10;
 constexpr size_t kMaxPendingConversions = 8192;
 
+// Returns the token in the value of an Authorization header, whose scheme is optional.
+std::string_view strip_bearer_scheme(std::string_view value) {
+    constexpr std::string_view kScheme = "bearer ";
+    const bool has_scheme = value.size() > kScheme.size() &&
+                            strncasecmp(value.data(), kScheme.data(), kScheme.size()) == 0;
+    return has_scheme ? value.substr(kScheme.size()) : value;
+}
+
 }  // namespace
 
 void RequestHead::add_header(std::string_view name, std::string_view value) {
@@ -35,8 +45,10 @@ void RequestHead::add_header(std::string_view name, std::string_view value) {
     } else if (name == "content-type") {
         is_grpc = value == "application/grpc" || value.starts_with("application/grpc+proto") ||
                   value.starts_with("application/grpc;");
-    } else if (name == "token" || (name == "authorization" && token.empty())) {
+    } else if (name == "token" || name == "grpc-metadata-token") {
         token = value;
+    } else if (name == "authorization" && token.empty()) {
+        token = strip_bearer_scheme(value);
     } else if (name == "hasleader" || name == "grpc-metadata-hasleader") {
         requires_leader = value == "true";
     } else if (name == "grpc-encoding") {
@@ -65,7 +77,9 @@ Status Exchange::select_route() {
     if (peer_->is_monitor)
         return {Code::permission_denied,
                 "assent-etcd: this address serves only metrics and health"};
-    if (!head_.is_post) return {Code::unimplemented, "assent-etcd: calls must use the method POST"};
+    if (!head_.is_post)
+        return {Code::unimplemented,
+                "assent-etcd: calls must use the method POST; WebSocket is not supported"};
     route_ = head_.is_grpc ? find_grpc_route(path) : find_json_route(path);
     return route_ ? Status{} : explain_missing_route(path);
 }

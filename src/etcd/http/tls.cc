@@ -51,10 +51,11 @@ TlsCredentials::TlsCredentials(const TlsFiles& files, TlsPem pem) : pem_(std::mo
     gnutls_certificate_credentials_t certificates = nullptr;
     require_tls_success(gnutls_certificate_allocate_credentials(&certificates), "set up TLS");
     certificates_.reset(certificates, gnutls_certificate_free_credentials);
+    std::string allowed = "NORMAL:-VERS-ALL";
+    if (files.allows_tls_1_3) allowed += ":+VERS-TLS1.3";
+    if (files.allows_tls_1_2) allowed += ":+VERS-TLS1.2";
     gnutls_priority_t priorities = nullptr;
-    require_tls_success(gnutls_priority_init(&priorities,
-                                             "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2", nullptr),
-                        "set up TLS");
+    require_tls_success(gnutls_priority_init(&priorities, allowed.c_str(), nullptr), "set up TLS");
     priorities_.reset(priorities, gnutls_priority_deinit);
 
     const gnutls_datum_t certificate = as_datum(pem_.certificate);

@@ -51,7 +51,9 @@ Config convert_settings(const Section& section) {
                                      {"other_daemons_key", &config.other_daemons_key},
                                      {"tls_certificate", &config.tls_certificate},
                                      {"tls_key", &config.tls_key},
-                                     {"tls_client_ca", &config.tls_client_ca}})
+                                     {"tls_client_ca", &config.tls_client_ca},
+                                     {"tls_min_version", &config.tls_min_version},
+                                     {"tls_max_version", &config.tls_max_version}})
         *field = values.text(key);
     for (const auto& [key, field] : {std::pair("other_daemons", &config.other_daemons),
                                      {"leader_keys", &config.leader_keys},
@@ -108,6 +110,8 @@ Config check_settings(const Section& section, const std::string& source) {
     require(config.tls_client_names.empty() || config.tls_listen.empty() ||
                 !config.tls_client_ca.empty(),
             "tls_client_names needs tls_client_ca");
+    require(config.tls_min_version <= config.tls_max_version,
+            "tls_min_version must not be higher than tls_max_version");
     require(!config.listen.empty() || !config.tls_listen.empty(),
             "neither listen nor tls_listen has an address");
     require(config.other_daemons.empty() || ::access(config.other_daemons_key.c_str(), F_OK) == 0,

@@ -30,7 +30,7 @@ struct FenceConfig {
 // Each field without a comment corresponds to the key with the same name.
 struct Config {
     std::string group, socket, directory, other_daemons_key;
-    std::string tls_certificate, tls_key, tls_client_ca;
+    std::string tls_certificate, tls_key, tls_client_ca, tls_min_version, tls_max_version;
     std::vector<std::string> other_daemons, leader_keys, local_users, tls_client_names, tls_urls;
     std::vector<Endpoint> listen, tls_listen, metrics_listen;
     std::vector<Network> trusted_networks;

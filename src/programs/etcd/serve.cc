@@ -50,6 +50,8 @@ TlsFiles select_tls_files(const Config& config) {
     files.certificate = config.tls_certificate;
     files.key = config.tls_key;
     files.client_ca = config.tls_client_ca;
+    files.allows_tls_1_2 = config.tls_min_version == "1.2";
+    files.allows_tls_1_3 = config.tls_max_version == "1.3";
     check_tls_files(files);
     return files;
 }

@@ -4,7 +4,7 @@ import json
 import os
 import ssl
 import subprocess
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -15,6 +15,7 @@ from assentcluster.process import Process
 
 MIB = 1 << 20
 RESOURCE_EXHAUSTED = 8
+RABBITMQ = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 ETCD3 = """
 import etcd3
 client = etcd3.client()
@@ -59,7 +60,7 @@ def running_etcdctl(host, name, *arguments):
 
 
 def wait_output(process, expected):
-    wait_for(lambda: expected in logged(process), 30, f"etcdctl to print {expected!r}")
+    wait_for(lambda: expected in logged(process), 30, f"{process.name} to print {expected!r}")
 
 
 def check_etcdctl_keys(host):
@@ -288,3 +289,68 @@ def test_remote_clients_authenticate_and_fail_over():
         check_certificates(pair)
         check_password(pair)
         check_clients_leave_node_without_daemon(pair)
+
+
+@pytest.mark.time_limit(120)
+def test_settings_restrict_tls_versions():
+    limits = {1: "tls_min_version: 1.3", 2: "tls_max_version: 1.2"}
+    with Pair(lambda host: configure_tls(host) + limits[host.node]) as pair:
+
+        def get_version_page(host, version):
+            context = ssl.create_default_context(cafile=f"{pair.cluster.directory}/ca.crt")
+            context.minimum_version = context.maximum_version = version
+            return Client(host, 2380, host.address, tls=context).get_page("/version")
+
+        old, new = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
+        for node, allowed, refused in ((1, new, old), (2, old, new)):
+            assert get_version_page(pair.cluster[node], allowed)[0] == 200
+            with pytest.raises(ssl.SSLError):
+                get_version_page(pair.cluster[node], refused)
+
+
+def make_rabbitmq(host):
+    """Returns the process of a broker that finds its peers through the local assent-etcd."""
+    settings = {
+        "peer_discovery_backend": "etcd",
+        "etcd.endpoints.1": "127.0.0.1:2379",
+        "etcd.username": "rabbit",
+        "etcd.password": "secret",
+    }
+    with open(f"{host.directory}/lib/rabbitmq.conf", "w", encoding="ascii") as file:
+        file.writelines(f"cluster_formation.{key} = {value}\n" for key, value in settings.items())
+    command = [
+        # The PID namespace ensures that Erlang's helper processes exit with the broker.
+        *("unshare", "--pid", "--kill-child", "env", "HOME=/var/lib"),
+        f"RABBITMQ_NODENAME=rabbit@{host.address}",
+        "RABBITMQ_USE_LONGNAME=true",
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-setcookie test",
+        "RABBITMQ_CONFIG_FILE=/var/lib/rabbitmq.conf",
+        "RABBITMQ_ENABLED_PLUGINS_FILE=/var/lib/plugins",
+        "RABBITMQ_ENABLED_PLUGINS=rabbitmq_peer_discovery_etcd",
+        "RABBITMQ_LOGS=-",
+        RABBITMQ,
+    ]
+    return Process("RabbitMQ", host.namespaces, command, f"{host.directory}/log/rabbitmq.log")
+
+
+@pytest.mark.manual
+@pytest.mark.time_limit(400)
+def test_rabbitmq_with_password_forms_a_cluster():
+    if not os.path.exists(RABBITMQ):
+        pytest.skip("the package rabbitmq-server is not installed")
+    with Pair() as pair, ExitStack() as stack:
+        client = Client(pair.cluster[1])
+        client.add_user("rabbit", "secret", "/rabbitmq/")
+        client.enable_auth()
+        for host in pair.cluster:
+            broker = make_rabbitmq(host)
+            broker.start()
+            stack.callback(broker.kill)
+            wait_for(
+                lambda broker=broker: not broker.alive or "startup complete" in logged(broker),
+                150,
+                "RabbitMQ to start",
+                0.5,
+            )
+            assert broker.alive, "".join(broker.log_tail())
+        wait_output(broker, f"rabbit on node 'rabbit@{pair.cluster[1].address}' up")

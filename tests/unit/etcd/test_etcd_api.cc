@@ -291,7 +291,7 @@ TEST_F(EtcdApi, DoesNotReplicateUnknownFields) {
 TEST_F(EtcdApi, AdmitsOnlyConfiguredClientsWhileAuthenticationIsDisabled) {
     const auto is_admitted = [this](Peer client) {
         peer = std::move(client);
-        return call(Method::status, pb::Empty())->status->is_ok();
+        return call(Method::alarm, pb::AlarmRequest())->status->is_ok();
     };
     EXPECT_TRUE(is_admitted(make_local_peer()) && is_admitted(make_tls_peer("apiserver")));
     EXPECT_TRUE(is_admitted({"198.51.100.7", {}, false, {}}));
@@ -305,6 +305,19 @@ TEST_F(EtcdApi, AdmitsOnlyConfiguredClientsWhileAuthenticationIsDisabled) {
     enable_auth();
     EXPECT_FALSE(is_admitted(make_local_peer()) || is_admitted(make_tls_peer("apiserver")));
     EXPECT_TRUE(is_admitted(make_tls_peer("reader")));
+}
+
+TEST_F(EtcdApi, StatusBeforeLoginReportsOnlyAnApproximateSize) {
+    const auto get_status = [this](Peer client) {
+        peer = std::move(client);
+        return call(Method::status, pb::Empty());
+    };
+    EXPECT_EQ(get_status(make_tls_peer({}))->status->code, Code::permission_denied);
+    enable_auth();
+    for (const Peer& client : {make_tls_peer({}), make_tls_peer("other"), make_local_peer()})
+        EXPECT_EQ(get_status(client)->get<pb::StatusResponse>().dbsize(), 1 << 20);
+    EXPECT_LT(get_status(make_tls_peer("reader"))->get<pb::StatusResponse>().dbsize(), 1 << 20);
+    EXPECT_EQ(get_status({"192.0.2.7", {}, false, {}})->status->code, Code::permission_denied);
 }
 
 TEST_F(EtcdApi, TokenNeedsThePasswordAndEndsWithIt) {

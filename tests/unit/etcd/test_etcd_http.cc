@@ -404,6 +404,21 @@ TEST_F(EtcdHttp, JsonAcceptsTheDialectOfEtcd) {
     EXPECT_CONTAINS(client.ask(post("/v3alpha/kv/range", "")), R"({"kvs":[{}]})");
 }
 
+TEST_F(EtcdHttp, TokenIsAcceptedInEveryHeaderThatEtcdReads) {
+    run_on_loop([&] { service_.trusts_everybody = false; });
+    const auto ask = [&](const char* headers) {
+        return Client(plain_).ask(post("/v3/kv/range", std::string(5000, ' '), headers));
+    };
+    for (const char* headers :
+         {"Grpc-Metadata-Token: secret\r\n", "Authorization: Bearer secret\r\n",
+          "Authorization: bearer secret\r\n",
+          "Authorization: Basic proxy\r\nGrpc-Metadata-Token: secret\r\n",
+          "Grpc-Metadata-Token: secret\r\nAuthorization: Basic proxy\r\n"})
+        EXPECT_CONTAINS(ask(headers), "200 OK") << headers;
+    for (const char* headers : {"Authorization: Bearer\r\n", "Authorization: Digest secret\r\n"})
+        EXPECT_CONTAINS(ask(headers), "403 Forbidden") << headers;
+}
+
 TEST_F(EtcdHttp, JsonErrorsKeepTheConnection) {
     Client client(plain_);
     for (const char* body : {"{", "[]", "null", R"({"key":"!"})", R"({"limit":"x"})",

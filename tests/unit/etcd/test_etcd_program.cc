@@ -96,6 +96,8 @@ TEST(EtcdConfig, ErrorsNameTheProblem) {
         {"trusted_networks: 192.0.2.0/33", "a network"},
         {"max_request_bytes: 1G", "from 1024 to 33554432"},
         {"tls_listen: 0.0.0.0:1\ntls_client_names: *", "needs tls_client_ca"},
+        {"tls_min_version: 1.1", "1.2"},
+        {"tls_min_version: 1.3\ntls_max_version: 1.2", "higher than tls_max_version"},
         {"timeout_ms: 5s", "from 1 to 65535"},
         {"quota_bytes: 9999999999999G", "a number from 1"},
         {"other_daemons: 192.0.2.1:5408", "other_daemons_key"},
