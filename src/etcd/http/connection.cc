@@ -14,8 +14,7 @@ namespace assent::etcd {
 namespace {
 
 constexpr size_t kMaxTrustedConnections = 8192;
-constexpr size_t kMaxStrangers = 400;
-constexpr size_t kMaxStrangersPerOrigin = 100;
+constexpr size_t kMaxStrangers = 2048;
 
 constexpr size_t kMaxRequestBytesPerConnection = 256 << 20;
 constexpr size_t kMaxRequestBytesPerServer = 512 << 20;
@@ -83,32 +82,32 @@ Connection::~Connection() {
     if (is_trusted_) {
         --context_.trusted_count;
     } else {
-        context_.strangers.remove(this);
+        remove_stranger();
     }
     context_.loop.del_fd(socket_.get());
 }
 
+// One origin may use all places, because it can be a proxy, but it is the first to lose them.
 void Connection::admit_stranger() {
-    auto& strangers = context_.strangers;
-    const auto has_same_origin = [this](const Connection* other) {
-        return other->origin_ == origin_;
+    context_.strangers[origin_].push_back(this);
+    if (++context_.stranger_count <= kMaxStrangers) return;
+    const auto rank = [](const auto& origin) {
+        return std::pair(origin.second.size(), -origin.second.front()->active_at_us_);
     };
-    auto evicted = strangers.end();
-    if (static_cast<size_t>(std::count_if(strangers.begin(), strangers.end(), has_same_origin)) >=
-        kMaxStrangersPerOrigin) {
-        evicted = std::find_if(strangers.begin(), strangers.end(), has_same_origin);
-    } else if (strangers.size() >= kMaxStrangers) {
-        evicted = strangers.begin();
+    Connection& evicted = *std::ranges::max_element(context_.strangers, {}, rank)->second.front();
+    if (context_.eviction_log.allows(context_.now_us)) {
+        ASSENT_WARNING("too many connections without credentials; closed the oldest of {}",
+                       evicted.origin_);
     }
-    if (evicted != strangers.end()) {
-        if (context_.eviction_log.allows(context_.now_us)) {
-            ASSENT_WARNING("too many connections without credentials; closed the oldest of {}",
-                           (*evicted)->origin_);
-        }
-        (*evicted)->close();
-        strangers.erase(evicted);
-    }
-    strangers.push_back(this);
+    evicted.close();
+    evicted.remove_stranger();
+}
+
+void Connection::remove_stranger() {
+    const auto found = context_.strangers.find(origin_);
+    if (found == context_.strangers.end()) return;
+    context_.stranger_count -= found->second.remove(this);
+    if (found->second.empty()) context_.strangers.erase(found);
 }
 
 Status Connection::try_to_trust(std::string_view token) {
@@ -120,7 +119,7 @@ Status Connection::try_to_trust(std::string_view token) {
     }
     is_trusted_ = true;
     ++context_.trusted_count;
-    context_.strangers.remove(this);
+    remove_stranger();
     if (protocol_) protocol_->on_trusted();
     return {};
 }

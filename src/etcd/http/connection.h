@@ -4,6 +4,7 @@
 #pragma once
 
 #include <list>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -58,8 +59,9 @@ struct ServerContext {
     // The bytes of requests that have been received but not passed to the service.
     size_t request_bytes = 0;
     size_t trusted_count = 0;
-    // The connections that have not presented valid credentials, oldest first.
-    std::list<Connection*> strangers;
+    // The connections that have not presented valid credentials, by origin and oldest first.
+    std::map<std::string, std::list<Connection*>> strangers;
+    size_t stranger_count = 0;
     // The connections that must be flushed at the end of the batch, each at most once.
     std::vector<Connection*> unflushed;
     LogThrottle eviction_log;
@@ -143,6 +145,7 @@ class Connection {
     enum class State { open, draining, lingering, closed };
 
     void admit_stranger();
+    void remove_stranger();
     void handle_events(uint32_t events);
     void read_socket();
     void receive_ciphertext(std::string_view data);

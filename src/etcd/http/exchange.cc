@@ -307,6 +307,11 @@ void Exchange::send(std::string response) {
         return connection_->close();
     }
     context_.options.statistics->sent_bytes += response.size();
+    // A client that has logged in must not be evicted before its next request.
+    if (method() == Method::authenticate) {
+        pb::AuthenticateResponse login;
+        if (login.ParseFromString(response)) connection_->try_to_trust(login.token());
+    }
     if (head_.is_grpc) {
         if (!range_joiner_) write_grpc_prefix(response.size());
         write_part(response);

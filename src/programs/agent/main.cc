@@ -7,6 +7,7 @@
 #include <csignal>
 #include <future>
 #include <list>
+#include <map>
 
 #include "admin/connection.h"
 #include "admin/inspection.h"
@@ -194,26 +195,65 @@ void publish_inspection(const std::string& error) {
     }
 }
 
-[[noreturn]] void serve() {
-    constexpr size_t kMaxSessions = 64;
-    constexpr long kMaxSessionsPerAddress = 8;
-    Applier applier;
-    std::list<std::pair<std::string, std::future<void>>> sessions;
-    const auto accept = [&](Fd socket, const net::Address& from) {
-        sessions.remove_if([](const auto& session) {
+// Serves each connection on its own thread. A burst waits for its turn instead of being dropped.
+class SessionPool {
+  public:
+    SessionPool(Loop& loop, Applier& applier) : loop_(loop), applier_(applier) {}
+
+    void add(Fd socket, const net::Address& from) {
+        waiting_.push_back({std::move(socket), from, from.ip(), raw_now_us() + kMaxWaitUs});
+        start_sessions();
+        if (waiting_.size() > kMaxWaiting) waiting_.pop_back();
+    }
+
+  private:
+    static constexpr size_t kMaxSessions = 64;
+    static constexpr size_t kMaxSessionsPerAddress = 8;
+    static constexpr size_t kMaxWaiting = 256;
+    static constexpr int64_t kMaxWaitUs = 30'000'000;
+    static constexpr int64_t kPollIntervalUs = 10'000;
+
+    struct Waiting {
+        Fd socket;
+        net::Address from;
+        std::string ip;
+        int64_t deadline_us;
+    };
+
+    void start_sessions() {
+        std::erase_if(sessions_, [](const auto& session) {
             return session.second.wait_for(Seconds(0)) == std::future_status::ready;
         });
-        const auto is_same_host = [&from](const auto& session) {
-            return session.first == from.ip();
-        };
-        if (sessions.size() < kMaxSessions &&
-            std::ranges::count_if(sessions, is_same_host) < kMaxSessionsPerAddress)
-            sessions.emplace_back(from.ip(),
-                                  std::async(std::launch::async, serve_connection,
-                                             std::move(socket), from, std::ref(applier)));
-    };
+        for (Waiting& next : waiting_) {
+            if (sessions_.size() >= kMaxSessions ||
+                sessions_.count(next.ip) >= kMaxSessionsPerAddress)
+                continue;
+            sessions_.emplace(next.ip,
+                              std::async(std::launch::async, serve_connection,
+                                         std::move(next.socket), next.from, std::ref(applier_)));
+        }
+        waiting_.remove_if([now_us = raw_now_us()](const Waiting& one) {
+            return !one.socket || one.deadline_us < now_us;
+        });
+        loop_.cancel(std::exchange(timer_, 0));
+        if (!waiting_.empty())
+            timer_ = loop_.timer_once(kPollIntervalUs, [this] { start_sessions(); });
+    }
+
+    Loop& loop_;
+    Applier& applier_;
+    std::list<Waiting> waiting_;
+    // The running sessions by IP address.
+    std::multimap<std::string, std::future<void>> sessions_;
+    Loop::TimerId timer_ = 0;
+};
+
+[[noreturn]] void serve() {
+    Applier applier;
     Loop loop;
-    const net::Listener listener(loop, *net::Address::parse("", kAgentPort), accept);
+    SessionPool sessions(loop, applier);
+    const net::Listener listener(loop, *net::Address::parse("", kAgentPort),
+                                 std::bind_front(&SessionPool::add, &sessions));
     std::thread(work_periodically, std::ref(applier)).detach();
     std::thread(notify_periodically).detach();
     for (;;) loop.run();

@@ -133,8 +133,9 @@ class StatusSite {
 http::Server::Options make_server_options(const Arguments& arguments, StatusSite& site) {
     return {.address = arguments.listen,
             .port = arguments.port,
-            .max_connections = 128,
-            .max_connections_per_address = 32,
+            .max_connections = 512,
+            // One address can be a proxy for nearly all clients.
+            .max_connections_per_address = 448,
             .timeout_s = 10,
             .has_own_thread = true,
             .headers = {{"Content-Security-Policy", kContentSecurityPolicy},

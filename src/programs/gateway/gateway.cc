@@ -19,7 +19,8 @@ namespace assent::gateway {
 namespace {
 
 constexpr unsigned kMaxConnections = 2048;
-constexpr unsigned kMaxConnectionsPerAddress = 512;
+// One address can be a proxy for nearly all clients, so only a small part is reserved for others.
+constexpr unsigned kMaxConnectionsPerAddress = kMaxConnections - 128;
 // Leaves room for the rest of a write, whose limit is 1 MiB.
 constexpr size_t kMaxBodyBytes = 1'000'000;
 

@@ -224,8 +224,11 @@ def test_tls_and_slow_clients():
         )
         tls = ("--certificate", certificate, "--private-key", key)
         gateway = Gateway(tenants, 1, "--listen", "0.0.0.0", *tls)
-        silent = gateway.connect()
+        # The other clients behind the same proxy must not lock out the last one.
+        *neighbors, silent = [gateway.connect() for _ in range(600)]
+        local = ("--cacert", certificate, "--connect-to", "::127.0.0.1:")
         url = f"https://{host.address}:5411/v1/kv/"
+        assert gateway.post("total", [], *local, url=url) == (200, 0)
         watch = tenants.start_process(
             2,
             "watch",

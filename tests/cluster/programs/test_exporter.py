@@ -274,7 +274,9 @@ def test_exporter_reports_errors_and_limits_clients():
             second = host.run(host.build.program("assent-exporter"), check=False)
             assert second.returncode == 1 and "Address already in use" in second.stderr, second
 
-            connections = [connect(host) for _ in range(40)]
+            connections = [connect(host) for _ in range(150)]
+            assert fetch(host, "/")[0] == 200, "a client behind a busy proxy was refused"
+            connections += [connect(host) for _ in range(310)]
             wait_for(
                 lambda: select.select(connections[-1:], [], [], 0)[0],
                 5,

@@ -2,6 +2,8 @@
 
 import glob
 import os
+import select
+import socket
 
 import pytest
 
@@ -195,3 +197,24 @@ def test_corosync_conf_of_another_tool_is_never_written():
         assert "pcs quorum device add" in operator.ctl(alpha, f"{add} --force=tie-breaker --yes")
         assert alpha.read_conf() == beta.read_conf() == conf
         assert [alpha.corosync.pid, beta.corosync.pid] == pids
+
+
+def test_agent_queues_a_burst_of_connections_from_one_address():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        operator.ctl(alpha, "cluster create")
+        links = [host.namespaces.socket() for host in [beta] * 50 + [alpha]]
+        for link in links:
+            link.settimeout(20)
+            link.connect((alpha.address, 5406))
+
+        def finish(link):
+            with link:
+                link.shutdown(socket.SHUT_WR)
+                while link.recv(100):
+                    pass
+
+        # The agent accepts in order, so it has then seen all connections of the burst.
+        finish(links.pop())
+        assert not select.select(links[-1:], [], [], 0)[0], "the last connection was dropped"
+        for link in links:
+            finish(link)

@@ -15,6 +15,7 @@
 #include <map>
 #include <thread>
 
+#include "base/descriptors.h"
 #include "base/failure.h"
 #include "etcd/http/server.h"
 #include "proto/etcd.pb.h"
@@ -515,12 +516,14 @@ TEST_F(EtcdHttp, RequestSizeDependsOnCredentials) {
 }
 
 TEST_F(EtcdHttp, OldestStrangerIsEvicted) {
+    if (raise_descriptor_limit() < 4200) GTEST_SKIP() << "the limit on open files is too low";
     run_on_loop([&] { service_.trusts_everybody = false; });
     Client trusted(plain_);
     trusted.ask(post("/v3/kv/range", "", "Authorization: secret\r\n"));
     std::vector<Client> strangers;
-    for (int i = 0; i < 101; ++i) strangers.emplace_back(plain_);
+    for (int i = 0; i < 2049; ++i) strangers.emplace_back(plain_);
     EXPECT_EQ(strangers.front().read_to_end(), "");
+    EXPECT_CONTAINS(strangers[1].ask(kGetPage), "200 OK");
     EXPECT_CONTAINS(strangers.back().ask(kGetPage), "200 OK");
     EXPECT_CONTAINS(trusted.ask(kGetPage), "200 OK");
 }
