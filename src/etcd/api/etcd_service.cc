@@ -77,6 +77,7 @@ class ReplicaService final : public EtcdService {
 
     void set_caller(const Call& call, const pb::Caller& caller, pb::Command& command);
     void write(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
+    bool allows_stale_read(const Call& call) const;
     void handle_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
     void forward_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
     void answer_range(const CallPtr& call, const pb::RangeRequest& request);
@@ -297,14 +298,17 @@ void ReplicaService::write(const CallPtr& call, const pb::Caller& caller, pb::Co
     runner_.write_and_respond(call, std::move(command));
 }
 
+// Patroni acts on what it reads, so a read over JSON is never stale. A node that is not serving may
+// have a store from before a restore.
+bool ReplicaService::allows_stale_read(const Call& call) const {
+    return !call.is_json() && replica_.state().is_serving;
+}
+
 // Consumes `request`.
 void ReplicaService::handle_range(const CallPtr& call, const pb::Caller& caller,
                                   pb::RangeRequest& request) {
     if (!access_.admit(*call, validate_range(request))) return;
-    // Patroni acts on what it reads, so a read over JSON is never stale. A node that is not serving
-    // may have a store from before a restore.
-    const bool may_be_stale =
-        request.serializable() && !call->is_json() && replica_.state().is_serving;
+    const bool may_be_stale = request.serializable() && allows_stale_read(*call);
     if (!may_be_stale && replica_.state().is_forwarding)
         return forward_range(call, caller, request);
     const bool is_scan = !request.range_end().empty();
@@ -355,6 +359,17 @@ void ReplicaService::answer_range(const CallPtr& call, const pb::RangeRequest& r
     call->finish({});
 }
 
+// Returns whether the transaction consists of serializable ranges. Unlike in etcd, a transaction
+// without operations does not count, because its client has not asked for a stale result.
+bool is_serializable(const pb::TxnRequest& txn) {
+    const auto accepts_stale = [](const pb::RequestOp& operation) {
+        return operation.request_range().serializable();
+    };
+    return txn.success_size() + txn.failure_size() > 0 &&
+           std::ranges::all_of(txn.success(), accepts_stale) &&
+           std::ranges::all_of(txn.failure(), accepts_stale);
+}
+
 // Consumes `command`.
 void ReplicaService::handle_txn(const CallPtr& call, const pb::Caller& caller,
                                 pb::Command& command) {
@@ -362,9 +377,12 @@ void ReplicaService::handle_txn(const CallPtr& call, const pb::Caller& caller,
         return write(call, caller, command);
     if (!access_.admit(*call, validate_command(command, options_.limits))) return;
     set_caller(*call, caller, command);
-    runner_.scan_linearizably(call, [this, command = std::move(command)](const CallPtr& reader) {
+    const bool may_be_stale = is_serializable(command.txn()) && allows_stale_read(*call);
+    auto answer = [this, command = std::move(command)](const CallPtr& reader) {
         answer_txn(reader, command);
-    });
+    };
+    if (may_be_stale) return runner_.scan(call, std::move(answer));
+    runner_.scan_linearizably(call, std::move(answer));
 }
 
 void ReplicaService::answer_txn(const CallPtr& call, const pb::Command& command) {

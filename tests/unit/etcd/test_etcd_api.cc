@@ -288,6 +288,19 @@ TEST_F(EtcdApi, DoesNotReplicateUnknownFields) {
     EXPECT_EQ(replica.last_command.put().SerializeAsString(), known_fields);
 }
 
+TEST_F(EtcdApi, OnlyTransactionOfSerializableRangesNeedsNoMaster) {
+    replica.read_status = kTimedOut;
+    const auto run = [this](const std::string& text) {
+        return complete(Method::txn, parse<pb::TxnRequest>(text))->status;
+    };
+    const std::string stale = "success { request_range { key: 'k' serializable: true } }";
+    EXPECT_EQ(run(stale), Status{});
+    EXPECT_EQ(run(stale + "failure { request_range { key: 'k' } }"), kTimedOut);
+    EXPECT_EQ(run("compare { key: 'k' }"), kTimedOut);
+    replica.current.is_serving = false;
+    EXPECT_EQ(run(stale), kTimedOut);
+}
+
 TEST_F(EtcdApi, AdmitsOnlyConfiguredClientsWhileAuthenticationIsDisabled) {
     const auto is_admitted = [this](Peer client) {
         peer = std::move(client);
