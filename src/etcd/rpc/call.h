@@ -105,7 +105,7 @@ class Call {
     // Returns the same object for all calls of a connection. It lives at least as long as the call.
     virtual const Peer& peer() const = 0;
     virtual bool is_json() const = 0;
-    // Returns the token from the header "token" or "authorization", or an empty string.
+    // Returns the token from the request's headers, or an empty string.
     virtual const std::string& token() const = 0;
     // Returns the host and port that the client used in its URL.
     virtual const std::string& authority() const = 0;
