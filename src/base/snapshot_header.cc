@@ -8,6 +8,8 @@ namespace assent {
 namespace {
 
 constexpr std::string_view kSnapshotMagic = "ASNTSNAP";
+constexpr std::string_view kEtcdDatabaseMagic = "\xed\xda\x0c\xed";
+constexpr size_t kEtcdDatabaseMagicOffset = 16;
 // The size of the header fields that precede the group name.
 constexpr size_t kFixedHeaderBytes = 56;
 // The size of the history fields, which follow the group name.
@@ -52,6 +54,10 @@ std::string encode_snapshot_header(const SnapshotHeader& header) {
 }
 
 Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes, size_t& header_bytes) {
+    if (!bytes.starts_with(kSnapshotMagic) &&
+        bytes.find(kEtcdDatabaseMagic) == kEtcdDatabaseMagicOffset)
+        return Error{
+            "the file is a snapshot of etcd; load it with 'assent-etcd import --snapshot'"};
     if (bytes.size() < kFixedHeaderBytes + 4 ||
         bytes.substr(0, kSnapshotMagic.size()) != kSnapshotMagic)
         return Error{"not an assent snapshot file"};

@@ -25,7 +25,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_setup \
 	tests/fuzz/fuzz_snapshot
 if WITH_ETCD
-fuzz_programs += tests/fuzz/fuzz_etcd_http tests/fuzz/fuzz_etcd_store
+fuzz_programs += tests/fuzz/fuzz_etcd_dump tests/fuzz/fuzz_etcd_http tests/fuzz/fuzz_etcd_store
 endif
 if WITH_ROCKSDB
 fuzz_programs += tests/fuzz/fuzz_kv tests/fuzz/fuzz_kv_store
@@ -108,6 +108,11 @@ tests_fuzz_fuzz_frames_SOURCES = tests/fuzz/fuzz_frames.cc
 tests_fuzz_fuzz_frames_CPPFLAGS = $(fuzz_cppflags)
 tests_fuzz_fuzz_frames_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_frames_LDADD = src/net/libassent_net.a src/net/libassent_channel.la $(fuzz_libs)
+
+tests_fuzz_fuzz_etcd_dump_SOURCES = tests/fuzz/fuzz_etcd_dump.cc
+tests_fuzz_fuzz_etcd_dump_CPPFLAGS = $(etcd_cppflags)
+tests_fuzz_fuzz_etcd_dump_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_etcd_dump_LDADD = $(etcd_dump_libs)
 
 tests_fuzz_fuzz_etcd_http_SOURCES = tests/fuzz/fuzz_etcd_http.cc
 tests_fuzz_fuzz_etcd_http_CPPFLAGS = $(fuzz_cppflags)

@@ -545,9 +545,14 @@ void ReplicaService::handle_leases(const CallPtr& call, const pb::Caller& caller
 
 void ReplicaService::handle_admin(const CallPtr& call, const pb::Caller& caller,
                                   pb::Command& command) {
-    if (!command.has_import_keys() && !command.has_bump_revision()) {
+    if (command.auth().has_replace()) {
+        if (!access_.admit(*call, access_.check_root(*call)) ||
+            !access_.admit(*call,
+                           prepare_imported_users(*command.mutable_auth()->mutable_replace())))
+            return;
+    } else if (!command.has_import_keys() && !command.has_grant() && !command.has_bump_revision()) {
         return call->finish({Code::invalid_argument,
-                             "assent-etcd: this call only imports keys and raises the revision"});
+                             "assent-etcd: this call only imports data and raises the revision"});
     }
     // The client must not choose the caller.
     command.clear_caller();

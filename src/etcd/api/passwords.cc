@@ -56,6 +56,19 @@ std::string make_random_key() {
     return key;
 }
 
+Status prepare_imported_users(pb::AuthState& state) {
+    for (pb::AuthUser& user : *state.mutable_users()) {
+        if (!user.password_hash().empty() && !is_valid_password_hash(user.password_hash())) {
+            return {Code::invalid_argument,
+                    "assent-etcd: the password of the user '" + user.name() +
+                        "' is not a bcrypt hash with a cost of at most 14; lower etcd's "
+                        "--bcrypt-cost, and set that password again"};
+        }
+        user.set_token_key(make_random_key());
+    }
+    return {};
+}
+
 void Passwords::hash(const CallPtr& call, std::string password,
                      std::function<void(std::string)> done) {
     submit({call, std::move(password), make_bcrypt_setting(), std::move(done)});

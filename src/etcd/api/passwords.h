@@ -17,6 +17,8 @@ bool is_valid_password_hash(const std::string& hash);
 // Returns whether bcrypt uses every byte of the password.
 bool is_hashable_password(const std::string& password);
 std::string make_random_key();
+// Gives each user a new token key. Fails if a password hash is not acceptable.
+Status prepare_imported_users(pb::AuthState& state);
 
 // One hash takes about 50 ms. Addresses take turns, so that a client that guesses passwords delays
 // others only slightly. If the queue is full or a call has waited for 30 seconds, the call fails

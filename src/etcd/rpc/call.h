@@ -60,8 +60,9 @@ enum class Method {
     role_delete,
     role_grant_permission,
     role_revoke_permission,
-    // The gRPC path /assent.etcd.Admin/Apply, which takes a pb::Command with `import_keys` or
-    // `bump_revision` and returns a pb::HeaderResponse. The subcommands of assent-etcd use it.
+    // The gRPC path /assent.etcd.Admin/Apply, which the subcommands of assent-etcd use. It takes a
+    // pb::Command with `import_keys`, `grant`, `auth.replace` or `bump_revision`, and returns a
+    // pb::HeaderResponse.
     admin_apply,
 };
 inline constexpr size_t kMethodCount = size_t(Method::admin_apply) + 1;

@@ -68,6 +68,7 @@ class AuthEditor {
             case Change::kDeleteRole: return delete_role(change.delete_role().role());
             case Change::kGrantPermission: return grant_permission(change.grant_permission());
             case Change::kRevokePermission: return revoke_permission(change.revoke_permission());
+            case Change::kReplace: return replace_state(change.replace());
             default: return kInvalidAuthChange;
         }
     }
@@ -138,6 +139,27 @@ class AuthEditor {
         return count_change();
     }
 
+    Status replace_state(const pb::AuthState& next) {
+        const auto is_misplaced = [](const auto& a, const auto& b) { return a.name() >= b.name(); };
+        users_ = next.users();
+        roles_ = next.roles();
+        if (std::adjacent_find(users_.begin(), users_.end(), is_misplaced) != users_.end() ||
+            std::adjacent_find(roles_.begin(), roles_.end(), is_misplaced) != roles_.end())
+            return kInvalidAuthChange;
+        for (const pb::AuthRole& role : roles_) {
+            if (!std::ranges::is_sorted(role.permissions(), {}, &pb::Permission::key))
+                return kInvalidAuthChange;
+        }
+        count_change();
+        for (pb::AuthUser& user : users_) {
+            if (user.name().empty() || !std::ranges::is_sorted(user.roles()))
+                return kInvalidAuthChange;
+            user.set_password_revision(state_.revision());
+        }
+        state_.set_is_enabled(false);
+        return set_enabled(next.is_enabled());
+    }
+
     Status add_role(const std::string& name) {
         if (name.empty()) return {Code::invalid_argument, "etcdserver: role name is empty"};
         if (find_by_name(roles_, name)) return make_auth_conflict("role name already exists");
@@ -202,6 +224,8 @@ AuthTable::AuthTable(pb::AuthState state) : state_(std::move(state)) {
     // The permissions are sorted by key, so a new range can overlap only the last one.
     const auto add = [](Ranges& ranges, const pb::Permission& permission) {
         std::string end = get_exclusive_end({permission.key(), permission.range_end()});
+        // An imported role can have an empty range, because etcd 3.4 accepts one.
+        if (!end.empty() && end <= permission.key()) return;
         std::string* last_end = ranges.empty() ? nullptr : &ranges.rbegin()->second;
         if (!last_end || (!last_end->empty() && *last_end < permission.key())) {
             ranges.emplace(permission.key(), std::move(end));

@@ -11,9 +11,10 @@
 
 namespace assent::etcd {
 
-// What a record counts against the quota in addition to its key and value. It approximates the
-// memory of the record, its event and its index entry, and is part of the replicated format.
-inline constexpr uint64_t kRecordOverheadBytes = 256;
+// What a record counts against the quota in addition to its key and value. It is just below the
+// least that etcd's database needs, so that whatever fits a quota there fits it here. It is part of
+// the replicated format.
+inline constexpr uint64_t kRecordOverheadBytes = 40;
 
 inline uint64_t measure_record(const Record& record) {
     return kRecordOverheadBytes + record.key.size() + record.value_size;

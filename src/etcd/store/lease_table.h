@@ -9,8 +9,9 @@
 
 namespace assent::etcd {
 
-// The size that a lease counts against the quota. It is part of the replicated format.
-inline constexpr uint64_t kLeaseBytes = 256;
+// The size that a lease counts against the quota, which is the least that etcd's database needs. It
+// is part of the replicated format.
+inline constexpr uint64_t kLeaseBytes = 28;
 
 class LeaseTable {
   public:

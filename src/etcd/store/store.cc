@@ -190,7 +190,7 @@ class Store::State {
         pb::Command command;
         if (!command.ParseFromString(bytes) ||
             (!command.has_put() && !command.has_txn() && !command.has_delete_range() &&
-             !command.has_import_keys()))
+             !command.has_import_keys() && !command.has_auth()))
             return kTooLarge;
         return apply(command, context, work, result);
     }

@@ -43,7 +43,7 @@ constexpr int64_t kConnectTimeoutUs = 10'000'000;
 constexpr int64_t kCallTimeoutUs = 60'000'000;
 constexpr int kWaitSliceMs = 500;
 constexpr size_t kMessagePrefixBytes = 5;
-constexpr size_t kMaxResponseBytes = size_t{1} << 30;
+constexpr size_t kMaxResponseBytes = 64 << 20;
 constexpr int32_t kReceiveWindowBytes = 16 << 20;
 
 Url parse_url(const std::string& text) {
@@ -249,8 +249,10 @@ class GrpcClient::Session {
 
     Status call(const std::string& path, const std::string& token,
                 const google::protobuf::MessageLite& request,
-                google::protobuf::MessageLite& response) {
+                google::protobuf::MessageLite& response,
+                const std::function<void()>& on_response = {}) {
         call_ = {};
+        bool has_response = false;
         const uint32_t size = htonl(uint32_t(request.ByteSizeLong()));
         call_.request.assign(1, '\0').append(reinterpret_cast<const char*>(&size), sizeof size);
         request.AppendToString(&call_.request);
@@ -261,13 +263,16 @@ class GrpcClient::Session {
             check(::nghttp2_session_mem_recv(http_.get(),
                                              reinterpret_cast<const uint8_t*>(input.data()),
                                              input.size()));
+            while (take_response(response)) {
+                has_response = true;
+                if (!on_response) continue;
+                on_response();
+                stream_.set_timeout(kCallTimeoutUs);
+            }
         }
         if (!call_.code) stream_.fail("the response has no gRPC status");
         if (*call_.code != Code::ok) return {*call_.code, call_.message};
-        if (call_.response.size() < kMessagePrefixBytes || call_.response[0] != 0 ||
-            !response.ParseFromArray(call_.response.data() + kMessagePrefixBytes,
-                                     int(call_.response.size() - kMessagePrefixBytes)))
-            stream_.fail("the response is malformed");
+        if (!has_response || !call_.response.empty()) stream_.fail("the response is incomplete");
         return {};
     }
 
@@ -280,6 +285,20 @@ class GrpcClient::Session {
         std::string message;
         bool is_closed = false;
     };
+
+    // Moves the first received message to `response`. Returns false if that message is incomplete.
+    bool take_response(google::protobuf::MessageLite& response) {
+        std::string& input = call_.response;
+        if (input.size() < kMessagePrefixBytes) return false;
+        uint32_t size = 0;
+        std::memcpy(&size, &input[1], sizeof size);
+        size = ntohl(size);
+        if (input.size() - kMessagePrefixBytes < size) return false;
+        if (input[0] != 0 || !response.ParseFromArray(&input[kMessagePrefixBytes], int(size)))
+            stream_.fail("the response is malformed");
+        input.erase(0, kMessagePrefixBytes + size);
+        return true;
+    }
 
     void submit(const std::string& path, const std::string& token) {
         std::vector<nghttp2_nv> headers;
@@ -373,9 +392,20 @@ Status GrpcClient::try_call(const std::string& path, const google::protobuf::Mes
     return session_->call(path, token_, request, response);
 }
 
+void GrpcClient::read_stream(const std::string& path, const google::protobuf::MessageLite& request,
+                             google::protobuf::MessageLite& response,
+                             const std::function<void()>& on_response) {
+    require_ok(path, session_->call(path, token_, request, response, on_response));
+}
+
 void GrpcClient::require_ok(const std::string& path, const Status& status) const {
-    if (!status.is_ok())
-        throw Failure(fmt::format("the call {} failed at {}: {}", path, url(), status.message));
+    if (status.is_ok()) return;
+    const bool may_need_root = status.code == Code::permission_denied ||
+                               (status.code == Code::invalid_argument && options_.user.empty());
+    throw Failure(fmt::format("the call {} failed at {}: {}{}", path, url(), status.message,
+                              may_need_root ? "; with authentication, name a user that has the "
+                                              "role root (--user or --local-user)"
+                                            : ""));
 }
 
 void GrpcClient::authenticate() {

@@ -1,4 +1,4 @@
-// A blocking client for unary gRPC calls, which the subcommands use.
+// A blocking client for gRPC calls, which the subcommands use.
 #pragma once
 
 #include <google/protobuf/message_lite.h>
@@ -41,6 +41,11 @@ class GrpcClient {
         require_ok(path, try_call(path, request, response));
         return response;
     }
+    // Calls a method that streams its responses, and runs `on_response` after storing each one
+    // in `response`. Every response renews the deadline. Throws Failure unless the status is ok.
+    void read_stream(const std::string& path, const google::protobuf::MessageLite& request,
+                     google::protobuf::MessageLite& response,
+                     const std::function<void()>& on_response);
     void require_ok(const std::string& path, const Status& status) const;
 
     const std::string& url() const { return options_.url; }

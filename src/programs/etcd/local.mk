@@ -9,9 +9,22 @@ etcd_program_library_sources = \
 nodist_src_programs_etcd_libetcd_program_a_SOURCES = src/programs/etcd/libetcd_program_a.parts.cc
 EXTRA_src_programs_etcd_libetcd_program_a_SOURCES = $(etcd_program_library_sources)
 
+# This library contains the parts of a migration that perform no I/O.
+noinst_LIBRARIES += src/programs/etcd/libetcd_dump.a
+src_programs_etcd_libetcd_dump_a_CPPFLAGS = $(etcd_cppflags)
+etcd_dump_sources = \
+	src/programs/etcd/bolt.cc src/programs/etcd/bolt.h \
+	src/programs/etcd/import_plan.cc src/programs/etcd/import_plan.h \
+	src/programs/etcd/store_dump.cc src/programs/etcd/store_dump.h
+nodist_src_programs_etcd_libetcd_dump_a_SOURCES = src/programs/etcd/libetcd_dump_a.parts.cc
+EXTRA_src_programs_etcd_libetcd_dump_a_SOURCES = $(etcd_dump_sources)
+etcd_dump_libs = src/programs/etcd/libetcd_dump.a src/etcd/api/libetcd_api.a \
+	src/etcd/store/libetcd_store.a $(etcd_base_libs)
+
 sbin_PROGRAMS += src/programs/etcd/assent-etcd
 src_programs_etcd_assent_etcd_CPPFLAGS = $(etcd_cppflags)
 etcd_program_sources = \
+	src/programs/etcd/dump_file.cc src/programs/etcd/dump_file.h \
 	src/programs/etcd/fencer.cc src/programs/etcd/fencer.h \
 	src/programs/etcd/grpc_client.cc src/programs/etcd/grpc_client.h \
 	src/programs/etcd/lease_holders.cc src/programs/etcd/lease_holders.h \
@@ -21,6 +34,7 @@ etcd_program_sources = \
 nodist_src_programs_etcd_assent_etcd_SOURCES = src/programs/etcd/assent_etcd.parts.cc
 EXTRA_src_programs_etcd_assent_etcd_SOURCES = $(etcd_program_sources)
 src_programs_etcd_assent_etcd_LDADD = \
+	src/programs/etcd/libetcd_dump.a \
 	src/programs/etcd/libetcd_program.a \
 	src/etcd/api/libetcd_api.a \
 	src/etcd/replica/libetcd_replica.a $(status_library) \

@@ -21,16 +21,13 @@
 namespace assent::etcd {
 namespace {
 
-struct Arguments {
+struct Arguments : MigrationOptions {
     // If not empty, this file provides all settings.
     std::string config_path;
     bool is_test = false;
     bool is_verbose = false;
     // The subcommand, or empty to run the server.
     std::string command;
-    ConnectionOptions etcd;
-    ConnectionOptions local;
-    bool force = false;
     int64_t minimum_revision = 0;
 };
 
@@ -56,12 +53,22 @@ void add_local_options(CLI::App& command, Arguments& arguments) {
 }
 
 void add_subcommands(CLI::App& app, Arguments& arguments) {
-    for (CLI::App* copy : {app.add_subcommand("import", "copy all data from a running etcd"),
-                           app.add_subcommand("export", "copy all data to a running etcd")}) {
-        copy->add_option("--endpoint", arguments.etcd.url, "the URL of etcd")
-            ->type_name("URL")
-            ->required();
-        add_connection_options(*copy, "--", "etcd", arguments.etcd);
+    CLI::App* in = app.add_subcommand("import", "copy all data from etcd or from its snapshot");
+    CLI::App* source = in->add_option_group("Source")->require_option(1);
+    source->add_option("--endpoint", arguments.etcd.url, "the URL of a running etcd")
+        ->type_name("URL");
+    source->add_option("--snapshot", arguments.snapshot_path, "a snapshot file of etcd")
+        ->type_name("FILE");
+    in->add_flag("--skip-hash-check", arguments.skips_hash_check,
+                 "accept a file from etcd's data directory");
+    in->add_flag("--dry-run", arguments.is_dry_run, "only check that the import can finish");
+    add_connection_options(*in, "--", "etcd", arguments.etcd);
+
+    CLI::App* out = app.add_subcommand("export", "write all data to a snapshot file for etcd");
+    out->add_option("--snapshot", arguments.snapshot_path, "the file to create")
+        ->type_name("FILE")
+        ->required();
+    for (CLI::App* copy : {in, out}) {
         add_local_options(*copy, arguments);
         copy->add_flag("--force", arguments.force,
                        "accept a target that is not empty and a source that changes");
@@ -168,14 +175,15 @@ void run_client_command(Arguments arguments) {
             throw Failure("listen has no address; specify the URL of assent-etcd with --local",
                           EX_USAGE);
         arguments.local.url = "http://" + config.listen[0].to_string();
+        arguments.local_directory = config.directory;
     }
     for (ConnectionOptions* options : {&arguments.etcd, &arguments.local}) {
         if (!options->user.empty()) options->password = read_password(options->user);
     }
     if (arguments.command == "import") {
-        import_from_etcd(arguments.etcd, arguments.local, arguments.force);
+        import_from_etcd(arguments);
     } else if (arguments.command == "export") {
-        export_to_etcd(arguments.etcd, arguments.local, arguments.force);
+        export_to_etcd(arguments);
     } else {
         bump_revision(arguments.local, arguments.minimum_revision);
     }

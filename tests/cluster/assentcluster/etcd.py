@@ -309,8 +309,13 @@ class Pair:
 
 
 @contextmanager
-def real_etcd(host, port=23790):
-    """Starts Debian's etcd as a single member on `host` and yields a client for it."""
+def real_etcd(host, port=23790, snapshot=None):
+    """Starts Debian's etcd as a single member on `host` and yields a client for it.
+
+    The file `snapshot` is checked and restored first.
+    """
+    for command in (["status"], ["restore", "--data-dir=/run/etcd"]) if snapshot else ():
+        host.namespaces.run(["etcdctl", "snapshot", *command, snapshot], timeout=60)
     url = f"http://127.0.0.1:{port}"
     process = Process(
         "etcd",

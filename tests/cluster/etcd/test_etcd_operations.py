@@ -127,12 +127,10 @@ def check_import(pair, host):
 
 
 def check_export(pair, host):
-    def read_contents(client):
-        return [(kv["key"], kv.get("value"), "lease" in kv) for kv in read_everything(client)]
-
-    with real_etcd(host) as etcd:
-        pair.run(host, "export", "--endpoint", f"http://127.0.0.1:{etcd.endpoint[1]}")
-        assert read_contents(etcd) == read_contents(Client(host)), "the exported keys differ"
+    path = f"{host.directory}/export.db"
+    pair.run(host, "export", "--snapshot", path)
+    with real_etcd(host, snapshot=path) as etcd:
+        assert read_everything(etcd) == read_everything(Client(host)), "the exported keys differ"
 
 
 def check_restore(pair):
@@ -162,8 +160,8 @@ def check_restore(pair):
 def test_import_and_restore_raise_the_revision():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
         check_import(pair, pair.cluster[1])
-        check_export(pair, pair.cluster[2])
         check_restore(pair)
+        check_export(pair, pair.cluster[2])
 
 
 @pytest.mark.time_limit(200)

@@ -36,6 +36,11 @@ tests_unit_etcd_test_etcd_watch_SOURCES = tests/unit/etcd/test_etcd_watch.cc
 tests_unit_etcd_test_etcd_watch_LDADD = src/etcd/api/libetcd_api.a src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) $(GTEST_LIBS)
 
+check_PROGRAMS += tests/unit/etcd/test_etcd_dump
+tests_unit_etcd_test_etcd_dump_CPPFLAGS = $(etcd_cppflags)
+tests_unit_etcd_test_etcd_dump_SOURCES = tests/unit/etcd/test_etcd_dump.cc
+tests_unit_etcd_test_etcd_dump_LDADD = $(etcd_dump_libs) $(GTEST_LIBS)
+
 check_PROGRAMS += tests/unit/etcd/test_etcd_program
 tests_unit_etcd_test_etcd_program_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_program_SOURCES = tests/unit/etcd/test_etcd_program.cc
