@@ -26,13 +26,18 @@ void AuthService::authenticate(const CallPtr& call, std::string_view request) {
 
 void AuthService::check_password(const CallPtr& call, const pb::AuthenticateRequest& request) {
     const AuthTable& auth = runner_.access().auth();
-    if (!auth.is_enabled()) return call->finish(kAuthDisabled);
     const pb::AuthUser* user = auth.find_user(request.name());
+    // Unlike etcd, this issues tokens before authentication is enabled, so that streams stay valid
+    // afterwards. The Go client 3.4 never sends a token unless its first login has succeeded.
+    const bool is_enabled = auth.is_enabled();
+    if (!is_enabled && (!user || !runner_.access().is_trusted(call->peer())))
+        return call->finish(kAuthDisabled);
     // If the password changes during the check, this token is no longer valid.
     pb::AuthenticateResponse response;
     if (user) response.set_token(make_token(*user));
     passwords_.check(call, user, request.password(),
-                     [this, call, response](bool is_correct) mutable {
+                     [this, call, response, is_enabled](bool is_correct) mutable {
+                         if (!is_enabled && !is_correct) return call->finish(kAuthDisabled);
                          if (runner_.access().admit(*call, is_correct ? Status{} : kWrongPassword))
                              runner_.respond(*call, response);
                      });
@@ -95,12 +100,27 @@ void AuthService::set_password(const CallPtr& call, pb::Command command,
                                        "assent-etcd: hashedPassword must be the base64 encoding of "
                                        "a bcrypt hash with a cost of at most 14"});
     } else if (is_hashable_password(password)) {
-        passwords_.hash(call, password, write);
+        if (command.auth().has_add_user()) return passwords_.hash(call, password, write);
+        runner_.catch_up(call, [=, this] {
+            rehash_password(call, command.auth().change_password().name(), password, write);
+        });
     } else {
         runner_.access().admit(*call, {Code::invalid_argument,
                                        "assent-etcd: a password may have at most 72 bytes, none of "
                                        "which may be zero"});
     }
+}
+
+void AuthService::rehash_password(const CallPtr& call, const std::string& name,
+                                  const std::string& password,
+                                  const std::function<void(std::string)>& done) {
+    AccessControl& access = runner_.access();
+    if (!access.admit(*call, access.check_root(*call))) return;
+    const pb::AuthUser* user = access.auth().find_user(name);
+    const std::string hash = user ? user->password_hash() : "";
+    passwords_.check(call, user, password, [=, this](bool is_unchanged) {
+        is_unchanged ? done(hash) : passwords_.hash(call, password, done);
+    });
 }
 
 // A user other than root may read only its own user and roles.

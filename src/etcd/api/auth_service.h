@@ -21,6 +21,10 @@ class AuthService {
     // Writes a command that adds a user or changes a password, after it has hashed the password.
     void set_password(const CallPtr& call, pb::Command command, const std::string& password,
                       const std::string& encoded_hash);
+    // Passes the user's current hash to `done` if the password matches it, so that the tokens stay
+    // valid, and otherwise a new hash.
+    void rehash_password(const CallPtr& call, const std::string& name, const std::string& password,
+                         const std::function<void(std::string)>& done);
     void answer_query(Call& call, const std::string& name);
 
     CallRunner& runner_;

@@ -16,9 +16,12 @@ void ChunkEncoder::start_oldest() {
     const Request& request = queue_.front()->first;
     const Store& store = replica_.store();
     std::function<WatchChunk()> encode;
-    if (request.bounds.revision >= store.compact_revision() &&
-        request.bounds.last_revision <= store.revision())
-        encode = prepare_chunk(store, request.selection, request.bounds);
+    const ChunkBounds& bounds = request.bounds;
+    const std::deque<Event>* source = compacted_.find_events(bounds.compaction);
+    if (!source && bounds.revision >= store.compact_revision() &&
+        bounds.last_revision <= store.revision())
+        source = &store.events();
+    if (source) encode = prepare_chunk(store, *source, request.selection, bounds);
     const auto result = std::make_shared<std::shared_ptr<const WatchChunk>>();
     worker_.submit(
         [result, encode = std::move(encode)] {

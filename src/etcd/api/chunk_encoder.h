@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "etcd/api/compacted_events.h"
 #include "etcd/api/watch_events.h"
 #include "etcd/replica/replica.h"
 #include "etcd/rpc/worker.h"
@@ -28,7 +29,8 @@ class ChunkEncoder {
     // Receives null if the store no longer has the revisions, or if a value cannot be read.
     using DoneFn = std::function<void(const std::shared_ptr<const WatchChunk>&)>;
 
-    ChunkEncoder(Loop& loop, const Replica& replica) : replica_(replica), worker_(loop) {}
+    ChunkEncoder(Loop& loop, const Replica& replica, const CompactedEvents& compacted)
+        : replica_(replica), compacted_(compacted), worker_(loop) {}
 
     // Calls `done` later. Equal requests share one chunk.
     void request(Request request, DoneFn done);
@@ -39,6 +41,7 @@ class ChunkEncoder {
     void start_oldest();
 
     const Replica& replica_;
+    const CompactedEvents& compacted_;
     Waiters waiters_;
     // The elements of `waiters_`, oldest first. The first one is being encoded.
     std::deque<Waiters::iterator> queue_;

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <unordered_set>
+
 #include "base/clock.h"
 #include "base/failure.h"
 #include "etcd/api/auth_service.h"
@@ -31,12 +33,16 @@ constexpr int64_t kMasterlessGraceUs = 3'000'000;
 // retry immediately.
 constexpr int64_t kNoLeaderDelayUs = 200'000;
 constexpr size_t kMaxDelayedCalls = 4096;
+constexpr int64_t kMasterlessCheckIntervalUs = 100'000;
 
 class ReplicaService final : public EtcdService {
   public:
     ReplicaService(Loop& loop, Replica& replica, LocalNode& node, ServiceOptions options,
                    AccessPolicy policy);
-    ~ReplicaService() override { loop_.cancel(no_leader_timer_); }
+    ~ReplicaService() override {
+        loop_.cancel(no_leader_timer_);
+        loop_.cancel(masterless_timer_);
+    }
 
     void start_call(const CallPtr& call, std::string_view request) override;
     void get_page(const Peer& peer, std::string_view path, std::function<void(Page)> done) override;
@@ -58,6 +64,10 @@ class ReplicaService final : public EtcdService {
     struct Renewals {
         CallPtr call;
         size_t pending = 0;
+        // How long the pending renewals may wait while no master is known, and the time since which
+        // none of them has been answered.
+        int64_t max_wait_us = 0;
+        int64_t waiting_since_us = 0;
         bool has_all_requests = false;
         // Whether a request waits until this node knows the latest users.
         bool is_catching_up = false;
@@ -72,6 +82,7 @@ class ReplicaService final : public EtcdService {
     Status check_stream_access(const Call& call, KeyRange range, Access access);
     void recheck_access();
     void track_master();
+    void check_masterless_calls();
     bool lacks_required_leader(const Call& call) const;
     void fail_without_leader(const CallPtr& call);
 
@@ -117,11 +128,13 @@ class ReplicaService final : public EtcdService {
     size_t pending_renewals_ = 0;
     std::unordered_map<const Peer*, size_t> renewals_by_connection_;
     size_t lease_time_refreshes_ = 0;
+    std::unordered_set<std::shared_ptr<Renewals>> waiting_streams_;
     // The master's ID at the last notification, and the time since which no master has been known.
     uint32_t master_;
     int64_t masterless_since_us_ = raw_now_us();
     std::vector<CallPtr> leaderless_calls_;
     Loop::TimerId no_leader_timer_ = 0;
+    Loop::TimerId masterless_timer_ = 0;
     // Reads that only need values from the disk do not wait behind those that visit many keys.
     ResponseStreamer short_reads_{
         loop_, {.max_active = 4096, .max_active_per_connection = 64, .max_jobs = 32}};
@@ -143,6 +156,7 @@ ReplicaService::ReplicaService(Loop& loop, Replica& replica, LocalNode& node,
       maintenance_(loop, runner_, node, options_.has_configured_urls),
       health_(replica, options_.json_timeout_us), master_(replica.state().master) {
     replica_.observe([this] { track_master(); });
+    check_masterless_calls();
 }
 
 // ---- Admission
@@ -261,6 +275,23 @@ void ReplicaService::track_master() {
     if (std::exchange(master_, master) == master) return;
     if (master != 0) ++metrics_.master_change_total;
     if (master == 0) masterless_since_us_ = raw_now_us();
+    check_masterless_calls();
+}
+
+// This node may be cut off while the others count down the leases, so the clients must try another
+// node in time. Renewals do not fail with kNoLeader, on which Go's client can give up its leases.
+void ReplicaService::check_masterless_calls() {
+    loop_.cancel(std::exchange(masterless_timer_, 0));
+    if (master_ != 0) return;
+    masterless_timer_ =
+        loop_.timer_once(kMasterlessCheckIntervalUs, [this] { check_masterless_calls(); });
+    const int64_t now_us = raw_now_us();
+    if (now_us - masterless_since_us_ > kMasterlessGraceUs) locks_.fail_observers_without_leader();
+    if (replica_.state().is_forwarding) return;
+    for (const auto& renewals : waiting_streams_) {
+        if (now_us - renewals->waiting_since_us >= renewals->max_wait_us)
+            renewals->call->finish(kTimedOut);
+    }
 }
 
 bool ReplicaService::lacks_required_leader(const Call& call) const {
@@ -465,10 +496,20 @@ void ReplicaService::submit_renewal(const std::shared_ptr<Renewals>& renewals,
     if (lacks_required_leader(*call)) return call->finish(kNoLeader);
     ++renewals->pending;
     ++pending_renewals_;
+    if (waiting_streams_.insert(renewals).second) {
+        renewals->waiting_since_us = raw_now_us();
+        renewals->max_wait_us = kMasterlessGraceUs;
+    }
+    const auto& leases = replica_.store().leases();
+    if (const auto found = leases.find(command.keep_alive().id()); found != leases.end())
+        renewals->max_wait_us =
+            std::min(renewals->max_wait_us, get_ttl_us(found->second.lease) / 4);
     ++renewals_by_connection_[&call->peer()];
     set_caller(*call, caller, command);
     const auto finish = [this, renewals](const Status& status, pb::CommandResult& result) {
         finish_renewal(*renewals, status, result);
+        renewals->waiting_since_us = raw_now_us();
+        if (renewals->pending == size_t(renewals->is_catching_up)) waiting_streams_.erase(renewals);
     };
     runner_.write(call, std::move(command), finish, true);
 }

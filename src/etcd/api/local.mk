@@ -9,6 +9,7 @@ etcd_api_sources = \
 	src/etcd/api/call_runner.h \
 	src/etcd/api/chunk_encoder.cc \
 	src/etcd/api/chunk_encoder.h \
+	src/etcd/api/compacted_events.h \
 	src/etcd/api/etcd_service.cc \
 	src/etcd/api/etcd_service.h \
 	src/etcd/api/fair_queue.h \

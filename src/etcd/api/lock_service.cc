@@ -109,9 +109,18 @@ void LockService::recheck_access() {
         const Status status = check_access(*waiter);
         if (status.is_ok()) continue;
         runner_.access().note_refusal(waiter->call->peer(), status);
+        // Authentication has just been enabled. A client that logs in and retries keeps its place,
+        // and any other client can no longer renew the lease of its key.
+        if (status.code == kUserEmpty.code) waiter->may_delete_key = false;
         // The client can no longer delete its own key.
         waiter->caller.set_is_server(true);
         withdraw(waiter, status);
+    }
+}
+
+void LockService::fail_observers_without_leader() {
+    for (const WaiterPtr& waiter : list_waiters()) {
+        if (waiter->is_observer() && waiter->call->requires_leader()) withdraw(waiter, kNoLeader);
     }
 }
 

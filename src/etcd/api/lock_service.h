@@ -30,6 +30,8 @@ class LockService {
     // Ends the waiting calls whose clients have lost their permission. The service does so itself
     // when the users or roles change.
     void recheck_access();
+    // Ends the Observe calls that require a leader, so that their clients try another node.
+    void fail_observers_without_leader();
     // Returns the number of Lock, Campaign and Observe calls that are waiting.
     size_t waiter_count() const { return waiter_count_; }
 

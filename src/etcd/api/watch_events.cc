@@ -1,5 +1,7 @@
 #include "etcd/api/watch_events.h"
 
+#include <algorithm>
+
 #include "wire/field_writer.h"
 
 namespace assent::etcd {
@@ -33,13 +35,16 @@ size_t estimate_event_bytes(const Record& record) {
 
 // Passes the record and the previous record of each event of a chunk to `add`, and sets the chunk's
 // `next_revision` and `is_too_large`. Returns false as soon as `add` does.
-bool select_events(const Store& store, const WatchSelection& selection, const ChunkBounds& bounds,
-                   WatchChunk& chunk, const auto& add) {
+bool select_events(const std::deque<Event>& source, const WatchSelection& selection,
+                   const ChunkBounds& bounds, WatchChunk& chunk, const auto& add) {
     static const RecordPtr none;
-    auto [revision, last_revision, max_bytes] = bounds;
+    auto [revision, last_revision, max_bytes, compaction] = bounds;
     size_t examined = 0, bytes = 0;
-    const auto end = store.events().end();
-    for (auto event = store.find_event(revision); event != end; ++event, ++examined) {
+    const auto end = source.end();
+    auto event = std::partition_point(source.begin(), end, [&bounds](const Event& earlier) {
+        return earlier.record->mod_revision < bounds.revision;
+    });
+    for (; event != end; ++event, ++examined) {
         const Record& record = *event->record;
         if (record.mod_revision > last_revision) break;
         if (record.mod_revision != revision &&
@@ -100,7 +105,8 @@ WatchSelection::WatchSelection(const pb::WatchCreateRequest& request)
     }
 }
 
-std::optional<WatchChunk> read_quick_chunk(const Store& store, const WatchSelection& selection,
+std::optional<WatchChunk> read_quick_chunk(const Store& store, const std::deque<Event>& source,
+                                           const WatchSelection& selection,
                                            const ChunkBounds& bounds) {
     WatchChunk chunk;
     std::vector<SelectedEvent<const Record*>> events;
@@ -109,16 +115,17 @@ std::optional<WatchChunk> read_quick_chunk(const Store& store, const WatchSelect
         return events.size() <= 2 * kWatchEventsPerChunk;
     };
     const auto find_value = [&store](const Record& record) { return store.values().find(record); };
-    if (!select_events(store, selection, bounds, chunk, add)) return {};
+    if (!select_events(source, selection, bounds, chunk, add)) return {};
     if (!encode_events(events, find_value, chunk)) return {};
     return chunk;
 }
 
-std::function<WatchChunk()> prepare_chunk(const Store& store, const WatchSelection& selection,
+std::function<WatchChunk()> prepare_chunk(const Store& store, const std::deque<Event>& source,
+                                          const WatchSelection& selection,
                                           const ChunkBounds& bounds) {
     WatchChunk chunk;
     std::vector<SelectedEvent<RecordPtr>> events;
-    select_events(store, selection, bounds, chunk,
+    select_events(source, selection, bounds, chunk,
                   [&events](const RecordPtr& record, const RecordPtr& previous) {
                       events.push_back({record, previous});
                       return true;
@@ -130,18 +137,6 @@ std::function<WatchChunk()> prepare_chunk(const Store& store, const WatchSelecti
         encode_events(std::exchange(events, {}), read, chunk);
         return std::move(chunk);
     };
-}
-
-std::deque<Event>::const_iterator find_uncollected_events(const Store& store, int64_t revision) {
-    const std::deque<Event>& events = store.events();
-    int64_t expected = store.revision();
-    for (auto event = events.end(); event != events.begin();) {
-        const Record& record = *(--event)->record;
-        // An import or a restore leaves a revision without events, and must end every watcher.
-        if (record.mod_revision != expected) break;
-        if (record.sub_revision == 0 && expected-- == revision) return event;
-    }
-    return events.end();
 }
 
 }  // namespace assent::etcd

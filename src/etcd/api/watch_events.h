@@ -45,27 +45,26 @@ struct WatchChunk {
 // Identifies a chunk. It starts at `revision`, and ends at `last_revision` or at the end of the
 // revision in which it reaches `max_bytes` or a fixed number of examined events. It may therefore
 // be empty although later events match. Both revisions must be between the store's compacted and
-// current revisions.
+// current revisions, or within the copy that `compaction` selects.
 struct ChunkBounds {
     int64_t revision = 0;
     int64_t last_revision = 0;
     size_t max_bytes = 0;
+    // If this is not 0, the events come from CompactedEvents.
+    int64_t compaction = 0;
 
     auto operator<=>(const ChunkBounds&) const = default;
 };
 
-// Returns a chunk, unless it has many events or needs values from the disk.
-std::optional<WatchChunk> read_quick_chunk(const Store& store, const WatchSelection& selection,
+// Returns a chunk of `source`, unless it has many events or needs values from the disk.
+std::optional<WatchChunk> read_quick_chunk(const Store& store, const std::deque<Event>& source,
+                                           const WatchSelection& selection,
                                            const ChunkBounds& bounds);
 
 // Returns a function that produces any chunk. The function may run on another thread while the
 // store changes. It blocks on the disk, and throws Failure if a value cannot be read.
-std::function<WatchChunk()> prepare_chunk(const Store& store, const WatchSelection& selection,
+std::function<WatchChunk()> prepare_chunk(const Store& store, const std::deque<Event>& source,
+                                          const WatchSelection& selection,
                                           const ChunkBounds& bounds);
-
-// Returns the first event of `revision`, which has been compacted, if the store still holds all
-// events from there on. Otherwise it returns the end of the events. The store must have applied
-// those revisions itself, because an image omits obsolete events.
-std::deque<Event>::const_iterator find_uncollected_events(const Store& store, int64_t revision);
 
 }  // namespace assent::etcd

@@ -46,6 +46,8 @@ constexpr int64_t kWatchNoId = -1;
 
 const Status kWatchMalformed{Code::invalid_argument,
                              "assent-etcd: the watch request is not a valid protobuf message"};
+const Status kWatchNeedsLogin{
+    Code::unavailable, "assent-etcd: authentication has been enabled; log in and resume the watch"};
 constexpr char kWatchStaleReason[] =
     "assent-etcd: this node cannot confirm that it is up to date; read again and start a new watch";
 constexpr char kWatchReplacedReason[] =
@@ -71,10 +73,11 @@ class WatchService::Impl {
         : loop_(loop), replica_(replica), options_(options),
           check_access_(std::move(check_access)) {
         replica_.observe(lifetime_.wrap([this] {
-            // The index must see every event before a later compaction removes it.
             follow_store();
             if (!next_run_.is_scheduled()) run();
         }));
+        replica_.set_compaction_listener(
+            lifetime_.wrap([this](int64_t revision) { keep_unsent_events(revision); }));
     }
 
     ~Impl() { loop_.cancel(timer_); }
@@ -108,7 +111,12 @@ class WatchService::Impl {
 
     void recheck_access() {
         follow_store();
-        checked_auth_ = replica_.store().auth();
+        const bool was_enabled =
+            std::exchange(checked_auth_, replica_.store().auth())->is_enabled();
+        if (!was_enabled && checked_auth_->is_enabled()) {
+            for (auto next = streams_.begin(); next != streams_.end();)
+                request_login(*StreamPtr(*next++));
+        }
         for_each_watcher([this](Watcher& watcher) {
             Stream& stream = *watcher.stream;
             const Status status = check_access(stream, *watcher.group->selection);
@@ -143,6 +151,10 @@ class WatchService::Impl {
         int64_t id = 0;
         // The first revision that has not been sent. It is not updated while the watcher is idle.
         int64_t next_revision = 0;
+        // The lowest revision from which the client might resume on a new stream.
+        int64_t resume_revision = 0;
+        // The store's compacted revision when the watcher was created.
+        int64_t initial_compaction = 0;
         bool allows_fragments = false;
         bool wants_progress = false;
         // Whether no event has been sent in the current progress interval.
@@ -239,6 +251,25 @@ class WatchService::Impl {
     void finish(Stream& stream, const Status& status) {
         stream.call->finish(status);
         close(stream);
+    }
+
+    // Ends a stream that has no user now that authentication is enabled. A client cannot add a
+    // token to a stream, but after this error it logs in and resumes.
+    void request_login(Stream& stream) {
+        if (stream.call->is_json()) return;
+        const Status status = check_access_(*stream.call, std::string_view("\0", 1), {});
+        const bool lacks_user = status.code == kUserEmpty.code || status.code == kInvalidToken.code;
+        // A client with a password may also have a certificate that names no user.
+        const auto& name = stream.call->peer().certificate_name;
+        if (!lacks_user && (!name || checked_auth_->find_user(*name))) return;
+        const int64_t compacted = replica_.store().compact_revision();
+        for (const auto& [id, watcher] : stream.watchers) {
+            // A quiet watcher would otherwise resume at a compacted revision.
+            const int64_t sent = watcher.is_idle ? revision_ : watcher.next_revision - 1;
+            if (watcher.resume_revision < compacted && sent >= compacted)
+                send(stream, make_response(id, sent));
+        }
+        finish(stream, kWatchNeedsLogin);
     }
 
     // The caller must hold a reference to the stream.
@@ -390,6 +421,8 @@ class WatchService::Impl {
         watcher.group = &group;
         watcher.id = id;
         watcher.next_revision = request.start_revision() ? request.start_revision() : revision_ + 1;
+        watcher.resume_revision = watcher.next_revision - 1;
+        watcher.initial_compaction = replica_.store().compact_revision();
         watcher.allows_fragments = request.fragment();
         watcher.wants_progress = request.progress_notify();
         watcher.position = stream.pending.insert(stream.pending.end(), &watcher);
@@ -476,6 +509,7 @@ class WatchService::Impl {
         generation_ = state.generation;
         const int64_t first = std::exchange(revision_, store.revision()) + 1;
         history_ += is_other_history;
+        if (is_replaced || is_other_history) compacted_ = {};
         if (watcher_count_ == 0) return;
 
         if (is_other_history) {
@@ -487,21 +521,15 @@ class WatchService::Impl {
             return;
         }
         if (first > revision_) return;
-        const auto end = store.events().end();
-        auto event = end;
-        if (first >= store.compact_revision()) {
-            event = store.find_event(first);
-        } else if (!is_replaced) {
-            event = find_uncollected_events(store, first);
-        }
-        if (event == end && first < store.compact_revision()) {
+        if (first < store.compact_revision()) {
             // Some events were discarded before the index saw them, so anyone may have missed one.
             for_each_watcher([this, first](Watcher& watcher) {
                 if (watcher.is_idle) wake_watcher(watcher, first);
             });
         } else {
             std::vector<WatchIndex::Node*> found;
-            for (; event != end; ++event) {
+            const auto end = store.events().end();
+            for (auto event = store.find_event(first); event != end; ++event) {
                 index_.extract(event->record->key, found);
                 for (WatchIndex::Node* node : found) {
                     auto& idle = static_cast<Group*>(node)->idle;
@@ -512,15 +540,38 @@ class WatchService::Impl {
         }
     }
 
+    // Returns the lowest revision from `minimum` on that a watcher has yet to receive.
+    int64_t find_oldest_unsent(int64_t minimum) const {
+        int64_t oldest = INT64_MAX;
+        for (const StreamPtr& stream : streams_) {
+            for (const Watcher* watcher : stream->pending)
+                oldest = std::min(oldest, watcher->next_revision);
+        }
+        return std::max(oldest, minimum);
+    }
+
+    void keep_unsent_events(int64_t compaction) {
+        follow_store();
+        const int64_t first = find_oldest_unsent(replica_.store().compact_revision());
+        if (first <= compaction) compacted_.add(replica_.store(), first, compaction, raw_now_us());
+    }
+
     void serve_watcher(Watcher& watcher) {
         Stream& stream = *watcher.stream;
         const int64_t oldest = std::max<int64_t>(replica_.store().compact_revision(), 1);
-        if (watcher.next_revision < oldest) return cancel_watcher(watcher, "", oldest);
-        const int64_t last = stream.progress_revision ? stream.progress_revision : revision_;
+        int64_t compaction = compacted_.find_compaction(watcher.next_revision);
+        // A watcher receives nothing that was already discarded when it was created.
+        if (watcher.next_revision < std::max<int64_t>(watcher.initial_compaction, 1) ||
+            (compaction == oldest && compaction == watcher.initial_compaction))
+            compaction = 0;
+        if (watcher.next_revision < oldest && !compaction)
+            return cancel_watcher(watcher, "", oldest);
+        int64_t last = stream.progress_revision ? stream.progress_revision : revision_;
+        if (compaction) last = std::min(last, compaction);
         if (watcher.next_revision <= last) {
             // Patroni and etcd3gw expect one revision in each JSON message.
             const ChunkBounds bounds{watcher.next_revision, last,
-                                     stream.call->is_json() ? 1 : kWatchChunkBytes};
+                                     stream.call->is_json() ? 1 : kWatchChunkBytes, compaction};
             const auto encoded = take_encoded_chunk(watcher, bounds);
             const WatchChunk* found = encoded ? encoded.get() : find_quick_chunk(watcher, bounds);
             if (!found) return request_chunk(watcher, bounds);
@@ -528,6 +579,7 @@ class WatchService::Impl {
             // The revision is reported as compacted, because the client would otherwise retry it.
             if (chunk.is_too_large)
                 return cancel_watcher(watcher, kWatchTooLargeReason, chunk.next_revision);
+            if (!chunk.bytes.empty()) watcher.resume_revision = watcher.next_revision;
             watcher.next_revision = chunk.next_revision;
             if (!chunk.bytes.empty()) send_events(watcher, chunk);
         }
@@ -544,8 +596,12 @@ class WatchService::Impl {
     // The watchers of a group that are at the same position share one encoding.
     const WatchChunk* find_quick_chunk(const Watcher& watcher, const ChunkBounds& bounds) {
         const auto [entry, is_new] = chunks_.try_emplace({watcher.group, bounds});
-        if (is_new)
-            entry->second = read_quick_chunk(replica_.store(), *watcher.group->selection, bounds);
+        if (is_new) {
+            const Store& store = replica_.store();
+            const auto* copy = compacted_.find_events(bounds.compaction);
+            entry->second = read_quick_chunk(store, copy ? *copy : store.events(),
+                                             *watcher.group->selection, bounds);
+        }
         return entry->second ? &*entry->second : nullptr;
     }
 
@@ -644,6 +700,9 @@ class WatchService::Impl {
             delay_us = std::min(delay_us, options_.progress_interval_us);
         timer_ = loop_.timer_once(delay_us, [this] {
             timer_ = 0;
+            if (!compacted_.is_empty())
+                compacted_.discard_before(find_oldest_unsent(0),
+                                          raw_now_us() - options_.compaction_grace_us);
             if (streams_.empty()) return;
             arm_timer();
             follow_store();
@@ -734,7 +793,8 @@ class WatchService::Impl {
     pb::WatchResponse response_;
     // The number of times that the store has been replaced by another history.
     uint64_t history_ = 0;
-    ChunkEncoder encoder_{loop_, replica_};
+    CompactedEvents compacted_;
+    ChunkEncoder encoder_{loop_, replica_, compacted_};
 
     Loop::TimerId timer_ = 0;
     // The store contains every write that was confirmed before this time.

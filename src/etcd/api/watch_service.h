@@ -26,6 +26,8 @@ class WatchService {
         // The node is stale when no read barrier has succeeded for this long. JSON watches and
         // streams that require a leader then end.
         int64_t stale_after_us = 5'000'000;
+        // How long a watcher has to receive the events that a compaction has discarded.
+        int64_t compaction_grace_us = 10'000'000;
     };
 
     WatchService(Loop& loop, Replica& replica, const Options& options, CheckAccess check_access);

@@ -102,6 +102,9 @@ class AuthEditor {
     Status change_password(const pb::AuthUser& request) {
         pb::AuthUser* user = find_by_name(users_, request.name());
         if (!user) return kUserNotFound;
+        const bool is_unchanged =
+            user->no_password() || user->password_hash() == request.password_hash();
+        if (is_unchanged && user->password_revision() != 0) return {};
         if (!user->no_password()) user->set_password_hash(request.password_hash());
         user->set_token_key(request.token_key());
         user->set_password_revision(state_.revision() + 1);
@@ -185,6 +188,11 @@ class AuthEditor {
         pb::AuthRole* role = find_by_name(roles_, request.name());
         if (!role) return kRoleNotFound;
         auto& permissions = *role->mutable_permissions();
+        for (const pb::Permission& held : permissions) {
+            if (held.key() == granted.key() && held.range_end() == granted.range_end() &&
+                held.permtype() == granted.permtype())
+                return {};
+        }
         remove_permission(*role, granted.key(), granted.range_end());
         *permissions.Add() = granted;
         std::stable_sort(permissions.pointer_begin(), permissions.pointer_end(),

@@ -99,7 +99,7 @@ struct RecordedCall : Call {
     bool is_json() const override { return false; }
     const std::string& token() const override { return sent_token; }
     const std::string& authority() const override { return host; }
-    bool requires_leader() const override { return false; }
+    bool requires_leader() const override { return needs_leader; }
     bool is_open() const override { return !status; }
     bool is_writable() const override { return has_room; }
     void set_handlers(Handlers replacement) override { handlers = std::move(replacement); }
@@ -131,6 +131,7 @@ struct RecordedCall : Call {
     std::string sent_token;
     std::string host = "b:2379";
     bool has_room = true;
+    bool needs_leader = false;
     // Whether the call stops being writable after each part of a range.
     bool reads_slowly = false;
     uint64_t range_bytes = 0;
@@ -362,6 +363,9 @@ TEST_F(EtcdApi, TokenNeedsThePasswordAndEndsWithIt) {
     EXPECT_EQ(call(Method::status, pb::Empty())->status, Status{});
     set_password("secret");
     token = issued;
+    EXPECT_EQ(call(Method::status, pb::Empty())->status, Status{});
+    set_password("another");
+    token = issued;
     EXPECT_EQ(call(Method::status, pb::Empty())->status, kInvalidToken);
 }
 
@@ -462,6 +466,34 @@ TEST_F(EtcdApi, AnswersAllRenewalsBeforeEndingTheStream) {
     EXPECT_EQ(stream->status, Status{});
     EXPECT_EQ(stream->get<pb::LeaseResponse>(0).ttl(), 60);
     EXPECT_EQ(stream->get<pb::LeaseResponse>(1).ttl(), 0);
+}
+
+TEST_F(EtcdApi, PendingStreamsFailWithoutAMaster) {
+    replica.apply("grant { ID: 1 TTL: 2 }");
+    const auto observer = call(Method::observe, make_claim(0));
+    observer->needs_leader = true;
+    const auto answered = call(Method::lease_keep_alive, make_lease(1));
+    replica.current.master = 0;
+    replica.run();
+    const auto pending = start(Method::lease_keep_alive, make_lease(1));
+    test::run_until(loop, [&] { return !pending->is_open() && !observer->is_open(); });
+    EXPECT_EQ(pending->status, kTimedOut);
+    EXPECT_EQ(observer->status, kNoLeader);
+    EXPECT_TRUE(answered->is_open());
+}
+
+TEST_F(EtcdApi, EnablingAuthenticationLetsClientsRetryWithoutLoss) {
+    const auto watch = call(Method::watch, parse<pb::WatchRequest>("create_request { key: 'q' }"));
+    test::run_until(loop, [&] { return replica.run(), !watch->responses.empty(); });
+    const auto owner = lock(1), waiter = lock(2);
+    replica.apply("compact { revision: 3 }");
+    enable_auth();
+    test::run_until(loop, [&] { return replica.run(), !watch->is_open(); });
+    EXPECT_EQ(watch->status.value().code, Code::unavailable);
+    EXPECT_FALSE(watch->get<pb::WatchResponse>(1).canceled());
+    EXPECT_EQ(watch->get<pb::WatchResponse>(1).header().revision(), 3);
+    EXPECT_EQ(waiter->status, kUserEmpty);
+    EXPECT_TRUE(replica.store().find("m/2"));
 }
 
 TEST_F(EtcdApi, FloodOfRenewalsLeavesRoomForOtherConnections) {

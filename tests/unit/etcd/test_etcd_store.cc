@@ -554,11 +554,25 @@ TEST_F(EtcdAuth, WorkOfALeaseCheckDoesNotGrowWithItsKeys) {
     for (int round = 0; round < 2; ++round) EXPECT_EQ(run_as("u", "txn {" + puts + "}"), Status{});
 }
 
+TEST_F(EtcdAuth, RepeatedCommandChangesNothing) {
+    EXPECT_EQ(run_as("root", "auth { add_role { name: 'again' } }"), Status{});
+    for (const std::string change :
+         {"set_enabled: true", "change_password { name: 'u' password_hash: 'h' }",
+          "grant_role { user: 'u' role: 'again' }",
+          "grant_permission { name: 'again' perm { key: 'k' } }"}) {
+        EXPECT_EQ(run_as("root", "auth { " + change + " }"), Status{});
+        const uint64_t digest = store->digest();
+        EXPECT_EQ(run_as("root", "auth { " + change + " }"), Status{});
+        EXPECT_EQ(store->digest(), digest) << change;
+    }
+}
+
 TEST_F(EtcdAuth, TokenForAnEarlierPasswordIsRefusedAlsoAfterARestart) {
     const std::string put = "put { key: 'c' } caller { user: 'u' password_revision: 3 }";
     EXPECT_EQ(run(put), Status{});
     const uint64_t digest = store->digest();
-    EXPECT_EQ(run_as("root", "auth { change_password { name: 'u' } }"), Status{});
+    EXPECT_EQ(run_as("root", "auth { change_password { name: 'u' password_hash: 'new' } }"),
+              Status{});
     EXPECT_NE(store->digest(), digest);
     reload();
     EXPECT_EQ(run(put), kInvalidToken);

@@ -134,10 +134,11 @@ class EtcdWatch : public testing::Test {
 
     EtcdWatch() { start_service(kHourUs, kHourUs); }
 
-    void start_service(int64_t progress_interval_us, int64_t stale_after_us) {
+    void start_service(int64_t progress_interval_us, int64_t stale_after_us,
+                       int64_t compaction_grace_us = kHourUs) {
         service.emplace(loop, replica,
                         WatchService::Options{kHourUs, kHourUs, progress_interval_us,
-                                              stale_after_us},
+                                              stale_after_us, compaction_grace_us},
                         [this](const Call&, std::string_view key, std::string_view) {
                             return key == denied_key ? kPermissionDenied : Status{};
                         });
@@ -343,7 +344,8 @@ TEST_F(EtcdWatch, EventAtTheCompactedRevisionHasNoPreviousValue) {
     expect({"1: created", "1: canceled at 3"});
 }
 
-TEST_F(EtcdWatch, CompactionCancelsOnlyWatchersThatMissedEvents) {
+TEST_F(EtcdWatch, CompactionCancelsOnlyWatchersThatDoNotReadInTime) {
+    start_service(1000, kHourUs, 0);
     start(make_watch("a"));
     call->send_request(make_watch("quiet"));
     call->request_progress();
@@ -352,6 +354,9 @@ TEST_F(EtcdWatch, CompactionCancelsOnlyWatchersThatMissedEvents) {
     put("a");
     put("a");
     compact(3);
+    const std::weak_ptr obsolete = history.front();
+    history.clear();
+    run_until([&] { return replica.data->take_changes(), obsolete.expired(); });
     call->raise_limit(kUnlimited);
     put("quiet");
     expect({"0: canceled at 3", "1: quiet@4"});
@@ -362,13 +367,20 @@ TEST_F(EtcdWatch, IdleWatcherSurvivesWritesAndCompactionInOneBatch) {
     call->send_request(make_watch("quiet"));
     call->request_progress();
     expect({"0: created", "1: created", "-1: progress 1"});
-    notifies = collects_garbage = false;
-    put("a");
-    put("b");
-    compact(3);
+    notifies = false;
+    for (const int64_t revision : {3, 5}) {
+        put("a", "first");
+        put("a", "second");
+        compact(revision);
+    }
+    replica.notify();
+    expect({"0: a@2 a@3", "0: a@4 a@5"});
+    EXPECT_EQ(call->responses.back().events(1).prev_kv().value(), "first");
     put("quiet");
     replica.notify();
-    expect({"0: canceled at 3", "1: quiet@4"});
+    expect({"1: quiet@6"});
+    call->send_request(make_watch("a", "", 4));
+    expect({"2: created", "2: canceled at 5"});
 }
 
 TEST_F(EtcdWatch, RaisedRevisionCancelsIdleWatchers) {
