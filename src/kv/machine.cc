@@ -145,7 +145,7 @@ Result<WriteTraits> Machine::inspect_write(std::string_view request, ValueSizes*
         .has_empty_result = is_removal || write->kind == WriteKind::put,
         // Renewals must be accepted whenever writes that end leases are, because live holders would
         // otherwise lose their leases.
-        .may_use_disk_reserve = is_removal || is_renewal,
+        .may_use_disk_reserve = is_removal || is_renewal || is_conditional_deletion(*write),
         .work = sizes ? sizes->estimate_work(*write) : 0,
     };
 }

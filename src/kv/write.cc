@@ -163,6 +163,19 @@ Result<Write> decode_write(std::string_view request) {
     return write;
 }
 
+bool is_conditional_deletion(const Write& write) {
+    if (write.kind == WriteKind::cas) return !write.value;
+    if (write.kind != WriteKind::txn || write.parsed->txn().has_open()) return false;
+    bool has_deletion = false;
+    for (const pb::KvOp& op : write.parsed->txn().ops()) {
+        const auto kind = op.kind();
+        if (kind == pb::KvOp::PUT || kind == pb::KvOp::GET || kind == pb::KvOp::GET_VERSION)
+            return false;
+        has_deletion = has_deletion || kind == pb::KvOp::DELETE;
+    }
+    return has_deletion;
+}
+
 bool refers_to_version(const pb::KvOp& op) {
     return op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::GET_VERSION;
 }

@@ -59,6 +59,10 @@ inline bool is_extended_kind(WriteKind kind) {
 // differently. Thread-safe.
 Result<Write> decode_write(std::string_view request);
 
+// Returns whether a compare-and-swap or a txn deletes keys, and stores neither values nor results
+// that contain values.
+bool is_conditional_deletion(const Write& write);
+
 // Returns whether the operation reads or compares the version of a key.
 bool refers_to_version(const pb::KvOp& op);
 
