@@ -304,8 +304,9 @@ class RuleRunner {
              "quota, on " +
                  full.list_nodes(),
              fmt::format(
-                 "free disk space or enlarge the file system. Run '{0} debug ledger status' on "
-                 "those nodes to see the size of the ledger and why its entries are retained",
+                 "free disk space, enlarge the file system, or delete keys (in assent-etcd, then "
+                 "compact the history). Run '{0} debug ledger status' on those nodes to see the "
+                 "size of the ledger and why its entries are retained",
                  ctl_)});
     }
 

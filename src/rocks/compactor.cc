@@ -29,8 +29,11 @@ constexpr uint64_t kLeveledFreeBytes = 4ull << 30;
 constexpr uint64_t kMaxStepBytes = 512 << 20;
 // The space for the manifest, and for the metadata of additional files.
 constexpr uint64_t kStepOverheadBytes = 1 << 20;
-// The ratio of the pause before a speculative sweep to the duration of the previous sweep.
+// The ratio of the pause before a sweep of unknown gain to the duration of the previous sweep.
 constexpr int kPauseFactor = 10;
+// The same ratio and the minimum pause, if nothing indicates that the sweep is needed.
+constexpr int kRoutinePauseFactor = 1000;
+constexpr std::chrono::hours kRoutinePause{1};
 
 // CompactFiles() works on the calling thread, and has no parameter for the boundaries.
 thread_local const CompactionStep* running_step = nullptr;
@@ -94,7 +97,7 @@ void Compactor::configure(rocksdb::Options& options) {
 
 Compactor::Compactor(rocksdb::DB& db, std::vector<Family*> families, CompactorOptions options)
     : db_(db), families_(std::move(families)), options_(std::move(options)),
-      thread_([this] { run(); }) {}
+      last_sweep_end_(Clock::now() - kCheckInterval), thread_([this] { run(); }) {}
 
 Compactor::~Compactor() {
     stop();
@@ -185,9 +188,8 @@ Status Compactor::run_due_work(bool is_forced) {
     for (Family* family : families_) {
         if (Status status = sweep_family(family, is_forced); result.ok()) result = status;
     }
-    const Clock::time_point end = Clock::now();
-    next_speculative_sweep_ =
-        end + std::max<Clock::duration>(kCheckInterval, kPauseFactor * (end - start));
+    last_sweep_end_ = Clock::now();
+    last_sweep_duration_ = last_sweep_end_ - start;
     if (result.IsNoSpace()) (void)merge_small_files(nullptr, 0);
     return result;
 }
@@ -204,7 +206,7 @@ Status Compactor::set_leveled(bool is_leveled) {
 }
 
 bool Compactor::is_sweep_due(const FileSystemSpace& space) const {
-    uint64_t bytes = 0, unswept_bytes = 0, deleted_bytes = 0;
+    uint64_t bytes = 0, unswept_bytes = 0, estimate = 0;
     bool may_have_garbage = false;
     for (Family* family : families_) {
         const Layout layout = read_layout(family);
@@ -212,20 +214,22 @@ bool Compactor::is_sweep_due(const FileSystemSpace& space) const {
             return true;
         bytes += layout.count_bytes();
         unswept_bytes += layout.count_unswept_bytes();
-        deleted_bytes += layout.estimate_deleted_bytes();
+        estimate += layout.estimate_garbage();
         may_have_garbage = may_have_garbage || layout.may_have_garbage();
     }
     if (!may_have_garbage) return false;
-    const uint64_t garbage = options_.count_live_bytes
-                                 ? bytes - std::min(bytes, options_.count_live_bytes())
-                                 : std::min(bytes, unswept_bytes + deleted_bytes);
+    const uint64_t garbage =
+        options_.count_live_bytes ? bytes - std::min(bytes, options_.count_live_bytes()) : estimate;
     const uint64_t tolerated = std::min(bytes - garbage + kToleratedGarbageBytes,
                                         std::max(space.free / 2, space.reserve()));
     if (garbage > tolerated) return true;
     // The estimate misses the deletion of a few large values among many small ones.
     const bool has_kept_deletions = unswept_bytes == 0 && !options_.count_live_bytes;
-    return (space.is_short() || has_suggestion_ || has_kept_deletions) &&
-           Clock::now() >= next_speculative_sweep_;
+    const Clock::duration pause = Clock::now() - last_sweep_end_;
+    if (space.is_short() || has_suggestion_ || has_kept_deletions)
+        return pause >= kCheckInterval && pause >= kPauseFactor * last_sweep_duration_;
+    return !options_.count_live_bytes && bytes > kToleratedGarbageBytes && pause >= kRoutinePause &&
+           pause >= kRoutinePauseFactor * last_sweep_duration_;
 }
 
 Status Compactor::sweep_family(Family* family, bool is_forced) {

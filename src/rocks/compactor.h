@@ -81,8 +81,9 @@ class Compactor {
     std::atomic<bool> is_working_ = false;
     std::atomic<bool> is_space_short_ = false;
     std::atomic<bool> has_suggestion_ = false;
-    // The earliest time for a sweep whose gain is unknown. It belongs to the thread.
-    Clock::time_point next_speculative_sweep_;
+    // These two members belong to the thread.
+    Clock::time_point last_sweep_end_;
+    Clock::duration last_sweep_duration_{};
 
     // Guards the following three members.
     std::mutex mutex_;

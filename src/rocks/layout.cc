@@ -16,15 +16,20 @@ void add_file(CompactionStep& step, const rocksdb::SstFileMetaData& file) {
 
 }  // namespace
 
-uint64_t Layout::estimate_deleted_bytes() const {
-    uint64_t values = 0, deletions = 0;
+uint64_t Layout::estimate_garbage() const {
+    uint64_t swept_entries = 0, unswept_entries = 0, deletions = 0;
     for (const rocksdb::LevelMetaData& level : family_.levels) {
+        const bool is_swept = level.level == get_last_level();
         for (const File& file : level.files) {
-            values += file.num_entries - file.num_deletions;
-            if (level.level != get_last_level()) deletions += file.num_deletions;
+            (is_swept ? swept_entries : unswept_entries) += file.num_entries;
+            if (!is_swept) deletions += file.num_deletions;
         }
     }
-    return values ? count_bytes() / values * std::min(deletions, values) : 0;
+    // The new values indicate the size of the old ones, unless the values are shrinking.
+    const uint64_t average = swept_entries ? family_.levels.back().size / swept_entries : 0;
+    const uint64_t replaced_bytes =
+        std::max(count_unswept_bytes(), (unswept_entries - deletions) * average);
+    return std::min(family_.size, replaced_bytes + deletions * average);
 }
 
 uint64_t Layout::count_blob_garbage() const {

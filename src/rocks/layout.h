@@ -54,8 +54,8 @@ class Layout {
     uint64_t count_bytes() const { return family_.size + family_.blob_file_size; }
     // Returns the size of the table files above the last level.
     uint64_t count_unswept_bytes() const { return family_.size - family_.levels.back().size; }
-    // Returns the size of the entries that unswept deletions cover, if they are of average size.
-    uint64_t estimate_deleted_bytes() const;
+    // Returns the size that a sweep would free if each unswept entry replaced an average one.
+    uint64_t estimate_garbage() const;
     size_t count_level0_files() const { return get_files(0).size(); }
     size_t count_blob_files() const { return family_.blob_files.size(); }
     // Returns whether a sweep might free space.

@@ -7,6 +7,7 @@
 
 #include <array>
 #include <cstdio>
+#include <cstring>
 
 #include "base/log.h"
 #include "rocks/compactor.h"
@@ -24,6 +25,8 @@ class ForwardingLogger : public rocksdb::Logger {
     // The header lists RocksDB's version and options, which are not warnings.
     void LogHeader(const char*, va_list) override {}
     void Logv(const char* format, va_list arguments) override {
+        // A writer routinely waits for the previous flush, and slow disks are reported elsewhere.
+        if (std::strstr(format, "immutable memtables")) return;
         std::array<char, 480> line;
         std::vsnprintf(line.data(), line.size(), format, arguments);
         ASSENT_WARNING("{}: {}", prefix_, line.data());

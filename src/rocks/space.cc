@@ -32,6 +32,24 @@ void create_reserve_file(const std::string& path) {
     if (!fd || ::posix_fallocate(fd.get(), 0, kReserveFileBytes) != 0) ::unlink(path.c_str());
 }
 
+void resize_reserve_file(const std::string& path, uint64_t wanted_bytes) {
+    std::error_code error;
+    uint64_t size = std::filesystem::file_size(path, error);
+    if (error) size = 0;
+    const FileSystemSpace space = measure_space(std::filesystem::path(path).parent_path());
+    if (wanted_bytes == 0 || space.free > 2 * wanted_bytes + 4 * space.reserve()) {
+        if (!error) ::unlink(path.c_str());
+        return;
+    }
+    const uint64_t spare_bytes = space.free - std::min(space.free, space.reserve() / 2);
+    const uint64_t new_size = std::min(wanted_bytes, size + spare_bytes);
+    if (new_size == size) return;
+    const Fd fd(::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0640));
+    [[maybe_unused]] const int result =
+        new_size < size ? ::ftruncate(fd.get(), off_t(new_size))
+                        : ::posix_fallocate(fd.get(), off_t(size), off_t(new_size - size));
+}
+
 bool make_room_to_open(const std::string& reserve_path) {
     if (has_space_next_to(reserve_path, kMinFreeBytesToOpen)) return true;
     if (::unlink(reserve_path.c_str()) == 0)
@@ -44,7 +62,7 @@ Result<void> check_space_for_snapshot(const std::string& directory) {
     if (space.free >= space.reserve()) return {};
     return Error{fmt::format(
         "the file system containing {} does not have enough space for a snapshot alongside the "
-        "current store: {} MiB are available, and {} MiB must remain free",
+        "current store: {} MiB are available, and {} MiB must remain free. Enlarge the file system",
         directory, space.free >> 20, space.reserve() >> 20)};
 }
 

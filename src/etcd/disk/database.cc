@@ -51,6 +51,7 @@ constexpr char kRecordPrefix = 'd';
 constexpr char kLeasePrefix = 'l';
 constexpr char kHeaderKey[] = "h";
 constexpr char kAuthKey[] = "u";
+constexpr char kDeletionReserveFile[] = "/DELETION-RESERVE";
 
 std::string make_key(char prefix, uint64_t number) {
     number = htobe64(number);
@@ -68,6 +69,14 @@ uint64_t compute_checksum(const Record& record) {
 
 uint64_t estimate_disk_bytes(const Record& record) {
     return 64 + record.key.size() + record.value_size;
+}
+
+// Returns the contribution of a record to the space that deleting all keys and compacting the
+// history needs before it frees any. A deletion adds a record, and a removal adds a tombstone.
+int64_t estimate_deletion_bytes(const Record& record) {
+    constexpr int64_t kTombstoneBytes = 16;
+    const int64_t deletion = 64 + int64_t(record.key.size()) + kTombstoneBytes;
+    return kTombstoneBytes + (record.is_deletion() ? -deletion : deletion);
 }
 
 // Throws Failure if the store of version 0.9.0 is next to `directory`, because a new database would
@@ -129,10 +138,12 @@ std::string read_stored_value(const DatabaseFiles& files, const Record& record,
 struct RecordTotals {
     uint64_t checksum = 0;
     uint64_t bytes = 0;
+    int64_t deletion_bytes = 0;
 
     void add(const Record& record, int sign = 1) {
         checksum += uint64_t(sign) * compute_checksum(record);
         bytes += uint64_t(sign) * estimate_disk_bytes(record);
+        deletion_bytes += sign * estimate_deletion_bytes(record);
     }
 };
 
@@ -186,6 +197,7 @@ class Database::Contents {
         for (const pb::Lease& lease : changes.changed_leases)
             put_other(make_key(kLeasePrefix, lease.id()), lease);
         if (changes.auth) put_other(kAuthKey, changes.auth->state());
+        reserve_space_for_deletions();
         write_with_header(changes.metadata, position, changes.next_id);
     }
 
@@ -376,6 +388,12 @@ class Database::Contents {
         write_batch();
     }
 
+    // One small request can delete all keys, which the ledger's reserve alone might not hold.
+    void reserve_space_for_deletions() const {
+        const auto bytes = uint64_t(std::max<int64_t>(totals_.deletion_bytes, 0));
+        rocks::resize_reserve_file(files->directory() + kDeletionReserveFile, bytes >> 18 << 18);
+    }
+
     // Waiting would not help, because the incomplete snapshot occupies the space itself.
     void check_space_for_snapshot() const {
         if (const Result<void> fits = rocks::check_space_for_snapshot(files->directory()); !fits)
@@ -456,6 +474,7 @@ Database::Database(const std::string& directory, FaultInjector inject_fault)
             contents_->open();
         } catch (const DamagedDatabase& damage) {
             files.close();
+            rocks::resize_reserve_file(directory + kDeletionReserveFile, 0);
             const std::string path = files.quarantine_files();
             ASSENT_ERROR(
                 "{}. The files were moved to {}, and the data will be restored from the ledger "

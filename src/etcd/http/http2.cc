@@ -337,6 +337,8 @@ void Http2::set_callbacks(nghttp2_session_callbacks* callbacks) {
     });
     nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(
         callbacks, [](nghttp2_session*, const nghttp2_frame* frame, int error, void* self) {
+            // Go's gRPC client closes a connection with a GOAWAY that nghttp2 considers invalid.
+            if (frame->hd.type == NGHTTP2_GOAWAY) return 0;
             const Connection& connection = from(self).connection_;
             connection.context().log_refusal(connection.origin(),
                                              fmt::format("invalid HTTP/2 frame of type {}: {}",

@@ -45,6 +45,9 @@ constexpr size_t kMaxParsedEntries = 64;
 constexpr int64_t kRefusalMarginUs = 100'000;
 // assentctl(8) documents this code for a write that assentd has refused, as for a full disk.
 constexpr int32_t kBusyCode = 75;
+constexpr char kOutOfSpace[] =
+    "puts and new leases are refused, because too many nodes have no disk space. Delete keys and "
+    "compact the history, or run 'assentctl check' for details";
 
 uint64_t generate_origin() {
     uint64_t origin = 0;
@@ -543,6 +546,12 @@ void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Po
 // ---- Requests
 
 void LedgerReplica::write(pb::Command command, int64_t timeout_us, WriteDone done) {
+    // libassent would retry until the timeout, and etcdctl gives up before it learns the reason.
+    if (cluster_.is_out_of_space && !may_use_disk_reserve(command)) {
+        pb::CommandResult no_result;
+        return done({Code::resource_exhausted, fmt::format("assent-etcd: {}", kOutOfSpace)},
+                    no_result);
+    }
     batcher_.add(std::move(command), raw_now_us() + timeout_us, std::move(done));
     request_sender_.schedule();
 }
@@ -756,10 +765,12 @@ void LedgerReplica::request_status() {
         [this, readers = std::exchange(status_readers_, {})](Result<std::string> json) {
             is_status_in_flight_ = false;
             if (json) {
+                const bool was_out_of_space = cluster_.is_out_of_space;
                 cluster_ = parse_cluster_status(*json);
+                if (cluster_.is_out_of_space && !was_out_of_space) ASSENT_ERROR("{}", kOutOfSpace);
             } else {
                 cluster_.master = 0;
-                cluster_.is_in_corosync = false;
+                cluster_.is_in_corosync = cluster_.is_out_of_space = false;
             }
             const uint32_t node = cluster_.node ? cluster_.node : state_.node;
             has_changed_ = has_changed_ || node != state_.node || cluster_.master != state_.master;

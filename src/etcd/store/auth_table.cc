@@ -188,11 +188,13 @@ class AuthEditor {
         pb::AuthRole* role = find_by_name(roles_, request.name());
         if (!role) return kRoleNotFound;
         auto& permissions = *role->mutable_permissions();
+        // A role that was imported from etcd can have several permissions for one range.
+        bool is_held = false, differs = false;
         for (const pb::Permission& held : permissions) {
-            if (held.key() == granted.key() && held.range_end() == granted.range_end() &&
-                held.permtype() == granted.permtype())
-                return {};
+            if (held.key() != granted.key() || held.range_end() != granted.range_end()) continue;
+            (held.permtype() == granted.permtype() ? is_held : differs) = true;
         }
+        if (is_held && !differs) return {};
         remove_permission(*role, granted.key(), granted.range_end());
         *permissions.Add() = granted;
         std::stable_sort(permissions.pointer_begin(), permissions.pointer_end(),

@@ -404,7 +404,8 @@ void GrpcClient::require_ok(const std::string& path, const Status& status) const
                                (status.code == Code::invalid_argument && options_.user.empty());
     throw Failure(fmt::format("the call {} failed at {}: {}{}", path, url(), status.message,
                               may_need_root ? "; with authentication, name a user that has the "
-                                              "role root (--user or --local-user)"
+                                              "role root (--user for etcd, and --local-user for "
+                                              "assent-etcd)"
                                             : ""));
 }
 

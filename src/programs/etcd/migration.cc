@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "base/failure.h"
+#include "base/file_system_space.h"
 #include "programs/etcd/dump_file.h"
 #include "programs/etcd/import_plan.h"
 
@@ -19,6 +20,7 @@ namespace {
 
 constexpr char kRangePath[] = "/etcdserverpb.KV/Range";
 constexpr char kSnapshotPath[] = "/etcdserverpb.Maintenance/Snapshot";
+constexpr char kKeepAlivePath[] = "/etcdserverpb.Lease/LeaseKeepAlive";
 constexpr char kTimeToLivePath[] = "/etcdserverpb.Lease/LeaseTimeToLive";
 constexpr char kApplyPath[] = "/assent.etcd.Admin/Apply";
 
@@ -249,9 +251,18 @@ class Importer {
         command.mutable_grant()->set_ttl(lease.ttl_s());
         if (remaining_s > 0 && remaining_s < lease.ttl_s())
             command.set_remaining_us(uint64_t(remaining_s) * 1'000'000);
-        // The lease may remain from an earlier attempt.
         if (const Status status = apply(command); status.code != Code::failed_precondition)
-            target_.require_ok(kApplyPath, status);
+            return target_.require_ok(kApplyPath, status);
+        // The lease remains from an earlier attempt, after which its holder may have renewed it.
+        const int64_t needed_s = remaining_s > 0 ? remaining_s : lease.ttl_s();
+        if (read_remaining_time(target_, lease.id()) >= needed_s) return;
+        pb::LeaseId request;
+        request.set_id(lease.id());
+        if (target_.call<pb::LeaseResponse>(kKeepAlivePath, request).ttl() >= needed_s) return;
+        throw Failure(
+            fmt::format("the lease {0:x} has just ended in assent-etcd, or has a shorter "
+                        "TTL there; run 'etcdctl lease revoke {0:x}' against assent-etcd",
+                        lease.id()));
     }
 
     const StoreDump& source_;
@@ -268,15 +279,22 @@ ImportPlan check_import(const StoreDump& source, GrpcClient& target,
                         const MigrationOptions& options) {
     ImportPlan plan =
         plan_import(source, LoadedSnapshot(target, read_assent_dump).dump, options.force);
-    // The database and the temporary file of the verification each need one copy.
-    for (const std::string& directory : {options.local_directory, get_temporary_directory()}) {
-        std::error_code error;
-        const uint64_t free_bytes = std::filesystem::space(directory, error).available;
-        if (!error && free_bytes < plan.key_bytes)
+    const auto check_space = [&](const std::string& directory, uint64_t bytes) {
+        if (const uint64_t free_bytes = measure_space(directory).free; free_bytes < bytes) {
             plan.problems.push_back(
-                fmt::format("the data needs {} bytes, but only {} are free in {}; make room there",
-                            plan.key_bytes, free_bytes, directory));
-    }
+                fmt::format("the import needs {} MiB, but only {} are free in {}; make room there",
+                            (bytes >> 20) + 1, free_bytes >> 20, directory));
+        }
+    };
+    // The verification reads a snapshot of the result from a temporary file.
+    check_space(get_temporary_directory(), plan.key_bytes);
+    // The ledger is usually on the same file system, and needs its reserve and a few segments.
+    constexpr uint64_t kOverheadPerKey = 100;
+    const FileSystemSpace space = measure_space(options.local_directory);
+    const uint64_t stored_bytes = plan.key_bytes + kOverheadPerKey * plan.keys.size();
+    const uint64_t ledger_bytes =
+        std::min(stored_bytes, 3 * std::max<uint64_t>(space.file_bytes(), 4 << 20));
+    check_space(options.local_directory, stored_bytes + ledger_bytes + space.reserve());
     if (!plan.problems.empty())
         throw Failure(fmt::format("the import cannot finish, so nothing was copied:\n  - {}",
                                   fmt::join(plan.problems, "\n  - ")));
@@ -324,7 +342,7 @@ void import_from_etcd(const MigrationOptions& options) {
     } catch (const Failure& failure) {
         throw Failure(
             fmt::format("{}\nThe import is incomplete, so do not start the clients. "
-                        "Repeat the command to continue it",
+                        "Remove the cause, and repeat the command to continue it",
                         failure.what()));
     }
     if (!etcd && !source.leases.empty())

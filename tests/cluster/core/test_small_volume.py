@@ -102,6 +102,10 @@ def wait_until_writable(cluster, store):
         )
 
 
+def etcdctl_error(host, *arguments):
+    return host.run("etcdctl", *arguments, timeout=30, check=False).stderr
+
+
 def measure_database(host, store):
     size = 0
     for file in os.scandir(host.namespaces.path(store.directory)):
@@ -190,6 +194,12 @@ def test_full_volume_recovers_after_deletes_and_a_restart(kind):
                 refusals += "space" in str(error)
         print(f"# {batches // 2} MiB fit into 160 MiB")
         assert batches // 2 > 90
+        for host in cluster if kind is EtcdStore else ():
+            wait_for(
+                lambda host=host: "no disk space" in etcdctl_error(host, "put", "a", "b"),
+                30,
+                "an explanation within etcdctl's default timeout",
+            )
         for process in store.processes:
             process.kill()
             process.start()
@@ -200,3 +210,20 @@ def test_full_volume_recovers_after_deletes_and_a_restart(kind):
             values = {f"new/{n}/{batch}": value for n in range(16)}
             wait_for(lambda: store.write(cluster[1], values), 120, "new space", interval=0.5)
         assert all(store.read(cluster[2], f"1/{batch}") == value for batch in range(batches))
+
+
+@pytest.mark.time_limit(600)
+def test_one_request_deletes_the_long_keys_that_have_filled_the_volume():
+    """The history of the deletions is larger than the ledger's reserve."""
+    with start_store(EtcdStore) as (cluster, store):
+        for host in cluster:
+            small_disk.fill(host, leave=90 * MIB)
+        with pytest.raises(ValueError, match="no disk space"):
+            for batch in range(1000):
+                store.write(cluster[1], {f"{batch}/{n:4000}": "v" for n in range(100)})
+        client = etcd.Client(cluster[2])
+        revision = client.call("kv/deleterange", **etcd.EVERYTHING)["header"]["revision"]
+        client.call("kv/compaction", revision=revision)
+        for host in cluster:
+            wait_for(lambda host=host: measure_database(host, store) < 24 * MIB, 120, "free space")
+        wait_until_writable(cluster, store)

@@ -207,3 +207,21 @@ def test_keys_fit_the_same_quota_and_more_keys_are_refused_before_the_copy():
             etcd.call("kv/compaction", revision=etcd.put("last"), physical=True)
             etcd.call("maintenance/defragment")
             assert len(read_keys(etcd)) == 1
+
+
+@pytest.mark.time_limit(120)
+def test_repeated_import_keeps_a_renewal_and_checks_the_disk_reserve():
+    def mount_small_database(host):
+        host.run("sh", "-c", "mkdir /var/lib/db && mount -t tmpfs -o size=32m none /var/lib/db")
+        return LONG_TIMEOUT
+
+    with Pair(mount_small_database) as pair, real_etcd(host := pair.cluster[1]) as etcd:
+        lease = etcd.hold("leased", TTL_S)
+        pair.run(host, "import", "--endpoint", ETCD_URL)
+        wait_for(lambda: read_remaining_s(Client(host), lease) < TTL_S - 5, 60, "an older lease")
+        etcd.renew(lease)
+        pair.run(host, "import", "--endpoint", ETCD_URL)
+        assert read_remaining_s(Client(host), lease) >= read_remaining_s(etcd, lease) - 1
+        for number in range(24):
+            etcd.put(f"large/{number}", "v" * MIB)
+        assert_refused(pair, host, "make room", "import", "--endpoint", ETCD_URL, "--dry-run")

@@ -567,6 +567,23 @@ TEST_F(EtcdAuth, RepeatedCommandChangesNothing) {
     }
 }
 
+TEST_F(EtcdAuth, GrantReplacesAllImportedPermissionsForItsRange) {
+    StoreImage image = store->make_image();
+    pb::AuthRole& role = *image.auth.add_roles();
+    role.set_name("zone");
+    for (const auto type : {pb::Permission::READ, pb::Permission::READWRITE}) {
+        role.add_permissions()->set_key("k");
+        role.mutable_permissions()->rbegin()->set_permtype(type);
+    }
+    pb::Command command;
+    command.mutable_caller()->set_user("root");
+    command.mutable_auth()->mutable_grant_permission()->set_name("zone");
+    command.mutable_auth()->mutable_grant_permission()->mutable_perm()->set_key("k");
+    Store imported(std::move(image));
+    EXPECT_EQ(imported.apply(command, {}, nullptr), Status{});
+    EXPECT_EQ(imported.make_image().auth.roles().rbegin()->permissions_size(), 1);
+}
+
 TEST_F(EtcdAuth, TokenForAnEarlierPasswordIsRefusedAlsoAfterARestart) {
     const std::string put = "put { key: 'c' } caller { user: 'u' password_revision: 3 }";
     EXPECT_EQ(run(put), Status{});

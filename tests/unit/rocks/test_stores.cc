@@ -194,6 +194,14 @@ TYPED_TEST(Stores, FullVolumeRecoversAfterSmallValuesAreDeleted) {
     this->expect_recovery_of_full_volume(1'000);
 }
 
+TYPED_TEST(Stores, ShrinkingValuesFreeTheirSpace) {
+    for (const size_t size : {100'000, 100}) {
+        for (uint64_t n = 0; n < 800; ++n) this->set(n, size);
+        this->store_->flush();
+    }
+    EXPECT_TRUE(wait_until([&] { return this->space().total - this->space().free < 64 * kMiB; }));
+}
+
 TYPED_TEST(Stores, FrequentSmallFlushesLeaveFewFiles) {
     for (uint64_t n = 0; n < 300; ++n) {
         this->set(n, 2000);
