@@ -224,6 +224,7 @@ def test_one_request_deletes_the_long_keys_that_have_filled_the_volume():
         client = etcd.Client(cluster[2])
         revision = client.call("kv/deleterange", **etcd.EVERYTHING)["header"]["revision"]
         client.call("kv/compaction", revision=revision)
+        # These writes compact again, which also discards the deletions.
+        wait_until_writable(cluster, store)
         for host in cluster:
             wait_for(lambda host=host: measure_database(host, store) < 24 * MIB, 120, "free space")
-        wait_until_writable(cluster, store)
