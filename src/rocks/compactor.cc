@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/log.h"
 #include "rocks/space.h"
 
 namespace assent::rocks {
@@ -190,6 +191,10 @@ Status Compactor::run_due_work(bool is_forced) {
     }
     last_sweep_end_ = Clock::now();
     last_sweep_duration_ = last_sweep_end_ - start;
+    if (!std::exchange(has_lacked_space_, result.IsNoSpace()) && result.IsNoSpace()) {
+        ASSENT_WARNING("cannot free the garbage in {}: {}. Free that much space on its file system",
+                       db_.GetName(), result.ToString());
+    }
     if (result.IsNoSpace()) (void)merge_small_files(nullptr, 0);
     return result;
 }

@@ -81,9 +81,10 @@ class Compactor {
     std::atomic<bool> is_working_ = false;
     std::atomic<bool> is_space_short_ = false;
     std::atomic<bool> has_suggestion_ = false;
-    // These two members belong to the thread.
+    // These three members belong to the thread.
     Clock::time_point last_sweep_end_;
     Clock::duration last_sweep_duration_{};
+    bool has_lacked_space_ = false;
 
     // Guards the following three members.
     std::mutex mutex_;

@@ -39,7 +39,7 @@ namespace {
 constexpr uint32_t kDatabaseFormat = 3;
 constexpr size_t kMinLargeValueBytes = 1024;
 constexpr uint64_t kIdsPerSnapshot = uint64_t{1} << 48;
-// stage_snapshot() writes a batch when it reaches this size.
+// New records are written when their batch reaches this size.
 constexpr size_t kBatchBytes = 4 << 20;
 // A flush is due when it would turn this much data into garbage that can be freed.
 constexpr uint64_t kMaxUnflushedRemovedBytes = 8 << 20;
@@ -187,8 +187,14 @@ class Database::Contents {
             remove_records(0, header_.first_id());
             remove_records(get_staging_id(), UINT64_MAX);
         }
-        for (const RecordPtr& record : changes.added_records)
+        for (const RecordPtr& record : changes.added_records) {
             put_record(*record, *changes.values->find(*record), totals_);
+            // A huge batch would become a file that cannot be compacted on a full disk. New records
+            // need not be atomic, because they are invalid until the header includes their IDs.
+            if (!is_batch_full()) continue;
+            reserve_space_for_deletions();
+            write_batch();
+        }
         for (const RecordPtr& record : changes.removed_records) {
             totals_.add(*record, -1);
             remove_record(*record);
@@ -227,7 +233,7 @@ class Database::Contents {
         StoreImage image = read_snapshot(fd, length, [&](Record& record, const std::string& value) {
             record.id = next_id++;
             files->run_guarded([&] { put_record(record, value, staged_totals_); });
-            if (batch_.GetDataSize() < std::min<uint64_t>(kBatchBytes, flush_bytes_)) return;
+            if (!is_batch_full()) return;
             *live_bytes_ = totals_.bytes + staged_totals_.bytes;
             files->run_guarded([&] { write_batch(); });
             check_space_for_snapshot();
@@ -415,6 +421,10 @@ class Database::Contents {
         if (const auto removed = other_checksums_.extract(key))
             totals_.checksum -= removed.mapped();
         check_write(batch_.Delete(key));
+    }
+
+    bool is_batch_full() const {
+        return batch_.GetDataSize() >= std::min<uint64_t>(kBatchBytes, flush_bytes_ / 2);
     }
 
     void write_batch() {
