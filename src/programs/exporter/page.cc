@@ -116,7 +116,8 @@ Html render_connection_cell(const Status& status, const Member& member) {
 
 Html render_member_row(const Status& status, const Member& member) {
     const Finding condition = diagnose_member(member);
-    const std::optional<uint64_t> lag = member.is_present ? member.lag : std::nullopt;
+    const bool has_lag = member.is_present && member.lag;
+    const uint64_t lag = has_lag ? *member.lag : 0;
     const char* role = member.node == status.master ? "master"
                        : member.is_voter            ? "voter"
                                                     : "observer";
@@ -128,10 +129,10 @@ Html render_member_row(const Status& status, const Member& member) {
              css_class(condition.severity), display_name(member), member.node, role);
     row += render_cell("State", condition.summary, sync_state, condition.severity);
     row += render_connection_cell(status, member);
-    row += render_cell("Lag", lag ? diagnosis::format_count(double(*lag)) : "–",
-                       !lag.value_or(0) ? ""
-                       : lag == 1u      ? "entry"
-                                        : "entries");
+    row += render_cell("Lag", has_lag ? diagnosis::format_count(double(lag)) : "–",
+                       lag == 0   ? ""
+                       : lag == 1 ? "entry"
+                                  : "entries");
     row += render_latency_cell("Disk", member.disk_latency,
                                member.is_present ? to_string(member.disk) : "");
     row += render_latency_cell("Application", member.application_latency);

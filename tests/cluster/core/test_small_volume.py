@@ -125,12 +125,15 @@ def measure_memory(process):
 
 
 def assert_flat(name, samples):
-    """Compares the last third of the samples with the middle third. Caches fill in the first."""
-    third = len(samples) // 3
-    middle, last = statistics.mean(samples[third : 2 * third]), statistics.mean(samples[-third:])
+    """Compares the last two quarters of the samples.
+
+    The first half is excluded, because RocksDB's block cache of 32 MiB takes 5,000 batches to fill.
+    """
+    part = len(samples) // 4
+    middle, last = statistics.mean(samples[-2 * part : -part]), statistics.mean(samples[-part:])
     print(f"# {name}: {middle / MIB:.0f}, then {last / MIB:.0f}, peak {max(samples) >> 20} MiB")
     # A short run ends before the ledger and the caches have reached their sizes.
-    assert len(samples) < 2000 or last <= 1.1 * middle + 8 * MIB, name
+    assert CHURN_S < 1800 or last <= 1.05 * middle + 4 * MIB, name
 
 
 @pytest.mark.parametrize("kind", [KvStore, EtcdStore])
@@ -138,7 +141,7 @@ def assert_flat(name, samples):
 def test_churn_with_kills_keeps_disk_and_memory_use_flat(kind):
     """Rewrites 10 MiB continually. Each batch also has a value that stays for 2,000 batches.
 
-    Kills hit both nodes in the first third, and then spare node 1, so that its memory is comparable.
+    Kills hit both nodes in the first tenth, and then spare node 1, so that a leak can show.
     """
     rng, expected, samples = random.Random(1), {}, {"database": [], "volume": [], "memory": []}
     with start_store(kind) as (cluster, store):
@@ -164,7 +167,7 @@ def test_churn_with_kills_keeps_disk_and_memory_use_flat(kind):
             samples["memory"].append(sum(map(measure_memory, store.processes[::2])))
             if batches % 150 == 0:
                 wait_until_writable(cluster, store)
-                is_early = elapsed < CHURN_S / 3
+                is_early = elapsed < CHURN_S / 10
                 victim = rng.choice(store.processes if is_early else store.processes[1::2])
                 assert victim.alive
                 victim.kill()

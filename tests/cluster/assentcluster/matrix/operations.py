@@ -90,11 +90,12 @@ def lose_application_directory(deployment, host):
 
 
 def damage_file(deployment, host):
-    """Overwrites the middle of the application's largest file, which must then be kept."""
+    """Overwrites the middle of the application's largest data file, which must then be kept."""
     deployment.compact_ledgers()
     deployment.stop_replica(host)
     directory = pathlib.Path(host.namespaces.path(deployment.application.directory))
-    path = max(filter(os.path.isfile, directory.iterdir()), key=os.path.getsize)
+    files = (file for file in directory.iterdir() if file.is_file() and "RESERVE" not in file.name)
+    path = max(files, key=os.path.getsize)
     with open(path, "r+b") as file:
         file.seek(os.path.getsize(path) // 2)
         file.write(b"?" * 16384)
@@ -350,7 +351,8 @@ def recover_and_restart(deployment, host):
         deployment.kill(host)
         deployment.start(host)
         deployment.find_master()
-        deployment.read(host)
+        # The election can end before the replica serves. A wrong result is not retried.
+        deployment.wait(lambda: deployment.read(host), "the replica to serve reads")
         deployment.write_round([host])
     add_other_nodes(deployment, host)
 
