@@ -135,7 +135,7 @@ struct LedgerStats {
     Index compaction_point;
     // Whether the oldest entries are kept for a reason other than retain_bytes.
     bool exceeds_retention = false;
-    // Whether disk space is so low that no entries are retained for offline nodes.
+    // Whether disk space is so low that few or no entries are retained for offline nodes.
     bool is_space_low = false;
     // The directories of quarantined data, oldest first.
     std::vector<std::string> quarantined{};

@@ -195,7 +195,9 @@ class ThreadedLedger : public Ledger {
             // next periodic check.
             if (!store_->shortage_reason().empty()) check_space();
         }
-        if (Result<void> result = store_->compact(is_low_on_space()); !result) return result;
+        const uint64_t affordable_bytes = is_near_quota() ? 0 : affordable_retention_bytes_;
+        if (Result<void> result = store_->compact(is_low_on_space(), affordable_bytes); !result)
+            return result;
         if (stop) return store_->close();
         const bool should_prepare =
             should_prepare_segment() && (batch.empty() || store_->needs_next_segment_urgently());
@@ -208,9 +210,8 @@ class ThreadedLedger : public Ledger {
     }
 
     // Returns whether space is so low that new writes would soon be refused.
-    bool is_low_on_space() const {
-        return is_near_reserve_ || store_->kept_bytes() + 2 * segment_bytes_ >= quota_bytes_;
-    }
+    bool is_low_on_space() const { return is_near_reserve_ || is_near_quota(); }
+    bool is_near_quota() const { return store_->kept_bytes() + 2 * segment_bytes_ >= quota_bytes_; }
 
     bool should_prepare_segment() const {
         return can_prepare_segment_ && store_->needs_next_segment();
@@ -235,6 +236,11 @@ class ThreadedLedger : public Ledger {
         const uint64_t kept_bytes = store_->kept_bytes();
         free_bytes_ = space.free;
         is_near_reserve_ = space.free < space.reserve() + space.reserve() / 2 + 2 * segment_bytes_;
+        // Disks of equal size fill up at slightly different times. The first node to stop must not
+        // need a snapshot, for which it has no room.
+        affordable_retention_bytes_ = space.free < space.reserve() / 2 + segment_bytes_
+                                          ? 0
+                                          : std::min<uint64_t>(space.reserve(), 16 << 20);
         LedgerSpace status;
         if (const std::string& shortage = store_->shortage_reason(); !shortage.empty()) {
             status = {store_->is_segment_nearly_full() ? DiskSpace::exhausted : DiskSpace::low,
@@ -311,6 +317,7 @@ class ThreadedLedger : public Ledger {
     // Whether the most recently published status reported a shortage.
     bool shortage_reported_ = false;
     bool is_near_reserve_ = false;
+    uint64_t affordable_retention_bytes_ = 0;
     uint64_t free_bytes_ = 0;
     // False if preallocating the next segment failed for lack of space. The periodic check sets it
     // to true again.

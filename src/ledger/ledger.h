@@ -72,7 +72,7 @@ struct LedgerStats {
     uint64_t free_bytes = 0;
     // True if the oldest entries are kept for a reason other than LedgerOptions::retain_bytes.
     bool exceeds_retention = false;
-    // True if space is so low that no entries are retained for lagging peers.
+    // True if space is so low that few or no entries are retained for lagging peers.
     bool is_low_on_space = false;
     // The index of the newest compaction point, or 0 if there is none.
     Index compaction_point;

@@ -39,7 +39,8 @@ class Store {
     // Removes the segments that are no longer needed. Must not be called between write() and
     // sync(). If `is_low_on_space` is set, it also removes spare files and the segments retained
     // for peers.
-    Result<void> compact(bool is_low_on_space = false);
+    // Up to `affordable_bytes` of those segments remain even then.
+    Result<void> compact(bool is_low_on_space = false, uint64_t affordable_bytes = 0);
     // Returns whether the store keeps more old segments than LedgerOptions::retain_bytes requires,
     // as of the last compact().
     bool exceeds_retention() const {

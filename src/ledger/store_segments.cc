@@ -117,7 +117,7 @@ Result<void> Store::install_segment(const std::string& from, std::unique_ptr<Fil
     return {};
 }
 
-Result<void> Store::compact(bool is_low_on_space) {
+Result<void> Store::compact(bool is_low_on_space, uint64_t affordable_bytes) {
     if (error_) return *error_;
     if (is_low_on_space) {
         for (const std::string& name : std::exchange(spares_, {})) {
@@ -125,9 +125,10 @@ Result<void> Store::compact(bool is_low_on_space) {
                 return fail(result.failure());
         }
     }
-    retained_segments_ = is_low_on_space ? 0
-                                         : (options_.retain_bytes + options_.segment_bytes - 1) /
-                                               options_.segment_bytes;
+    const uint64_t segment_bytes = options_.segment_bytes;
+    retained_segments_ = (options_.retain_bytes + segment_bytes - 1) / segment_bytes;
+    if (is_low_on_space)
+        retained_segments_ = std::min(retained_segments_, affordable_bytes / segment_bytes);
     const std::vector<Segment> dropped = drop_segments();
     if (dropped.empty()) return {};
     if (Result<void> result = save_state(); !result) return result;

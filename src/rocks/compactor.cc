@@ -5,6 +5,7 @@
 #include <rocksdb/convenience.h>
 #include <rocksdb/experimental.h>
 #include <rocksdb/sst_partitioner.h>
+#include <rocksdb/version.h>
 
 #include <algorithm>
 #include <utility>
@@ -72,6 +73,15 @@ StepLimits compute_limits(const FileSystemSpace& space) {
     const uint64_t spare_bytes = space.free - std::min(space.free, 2 * space.reserve());
     const uint64_t min_bytes = std::min(space.free / 2, 3 * space.file_bytes());
     return {space.file_bytes(), std::clamp(spare_bytes / 2, min_bytes, kMaxStepBytes)};
+}
+
+// Older versions would by default also undo the protection that follows an error in the manifest.
+void enable_file_deletions(rocksdb::DB& db) {
+#if ROCKSDB_MAJOR >= 9
+    (void)db.EnableFileDeletions();
+#else
+    (void)db.EnableFileDeletions(/*force=*/false);
+#endif
 }
 
 // Each flush of a quiet database creates a small blob file.
@@ -172,8 +182,7 @@ void Compactor::run() {
 }
 
 Status Compactor::run_due_work(bool is_forced) {
-    const FileSystemSpace space = measure_space(db_.GetName());
-    is_space_short_ = space.is_short();
+    const FileSystemSpace space = refresh_space();
     const bool is_leveled = !is_forced && space.free >= kLeveledFreeBytes &&
                             measure_file_bytes(db_) >= options_.min_leveled_bytes;
     if (Status status = set_leveled(is_leveled); !status.ok() || is_leveled) return status;
@@ -197,6 +206,17 @@ Status Compactor::run_due_work(bool is_forced) {
     }
     if (result.IsNoSpace()) (void)merge_small_files(nullptr, 0);
     return result;
+}
+
+// If a Get() is in progress when a compaction ends, RocksDB keeps the input files until its next
+// flush or compaction, which may never come on a full disk. Enabling deletions removes those files.
+FileSystemSpace Compactor::refresh_space() {
+    if (is_space_short_ || Clock::now() - last_step_end_ < 2 * kCheckInterval) {
+        if (db_.DisableFileDeletions().ok()) enable_file_deletions(db_);
+    }
+    const FileSystemSpace space = measure_space(db_.GetName());
+    is_space_short_ = space.is_short();
+    return space;
 }
 
 Status Compactor::set_leveled(bool is_leveled) {
@@ -245,8 +265,7 @@ Status Compactor::sweep_family(Family* family, bool is_forced) {
     Sweep sweep = initial.begin_sweep(
         is_forced || has_too_many_blob_files(initial) ? 0 : std::clamp(free_ratio / 4, 0.01, 0.25));
     for (;;) {
-        const FileSystemSpace space = measure_space(db_.GetName());
-        is_space_short_ = space.is_short();
+        const FileSystemSpace space = refresh_space();
         const std::optional<CompactionStep> step =
             read_layout(family).plan_sweep(sweep, compute_limits(space));
         if (!step) return {};
@@ -292,6 +311,7 @@ Status Compactor::run_step(Family* family, const CompactionStep& step) {
     running_step = &step;
     Status status = db_.CompactFiles(options, family, step.files, step.output_level);
     running_step = nullptr;
+    last_step_end_ = Clock::now();
     return status;
 }
 

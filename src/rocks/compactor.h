@@ -67,6 +67,7 @@ class Compactor {
 
     void run();
     rocksdb::Status run_due_work(bool is_forced);
+    FileSystemSpace refresh_space();
     rocksdb::Status set_leveled(bool is_leveled);
     bool is_sweep_due(const FileSystemSpace& space) const;
     rocksdb::Status sweep_family(Family* family, bool is_forced);
@@ -81,7 +82,8 @@ class Compactor {
     std::atomic<bool> is_working_ = false;
     std::atomic<bool> is_space_short_ = false;
     std::atomic<bool> has_suggestion_ = false;
-    // These three members belong to the thread.
+    // These four members belong to the thread.
+    Clock::time_point last_step_end_;
     Clock::time_point last_sweep_end_;
     Clock::duration last_sweep_duration_{};
     bool has_lacked_space_ = false;

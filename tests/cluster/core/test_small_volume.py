@@ -231,3 +231,19 @@ def test_one_request_deletes_the_long_keys_that_have_filled_the_volume():
         wait_until_writable(cluster, store)
         for host in cluster:
             wait_for(lambda host=host: measure_database(host, store) < 24 * MIB, 120, "free space")
+
+
+@pytest.mark.time_limit(180)
+def test_short_absence_on_nearly_full_volumes_needs_no_snapshot():
+    with start_store(KvStore) as (cluster, store):
+        for host in cluster:
+            small_disk.fill(host, leave=41 * MIB)
+        master = cluster.wait_master()
+        [absent] = cluster.others(master.node)
+        wait_for(lambda: master.status()["ledger"]["disk_free_bytes"] < 42 * MIB, 30, "a check")
+        absent.daemon.stop()
+        for _ in range(130):
+            wait_for(lambda: store.write(master, {"key": "x" * 65536}), 60, "a write", interval=0.2)
+        absent.daemon.start()
+        cluster.wait_converged(deadline=60)
+        assert absent.indexes()["first"] == 1
