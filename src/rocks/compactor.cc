@@ -185,7 +185,12 @@ Status Compactor::run_due_work(bool is_forced) {
     const FileSystemSpace space = refresh_space();
     const bool is_leveled = !is_forced && space.free >= kLeveledFreeBytes &&
                             measure_file_bytes(db_) >= options_.min_leveled_bytes;
-    if (Status status = set_leveled(is_leveled); !status.ok() || is_leveled) return status;
+    if (Status status = set_leveled(is_leveled); !status.ok()) return status;
+    if (is_leveled) {
+        // A suggestion can have arrived during the switch.
+        if (!has_suggestion_.exchange(false)) return {};
+        return rocksdb::experimental::SuggestCompactRange(&db_, nullptr, nullptr);
+    }
     for (Family* family : families_) {
         if (read_layout(family).is_being_compacted()) return Status::Busy();
     }

@@ -59,6 +59,25 @@ class BulkChanges : public testing::Test {
     std::unique_ptr<RocksStore> store_;
 };
 
+// With less than 4 GiB of free space, the store never leaves the compactions to RocksDB.
+TEST_F(BulkChanges, SpaceIsFreedAcrossSwitchesToAndFromLeveledCompaction) {
+    options_.min_leveled_bytes = 200'000;
+    reopen();
+    for (uint64_t index = 1; index <= 4; ++index) {
+        const bool is_filled = index % 2;
+        is_filled ? put_keys() : erase_keys();
+        store_->commit(Index(index), 100);
+        const int64_t deadline_us = raw_now_us() + 60'000'000;
+        while (store_->durable() < Index(index) ||
+               (!is_filled && store_->estimated_bytes() > 50'000)) {
+            ASSERT_LT(raw_now_us(), deadline_us) << store_->estimated_bytes();
+            store_->request_flush();
+            std::this_thread::sleep_for(std::chrono::milliseconds(1));
+        }
+        EXPECT_EQ(count_keys(), is_filled ? kKeys : 0);
+    }
+}
+
 TEST_F(BulkChanges, FlushLooksUpFewDeletedKeysIfTheyExist) {
     put_keys();
     store_->commit(Index(1), 100);
