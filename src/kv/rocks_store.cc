@@ -35,7 +35,6 @@ rocksdb::Slice slice(std::string_view bytes) { return {bytes.data(), bytes.size(
 
 // The free space that the final flush needs in addition to the buffered data.
 constexpr uint64_t kMinFreeBytesToClose = 8 << 20;
-constexpr std::chrono::seconds kShutdownGracePeriod{5};
 // The number of rotated write buffers that are kept as a read cache.
 constexpr size_t kOlderBufferCount = 2;
 // The free space is checked each time this many bytes of a snapshot have been loaded.
@@ -114,7 +113,7 @@ RocksStore::RocksStore(const RocksOptions& options)
     open(true);
 }
 
-void RocksStore::begin_shutdown() { files_->stop_retrying_after(kShutdownGracePeriod); }
+void RocksStore::begin_shutdown() { files_->begin_shutdown(); }
 
 RocksStore::~RocksStore() {
     if (!db_) return;

@@ -199,7 +199,7 @@ Status Compactor::run_due_work(bool is_forced) {
     has_suggestion_ = false;
     const Clock::time_point start = Clock::now();
     Status result;
-    // A family whose next step does not fit must not prevent another one from freeing space.
+    // A family whose next step does not fit must not prevent the other families from freeing space.
     for (Family* family : families_) {
         if (Status status = sweep_family(family, is_forced); result.ok()) result = status;
     }
@@ -253,11 +253,12 @@ bool Compactor::is_sweep_due(const FileSystemSpace& space) const {
     const uint64_t tolerated = std::min(bytes - garbage + kToleratedGarbageBytes,
                                         std::max(space.free / 2, space.reserve()));
     if (garbage > tolerated) return true;
-    // The estimate misses the deletion of a few large values among many small ones.
+    // The last level can still hold deletions that a reader needed during the previous sweep.
     const bool has_kept_deletions = unswept_bytes == 0 && !options_.count_live_bytes;
     const Clock::duration pause = Clock::now() - last_sweep_end_;
     if (space.is_short() || has_suggestion_ || has_kept_deletions)
         return pause >= kCheckInterval && pause >= kPauseFactor * last_sweep_duration_;
+    // The estimate misses the deletion of a few large values among many small ones.
     return !options_.count_live_bytes && bytes > kToleratedGarbageBytes && pause >= kRoutinePause &&
            pause >= kRoutinePauseFactor * last_sweep_duration_;
 }

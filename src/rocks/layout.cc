@@ -165,9 +165,14 @@ std::optional<CompactionStep> Layout::plan_staging(Sweep& sweep, const StepLimit
 CompactionStep Layout::plan_range(int level, Sweep& sweep, const StepLimits& limits) const {
     const bool has_just_split = std::exchange(sweep.has_just_split, false);
     const File& seed = get_files(level).front();
-    const auto overlaps = std::ranges::count_if(get_files(get_last_level()), [&](const File& file) {
-        return file.smallestkey <= seed.largestkey && file.largestkey >= seed.smallestkey;
-    });
+    CompactionStep smallest_step;
+    smallest_step.output_level = get_last_level();
+    add_file(smallest_step, seed);
+    for (const File& file : get_files(get_last_level())) {
+        if (file.smallestkey <= seed.largestkey && file.largestkey >= seed.smallestkey)
+            add_file(smallest_step, file);
+    }
+    const size_t overlaps = smallest_step.files.size() - 1;
     // RocksDB can ingest a file directly into a middle level, so not every file has been cut.
     if (overlaps > 1 && !has_just_split) {
         sweep.has_just_split = true;
@@ -179,14 +184,7 @@ CompactionStep Layout::plan_range(int level, Sweep& sweep, const StepLimits& lim
         CompactionStep step = select_range(seed, first_level, limits.file_bytes / 2);
         if (step.bytes <= limits.step_bytes) return step;
     }
-    CompactionStep step;
-    step.output_level = get_last_level();
-    add_file(step, seed);
-    for (const File& file : get_files(get_last_level())) {
-        if (file.smallestkey <= seed.largestkey && file.largestkey >= seed.smallestkey)
-            add_file(step, file);
-    }
-    return step;
+    return smallest_step;
 }
 
 // RocksDB can only relocate the oldest blob files, and does so while it rewrites the tables that

@@ -26,6 +26,8 @@ class RetryingFiles : public rocksdb::FileSystemWrapper {
     // Stops retrying after `delay`, so that RocksDB receives the errors. Use this when
     // the database is about to be closed or can be rebuilt.
     void stop_retrying_after(std::chrono::milliseconds delay);
+    // Leaves the final flush a few seconds to obtain space.
+    void begin_shutdown() { stop_retrying_after(std::chrono::seconds(5)); }
     // Handles the errno value `error`. If it is a temporary shortage, sleeps briefly and returns
     // true so that the caller retries. Returns false for other errors and after the retry deadline.
     bool wait_for_retry(int error, const std::string& path);

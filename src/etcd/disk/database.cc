@@ -44,7 +44,6 @@ constexpr size_t kBatchBytes = 4 << 20;
 // A flush is due when it would turn this much data into garbage that can be freed.
 constexpr uint64_t kMaxUnflushedRemovedBytes = 8 << 20;
 constexpr int64_t kFullDiskFlushIntervalUs = 1'000'000;
-constexpr std::chrono::seconds kShutdownGracePeriod{5};
 constexpr int64_t kProgressIntervalUs = 2'000'000;
 
 constexpr char kRecordPrefix = 'd';
@@ -552,9 +551,7 @@ bool Database::is_flush_due() const { return contents_->is_flush_due(); }
 
 bool Database::is_overloaded() const { return contents_->files->compactor().is_overloaded(); }
 
-void Database::begin_shutdown() {
-    contents_->files->file_system().stop_retrying_after(kShutdownGracePeriod);
-}
+void Database::begin_shutdown() { contents_->files->file_system().begin_shutdown(); }
 
 Result<void> Database::defragment() {
     DatabaseFiles& files = *contents_->files;

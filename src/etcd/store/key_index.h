@@ -11,9 +11,9 @@
 
 namespace assent::etcd {
 
-// What a record counts against the quota in addition to its key and value. It is just below the
-// least that etcd's database needs, so that whatever fits a quota there fits it here. It is part of
-// the replicated format.
+// The bytes that a record counts against the quota in addition to its key and value. The number is
+// just below the minimum in etcd's database, so that data which fits a quota in etcd also fits it
+// here. It is part of the replicated format.
 inline constexpr uint64_t kRecordOverheadBytes = 40;
 
 inline uint64_t measure_record(const Record& record) {
