@@ -234,8 +234,11 @@ TYPED_TEST(Stores, OpensOnAFullVolumeAndWaitsForSpace) {
     this->leave_free(0);
     this->store_.emplace(this->directory_);
     this->leave_free(0);
-    auto flushed = std::async(std::launch::async, [this] {
-        this->set(2, 100'000);
+    const uint64_t filler_bytes = fs::file_size(this->filler_);
+    auto flushed = std::async(std::launch::async, [&] {
+        // The store may still free its reservations, so the data must exceed all of its space.
+        const uint64_t own_bytes = this->space().total - filler_bytes;
+        for (uint64_t n = 0; n <= own_bytes / 100'000; ++n) this->set(2 + n, 100'000);
         this->store_->flush();
     });
     EXPECT_EQ(flushed.wait_for(std::chrono::milliseconds(300)), std::future_status::timeout);
