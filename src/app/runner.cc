@@ -75,13 +75,7 @@ void ApplicationRunner::apply(std::vector<EntryPtr> entries) {
     if (entries.empty()) return;
     uint64_t bytes = 0;
     for (const EntryPtr& entry : entries) bytes += accounted_bytes(*entry);
-    backlog_bytes_ += bytes;
-    {
-        std::lock_guard lock(mutex_);
-        if (!busy_since_us_) busy_since_us_ = raw_now_us();
-        std::move(entries.begin(), entries.end(), std::back_inserter(inbox_));
-    }
-    wake_.notify_one();
+    enqueue(bytes, QueuedEntries{std::move(entries)});
 }
 
 void ApplicationRunner::query(Token token, Index after, std::string request, uint64_t requester) {
@@ -249,13 +243,8 @@ void ApplicationRunner::move_requests_ahead() {
 void ApplicationRunner::fill_batch() {
     while (!work_.empty()) {
         Item& item = work_.front();
-        if (const auto* entry = std::get_if<EntryPtr>(&item)) {
-            const uint64_t bytes = accounted_bytes(**entry);
-            const bool is_full = batch_.size() >= options_.batch_entries ||
-                                 batch_bytes_ + bytes > options_.batch_bytes;
-            if (is_full && !batch_.empty()) return;
-            batch_bytes_ += bytes;
-            batch_.push_back(*entry);
+        if (auto* queued = std::get_if<QueuedEntries>(&item)) {
+            if (!take_entries(*queued)) return;
         } else if (auto* request = std::get_if<Request>(&item)) {
             requests_.push_back(std::move(*request));
         } else if (std::holds_alternative<DigestBarrier>(item)) {
@@ -266,6 +255,20 @@ void ApplicationRunner::fill_batch() {
         }
         work_.pop_front();
     }
+}
+
+// Moves entries to batch_ until the batch is full. Returns whether all of them were moved.
+bool ApplicationRunner::take_entries(QueuedEntries& queued) {
+    for (; queued.taken < queued.entries.size(); ++queued.taken) {
+        EntryPtr& entry = queued.entries[queued.taken];
+        const uint64_t bytes = accounted_bytes(*entry);
+        const bool is_full =
+            batch_.size() >= options_.batch_entries || batch_bytes_ + bytes > options_.batch_bytes;
+        if (is_full && !batch_.empty()) return false;
+        batch_bytes_ += bytes;
+        batch_.push_back(std::move(entry));
+    }
+    return true;
 }
 
 void ApplicationRunner::apply_batch() {

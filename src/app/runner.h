@@ -97,7 +97,12 @@ class ApplicationRunner : public ApplicationThread {
     };
     // Ends a batch, so that the digest is computed at an exact index.
     struct DigestBarrier {};
-    using Item = std::variant<EntryPtr, Request, Cancellation, DigestBarrier>;
+    struct QueuedEntries {
+        std::vector<EntryPtr> entries;
+        // The number of entries that have been moved to a batch.
+        size_t taken = 0;
+    };
+    using Item = std::variant<QueuedEntries, Request, Cancellation, DigestBarrier>;
     static uint64_t backlog_size(const Request& request);
 
     bool try_query_from_memory(Token token, Index after, const std::string& request);
@@ -116,6 +121,7 @@ class ApplicationRunner : public ApplicationThread {
     void process_work();
     void move_requests_ahead();
     void fill_batch();
+    bool take_entries(QueuedEntries& queued);
     void apply_batch();
     void execute_requests();
     void prefetch_queries();

@@ -37,9 +37,7 @@ RecordedOutcome ClientTable::find(const ClientId& id, uint64_t sequence) const {
     if (found == clients_.end())
         return {is_expired(id) ? Outcome::unknown : Outcome::none, 0, Index()};
     const Client& client = found->second;
-    // A new write usually has the highest sequence number.
-    const bool is_newest = client.outcomes.empty() || sequence > client.outcomes.rbegin()->first;
-    const auto outcome = is_newest ? client.outcomes.end() : client.outcomes.find(sequence);
+    const auto outcome = client.outcomes.find(sequence);
     if (outcome != client.outcomes.end()) return outcome->second;
     if (sequence < client.first_unanswered) return {Outcome::unknown, 0, Index()};
     return {};
@@ -77,8 +75,7 @@ void ClientTable::evict_oldest() {
 
 void ClientTable::record_outcome(Client& client, uint64_t sequence, RecordedOutcome decided) {
     total_outcomes_ -= client.outcomes.size();
-    if (sequence >= client.first_unanswered)
-        client.outcomes.try_emplace(client.outcomes.end(), sequence, decided);
+    if (sequence >= client.first_unanswered) client.outcomes.insert(sequence, decided);
     while (client.outcomes.size() > max_outcomes_) {
         client.first_unanswered =
             std::max(client.first_unanswered, client.outcomes.begin()->first + 1);
@@ -113,9 +110,11 @@ void ClientTable::restore(const ClientRecords& records) {
         if (!inserted) continue;
         it->second = {record.first_unanswered,
                       record.last_written,
-                      {record.outcomes.begin(), record.outcomes.end()},
+                      {},
                       lru_order_.insert(lru_order_.end(), record.id)};
-        total_outcomes_ += record.outcomes.size();
+        for (const auto& [sequence, outcome] : record.outcomes)
+            it->second.outcomes.insert(sequence, outcome);
+        total_outcomes_ += it->second.outcomes.size();
     }
 }
 

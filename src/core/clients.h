@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "core/sequence_window.h"
 #include "core/types.h"
 
 namespace assent {
@@ -75,7 +76,7 @@ class ClientTable {
     struct Client {
         uint64_t first_unanswered = 1;
         Index last_written;
-        std::map<uint64_t, RecordedOutcome> outcomes;  // by sequence
+        SequenceWindow<RecordedOutcome> outcomes;
         std::list<ClientId>::iterator lru_position;
     };
     bool is_expired(const ClientId& id) const;

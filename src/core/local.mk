@@ -17,6 +17,8 @@ core_sources = \
 	src/core/outbox.cc src/core/outbox.h \
 	src/core/quorum.h \
 	src/core/reason.h \
+	src/core/run.h \
+	src/core/sequence_window.h \
 	src/core/recovered_ledger.cc src/core/recovered_ledger.h \
 	src/core/replica.cc src/core/replica.h \
 	src/core/text.h \

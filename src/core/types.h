@@ -13,8 +13,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 10;
-constexpr uint32_t kProtocolMax = 10;
+constexpr uint32_t kProtocolMin = 11;
+constexpr uint32_t kProtocolMax = 11;
 
 // A strongly typed integer. It converts to false if it is 0, which usually means "none".
 template <typename Tag, typename Rep> struct Number {

@@ -6,6 +6,7 @@
 #include <cstring>
 
 #include "base/crc32c.h"
+#include "wire/entry_codec.h"
 
 namespace assent::ledger {
 namespace {
@@ -14,7 +15,7 @@ constexpr std::string_view kStateMagic = "assentST";
 constexpr std::string_view kSegmentMagic = "assentSG";
 // The format version of both kinds of block. It must also be raised when the meaning of existing
 // entries changes, because a replay would otherwise produce a different state.
-constexpr uint32_t kFormatVersion = 7;
+constexpr uint32_t kFormatVersion = 8;
 constexpr uint32_t kChecksumOffset = kBlockBytes - 4;
 // The flags of a state block.
 constexpr uint32_t kRolledBackFlag = 1;
@@ -189,7 +190,7 @@ void finish_record(std::string& buffer, size_t record_start, RecordHeader& heade
     writer.put(header.payload_size);
     writer.put(uint8_t(header.kind));
     writer.put(header.flags);
-    writer.put(uint16_t(0));
+    writer.put(header.successors);
     writer.put(header.bridged_crc);
     writer.put(header.index);
     writer.put(header.epoch);
@@ -208,20 +209,29 @@ bool parse_record(std::string_view bytes, RecordHeader& header) {
     header.payload_size = reader.get<uint32_t>();
     const auto kind = reader.get<uint8_t>();
     header.flags = reader.get<uint8_t>();
-    const auto zeros = reader.get<uint16_t>();
+    header.successors = reader.get<uint16_t>();
     header.bridged_crc = reader.get<uint32_t>();
     header.index = reader.get<uint64_t>();
     header.epoch = reader.get<uint64_t>();
     if (kind < uint8_t(RecordKind::start) || kind > uint8_t(RecordKind::begin)) return false;
     header.kind = RecordKind(kind);
     const int known_flags = kBridgeFlag | (header.kind == RecordKind::entry ? kAcceptedFlag : 0);
-    return zeros == 0 && header.payload_size <= kMaxPayloadBytes &&
+    const size_t max_successors = header.kind == RecordKind::entry ? kMaxRunEntries - 1 : 0;
+    return header.successors <= max_successors && header.payload_size <= kMaxPayloadBytes &&
            (header.flags & ~known_flags) == 0;
 }
 
 bool verify_record(std::string_view bytes, const RecordHeader& header) {
     return bytes.size() == record_bytes(header.payload_size) &&
            crc32c(bytes.substr(4)) == header.crc;
+}
+
+Result<std::vector<EntryPtr>> decode_entries(const RecordHeader& header, std::string_view payload) {
+    Result<std::vector<EntryPtr>> run = wire::decode_run(payload);
+    if (run && (run->front()->index != Index(header.index) ||
+                run->back()->position() != Position{Epoch(header.epoch), header.last_index()}))
+        return Error{"the record contains a different entry"};
+    return run;
 }
 
 std::string encode_start(Index accepted_index) {

@@ -7,7 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "core/types.h"
+#include "base/failure.h"
+#include "core/run.h"
 
 namespace assent::ledger {
 
@@ -62,7 +63,7 @@ enum class RecordKind : uint8_t {
     // The first record of a segment. `index` and `epoch` identify the last entry before the
     // segment, and the payload is the accepted index.
     start = 1,
-    // A ledger entry. The payload is the output of wire::encode_entry().
+    // A run of entries that begins at `index`. The payload is the output of wire::encode_run().
     entry = 2,
     // Removes the entry at `index` and all later entries.
     truncate = 3,
@@ -80,7 +81,7 @@ enum class RecordKind : uint8_t {
     // and `epoch`.
     begin = 8,
 };
-// If this flag is set on an entry record, the accepted index advances to that entry.
+// If this flag is set on an entry record, the accepted index advances to its last entry.
 constexpr uint8_t kAcceptedFlag = 1;
 // Marks the last record that a repair has written in place of a damaged range. The chain continues
 // at its durable offset, with a record whose `prev_crc` equals its `bridged_crc`.
@@ -106,6 +107,10 @@ struct RecordHeader {
     uint64_t epoch = 0;
     // Zero unless kBridgeFlag is set.
     uint32_t bridged_crc = 0;
+    // In an entry record, the number of entries after the first. Otherwise zero.
+    uint16_t successors = 0;
+
+    Index last_index() const { return Index(index + successors); }
 };
 
 // Returns the tag that every record in this segment carries.
@@ -124,6 +129,9 @@ bool parse_record(std::string_view bytes, RecordHeader& header);
 // Returns whether `bytes`, a complete record with its padding, has the size and checksum in
 // `header`.
 bool verify_record(std::string_view bytes, const RecordHeader& header);
+
+// Returns the entries of a valid entry record, or an error if they contradict its header.
+Result<std::vector<EntryPtr>> decode_entries(const RecordHeader& header, std::string_view payload);
 
 // The size of a start record's payload, which is the accepted index.
 constexpr uint32_t kStartPayloadBytes = 8;

@@ -5,7 +5,6 @@
 #include "ledger/replay.h"
 #include "ledger/state_file.h"
 #include "wire/compaction_point_codec.h"
-#include "wire/entry_codec.h"
 
 namespace assent::ledger {
 
@@ -65,10 +64,13 @@ void OfflineLedger::read_entries(Index after,
     inspect_ledger(env_, dir_,
                    [&](const Segment& segment, uint32_t offset, const RecordHeader& header,
                        std::string_view payload) {
-                       const Index index(header.index);
-                       if (header.kind == RecordKind::entry && index > after && table_.has(index) &&
-                           table_[index] == Location{segment.number, offset})
-                           visit(require_decoded(wire::decode_entry(payload), dir_));
+                       if (header.kind != RecordKind::entry || header.last_index() <= after) return;
+                       for (const EntryPtr& entry :
+                            require_decoded(decode_entries(header, payload), dir_)) {
+                           if (entry->index > after && table_.has(entry->index) &&
+                               table_[entry->index] == Location{segment.number, offset})
+                               visit(entry);
+                       }
                    });
 }
 

@@ -109,11 +109,13 @@ class Replayer {
                 break;
             }
             case RecordKind::entry: {
-                const Position position{Epoch(header.epoch), Index(header.index)};
-                require(outline.can_append(position), "index or epoch");
-                outline.append(position);
-                result_.table.append(position.index, {segment.number, record.offset});
-                if (header.flags & kAcceptedFlag) outline.accepted_index = position.index;
+                for (uint64_t i = 0; i <= header.successors; ++i) {
+                    const Position position{Epoch(header.epoch), Index(header.index + i)};
+                    require(outline.can_append(position), "index or epoch");
+                    outline.append(position);
+                    result_.table.append(position.index, {segment.number, record.offset});
+                }
+                if (header.flags & kAcceptedFlag) outline.accepted_index = header.last_index();
                 break;
             }
             case RecordKind::truncate:

@@ -133,6 +133,16 @@ ParsedRecord read_record(BufferedReader& reader, const Segment& segment, uint64_
     return record;
 }
 
+Result<std::vector<EntryPtr>> read_run(BufferedReader& reader, const Segment& segment,
+                                       uint64_t offset, Index index) {
+    const ParsedRecord record = read_record(reader, segment, offset);
+    const RecordHeader& header = record.header;
+    if (!record.is_valid || header.kind != RecordKind::entry || index < Index(header.index) ||
+        index > header.last_index())
+        return Error{"the record is damaged or unreadable"};
+    return decode_entries(header, record.payload);
+}
+
 uint64_t find_later_record(const Segment& view, uint64_t from, uint64_t break_offset) {
     BufferedReader reader(*view.file, std::min<uint64_t>(kReadAheadBytes, view.capacity));
     for (uint64_t offset = from;; offset += kRecordAlign) {

@@ -82,6 +82,10 @@ struct ParsedRecord {
 // Reads the record at `offset`. A missing, damaged or unreadable record is not valid.
 ParsedRecord read_record(BufferedReader& reader, const Segment& segment, uint64_t offset);
 
+// Returns all entries of the record at `offset`, or an error unless it is intact and has `index`.
+Result<std::vector<EntryPtr>> read_run(BufferedReader& reader, const Segment& segment,
+                                       uint64_t offset, Index index);
+
 // Searches a view from offset `from` for a valid record that was written after the data at
 // `break_offset` had been synced. Such a record proves that a break in the chain at `break_offset`
 // is damage and not an incomplete write. Returns the record's offset, or 0 if there is none.

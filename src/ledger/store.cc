@@ -8,7 +8,6 @@
 
 #include "core/text.h"
 #include "ledger/advice.h"
-#include "wire/entry_codec.h"
 
 namespace assent::ledger {
 namespace {
@@ -24,33 +23,32 @@ void throw_on_disk_error(const Result<void>& result) {
                     result.error()));
 }
 
-// Reads consecutive entries, starting with index `from`, from the records at `offsets`. `end` is
-// the offset at which the last record is expected to end.
+// Reads consecutive entries, starting with index `from`, from the records at `offsets`, which has
+// one element per entry. `end` is the offset at which the last record is expected to end.
 Result<std::vector<EntryPtr>> read_entries(const Segment& segment, Index from,
                                            const std::vector<uint32_t>& offsets, uint64_t end,
                                            uint64_t max_bytes) {
     std::vector<EntryPtr> entries;
     uint64_t bytes = 0;
     BufferedReader reader(*segment.file, end - offsets.front());
+    // A truncation may have removed the last entries of a run, so `offsets` determines its end.
+    std::vector<EntryPtr> run;
+    uint32_t run_offset = 0;
     for (const uint32_t offset : offsets) {
         const Index index(from.value + entries.size());
-        const ParsedRecord record = read_record(reader, segment, offset);
-        const RecordHeader& header = record.header;
-        const bool is_expected_entry =
-            record.is_valid && header.kind == RecordKind::entry && header.index == index.value;
-        auto entry = is_expected_entry
-                         ? wire::decode_entry(record.payload)
-                         : Result<EntryPtr>(Error{"the record is damaged or unreadable"});
-        if (entry && (*entry)->position() != Position{Epoch(header.epoch), index}) {
-            entry = Result<EntryPtr>(Error{"the record contains a different entry"});
+        if (offset != run_offset || index > run.back()->index) {
+            auto decoded = read_run(reader, segment, offset, index);
+            if (!decoded) {
+                return Error{fmt::format("cannot read entry {} at offset {} of {}: {}", index,
+                                         offset, segment.path, decoded.error())};
+            }
+            run = std::move(*decoded);
+            run_offset = offset;
         }
-        if (!entry) {
-            return Error{fmt::format("cannot read entry {} at offset {} of {}: {}", index, offset,
-                                     segment.path, entry.error())};
-        }
-        bytes += accounted_bytes(**entry);
+        const EntryPtr& entry = run[index.value - run.front()->index.value];
+        bytes += accounted_bytes(*entry);
         if (!entries.empty() && bytes > max_bytes) break;
-        entries.push_back(std::move(*entry));
+        entries.push_back(entry);
     }
     return entries;
 }
@@ -283,7 +281,7 @@ Result<std::vector<EntryPtr>> Store::read(Index from, Index last_index, uint64_t
                 break;
             } else if (i > last_index || offsets.size() == kMaxEntriesPerRead ||
                        location.offset - offsets.front() > max_bytes) {
-                end = location.offset;
+                if (location.offset != offsets.back()) end = location.offset;
                 break;
             }
             offsets.push_back(location.offset);
@@ -294,9 +292,9 @@ Result<std::vector<EntryPtr>> Store::read(Index from, Index last_index, uint64_t
     }
     // Fetch all records with one disk read. A second read is needed only if the last record is
     // large and its size is unknown.
-    if (offsets.size() > 1 && end > offsets.front() + max_bytes) {
+    if (offsets.back() != offsets.front() && end > offsets.front() + max_bytes) {
         end = offsets.back();
-        offsets.pop_back();
+        while (offsets.back() == end) offsets.pop_back();
     }
     if (end == 0) end = offsets.back() + kLastEntryReadBytes;
     auto entries = read_entries(segment, from, offsets, end, max_bytes);

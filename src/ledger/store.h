@@ -125,7 +125,8 @@ class Store {
     Result<void> save_state();
     // Writing records (store_write.cc).
     Result<void> append_request(const Persist& request);
-    Result<void> append_entry(const Entry& entry, bool accepted);
+    EntrySpan select_run(EntrySpan entries) const;
+    Result<void> append_run(EntrySpan run, bool accepted);
     Result<void> append_compaction_point(const CompactionPoint& compaction_point,
                                          bool resets_ledger);
     template <typename Encode>

@@ -14,15 +14,21 @@ namespace {
 // A write buffer that has grown beyond this size is freed after use.
 constexpr size_t kMaxIdleBufferBytes = 4 << 20;
 
-// Estimates the size of the records for `batch`. An error costs only space or time.
+// The maximum size of a record of writes, without its packed entries.
+constexpr uint64_t kRunOverheadBytes = record_bytes(wire::kMaxWriteRunHeadBytes) + kRecordAlign;
+
+// Estimates the size of the records for `batch`, up to one page. An error costs only space or time.
 uint64_t estimate_bytes(std::span<const Persist> batch) {
-    constexpr uint32_t kTypicalEntryHeadBytes = 96;
     uint64_t bytes = 0;
     for (const Persist& request : batch) {
         if (request.compaction_point) bytes += kPageBytes;
         if (request.truncate_from || request.append.empty()) bytes += kRecordHeaderBytes;
-        for (const EntryPtr& entry : request.append)
-            bytes += kRecordHeaderBytes + kTypicalEntryHeadBytes + entry->data.size();
+        for (EntrySpan entries = request.append; !entries.empty();) {
+            bytes += kRunOverheadBytes;
+            for (const EntryPtr& entry : take_run(entries))
+                bytes += wire::measure_packed_entry(*entry);
+            if (bytes >= kPageBytes) return bytes;
+        }
     }
     return bytes;
 }
@@ -84,12 +90,13 @@ Result<void> Store::append_request(const Persist& request) {
             return result;
         newest_compaction_point_ = request.compaction_point;
     }
-    for (const EntryPtr& entry : request.append) {
-        // If the accepted index is that of the last appended entry, set a flag on that entry
+    for (EntrySpan entries = request.append; !entries.empty();) {
+        const EntrySpan run = select_run(entries);
+        entries = entries.subspan(run.size());
+        // If the accepted index is that of the last appended entry, set a flag on its record
         // instead of writing a separate record.
-        const bool accepted = request.accepted_index && *request.accepted_index == entry->index &&
-                              entry == request.append.back();
-        if (Result<void> result = append_entry(*entry, accepted); !result) return result;
+        const bool accepted = entries.empty() && request.accepted_index == run.back()->index;
+        if (Result<void> result = append_run(run, accepted); !result) return result;
     }
     if (request.accepted_index && *request.accepted_index != outline_.accepted_index) {
         if (Result<void> result =
@@ -101,7 +108,22 @@ Result<void> Store::append_request(const Persist& request) {
     return {};
 }
 
-Result<void> Store::append_entry(const Entry& entry, bool accepted) {
+// Returns the first run of `entries`. A run is shortened to fit into the current segment, because
+// the disk may have no space for another segment.
+EntrySpan Store::select_run(EntrySpan entries) const {
+    const EntrySpan run = take_run(entries);
+    if (segment_ended_) return run.first(1);
+    // The segment may also need its start record and its end record.
+    uint64_t end = end_offset() + kRunOverheadBytes + 2 * record_bytes(kStartPayloadBytes);
+    for (size_t count = 0; count < run.size(); ++count) {
+        end += wire::measure_packed_entry(*run[count]);
+        if (end > current_.capacity) return run.first(std::max<size_t>(count, 1));
+    }
+    return run;
+}
+
+Result<void> Store::append_run(EntrySpan run, bool accepted) {
+    const Entry& entry = *run.front();
     if (!outline_.can_append(entry.position())) {
         return Error{fmt::format(
             "internal error: cannot append entry {} to the ledger in {}, which ends at {}",
@@ -113,13 +135,16 @@ Result<void> Store::append_entry(const Entry& entry, bool accepted) {
     header.flags = accepted ? kAcceptedFlag : 0;
     header.index = entry.index.value;
     header.epoch = entry.epoch.value;
+    header.successors = uint16_t(run.size() - 1);
     if (Result<void> result = append_record(
-            header, [&entry](std::string& to) { wire::encode_entry(entry, to); }, location);
+            header, [run](std::string& to) { wire::encode_run(run, to); }, location);
         !result)
         return result;
-    changes_.push_back({entry.index, location});
-    outline_.append(entry.position());
-    if (accepted) outline_.accepted_index = entry.index;
+    for (const EntryPtr& appended : run) {
+        changes_.push_back({appended->index, location});
+        outline_.append(appended->position());
+    }
+    if (accepted) outline_.accepted_index = header.last_index();
     return {};
 }
 

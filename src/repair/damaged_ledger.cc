@@ -12,7 +12,7 @@ namespace assent::repair {
 namespace {
 
 // A larger jump between the indexes of two records cannot be caused by damage to one segment.
-constexpr uint64_t kMaxMissingEntries = ledger::kMaxSegmentBytes / ledger::kRecordHeaderBytes;
+constexpr uint64_t kMaxMissingEntries = ledger::kMaxSegmentBytes / wire::kMinPackedEntryBytes;
 
 template <typename T> void require(const Result<T>& result) {
     if (result) return;
@@ -52,7 +52,7 @@ void DamagedLedger::survey() {
 void DamagedLedger::note_record(const ledger::Segment& view, const ledger::ParsedRecord& record) {
     using ledger::RecordKind;
     const RecordKind kind = record.header.kind;
-    const Position position{Epoch(record.header.epoch), Index(record.header.index)};
+    const Position position{Epoch(record.header.epoch), record.header.last_index()};
     last_ =
         std::max(last_, kind == RecordKind::accepted_index ? Position{last_.epoch, position.index}
                                                            : position);
@@ -68,20 +68,28 @@ void DamagedLedger::note_record(const ledger::Segment& view, const ledger::Parse
         const Result<EntryPtr> entry = wire::decode_entry(record.payload);
         if (entry && (*entry)->config) arbiter_key_ = (*entry)->config->arbiter_key;
     }
-    const Index index = position.index;
+    const Index index(record.header.index);
     if (index < table_.first ||
         index.value - table_.first.value > table_.locations.size() + kMaxMissingEntries)
         table_ = {};
     if (table_.locations.empty()) table_.first = index;
     const size_t slot = index.value - table_.first.value;
-    if (slot >= table_.locations.size()) table_.locations.resize(slot + 1);
-    table_.locations[slot] = {view.number, record.offset};
+    const size_t end = slot + record.header.successors + 1;
+    if (end > table_.locations.size()) table_.locations.resize(end);
+    for (size_t i = slot; i < end; ++i) table_.locations[i] = {view.number, record.offset};
 }
 
 Response DamagedLedger::respond(const Request& request) const {
     if (table_.locations.empty()) return {};
     const auto read = [this](Index index) {
-        return table_[index].segment ? read_entry(views_, table_[index]) : nullptr;
+        if (!table_[index].segment) return std::vector<EntryPtr>();
+        std::vector<EntryPtr> run = read_entries_up_to(views_, table_[index], index);
+        // Later records may have replaced entries at the beginning or in the middle of the run.
+        const auto replaced = std::find_if(run.rbegin(), run.rend(), [&](const EntryPtr& entry) {
+            return table_[entry->index] != table_[index];
+        });
+        run.erase(run.begin(), replaced.base());
+        return run;
     };
     return repair::respond(
         request, {state_.state.cluster, table_.first, {Epoch(), prior(table_.end())}, false, read});

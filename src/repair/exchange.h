@@ -21,7 +21,8 @@ struct Request {
 };
 
 struct Response {
-    // Those of the requested entries that the peer can read. The requester must verify them.
+    // Those of the requested entries that the peer can read, in ascending order. The requester must
+    // verify them.
     std::vector<EntryPtr> entries;
     // The end of the peer's ledger, if that ledger is open, belongs to the same cluster and has no
     // known damage. Otherwise, the index is 0.
@@ -35,8 +36,8 @@ struct Source {
     Index first;
     Position last;
     bool is_intact = false;
-    // Returns a stored entry, or null if it cannot be read.
-    std::function<EntryPtr(Index)> read;
+    // Returns consecutive entries that end at the given index, or none if that one is unreadable.
+    std::function<std::vector<EntryPtr>(Index)> read;
 };
 
 // Reads the requested entries from `source`. Blocks while it reads.

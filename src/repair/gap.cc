@@ -15,9 +15,9 @@ using ledger::RecordKind;
 
 namespace {
 
-std::string encode_payload(const Entry& entry) {
+std::string encode_payload(EntrySpan run) {
     std::string payload;
-    wire::encode_entry(entry, payload);
+    wire::encode_run(run, payload);
     return payload;
 }
 
@@ -27,13 +27,14 @@ bool is_successor(const Entry& entry, const Entry& previous) {
 
 }  // namespace
 
-EntryPtr read_entry(const ledger::Segments& views, ledger::Location location) {
+std::vector<EntryPtr> read_entries_up_to(const ledger::Segments& views, ledger::Location location,
+                                         Index last) {
     const ledger::Segment& view = views.at(location.segment);
     ledger::BufferedReader reader(*view.file, 0);
-    const ledger::ParsedRecord record = read_record(reader, view, location.offset);
-    if (!record.is_valid || record.header.kind != RecordKind::entry) return nullptr;
-    const Result<EntryPtr> entry = wire::decode_entry(record.payload);
-    return entry ? *entry : nullptr;
+    Result<std::vector<EntryPtr>> run = read_run(reader, view, location.offset, last);
+    if (!run) return {};
+    run->resize(last.value - run->front()->index.value + 1);
+    return std::move(*run);
 }
 
 Gap::Gap(std::string dir, ledger::ReplayResult prefix)
@@ -52,7 +53,12 @@ void Gap::find_end() {
         if (from > prefix_.link.offset && header.start_number >= prefix_.start_number) {
             end_ = link.offset;
             end_crc_ = header.prev_crc;
-            if (scan_for_successor(view.number, link)) return;
+            if (scan_for_successor(view.number, link)) {
+                if (!(from = find_truncation_into_gap(view))) return;
+                successor_ = nullptr;
+                is_bounded_ = false;
+                continue;
+            }
         }
         from = std::max<uint64_t>(link.offset, from + ledger::kRecordAlign);
     }
@@ -68,6 +74,26 @@ void Gap::find_end() {
     scan_for_successor(following->first, link);
 }
 
+// Returns the offset of a later record that has removed the last entry in the gap, or 0. No peer
+// needs to have a removed entry, so the gap must extend to that record.
+uint32_t Gap::find_truncation_into_gap(const ledger::Segment& view) const {
+    if (!successor_) return 0;
+    ChainReader chain(view, {end_, end_crc_}, ChainReader::Shadow::use);
+    bool is_after_successor = false;
+    while (const std::optional<ledger::ParsedRecord> record = chain.next()) {
+        const RecordKind kind = record->header.kind;
+        // These records must not become part of the gap.
+        if (kind == RecordKind::compaction_point || kind == RecordKind::begin ||
+            kind == RecordKind::end)
+            break;
+        if (is_after_successor && kind == RecordKind::truncate &&
+            Index(record->header.index) < successor_->index)
+            return record->offset;
+        is_after_successor |= kind == RecordKind::entry;
+    }
+    return 0;
+}
+
 // Follows the chain from `link` to the first entry or begin record. Returns false if the chain
 // stops within `segment`, and then leaves `link` at that point.
 bool Gap::scan_for_successor(uint32_t segment, ChainLink& link) {
@@ -76,8 +102,8 @@ bool Gap::scan_for_successor(uint32_t segment, ChainLink& link) {
         std::optional<ledger::ParsedRecord> record;
         while ((record = chain.next()) && record->header.kind != RecordKind::end) {
             if (record->header.kind == RecordKind::entry) {
-                const Result<EntryPtr> entry = wire::decode_entry(record->payload);
-                if (entry) successor_ = *entry;
+                const auto run = decode_entries(record->header, record->payload);
+                if (run) successor_ = run->front();
             }
             is_bounded_ = successor_ || record->header.kind == RecordKind::begin;
             if (is_bounded_) return true;
@@ -102,8 +128,8 @@ bool Gap::follows_prefix(const Entry& entry) const {
     if (!previous) return true;
     // If the predecessor was compacted, its digest is no longer known.
     if (!prefix_.table.has(previous)) return previous == prefix_.outline.last.index;
-    const EntryPtr stored = read_entry(prefix_.views, prefix_.table[previous]);
-    return stored && is_successor(entry, *stored);
+    const auto stored = read_entries_up_to(prefix_.views, prefix_.table[previous], previous);
+    return !stored.empty() && is_successor(entry, *stored.back());
 }
 
 std::optional<Gap::Contents> Gap::select_entries(std::span<const Response> responses) const {
@@ -112,28 +138,42 @@ std::optional<Gap::Contents> Gap::select_entries(std::span<const Response> respo
     for (const Response& response : responses) {
         for (const EntryPtr& entry : response.entries) offered.emplace(entry->index, entry);
     }
-    Contents contents;
-    uint64_t bytes = ledger::record_bytes(ledger::kStartPayloadBytes) +
-                     (includes_end_record_ ? ledger::kRecordHeaderBytes : 0);
+    std::vector<EntryPtr> entries;
     EntryPtr oldest = successor_;
     while (!follows_prefix(*oldest)) {
         const auto [begin, end] = offered.equal_range(prior(oldest->index));
         const auto found = std::find_if(begin, end, [&](const auto& offer) {
             return is_successor(*oldest, *offer.second);
         });
-        if (found != end) {
-            contents.entries.push_back(oldest = found->second);
-            bytes += ledger::record_bytes(uint32_t(encode_payload(*oldest).size()));
-        }
-        if (found != end && (!is_leading() || bytes <= size())) continue;
-        if (!is_leading() || contents.entries.empty()) return std::nullopt;
-        // The ledger begins after the oldest entry that is available or that does not fit.
-        contents.entries.pop_back();
-        contents.previous = oldest->position();
-        return contents;
+        if (found == end) break;
+        entries.push_back(oldest = found->second);
     }
-    contents.previous.index = prior(oldest->index);
-    return contents;
+    std::ranges::reverse(entries);
+    const size_t excess = is_leading() ? count_excess_entries(entries) : 0;
+    if (excess == 0 && follows_prefix(*oldest))
+        return Contents{{Epoch(), prior(oldest->index)}, std::move(entries)};
+    if (!is_leading() || entries.empty()) return std::nullopt;
+    // The ledger begins after the oldest entry that is available, or the newest that does not fit.
+    const auto first = entries.begin() + std::ptrdiff_t(std::max<size_t>(excess, 1));
+    return Contents{first[-1]->position(), {first, entries.end()}};
+}
+
+// Returns how many of the oldest entries do not fit into a leading gap.
+size_t Gap::count_excess_entries(EntrySpan entries) const {
+    uint64_t bytes = ledger::record_bytes(ledger::kStartPayloadBytes) +
+                     (includes_end_record_ ? ledger::kRecordHeaderBytes : 0);
+    const auto measure = [](EntrySpan run) -> uint64_t {
+        return run.empty() ? 0 : ledger::record_bytes(uint32_t(encode_payload(run).size()));
+    };
+    for (EntrySpan rest = entries; !rest.empty();) bytes += measure(take_run(rest));
+    size_t excess = 0;
+    for (EntrySpan run; bytes > size() && !(run.empty() && entries.empty()); ++excess) {
+        if (run.empty()) run = take_run(entries);
+        bytes -= measure(run);
+        run = run.subspan(1);
+        bytes += measure(run);
+    }
+    return excess;
 }
 
 std::optional<ledger::SegmentPatch> Gap::encode(const Contents& contents) const {
@@ -148,11 +188,11 @@ std::optional<ledger::SegmentPatch> Gap::encode(const Contents& contents) const 
         writer.append(RecordKind::truncate, {Epoch(), next(contents.previous.index)});
         patch.table.truncate(next(contents.previous.index));
     }
-    for (auto it = contents.entries.rbegin(); it != contents.entries.rend(); ++it) {
-        const Entry& entry = **it;
-        const uint32_t offset =
-            writer.append(RecordKind::entry, entry.position(), encode_payload(entry));
-        patch.table.append(entry.index, {patch.segment, offset});
+    for (EntrySpan entries = contents.entries; !entries.empty();) {
+        const EntrySpan run = take_run(entries);
+        const uint32_t offset = writer.append(RecordKind::entry, run.front()->position(),
+                                              encode_payload(run), uint16_t(run.size() - 1));
+        for (const EntryPtr& entry : run) patch.table.append(entry->index, {patch.segment, offset});
     }
     if (includes_end_record_) writer.append(RecordKind::end, {});
     if (writer.bytes().empty()) writer.append(RecordKind::close, outline.last);
@@ -181,14 +221,16 @@ std::optional<ledger::ReplayResult> Gap::try_patch(const ledger::SegmentPatch& p
     return std::nullopt;
 }
 
-uint32_t RecordWriter::append(RecordKind kind, Position position, std::string_view payload) {
+uint32_t RecordWriter::append(RecordKind kind, Position position, std::string_view payload,
+                              uint16_t successors) {
     header_ = {.prev_crc = bytes_.empty() ? link_.prev_crc.value_or(0) : header_.crc,
                .segment_tag = tag_,
                .start_number = start_number_,
                .durable_offset = link_.offset,
                .kind = kind,
                .index = position.index.value,
-               .epoch = position.epoch.value};
+               .epoch = position.epoch.value,
+               .successors = successors};
     record_start_ = bytes_.size();
     bytes_.append(ledger::kRecordHeaderBytes, '\0').append(payload);
     finish_record(bytes_, record_start_, header_);

@@ -12,8 +12,9 @@
 
 namespace assent::repair {
 
-// Returns the entry whose record is at `location`, or null if that record is damaged.
-EntryPtr read_entry(const ledger::Segments& views, ledger::Location location);
+// Returns the entries of the record at `location` up to `last`, or none if that record is damaged.
+std::vector<EntryPtr> read_entries_up_to(const ledger::Segments& views, ledger::Location location,
+                                         Index last);
 
 class Gap {
   public:
@@ -35,17 +36,18 @@ class Gap {
     struct Contents {
         // The position of the entry that precedes `entries`. The epoch may be unknown.
         Position previous;
-        // In descending order.
         std::vector<EntryPtr> entries;
     };
 
     void find_end();
+    uint32_t find_truncation_into_gap(const ledger::Segment& view) const;
     bool scan_for_successor(uint32_t segment, ledger::ChainLink& link);
     uint64_t size() const { return end_ - prefix_.link.offset; }
     // Returns whether the gap is at the very beginning of the ledger's files.
     bool is_leading() const { return !prefix_.link.prev_crc; }
     bool follows_prefix(const Entry& entry) const;
     std::optional<Contents> select_entries(std::span<const Response> responses) const;
+    size_t count_excess_entries(EntrySpan entries) const;
     std::optional<ledger::SegmentPatch> encode(const Contents& contents) const;
 
     const std::string dir_;
@@ -69,7 +71,8 @@ class RecordWriter {
         : tag_(segment.tag), link_(link), start_number_(start_number) {}
 
     // Appends a record and returns its offset.
-    uint32_t append(ledger::RecordKind kind, Position position, std::string_view payload = {});
+    uint32_t append(ledger::RecordKind kind, Position position, std::string_view payload = {},
+                    uint16_t successors = 0);
     // Turns the last record into a bridge to the record at `offset`, which refers to `crc`.
     void bridge_to(uint32_t offset, uint32_t crc);
     const std::string& bytes() const { return bytes_; }

@@ -21,8 +21,8 @@ constexpr int kMaxArbiters = 5;
 constexpr size_t kMaxAddressBytes = 300;
 constexpr size_t kMaxArbiterKeyBytes = 64;
 // The maximum size of an entry's fields without the contents of its data and messages.
-constexpr size_t kMaxScalarBytes = pb::Entry::kLossFieldNumber * FieldWriter::kMaxFieldBytes;
-// Stays on the stack unless the entry has a configuration or a long principal.
+constexpr size_t kMaxScalarBytes = pb::EntryRun::kLossFieldNumber * FieldWriter::kMaxFieldBytes;
+// Stays on the stack unless the entry has a configuration.
 using HeadBuffer = fmt::basic_memory_buffer<char, 2 * kMaxScalarBytes>;
 
 void fill_voters(const std::vector<Voter>& from,
@@ -74,7 +74,6 @@ struct NestedFields {
 
     std::optional<pb::Config> config;
     std::optional<pb::CancelTarget> cancel;
-    std::optional<pb::Stamp> stamp;
     std::optional<pb::Loss> loss;
 };
 
@@ -99,16 +98,6 @@ NestedFields::NestedFields(const Entry& entry) {
         cancel->set_client_random(entry.cancel.client.random);
         cancel->set_sequence(entry.cancel.sequence);
     }
-    if (entry.stamp) {
-        stamp.emplace().set_time_us(entry.stamp->time_us);
-        stamp->set_node(entry.stamp->node.value);
-        stamp->set_version(entry.stamp->version);
-        stamp->set_elapsed_us(entry.stamp->elapsed_us);
-        if (!entry.stamp->principal.empty()) stamp->set_principal(entry.stamp->principal);
-        stamp->set_is_privileged(entry.stamp->is_privileged);
-        stamp->set_pid(entry.stamp->pid);
-        stamp->set_member(entry.stamp->member);
-    }
     if (entry.loss) {
         wire::fill(entry.loss->last, loss.emplace().mutable_last());
         loss->set_holder(entry.loss->holder.value);
@@ -126,27 +115,23 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
         }
         return false;
     };
-    if (field == pb::Entry::kConfigFieldNumber)
+    if (field == pb::EntryRun::kConfigFieldNumber)
         return has_field_above(pb::Config::kArbiterKeyFieldNumber);
-    if (field == pb::Entry::kCancelFieldNumber)
+    if (field == pb::EntryRun::kCancelFieldNumber)
         return has_field_above(pb::CancelTarget::kSequenceFieldNumber);
-    if (field == pb::Entry::kStampFieldNumber)
-        return has_field_above(pb::Stamp::kMemberFieldNumber);
-    if (field == pb::Entry::kLossFieldNumber) return has_field_above(pb::Loss::kTimeMsFieldNumber);
-    return field > pb::Entry::kLossFieldNumber;
+    if (field == pb::EntryRun::kLossFieldNumber)
+        return has_field_above(pb::Loss::kTimeMsFieldNumber);
+    return field > pb::EntryRun::kLossFieldNumber;
 }
 
 // Returns the reason why the entry is invalid, or null if it is valid.
-const char* validate(const pb::Entry& head) {
+const char* validate(const pb::EntryRun& head) {
     if (head.index() == 0) return "the entry index is 0";
     if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_MEMBERS)
         return "unknown entry kind";
     if (head.kind() == pb::ENTRY_CONFIG && head.config().voters().empty())
         return "a CONFIG entry has no voters";
-    if (head.has_stamp() && !is_for_application(EntryKind(head.kind())))
-        return "an entry other than a WRITE or MEMBERS entry has a stamp";
-    if (head.kind() == pb::ENTRY_MEMBERS && !head.has_stamp())
-        return "a MEMBERS entry has no stamp";
+    if (head.successors() >= kMaxRunEntries) return "the run has too many entries";
     if (head.has_loss() && head.kind() != pb::ENTRY_LOSS)
         return "an entry other than a LOSS describes a loss";
     if ((head.kind() == pb::ENTRY_SKIP) != (head.skip_index() != 0) ||
@@ -164,15 +149,8 @@ const char* validate(const pb::Entry& head) {
     return nullptr;
 }
 
-std::shared_ptr<Entry> entry_of(const pb::Entry& head, std::string_view data) {
-    auto entry = std::make_shared<Entry>();
-    entry->index = Index(head.index());
-    entry->epoch = Epoch(head.epoch());
-    entry->kind = EntryKind(head.kind());
-    entry->client = {Index(head.client_birth()), head.client_random()};
-    entry->sequence = head.sequence();
-    entry->first_unanswered = head.first_unanswered();
-    entry->data = data;
+// Sets the fields that only the first entry of a run can have.
+void complete_first_entry(const pb::EntryRun& head, Entry* entry) {
     if (head.has_config()) {
         const pb::Config& c = head.config();
         entry->config = std::make_shared<Config>(
@@ -185,15 +163,7 @@ std::shared_ptr<Entry> entry_of(const pb::Entry& head, std::string_view data) {
                    c.arbiter_key()});
     }
     entry->announced = {Index(head.announced_confirm()), Index(head.announced_stored())};
-    entry->digest = head.digest();
-    entry->fencing_number = head.fencing_number();
     entry->skip = {Index(head.skip_index()), head.skip_step()};
-    if (head.has_stamp()) {
-        const pb::Stamp& stamp = head.stamp();
-        entry->stamp =
-            Stamp{stamp.time_us(),   NodeId(stamp.node()),  stamp.version(), stamp.elapsed_us(),
-                  stamp.principal(), stamp.is_privileged(), stamp.pid(),     stamp.member()};
-    }
     if (head.has_loss()) {
         const pb::Loss& loss = head.loss();
         entry->loss = std::make_shared<Loss>(
@@ -205,41 +175,162 @@ std::shared_ptr<Entry> entry_of(const pb::Entry& head, std::string_view data) {
                          {Index(c.client_birth()), c.client_random()},
                          c.sequence()};
     }
-    return entry;
 }
+
+// Returns the reason why the stamp or data of `entry` is invalid, or null. Derives `member_ids`.
+const char* validate_contents(Entry& entry) {
+    if (entry.stamp && !is_for_application(entry.kind))
+        return "an entry other than a WRITE or MEMBERS entry has a stamp";
+    if (entry.kind != EntryKind::members) return nullptr;
+    if (!entry.stamp) return "a MEMBERS entry has no stamp";
+    pb::MemberTable table;
+    if (!table.ParseFromString(entry.data) || !is_valid_table(table, entry.index.value))
+        return "the table of members is invalid";
+    entry.member_ids = std::make_shared<std::vector<uint64_t>>(list_member_ids(table));
+    return nullptr;
+}
+
+// Passes the fields that each entry of a run has to `codec`, in the order of their encoding. These
+// fields have no tags, because parsing a protobuf message per write dominated a follower's work.
+template <typename Codec, typename EntryType>
+void visit_packed_fields(Codec& codec, EntryType& entry) {
+    codec.visit_fixed64(entry.digest);
+    codec.visit_fixed64(entry.client.random);
+    codec.visit_varint(entry.client.created_at.value);
+    codec.visit_varint(entry.sequence);
+    codec.visit_varint(entry.first_unanswered);
+    codec.visit_presence(entry.stamp);
+    if (auto& stamp = entry.stamp) {
+        codec.visit_varint(stamp->time_us);
+        codec.visit_varint(stamp->node.value);
+        codec.visit_varint(stamp->version);
+        codec.visit_varint(stamp->elapsed_us);
+        codec.visit_varint(stamp->is_privileged);
+        codec.visit_varint(stamp->pid);
+        codec.visit_varint(stamp->member);
+        codec.visit_bytes(stamp->principal, kMaxEntryHeadBytes);
+    }
+    codec.visit_bytes(entry.data, kMaxDataBytes);
+}
+
+using CodedOutput = google::protobuf::io::CodedOutputStream;
+
+struct PackedSizer {
+    void visit_fixed64(uint64_t) { size += 8; }
+    void visit_varint(uint64_t value) { size += CodedOutput::VarintSize64(value); }
+    void visit_presence(const std::optional<Stamp>&) { ++size; }
+    void visit_bytes(const std::string& value, size_t) {
+        visit_varint(value.size());
+        size += value.size();
+    }
+
+    size_t size = 0;
+};
+
+struct PackedWriter {
+    void visit_fixed64(uint64_t value) {
+        end = CodedOutput::WriteLittleEndian64ToArray(value, end);
+    }
+    void visit_varint(uint64_t value) { end = CodedOutput::WriteVarint64ToArray(value, end); }
+    void visit_presence(const std::optional<Stamp>& stamp) { visit_varint(stamp.has_value()); }
+    void visit_bytes(const std::string& value, size_t) {
+        visit_varint(value.size());
+        end += value.copy(reinterpret_cast<char*>(end), value.size());
+    }
+
+    uint8_t* end;
+};
+
+struct PackedReader {
+    void visit_fixed64(uint64_t& value) { is_valid &= input.ReadLittleEndian64(&value); }
+    template <typename Integer> void visit_varint(Integer& value) {
+        uint64_t wide = 0;
+        is_valid &= input.ReadVarint64(&wide) && wide == uint64_t(Integer(wide));
+        value = Integer(wide);
+    }
+    void visit_presence(std::optional<Stamp>& stamp) {
+        bool is_present = false;
+        visit_varint(is_present);
+        if (is_present) stamp.emplace();
+    }
+    void visit_bytes(std::string& value, size_t max_size) {
+        size_t size = 0;
+        visit_varint(size);
+        const auto offset = size_t(input.CurrentPosition());
+        is_valid = is_valid && size <= max_size && input.Skip(int(size));
+        if (is_valid) value = std::string(bytes.substr(offset, size));
+    }
+    bool is_at_end() const { return size_t(input.CurrentPosition()) == bytes.size(); }
+
+    const std::string_view bytes;
+    google::protobuf::io::CodedInputStream input{reinterpret_cast<const uint8_t*>(bytes.data()),
+                                                 int(bytes.size())};
+    bool is_valid = true;
+};
 
 Error malformed_entry(const char* reason) {
     return Error{fmt::format("malformed entry: {}", reason)};
 }
 
-// Encodes everything that precedes the contents of the entry's data, which is the last field.
-void encode_head(const Entry& entry, HeadBuffer& head) {
-    using Fields = pb::Entry;
+// Encodes everything that precedes the packed entries, and returns the size of those entries.
+size_t encode_head(EntrySpan run, HeadBuffer& head) {
+    const Entry& entry = *run.front();
+    size_t packed_bytes = 0;
+    for (const EntryPtr& packed : run) packed_bytes += measure_packed_entry(*packed);
+    using Fields = pb::EntryRun;
     const NestedFields nested(entry);
     const auto measure = [](const auto& field) { return field ? field->ByteSizeLong() : 0; };
     const size_t config_bytes = measure(nested.config), cancel_bytes = measure(nested.cancel),
-                 stamp_bytes = measure(nested.stamp), loss_bytes = measure(nested.loss);
-    head.resize(kMaxScalarBytes + config_bytes + cancel_bytes + stamp_bytes + loss_bytes);
+                 loss_bytes = measure(nested.loss);
+    head.resize(kMaxScalarBytes + config_bytes + cancel_bytes + loss_bytes);
     FieldWriter writer(head.data());
     writer.add_varint(Fields::kIndexFieldNumber, entry.index.value);
     writer.add_varint(Fields::kEpochFieldNumber, entry.epoch.value);
     writer.add_varint(Fields::kKindFieldNumber, uint64_t(entry.kind));
-    writer.add_varint(Fields::kClientBirthFieldNumber, entry.client.created_at.value);
-    writer.add_fixed64(Fields::kClientRandomFieldNumber, entry.client.random);
-    writer.add_varint(Fields::kSequenceFieldNumber, entry.sequence);
-    writer.add_varint(Fields::kFirstUnansweredFieldNumber, entry.first_unanswered);
+    writer.add_varint(Fields::kSuccessorsFieldNumber, run.size() - 1);
     if (nested.config) writer.add_message(Fields::kConfigFieldNumber, *nested.config, config_bytes);
     if (nested.cancel) writer.add_message(Fields::kCancelFieldNumber, *nested.cancel, cancel_bytes);
     writer.add_varint(Fields::kAnnouncedConfirmFieldNumber, entry.announced.confirm.value);
     writer.add_varint(Fields::kAnnouncedStoredFieldNumber, entry.announced.stored.value);
-    writer.add_fixed64(Fields::kDigestFieldNumber, entry.digest);
-    if (nested.stamp) writer.add_message(Fields::kStampFieldNumber, *nested.stamp, stamp_bytes);
     writer.add_fixed64(Fields::kFencingNumberFieldNumber, entry.fencing_number);
     writer.add_varint(Fields::kSkipIndexFieldNumber, entry.skip.index.value);
     writer.add_varint(Fields::kSkipStepFieldNumber, entry.skip.step);
     if (nested.loss) writer.add_message(Fields::kLossFieldNumber, *nested.loss, loss_bytes);
-    if (!entry.data.empty()) writer.add_length(Fields::kDataFieldNumber, entry.data.size());
+    writer.add_length(Fields::kEntriesFieldNumber, packed_bytes);
     head.resize(size_t(writer.end() - head.data()));
+    return packed_bytes;
+}
+
+void append_run(EntrySpan run, const HeadBuffer& head, size_t packed_bytes, std::string& out) {
+    out.append(head.data(), head.size()).append(packed_bytes, '\0');
+    PackedWriter writer{reinterpret_cast<uint8_t*>(out.data() + out.size() - packed_bytes)};
+    for (const EntryPtr& entry : run) visit_packed_fields(writer, *entry);
+}
+
+Result<std::vector<EntryPtr>> unpack_entries(const pb::EntryRun& head, std::string_view packed) {
+    const size_t count = head.successors() + 1;
+    if (count * kMinPackedEntryBytes > packed.size())
+        return malformed_entry("truncated or corrupt data");
+    std::vector<EntryPtr> entries;
+    entries.reserve(count);
+    RunAllocator allocator(count);
+    PackedReader reader{packed};
+    for (size_t i = 0; i < count; ++i) {
+        std::shared_ptr<Entry> entry = allocator.make_entry();
+        entry->index = Index(head.index() + i);
+        entry->epoch = Epoch(head.epoch());
+        entry->kind = EntryKind(head.kind());
+        entry->fencing_number = head.fencing_number() + i;
+        if (i == 0) complete_first_entry(head, entry.get());
+        visit_packed_fields(reader, *entry);
+        if (!reader.is_valid) return malformed_entry("a field is truncated or too large");
+        if (const char* reason = validate_contents(*entry)) return malformed_entry(reason);
+        if (i > 0 && !continues_run(*entries.back(), *entry))
+            return malformed_entry("the entries do not form a run");
+        entries.push_back(std::move(entry));
+    }
+    if (!reader.is_at_end()) return malformed_entry("unexpected data after the last entry");
+    return entries;
 }
 
 }  // namespace
@@ -272,26 +363,32 @@ std::optional<LedgerOutline> outline_of(const pb::LedgerOutline& from) {
     return outline;
 }
 
-void encode_entry(const Entry& entry, std::string& out) {
-    HeadBuffer head;
-    encode_head(entry, head);
-    out.append(head.data(), head.size()).append(entry.data);
+size_t measure_packed_entry(const Entry& entry) {
+    PackedSizer sizer;
+    visit_packed_fields(sizer, entry);
+    return sizer.size;
 }
 
-void encode_entry_field(uint32_t field, const Entry& entry, std::string& out) {
+void encode_run(EntrySpan run, std::string& out) {
     HeadBuffer head;
-    encode_head(entry, head);
+    const size_t packed_bytes = encode_head(run, head);
+    append_run(run, head, packed_bytes, out);
+}
+
+void encode_run_field(uint32_t field, EntrySpan run, std::string& out) {
+    HeadBuffer head;
+    const size_t packed_bytes = encode_head(run, head);
     put_varint(field << 3 | 2, out);
-    put_varint(head.size() + entry.data.size(), out);
-    out.append(head.data(), head.size()).append(entry.data);
+    put_varint(head.size() + packed_bytes, out);
+    append_run(run, head, packed_bytes, out);
 }
 
-Result<EntryPtr> decode_entry(std::string_view bytes) {
+Result<std::vector<EntryPtr>> decode_run(std::string_view bytes) {
     std::string_view head_bytes = bytes;
     std::string_view data;
     Scanner scanner(bytes);
     while (scanner.next()) {
-        if (scanner.field() != pb::Entry::kDataFieldNumber) {
+        if (scanner.field() != pb::EntryRun::kEntriesFieldNumber) {
             if (is_unknown_field(scanner.field(), scanner.is_length_delimited()
                                                       ? scanner.value()
                                                       : std::string_view()))
@@ -305,21 +402,27 @@ Result<EntryPtr> decode_entry(std::string_view bytes) {
         if (scanner.next()) return malformed_entry("unexpected field after the data");
     }
     if (!scanner.ok()) return malformed_entry("truncated or corrupt data");
-    if (data.size() > kMaxDataBytes) return malformed_entry("the data is larger than 64 MiB");
+    if (data.size() > kMaxDataBytes + kMaxEntryHeadBytes)
+        return malformed_entry("the data is larger than 64 MiB");
     if (head_bytes.size() > kMaxEntryHeadBytes)
         return malformed_entry("the fields before the data are larger than 64 KiB");
-    pb::Entry head;
+    pb::EntryRun head;
     if (!head.ParseFromArray(head_bytes.data(), int(head_bytes.size())))
         return malformed_entry("truncated or corrupt data");
     if (const char* reason = validate(head)) return malformed_entry(reason);
-    const std::shared_ptr<Entry> entry = entry_of(head, data);
-    if (entry->kind == EntryKind::members) {
-        pb::MemberTable table;
-        if (!table.ParseFromString(entry->data) || !is_valid_table(table, entry->index.value))
-            return malformed_entry("the table of members is invalid");
-        entry->member_ids = std::make_shared<std::vector<uint64_t>>(list_member_ids(table));
-    }
-    return EntryPtr(entry);
+    return unpack_entries(head, data);
+}
+
+void encode_entry(const Entry& entry, std::string& out) {
+    const EntryPtr borrowed(EntryPtr(), &entry);
+    encode_run({&borrowed, 1}, out);
+}
+
+Result<EntryPtr> decode_entry(std::string_view bytes) {
+    const Result<std::vector<EntryPtr>> run = decode_run(bytes);
+    if (!run) return Error{run.error()};
+    if (run->size() > 1) return malformed_entry("a single entry was expected");
+    return run->front();
 }
 
 }  // namespace assent::wire

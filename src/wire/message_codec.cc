@@ -36,16 +36,12 @@ uint32_t get_u32(const char* from) {
 Error malformed_message(const std::string& reason) { return Error{"malformed message: " + reason}; }
 
 // Returns the entries of a message, which are encoded after the envelope instead of inside it.
-std::vector<const Entry*> entries_of(const Message& message) {
-    std::vector<const Entry*> entries;
-    const auto add = [&](const std::vector<EntryPtr>& from) {
-        for (const EntryPtr& entry : from) entries.push_back(entry.get());
-    };
-    if (const auto* propose = std::get_if<Propose>(&message)) add(propose->entries);
-    if (const auto* served = std::get_if<Entries>(&message)) add(served->entries);
+EntrySpan entries_of(const Message& message) {
+    if (const auto* propose = std::get_if<Propose>(&message)) return propose->entries;
+    if (const auto* served = std::get_if<Entries>(&message)) return served->entries;
     if (const auto* request = std::get_if<VoteRequest>(&message); request && request->first_config)
-        entries.push_back(request->first_config.get());
-    return entries;
+        return {&request->first_config, 1};
+    return {};
 }
 
 // Stores decoded entries in `message`. Returns false if this message type cannot carry them.
@@ -94,11 +90,12 @@ Result<std::vector<EntryPtr>> parse_entries(std::string_view rest) {
     while (scanner.next()) {
         if (scanner.field() != kEntriesField || !scanner.is_length_delimited())
             return malformed_message("unexpected field after the entries");
-        if (entries.size() == kMaxEntries)
+        Result<std::vector<EntryPtr>> run = decode_run(scanner.value());
+        if (!run) return run;
+        if (entries.size() + run->size() > kMaxEntries)
             return malformed_message("the message contains more than 65536 entries");
-        Result<EntryPtr> entry = decode_entry(scanner.value());
-        if (!entry) return Error{entry.error()};
-        entries.push_back(std::move(*entry));
+        entries.insert(entries.end(), std::move_iterator(run->begin()),
+                       std::move_iterator(run->end()));
     }
     if (!scanner.ok()) return malformed_message("truncated or corrupt data");
     return entries;
@@ -109,9 +106,9 @@ Result<std::vector<EntryPtr>> parse_entries(std::string_view rest) {
 std::string encode_message(const std::string& group, const Header& header, const Message& message) {
     // A write needs less than this for its other fields, unless its stamp has a long principal.
     constexpr size_t kExpectedHeadBytes = 128;
-    const std::vector<const Entry*> entries = entries_of(message);
+    EntrySpan entries = entries_of(message);
     size_t size = 0;
-    for (const Entry* entry : entries) size += kExpectedHeadBytes + entry->data.size();
+    for (const EntryPtr& entry : entries) size += kExpectedHeadBytes + entry->data.size();
     pb::Envelope envelope;
     envelope.set_group(group);
     fill(header, *envelope.mutable_header());
@@ -123,7 +120,7 @@ std::string encode_message(const std::string& group, const Header& header, const
     out += kMagic;
     out.append(4, '\0');
     envelope.AppendToString(&out);
-    for (const Entry* entry : entries) encode_entry_field(kEntriesField, *entry, out);
+    while (!entries.empty()) encode_run_field(kEntriesField, take_run(entries), out);
     if (const auto* served = std::get_if<Entries>(&message); served && served->compaction_point) {
         std::string compaction_point;
         encode_compaction_point(*served->compaction_point, compaction_point);

@@ -10,26 +10,33 @@
 #include "base/failure.h"
 #include "ledger/env.h"
 #include "ledger/replay.h"
+#include "wire/entry_codec.h"
 
 using namespace assent;
 
 namespace {
 
-struct Entry {
+struct Summary {
     uint64_t epoch;
     uint32_t crc;
 };
 
 int dump(const std::string& directory) {
-    std::map<uint64_t, Entry> entries;
+    std::map<uint64_t, Summary> entries;
     ledger::inspect_ledger(ledger::posix_env(), directory,
                            [&](const ledger::Segment&, uint32_t, const ledger::RecordHeader& header,
                                std::string_view payload) {
                                if (header.kind == ledger::RecordKind::begin) entries.clear();
                                if (header.kind == ledger::RecordKind::truncate)
                                    entries.erase(entries.lower_bound(header.index), entries.end());
-                               if (header.kind == ledger::RecordKind::entry)
-                                   entries[header.index] = {header.epoch, crc32c(payload)};
+                               if (header.kind != ledger::RecordKind::entry) return;
+                               const auto run = ledger::decode_entries(header, payload);
+                               if (!run) throw Failure(run.error());
+                               for (const EntryPtr& entry : *run) {
+                                   std::string bytes;
+                                   wire::encode_entry(*entry, bytes);
+                                   entries[entry->index.value] = {header.epoch, crc32c(bytes)};
+                               }
                            });
     for (const auto& [index, entry] : entries)
         std::printf("%llu %llu %08x\n", static_cast<unsigned long long>(index),

@@ -1,4 +1,4 @@
-// Fuzzes the entry decoder. Every decoded entry must survive an encoding round trip.
+// Fuzzes the decoder of runs. Every decoded run must survive an encoding round trip.
 #include "core/assert.h"
 #include "fuzz/heap_bound.h"
 #include "fuzz/same.h"
@@ -6,17 +6,21 @@
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     using namespace assent;
-    const auto entry = [&] {
+    const auto run = [&] {
         const fuzz::HeapBound bound((8u << 10) + 64 * size, fuzz::HeapBound::Blocks::small);
-        return wire::decode_entry({reinterpret_cast<const char*>(data), size});
+        return wire::decode_run({reinterpret_cast<const char*>(data), size});
     }();
-    if (!entry) return 0;
-    ASSENT_ASSERT((*entry)->index && (*entry)->data.size() <= size);
+    if (!run) return 0;
     std::string encoded, reencoded;
-    wire::encode_entry(**entry, encoded);
-    const auto decoded_again = wire::decode_entry(encoded);
-    ASSENT_ASSERT(decoded_again && fuzz::is_equal(*decoded_again, *entry));
-    wire::encode_entry(**decoded_again, reencoded);
+    wire::encode_run(*run, encoded);
+    const auto decoded_again = wire::decode_run(encoded);
+    ASSENT_ASSERT(decoded_again && decoded_again->size() == run->size());
+    for (size_t i = 0; i < run->size(); ++i) {
+        const EntryPtr& entry = (*run)[i];
+        ASSENT_ASSERT(entry->index && entry->data.size() <= size);
+        ASSENT_ASSERT(fuzz::is_equal((*decoded_again)[i], entry));
+    }
+    wire::encode_run(*decoded_again, reencoded);
     ASSENT_ASSERT(encoded == reencoded);
     return 0;
 }

@@ -119,6 +119,8 @@ void wire_seeds(Seeds& seeds) {
         wire::encode_entry(*entry(7, kind), bytes);
         seeds["fuzz_entry"].push_back(bytes);
     }
+    const std::vector<EntryPtr> run{entry(7, EntryKind::write), entry(8, EntryKind::write)};
+    wire::encode_run(run, seeds["fuzz_entry"].emplace_back());
     const std::string ping = framed(std::string(1, char(net::FrameKind::ping)));
     std::string session = ping;
     for (const Message& message : messages()) {

@@ -42,6 +42,7 @@ void Mastership::begin(std::vector<Member> electors,
                        std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
     update_.log(LogEvent::became_master);
     master_state_.begin_mastership(std::move(electors), std::move(arbiter_votes));
+    proposer_.begin_mastership();
     progress_.begin_mastership();
     heartbeats_.begin_mastership();
     read_lease_.begin_mastership();

@@ -126,9 +126,8 @@ void OutcomeTracker::deliver_entry(Index index, Index stored) {
     // A client waits on a CANCEL entry if that entry took the place of its write.
     const bool is_cancelled = cancel || entry.kind == EntryKind::cancel;
     const Entry& deciding_entry = cancel ? *cancel : entry;
-    for (; !waiters_.empty() && waiters_.begin()->first == index;
-         waiters_.erase(waiters_.begin())) {
-        update_.reply(waiters_.begin()->second,
+    for (; !waiters_.empty() && waiters_.front().first == index; waiters_.pop_front()) {
+        update_.reply(waiters_.front().second,
                       is_cancelled ? ResponseKind::cancelled : ResponseKind::confirmed,
                       deciding_entry.index, deciding_entry.epoch,
                       cancel ? cancel->data : std::string());
@@ -145,14 +144,26 @@ void OutcomeTracker::record_applied(Index applied) {
         unapplied_batches_.pop_front();
 }
 
+const SequenceWindow<OutcomeTracker::PendingWrite>& OutcomeTracker::pending_writes(
+    const ClientId& client) const {
+    static const SequenceWindow<PendingWrite> kNoWrites;
+    const auto found = pending_writes_.find(client);
+    return found == pending_writes_.end() ? kNoWrites : found->second;
+}
+
+void OutcomeTracker::begin_mastership() {
+    for (Index index = next(delivered_index_); index <= log_.last_index(); index = next(index))
+        add_pending_write(*log_.entry(index));
+}
+
+void OutcomeTracker::add_pending_write(const Entry& entry) {
+    const auto id = write_id_of(entry);
+    if (!id) return;
+    const uint32_t hash = entry.kind == EntryKind::write ? hash_write_data(entry.data) : 0;
+    pending_writes_[id->client].insert(id->sequence, {entry.index, hash});
+}
+
 void OutcomeTracker::track_entry(const EntryPtr& entry) {
-    if (const auto id = write_id_of(*entry)) {
-        // On the master, reserve_write() has already added the write and computed its hash.
-        const auto [pending, is_new] =
-            pending_writes_.try_emplace(*id, PendingWrite{entry->index, 0});
-        if (is_new && entry->kind == EntryKind::write)
-            pending->second.hash = hash_write_data(entry->data);
-    }
     if (entry->kind == EntryKind::cancel && entry->cancel.index > delivered_index_)
         cancels_.try_emplace(entry->cancel.index, entry);
     if (entry->kind == EntryKind::members) pending_members_.push_back(entry);
@@ -168,10 +179,14 @@ uint32_t OutcomeTracker::untrack_entry(const Entry& entry) {
     }
     const auto id = write_id_of(entry);
     if (!id) return 0;
-    const auto pending = pending_writes_.find(*id);
-    if (pending == pending_writes_.end() || pending->second.index != entry.index) return 0;
+    const auto client = pending_writes_.find(id->client);
+    if (client == pending_writes_.end()) return 0;
+    SequenceWindow<PendingWrite>& writes = client->second;
+    const auto pending = writes.find(id->sequence);
+    if (pending == writes.end() || pending->second.index != entry.index) return 0;
     const uint32_t hash = pending->second.hash;
-    pending_writes_.erase(pending);
+    writes.erase(pending);
+    if (writes.empty()) pending_writes_.erase(client);
     return hash;
 }
 
@@ -180,12 +195,10 @@ void OutcomeTracker::truncate_from(Index from) {
         untrack_entry(*log_.entry(index));
     // The outcome is unknown rather than cancelled, because another node may still have the entry
     // and a later master may confirm it (rule R7; Raft paper, figure 8).
-    auto waiter = waiters_.lower_bound(from);
-    while (waiter != waiters_.end()) {
-        update_.reply(waiter->second, ResponseKind::unknown);
-        ++counters_.unknown;
-        waiter = waiters_.erase(waiter);
-    }
+    counters_.unknown += std::erase_if(waiters_, [&](const auto& waiter) {
+        if (waiter.first >= from) update_.reply(waiter.second, ResponseKind::unknown);
+        return waiter.first >= from;
+    });
     // Stored entries are truncated only if other nodes have been rolled back (rule R15). Delivery
     // must then stop waiting for those entries to become durable.
     for (DecidedIndexes& queued : delivery_queue_)
@@ -206,6 +219,14 @@ void OutcomeTracker::reset_to(const CompactionPoint& point) {
     confirm_index_ = stored_index_ = delivered_index_ = point.position.index;
     skipped_index_ = delivered_index_;
     cancel_horizon_ = point.last_cancel.index;
+}
+
+void OutcomeTracker::add_waiter(Index index, Token token) {
+    const auto is_earlier = [index](const auto& waiter) { return waiter.first <= index; };
+    const bool is_last = waiters_.empty() || is_earlier(waiters_.back());
+    waiters_.emplace(is_last ? waiters_.end()
+                             : std::partition_point(waiters_.begin(), waiters_.end(), is_earlier),
+                     index, token);
 }
 
 void OutcomeTracker::cancel_waiter(Token token) {

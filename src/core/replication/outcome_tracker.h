@@ -17,6 +17,7 @@
 #include "core/compaction_point.h"
 #include "core/components.h"
 #include "core/recovered_ledger.h"
+#include "core/sequence_window.h"
 #include "core/types.h"
 
 namespace assent::core {
@@ -77,8 +78,8 @@ class OutcomeTracker {
     }
     // Returns the index of the last confirmed MEMBERS entry, whether or not it has been delivered.
     Index last_confirmed_members() const;
-    // Returns the undelivered writes, by client and sequence number.
-    const std::map<WriteId, PendingWrite>& pending_writes() const { return pending_writes_; }
+    // Returns the undelivered writes of `client`, by sequence number. Requires mastership.
+    const SequenceWindow<PendingWrite>& pending_writes(const ClientId& client) const;
     // Returns the CANCEL entry that targets the undelivered entry at `target`, or null if there is
     // none. The CANCEL may not be stored yet.
     const Entry* find_cancel(Index target) const;
@@ -103,13 +104,14 @@ class OutcomeTracker {
     // Records that the application has applied the entries up to and including `applied`.
     void record_applied(Index applied);
 
-    // Adds a newly appended entry to the tables of pending writes and CANCEL entries.
+    // Build and discard the table of pending writes, which only a master consults.
+    void begin_mastership();
+    void end_mastership() { pending_writes_.clear(); }
+    // Adds a newly appended entry to the tables of CANCEL and MEMBERS entries.
     void track_entry(const EntryPtr& entry);
-    // Registers a write while its batch is still being assembled, so that a duplicate in the same
-    // batch is detected.
-    void reserve_write(const WriteId& id, PendingWrite write) {
-        pending_writes_.try_emplace(pending_writes_.end(), id, write);
-    }
+    // Adds `entry` to the pending writes if it contains or replaces a client's write. The master
+    // calls this before it appends the entry, so that a duplicate in the same batch is detected.
+    void add_pending_write(const Entry& entry);
     // Forgets the entries from index `from` onwards, which must still be in the log, and tells
     // their clients that the outcome is unknown.
     void truncate_from(Index from);
@@ -118,9 +120,7 @@ class OutcomeTracker {
     void reset_to(const CompactionPoint& point);
 
     // Registers a client request that is answered when the entry now at `index` has been decided.
-    void add_waiter(Index index, Token token) {
-        waiters_.emplace_hint(waiters_.end(), index, token);
-    }
+    void add_waiter(Index index, Token token);
     // If the request identified by `token` is waiting, responds that the outcome is unknown.
     void cancel_waiter(Token token);
     // Tells all waiting clients that the outcome is unknown, so that they query another node.
@@ -136,7 +136,7 @@ class OutcomeTracker {
 
     // Delivers the entry at `index`, taking the CANCEL entries up to `stored` into account.
     void deliver_entry(Index index, Index stored);
-    // Reverses track_entry(). Returns the hash of the write's data, or 0 if it is not known.
+    // Reverses track_entry() and add_pending_write(). Returns the hash of the write's data, or 0 if it is not known.
     uint32_t untrack_entry(const Entry& entry);
 
     // Components that this class reads but does not modify.
@@ -159,7 +159,7 @@ class OutcomeTracker {
     EntryPtr delivered_members_;
     // The MEMBERS entries that have not been delivered, oldest first.
     std::vector<EntryPtr> pending_members_;
-    std::map<WriteId, PendingWrite> pending_writes_;
+    std::map<ClientId, SequenceWindow<PendingWrite>> pending_writes_;
     Counters counters_;
 
     // The confirm indexes whose entries are waiting to be delivered, each paired with the stored
@@ -171,8 +171,8 @@ class OutcomeTracker {
     std::map<Index, EntryPtr> recent_cancels_;
     // The delivered entries that the application has not applied yet, oldest first.
     std::deque<UnappliedBatch> unapplied_batches_;
-    // The client requests that are waiting for an outcome, by the index of the entry.
-    std::multimap<Index, Token> waiters_;
+    // The client requests that are waiting for an outcome, sorted by the index of the entry.
+    std::deque<std::pair<Index, Token>> waiters_;
 };
 
 }  // namespace assent::core

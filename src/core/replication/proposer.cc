@@ -115,8 +115,9 @@ bool Proposer::resolve_duplicate(Token token, const WriteId& id, const std::stri
 
     // Undelivered entries must be checked as well as the client table, because an entry from an
     // earlier attempt may still be confirmed (rule R10).
-    const auto pending = outcomes_.pending_writes().find(id);
-    if (pending != outcomes_.pending_writes().end()) {
+    const auto& pending_writes = outcomes_.pending_writes(id.client);
+    const auto pending = pending_writes.find(id.sequence);
+    if (pending != pending_writes.end()) {
         if (has_different_data(pending->second.hash)) {
             update_.reply(token, ResponseKind::sequence_reused);
         } else {
@@ -189,10 +190,15 @@ std::vector<std::shared_ptr<Entry>> Proposer::take_batch(uint64_t max_bytes) {
     std::vector<std::shared_ptr<Entry>> batch;
     batch.reserve(std::min<size_t>(queue_.size(), 1024));
     uint64_t batch_bytes = 0;
+    RunAllocator run;
     while (!queue_.empty()) {
         const uint64_t size = queued_size(queue_.front());
         if (!batch.empty() && batch_bytes + size > max_bytes) break;
-        if (auto entry = admit_write(queue_.front(), batch.size())) {
+        if (run.is_full())
+            run = RunAllocator(
+                std::clamp<uint64_t>(max_bytes / size, 1, std::min(queue_.size(), kMaxRunEntries)));
+        if (auto entry = admit_write(queue_.front(), batch.size(), run)) {
+            outcomes_.add_pending_write(*entry);
             batch.push_back(std::move(entry));
             batch_bytes += size;
         }
@@ -202,7 +208,8 @@ std::vector<std::shared_ptr<Entry>> Proposer::take_batch(uint64_t max_bytes) {
     return batch;
 }
 
-std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset) {
+std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset,
+                                             RunAllocator& run) {
     // Repeat the checks of queue_write(), because a duplicate may have been proposed or the
     // connections may have failed while the write was queued.
     const WriteId id{write.client, write.sequence};
@@ -220,16 +227,16 @@ std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset
     outcomes_.add_waiter(index, write.token);
     // These writes are cancelled rather than refused, so that their outcome is final.
     const bool must_cancel = has_sender_left || is_overtaken(write);
-    if (write.client.random != 0)
-        outcomes_.reserve_write(id, {index, must_cancel ? 0 : hash_write_data(write.data)});
     if (must_cancel) return make_replacement_cancel(id, offset);
 
-    auto entry = make_entry(EntryKind::write, offset);
+    auto entry = run.make_entry();
+    entry->index = index;
+    entry->epoch = hard_state_.ballot();
     entry->client = write.client;
     entry->sequence = write.sequence;
     entry->first_unanswered = write.first_unanswered;
     entry->data = std::move(write.data);
-    entry->stamp = write.stamp;
+    entry->stamp = std::move(write.stamp);
     if (entry->stamp) complete_stamp(*entry);
     return entry;
 }
@@ -238,8 +245,9 @@ std::shared_ptr<Entry> Proposer::admit_write(event::Submit& write, size_t offset
 // because that CANCEL proves nothing about the client's earlier writes (rule R10).
 bool Proposer::is_predecessor_missing(const event::Submit& write) const {
     if (!write.ordered || write.predecessor == 0) return false;
-    const auto pending = outcomes_.pending_writes().find({write.client, write.predecessor});
-    if (pending != outcomes_.pending_writes().end()) return pending->second.hash == 0;
+    const auto& pending = outcomes_.pending_writes(write.client);
+    const auto predecessor = pending.find(write.predecessor);
+    if (predecessor != pending.end()) return predecessor->second.hash == 0;
     const RecordedOutcome recorded = outcomes_.clients().find(write.client, write.predecessor);
     return recorded.outcome == Outcome::none ||
            (recorded.outcome == Outcome::cancelled && recorded.hash == 0);
@@ -254,9 +262,8 @@ bool Proposer::is_from_former_member(const event::Submit& write) const {
 
 bool Proposer::is_overtaken(const event::Submit& write) const {
     if (!write.ordered) return false;
-    const auto& pending = outcomes_.pending_writes();
-    for (auto later = pending.upper_bound({write.client, write.sequence});
-         later != pending.end() && later->first.client == write.client; ++later) {
+    const auto& pending = outcomes_.pending_writes(write.client);
+    for (auto later = pending.upper_bound(write.sequence); later != pending.end(); ++later) {
         // A CANCEL in place of a later write has no effect, so it does not constrain the order.
         const EntryPtr entry = log_.entry(later->second.index);
         const bool is_in_current_batch = !entry;
@@ -332,6 +339,7 @@ void Proposer::handle_outcome_query(const event::QueryOutcome& query) {
     const auto cancel = make_replacement_cancel(id, 0);
     update_.log_debug(LogEvent::missing_write_cancelled,
                       {.position = cancel->position(), .write = id});
+    outcomes_.add_pending_write(*cancel);
     outcomes_.add_waiter(cancel->index, query.token);
     propose({cancel});
 }
@@ -393,7 +401,10 @@ int64_t Proposer::next_deadline_us() const {
     return !queue_.empty() && allowed_us > context_.now_us() ? allowed_us : kNever;
 }
 
+void Proposer::begin_mastership() { outcomes_.begin_mastership(); }
+
 void Proposer::end_mastership() {
+    outcomes_.end_mastership();
     refuse_queued_writes(ResponseKind::not_master);
     in_flight_.clear();
     window_ = ProposalWindow();

@@ -19,6 +19,7 @@
 #include "core/event.h"
 #include "core/reason.h"
 #include "core/replication/proposal_window.h"
+#include "core/run.h"
 #include "core/types.h"
 #include "core/update.h"
 
@@ -64,6 +65,8 @@ class Proposer {
     // Checks the first entry that a quorum has not stored. Returns its index if it has been too
     // large for the available transport for a full master timeout, and 0 otherwise.
     Index detect_oversized_entry();
+    // Prepares the detection of writes that earlier masters have proposed.
+    void begin_mastership();
     // Refuses the queued writes and resets all state.
     void end_mastership();
 
@@ -101,7 +104,7 @@ class Proposer {
     std::vector<std::shared_ptr<Entry>> take_batch(uint64_t max_bytes);
     // Returns the entry for `write` and registers its client as a waiter, or responds to the client
     // and returns null if no entry is needed. See make_entry() for `offset`.
-    std::shared_ptr<Entry> admit_write(event::Submit& write, size_t offset);
+    std::shared_ptr<Entry> admit_write(event::Submit& write, size_t offset, RunAllocator& run);
     // Removes the proposals that a quorum has stored from `in_flight_`.
     void retire_stored_proposals();
 

@@ -30,8 +30,9 @@ void Log::restore(Position last, std::vector<EpochRun> runs, std::vector<EntryPt
     ASSENT_ASSERT(last_.index.value + 1 == first_in_memory_.value + entries_.size());
 }
 
-EntryPtr Log::entry(Index index) const {
-    if (index < first_in_memory_ || index > last_.index) return nullptr;
+const EntryPtr& Log::entry(Index index) const {
+    static const EntryPtr kNoEntry;
+    if (index < first_in_memory_ || index > last_.index) return kNoEntry;
     return entries_[index.value - first_in_memory_.value];
 }
 
@@ -57,7 +58,7 @@ const EpochRun* Log::find_run(Epoch epoch) const {
 }
 
 uint64_t Log::digest_at(Index index) const {
-    if (const EntryPtr in_memory = entry(index)) return in_memory->digest;
+    if (const EntryPtr& in_memory = entry(index)) return in_memory->digest;
     if (index >= first_in_memory_) return 0;
     // The most recently released entry has distance 1.
     const uint64_t distance = first_in_memory_.value - index.value;

@@ -41,7 +41,8 @@ class Log {
     // Returns the lowest index whose entry is still in memory.
     Index first_in_memory() const { return first_in_memory_; }
     // Returns the entry at `index`, or null if it does not exist or has been released.
-    EntryPtr entry(Index index) const;
+    // The reference is valid until that entry is truncated or released.
+    const EntryPtr& entry(Index index) const;
     // Returns the total accounted size of the entries in memory that follow `index`.
     uint64_t bytes_after(Index index) const;
 

@@ -19,8 +19,15 @@ repair::Response respond_from(ledger::Ledger& ledger, const repair::Request& req
                               bool is_intact) {
     const ledger::LedgerImage image = ledger.image();
     const auto read = [&ledger](Index index) {
-        const auto entries = ledger.read(index, index, 1);
-        return entries ? entries->front() : nullptr;
+        // Reading the entries of a run one by one would decode the run once for each of them.
+        const Index from =
+            std::max(ledger.first(), Index(index.value - index.value % kMaxRunEntries));
+        auto entries = ledger.read(from, index, 2 * kMaxRunEntries * kMaxRunWriteBytes);
+        if (entries && entries->back()->index == index) return std::move(*entries);
+        entries = ledger.read(index, index, 1);
+        if (!entries) return std::vector<EntryPtr>();
+        // Unlike the original, a copy does not keep the rest of its run in memory.
+        return std::vector<EntryPtr>{std::make_shared<Entry>(*entries->front())};
     };
     return respond(request, {image.cluster, ledger.first(), image.last, is_intact, read});
 }
@@ -151,8 +158,8 @@ void LedgerRepairs::on_message(NodeId from, const std::string& group,
     response.intact_last = {Epoch(message.intact_last().epoch()),
                             Index(message.intact_last().index())};
     for (const std::string& bytes : message.entries()) {
-        if (const Result<EntryPtr> entry = wire::decode_entry(bytes))
-            response.entries.push_back(*entry);
+        if (const auto run = wire::decode_run(bytes))
+            response.entries.insert(response.entries.end(), run->begin(), run->end());
     }
     if (round->pending.empty()) finish_round(group, round->id);
 }
@@ -176,8 +183,8 @@ void LedgerRepairs::handle_request(NodeId from, const std::string& group,
         pb::LedgerRepair reply = empty_reply;
         reply.mutable_intact_last()->set_epoch(response.intact_last.epoch.value);
         reply.mutable_intact_last()->set_index(response.intact_last.index.value);
-        for (const EntryPtr& entry : response.entries)
-            wire::encode_entry(*entry, *reply.add_entries());
+        for (EntrySpan entries = response.entries; !entries.empty();)
+            wire::encode_run(take_run(entries), *reply.add_entries());
         return std::function<void()>([this, from, group, id, reply = std::move(reply)] {
             if (Served* current = find(group, id)) current->requesters.erase(from);
             send(from, group, reply);

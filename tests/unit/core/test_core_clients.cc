@@ -2,6 +2,8 @@
 // same way on every node.
 #include <gtest/gtest.h>
 
+#include <random>
+
 #include "core/clients.h"
 
 namespace assent {
@@ -30,6 +32,28 @@ DecidedEntry cancel(uint64_t index, ClientId client, uint64_t sequence) {
 
 const ClientId kClientA{Index(0), 11};
 const ClientId kClientB{Index(0), 12};
+
+TEST(SequenceWindow, BehavesLikeAnOrderedMap) {
+    std::mt19937 random(1);
+    SequenceWindow<int> map;
+    std::map<uint64_t, int> model;
+    for (int step = 0; step < 20'000; ++step) {
+        const uint64_t key = uint64_t(step / 8) + random() % 16;
+        ASSERT_EQ(map.find(key) != map.end(), model.contains(key));
+        ASSERT_EQ(map.end() - map.upper_bound(key),
+                  std::distance(model.upper_bound(key), model.end()));
+        if (model.empty() || random() % 3) {
+            map.insert(key, step);
+            model.emplace(key, step);
+        } else {
+            const auto item = model.contains(key) ? map.find(key) : map.begin();
+            model.erase(item->first);
+            map.erase(item);
+        }
+        using Items = std::vector<std::pair<uint64_t, int>>;
+        ASSERT_EQ(Items(map.begin(), map.end()), Items(model.begin(), model.end()));
+    }
+}
 
 TEST(ClientTable, ReturnsOutcomeAndIndexOfDecidedWrites) {
     ClientTable table(10, 10);

@@ -30,7 +30,7 @@ inline EntryPtr test_entry(uint64_t index, uint64_t epoch = 1, size_t size = 20,
     entry->index = Index(index);
     entry->epoch = Epoch(epoch);
     entry->client = {Index(1), 99};
-    entry->sequence = index;
+    entry->sequence = entry->fencing_number = index;
     entry->data = std::string(size, fill) + std::to_string(index);
     return entry;
 }

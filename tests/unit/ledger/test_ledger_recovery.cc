@@ -11,6 +11,13 @@ struct RecordLocation {
     RecordKind kind;
 };
 
+// Like make_append_unit(), but the entries do not form a run.
+Persist make_separate_records(uint64_t from, uint64_t count, uint64_t epoch = 1, size_t size = 20) {
+    Persist unit = make_append_unit(from, count, epoch, size);
+    for (EntryPtr& entry : unit.append) std::const_pointer_cast<Entry>(entry)->fencing_number *= 2;
+    return unit;
+}
+
 class LedgerRecovery : public ::testing::Test {
   protected:
     Store& open() {
@@ -84,9 +91,9 @@ TEST_F(LedgerRecovery, DiscardsTailTornAtAnyByte) {
 }
 
 TEST_F(LedgerRecovery, ReportsOffsetOfAnyFlippedBitBeforeLastBatch) {
-    write_and_sync(open(), make_append_unit(1, 2));
+    write_and_sync(open(), make_separate_records(1, 2));
     write_and_sync(*store_, make_truncate_unit(2));
-    write_and_sync(*store_, make_append_unit(2, 2));
+    write_and_sync(*store_, make_separate_records(2, 2));
     stop_without_shadow();
     const auto records = list_records(1);
     ASSERT_EQ(records.size(), 6u);
@@ -112,8 +119,8 @@ TEST_F(LedgerRecovery, DetectsCorruptionOfLastBatchAfterCleanShutdown) {
 }
 
 TEST_F(LedgerRecovery, ToleratesIncompleteBatchThatLacksOnlyItsFirstRecord) {
-    write_and_sync(open(), make_append_unit(1, 3));
-    write_and_sync(*store_, make_append_unit(4, 5));
+    write_and_sync(open(), make_separate_records(1, 3));
+    write_and_sync(*store_, make_separate_records(4, 5));
     stop_without_shadow();
     const auto records = list_records(1);
     // Damage entry 4.
@@ -122,7 +129,7 @@ TEST_F(LedgerRecovery, ToleratesIncompleteBatchThatLacksOnlyItsFirstRecord) {
     EXPECT_EQ(recovery_.last.index, Index(3));
     EXPECT_GT(recovery_.torn_bytes, 0u);
     // Write the same entry again. The records after its first copy must not rejoin the chain.
-    write_and_sync(*store_, make_append_unit(4, 1));
+    write_and_sync(*store_, make_separate_records(4, 1));
     open();
     EXPECT_EQ(recovery_.last.index, Index(4));
 }
@@ -137,15 +144,15 @@ TEST_F(LedgerRecovery, StaleRecordsDoNotFollowRewrittenRecord) {
         const auto names = env_.list(kDir);
         for (const std::string& name : *names)
             ASSERT_TRUE(env_.unlink(std::string(kDir) + "/" + name));
-        write_and_sync(open(), make_append_unit(1, 3));
+        write_and_sync(open(), make_separate_records(1, 3));
         stop();
-        write_and_sync(open(), make_append_unit(4, 3, 1, size));
+        write_and_sync(open(), make_separate_records(4, 3, 1, size));
         stop();
         const RecordLocation place = list_records(1)[4];
         aligned = (place.offset + place.size) % 4096 == 0;
         if (!aligned) continue;
         env_.flip_bit(segment_path(1), place.offset + 50, 0);
-        write_and_sync(open(), make_append_unit(4, 1, 1, size));
+        write_and_sync(open(), make_separate_records(4, 1, 1, size));
         EXPECT_EQ(store_->outline().last.index, Index(4));
         open();
         EXPECT_EQ(recovery_.last.index, Index(4));

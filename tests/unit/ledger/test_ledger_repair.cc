@@ -24,13 +24,15 @@ class LedgerRepairs : public ::testing::Test {
         ASSERT_TRUE(store_->seal());
     }
     void append(int count, uint64_t epoch) {
+        Persist unit;
         for (int i = 0; i < count; ++i) {
-            auto entry = std::make_shared<Entry>(*test_entry(entries_.size() + 1, epoch, 100));
+            auto entry = std::make_shared<Entry>(*test_entry(entries_.size() + 1, epoch, 130));
             entry->digest = compute_digest(entries_.empty() ? 0 : entries_.back()->digest, *entry);
-            Persist unit;
-            unit.append = {entries_.emplace_back(entry)};
-            unit.accepted_index = Index(entries_.size() - i % 2);
-            write_and_sync(*store_, unit);
+            unit.append.push_back(entries_.emplace_back(entry));
+            unit.accepted_index = Index(entries_.size() - (i + 1) % 2);
+            // The last entry has its own record, because only a successor identifies an entry.
+            if (unit.append.size() == run_length_ || i + 2 >= count)
+                write_and_sync(*store_, std::exchange(unit, {}));
         }
     }
     bool open() {
@@ -45,7 +47,7 @@ class LedgerRepairs : public ::testing::Test {
     }
     // Returns the response of a peer that has the entries from `first` on.
     std::vector<repair::Response> ask(const repair::Request& request, uint64_t first = 1) const {
-        const auto read = [this](Index index) { return entries_[index.value - 1]; };
+        const auto read = [this](Index index) { return std::vector{entries_[index.value - 1]}; };
         return {respond(request, {{}, Index(first), entries_.back()->position(), true, read})};
     }
     Outcome repair_closed(uint64_t first = 1) {
@@ -61,6 +63,12 @@ class LedgerRepairs : public ::testing::Test {
     }
     // Calls `check` on a new ledger for each block of each file, after destroying that block.
     void for_each_destroyed_block(const std::function<void()>& check) {
+        for (const size_t run_length : {1, 7, 100}) {
+            SCOPED_TRACE(run_length_ = run_length);
+            destroy_each_block(check);
+        }
+    }
+    void destroy_each_block(const std::function<void()>& check) {
         write_ledger();
         uint64_t seed = 0;
         for (const auto& [path, contents] : env_->durable()) {
@@ -76,6 +84,7 @@ class LedgerRepairs : public ::testing::Test {
     std::unique_ptr<FaultEnv> env_;
     LedgerOptions options_ = test_options(20 << 10);
     RecoveryInfo recovery_;
+    size_t run_length_ = 1;
     std::unique_ptr<Store> store_;
     std::vector<EntryPtr> entries_;
 };
@@ -108,6 +117,35 @@ TEST_F(LedgerRepairs, AnyBlockIsRepairedWhileOpen) {
     });
 }
 
+TEST_F(LedgerRepairs, DamagedLedgerServesNoEntryOfARunThatWasReplaced) {
+    run_length_ = 100;
+    write_ledger();
+    store_.reset();
+    const auto served =
+        repair::DamagedLedger(*env_, kDir).respond({{}, Index(150), 1 << 20}).entries;
+    ASSERT_EQ(served.size(), 150u);
+    for (size_t i = 0; i < served.size(); ++i)
+        EXPECT_EQ(bytes_of(*served[i]), bytes_of(*entries_[i]));
+}
+
+TEST_F(LedgerRepairs, RunsFitIntoAGapAtTheBeginningOfACompactedLedger) {
+    for (run_length_ = 1; run_length_ < 70; run_length_ += 3) {
+        SCOPED_TRACE(run_length_);
+        write_ledger();
+        write_and_sync(*store_, make_compaction_unit(entries_[89]->position()));
+        ASSERT_TRUE(compact(*store_, Index(90), true));
+        const Index first = store_->first();
+        ASSERT_GT(first, Index(1));
+        env_->destroy_block(store_->image().files.begin()->second.path, kFirstRecordOffset, true);
+        ASSERT_FALSE(open());
+        ASSERT_EQ(repair_closed(), Outcome::repaired);
+        ASSERT_TRUE(open());
+        EXPECT_LE(store_->first(), first);
+        for (const EntryPtr& entry : read_all_entries(*store_))
+            ASSERT_EQ(bytes_of(*entry), bytes_of(*entries_[entry->index.value - 1]));
+    }
+}
+
 TEST_F(LedgerRepairs, NothingChangesWithoutMatchingEntries) {
     write_ledger();
     env_->destroy_block(segment_path(1), kFirstRecordOffset + kPageBytes, true);
@@ -116,9 +154,9 @@ TEST_F(LedgerRepairs, NothingChangesWithoutMatchingEntries) {
     repair::DamagedLedger damaged(*env_, kDir);
     std::vector<repair::Response> responses = ask(damaged.make_request());
     responses[0].intact_last.index = Index(50);
-    auto forged = std::make_shared<Entry>(*responses[0].entries[2]);
+    auto forged = std::make_shared<Entry>(*responses[0].entries.rbegin()[2]);
     forged->data[0] = '!';
-    responses[0].entries[2] = forged;
+    responses[0].entries.rbegin()[2] = forged;
     EXPECT_EQ(damaged.repair(responses), Outcome::unchanged);
     EXPECT_TRUE(env_->durable() == before);
     // The entries after the damage are still served to the peers.

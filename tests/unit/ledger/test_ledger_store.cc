@@ -403,7 +403,7 @@ TEST_F(LedgerStore, InspectionVisitsRecords) {
                    [&](const Segment&, uint32_t, const RecordHeader& h, std::string_view) {
                        kinds += std::string(name_of(h.kind)) + " ";
                    });
-    EXPECT_EQ(kinds, "start entry entry entry accepted truncate close ");
+    EXPECT_EQ(kinds, "start entry entry accepted truncate close ");
 }
 
 // The store fills the current segment and then waits for space without losing data.

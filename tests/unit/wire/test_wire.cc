@@ -224,7 +224,8 @@ TEST(EntryCodec, RoundTrip) {
 }
 
 TEST(EntryCodec, IgnoresArbiterVotesWithoutArbiters) {
-    pb::Entry raw;
+    pb::EntryRun raw;
+    raw.set_entries(std::string(wire::kMinPackedEntryBytes, '\0'));
     raw.set_index(1);
     raw.set_kind(pb::ENTRY_CONFIG);
     raw.mutable_config()->add_voters()->set_node(1);
@@ -277,10 +278,51 @@ TEST(EntryCodec, KeepsTheStampOfAWrite) {
     EXPECT_FALSE(wire::decode_entry(encoded(entry)));
 }
 
-TEST(EntryCodec, RefusesStampFieldsOfALaterVersion) {
-    const std::string entry = encoded(*write_entry(3, ""));
-    EXPECT_TRUE(wire::decode_entry(entry + "\x6a\x02\x18\x01"));   // stamp.version: 1
-    EXPECT_FALSE(wire::decode_entry(entry + "\x6a\x02\x48\x01"));  // field 9 of the stamp: 1
+// Returns writes of different clients from index 1 on, which the master has proposed together.
+std::vector<EntryPtr> make_proposed_writes(uint64_t count) {
+    std::vector<EntryPtr> writes;
+    for (uint64_t n = 1; n <= count; ++n) {
+        Entry entry = *write_entry(n, std::string(n == 100 ? kMaxRunWriteBytes + 1 : n, 'x'));
+        entry.client.random = entry.digest = entry.fencing_number = 1000 + n;
+        entry.announced = {};
+        if (n % 3 == 0) entry.stamp = Stamp{n, NodeId(2), 3, 4, "user:a", true, 5, 6};
+        writes.push_back(std::make_shared<Entry>(entry));
+    }
+    return writes;
+}
+
+TEST(EntryCodec, EachWriteOfARunKeepsItsOwnFields) {
+    const std::vector<EntryPtr> writes = make_proposed_writes(130);
+    std::vector<size_t> lengths;
+    for (EntrySpan rest = writes; !rest.empty();) {
+        const EntrySpan run = take_run(rest);
+        lengths.push_back(run.size());
+        std::string bytes;
+        wire::encode_run(run, bytes);
+        const auto decoded = wire::decode_run(bytes);
+        ASSERT_TRUE(decoded) << decoded.error();
+        ASSERT_EQ(decoded->size(), run.size());
+        for (size_t i = 0; i < run.size(); ++i) EXPECT_TRUE(*(*decoded)[i] == *run[i]);
+    }
+    EXPECT_EQ(lengths, (std::vector<size_t>{63, 36, 1, 27, 3}));
+}
+
+TEST(EntryCodec, RejectsInconsistentRuns) {
+    std::string bytes;
+    wire::encode_run(make_proposed_writes(2), bytes);
+    const auto is_accepted = [&](const auto& change) {
+        pb::EntryRun run;
+        EXPECT_TRUE(run.ParseFromString(bytes));
+        change(run);
+        return bool(wire::decode_run(run.SerializeAsString()));
+    };
+    EXPECT_TRUE(is_accepted([](pb::EntryRun&) {}));
+    for (const uint32_t count : {0u, 2u, 64u, UINT32_MAX})
+        EXPECT_FALSE(is_accepted([=](pb::EntryRun& run) { run.set_successors(count); }));
+    EXPECT_FALSE(is_accepted([](pb::EntryRun& run) { run.set_kind(pb::ENTRY_EPOCH); }));
+    EXPECT_FALSE(is_accepted([](pb::EntryRun& run) { run.set_index(UINT64_MAX); }));
+    EXPECT_FALSE(is_accepted([](pb::EntryRun& run) { run.mutable_entries()->pop_back(); }));
+    EXPECT_FALSE(wire::decode_entry(bytes));
 }
 
 TEST(EntryCodec, RefusesFieldsOfALaterVersion) {
@@ -288,11 +330,12 @@ TEST(EntryCodec, RefusesFieldsOfALaterVersion) {
     const std::string entry = encoded(*write_entry(3, ""));
     ASSERT_TRUE(wire::decode_entry(entry));
     EXPECT_FALSE(wire::decode_entry(later + entry));
-    pb::Entry head;
+    pb::EntryRun head;
     ASSERT_TRUE(head.ParseFromString(encoded(*config_entry(3))));
     const std::string config = head.config().SerializeAsString() + later;
     head.clear_config();
-    const std::string bytes = head.SerializeAsString() + "\x42" + char(config.size()) + config;
+    const std::string bytes =
+        std::string("\x42") + char(config.size()) + config + head.SerializeAsString();
     const auto refused = wire::decode_entry(bytes);
     ASSERT_FALSE(refused);
     EXPECT_NE(refused.error().find("later version"), std::string::npos) << refused.error();

@@ -10,7 +10,6 @@
 #include "ledger/replay.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/table.h"
-#include "wire/entry_codec.h"
 
 namespace assent::ctl {
 namespace {
@@ -191,7 +190,7 @@ struct ReadLedger : Command {
         int error;
     };
 
-    // Returns the record's line in the dump, or an empty string.
+    // Returns the record's lines in the dump, or an empty string.
     std::string format_record(const ledger::RecordHeader& header, std::string_view payload,
                               bool is_json) const {
         if (is_dump && (header.kind == RecordKind::truncate || header.kind == RecordKind::begin))
@@ -199,11 +198,14 @@ struct ReadLedger : Command {
         if (header.kind != RecordKind::entry) return "";
         // The record's checksum is valid, so an entry that cannot be decoded was written
         // incorrectly.
-        const auto entry = wire::decode_entry(payload);
-        if (!entry)
+        const auto run = ledger::decode_entries(header, payload);
+        if (!run)
             throw Failure(fmt::format("cannot decode entry {} in {}: {}", header.index, directory,
-                                      entry.error()));
-        return is_dump ? format_entry(**entry, is_json) : "";
+                                      run.error()));
+        if (!is_dump) return "";
+        std::string lines;
+        for (const EntryPtr& entry : *run) lines += format_entry(*entry, is_json);
+        return lines;
     }
 };
 
