@@ -593,8 +593,7 @@ cs_error_t assent_client_call_wait(assent_client_t* client, const assent_call_t*
 /**
  * @brief Get the descriptor that is readable when a client has work to do.
  *
- * The descriptor never changes. Poll it in level-triggered mode, and never read or close it. The
- * first call returns -1 if the process has run out of file descriptors.
+ * The descriptor never changes. Poll it in level-triggered mode, and never read or close it.
  */
 int assent_client_get_fd(assent_client_t* client);
 

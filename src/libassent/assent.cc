@@ -224,6 +224,10 @@ std::shared_ptr<Handle> assent::lib::calls::find_handle(assent_handle_t handle) 
     return it == registry.handles.end() ? nullptr : it->second;
 }
 
+assent::lib::BorrowedReactor assent::lib::borrow_reactor(assent_handle_t handle) {
+    return Handle::lend_reactor(find_handle(handle));
+}
+
 // ---- Handle functions
 
 cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const char* group) {

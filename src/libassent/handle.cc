@@ -31,7 +31,6 @@ Handle::Handle(assent_handle_t handle, const assent_model_v1_data_t& model, void
                    model.spool) {
     owner_.handle = handle;
     owner_.context = context;
-    user_reactor_.add_without_source(io_reactor_.fd());
     client_.on_changed = [this](bool up) {
         report_connection(up, up ? "" : client_.session.reason());
     };
@@ -46,6 +45,13 @@ Handle::Handle(assent_handle_t handle, const assent_model_v1_data_t& model, void
     // Arm the timer now, because a program that only polls the descriptor would otherwise never
     // connect.
     flush_output();
+}
+
+BorrowedReactor Handle::lend_reactor(const std::shared_ptr<Handle>& handle) {
+    const Lock lock(handle->mutex_);
+    std::exchange(handle->callback_reactor_, &handle->io_reactor_)->set_readable(false);
+    handle->update_readable();
+    return {{handle, &handle->user_reactor_}, handle->io_reactor_.fd()};
 }
 
 // ---- I/O
@@ -94,7 +100,7 @@ void Handle::flush_output() {
     if (events_.empty() || !is_dispatching_thread()) update_readable();
 }
 
-void Handle::update_readable() { user_reactor_.set_readable(!events_.empty() || closed_); }
+void Handle::update_readable() { callback_reactor_->set_readable(!events_.empty() || closed_); }
 
 bool Handle::is_dispatching_thread() const {
     return dispatching_ && dispatching_thread_ == std::this_thread::get_id();
@@ -197,7 +203,7 @@ void Handle::finalize() {
     client_.session.stop();
     events_.clear();
     wake_waiters();
-    user_reactor_.set_readable(true);
+    callback_reactor_->set_readable(true);
 }
 
 // ---- Client role

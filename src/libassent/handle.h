@@ -11,8 +11,9 @@
 #include <thread>
 
 #include "libassent/application_role.h"
+#include "libassent/borrowed_reactor.h"
 #include "libassent/client.h"
-#include "libassent/sentinel_pipe.h"
+#include "libassent/sentinel_file.h"
 
 namespace assent::lib {
 
@@ -43,6 +44,8 @@ class Handle {
     void before_fork() { mutex_.lock(); }
     void after_fork(bool in_child);
     int fd() const { return user_reactor_.fd(); }
+    // Implements borrow_reactor().
+    static BorrowedReactor lend_reactor(const std::shared_ptr<Handle>& handle);
     cs_error_t dispatch(cs_dispatch_flags_t flags);
     std::atomic<void*>& context() { return owner_.context; }
     void state(assent_state_t& state);
@@ -131,12 +134,14 @@ class Handle {
     const assent_model_v1_data_t model_;
     std::atomic<bool> may_use_disk_reserve_ = (model_.flags & ASSENT_USE_DISK_RESERVE) != 0;
     // Declared before the other descriptors so that it is closed last.
-    SentinelPipe sentinel_;
-    // Watches the sockets and timers. Blocking calls poll this reactor.
-    Reactor io_reactor_;
+    SentinelFile sentinel_;
     // The reactor whose descriptor assent_fd_get() returns. It is readable when io_reactor_ is
     // readable or when callbacks are pending.
     Reactor user_reactor_;
+    // Watches the sockets and timers. Blocking calls poll this reactor.
+    Reactor io_reactor_{&user_reactor_};
+    // The reactor that signals pending callbacks. It is io_reactor_ after lend_reactor().
+    Reactor* callback_reactor_ = &user_reactor_;
     Client client_;
     Events& events_ = client_.events;
     Owner& owner_ = events_.owner;

@@ -8,7 +8,7 @@ client_sources = \
 	src/libassent/membership.cc src/libassent/membership.h \
 	src/libassent/addresses.h src/libassent/keepalive.h \
 	src/libassent/happy_eyeballs.cc src/libassent/happy_eyeballs.h \
-	src/libassent/sentinel_pipe.h \
+	src/libassent/borrowed_reactor.h src/libassent/sentinel_file.h \
 	src/libassent/reactor.cc src/libassent/reactor.h \
 	src/libassent/client_requests.cc src/libassent/client_requests.h \
 	src/libassent/daemon_session.cc src/libassent/daemon_session.h \

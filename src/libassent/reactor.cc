@@ -32,8 +32,8 @@ int milliseconds_until(Time time) {
                                  INT32_MAX));
 }
 
-Reactor::Reactor()
-    : epoll_(adopt_fd_or_throw(::epoll_create1(EPOLL_CLOEXEC))),
+Reactor::Reactor(const Reactor* outer)
+    : outer_(outer), epoll_(adopt_fd_or_throw(::epoll_create1(EPOLL_CLOEXEC))),
       timer_(adopt_fd_or_throw(::timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK))) {
     add_without_source(timer_.get());
     add_without_source(readable_event_.fd());
@@ -50,28 +50,28 @@ void Reactor::abandon() {
     readable_event_.abandon();
 }
 
-void Reactor::add_without_source(int fd) {
+bool Reactor::change_sets(int operation, int fd, uint32_t events, Source* source) const {
     epoll_event event{};
-    event.events = EPOLLIN;
-    if (::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, fd, &event) != 0)
+    event.events = events;
+    event.data.ptr = source;
+    return ::epoll_ctl(epoll_.get(), operation, fd, &event) == 0 &&
+           (!outer_ || outer_->change_sets(operation, fd, events, nullptr));
+}
+
+void Reactor::add_without_source(int fd) {
+    if (!change_sets(EPOLL_CTL_ADD, fd, EPOLLIN, nullptr))
         throw Failure(fmt::format("epoll_ctl() failed: {}", std::strerror(errno)));
 }
 
 bool Reactor::add(int fd, uint32_t events, Source& source) {
-    epoll_event event{};
-    event.events = events;
-    event.data.ptr = &source;
-    return ::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, fd, &event) == 0;
+    return change_sets(EPOLL_CTL_ADD, fd, events, &source);
 }
 
 void Reactor::modify(int fd, uint32_t events, Source& source) {
-    epoll_event event{};
-    event.events = events;
-    event.data.ptr = &source;
-    (void)::epoll_ctl(epoll_.get(), EPOLL_CTL_MOD, fd, &event);
+    (void)change_sets(EPOLL_CTL_MOD, fd, events, &source);
 }
 
-void Reactor::remove(int fd) { (void)::epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, fd, nullptr); }
+void Reactor::remove(int fd) { (void)change_sets(EPOLL_CTL_DEL, fd, 0, nullptr); }
 
 // The timer is only ever moved to an earlier time. An early wakeup costs one empty dispatch,
 // whereas rearming the timer would cost a system call for every request.

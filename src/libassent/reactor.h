@@ -27,7 +27,10 @@ class Reactor {
     };
 
     // Throws Failure when the process has no file descriptors left.
-    Reactor();
+    Reactor() : Reactor(nullptr) {}
+    // Also makes `outer`, which must outlive this reactor, readable whenever this reactor is. Each
+    // descriptor is registered in both sets, because polling nested epoll sets is much slower.
+    explicit Reactor(const Reactor* outer);
     int fd() const { return epoll_.get(); }
     // Closes the epoll set in a child process after fork(). The child shares the set with its
     // parent, so removing a socket from it would affect both processes.
@@ -53,6 +56,10 @@ class Reactor {
     void abandon();
 
   private:
+    // Calls epoll_ctl() for this set and the outer one. Returns whether both calls have succeeded.
+    bool change_sets(int operation, int fd, uint32_t events, Source* source) const;
+
+    const Reactor* outer_;
     Fd epoll_, timer_;
     EventFd readable_event_;
     Time timer_deadline_ = kNever;

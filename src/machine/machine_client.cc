@@ -289,7 +289,7 @@ void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
 
 void MachineClient::poll(Lock& lock, lib::Time until) {
     const int replica_fd = replica_ && replica_->needs_this_thread() ? replica_->fd() : -1;
-    pollfd fds[] = {{handle_.fd(), POLLIN, 0},
+    pollfd fds[] = {{borrowed_.dispatch_fd, POLLIN, 0},
                     {poller_wakeup_.fd(), POLLIN, 0},
                     {replica_fd, POLLIN, 0}};
     is_polling_ = true;
@@ -315,9 +315,9 @@ void MachineClient::announce_changes() {
     changed_.notify_all();
     if (is_polling_) poller_wakeup_.signal();
     // A dispatch updates the descriptor once, when it ends.
-    if (reactor_ && !is_dispatching_)
-        reactor_->set_readable(!finished_calls_.empty() || !watches_.due_callbacks().empty() ||
-                               batcher_.can_send());
+    if (is_descriptor_used_ && !is_dispatching_)
+        borrowed_.reactor->set_readable(!finished_calls_.empty() ||
+                                        !watches_.due_callbacks().empty() || batcher_.can_send());
 }
 
 void MachineClient::dispatch(lib::Time until) {
@@ -361,11 +361,8 @@ void MachineClient::dispatch(lib::Time until) {
 
 int MachineClient::get_fd() {
     const Lock lock(mutex_);
-    if (!reactor_) {
-        reactor_.emplace().add_without_source(handle_.fd());
-        announce_changes();
-    }
-    return reactor_->fd();
+    if (!std::exchange(is_descriptor_used_, true)) announce_changes();
+    return handle_.fd();
 }
 
 }  // namespace assent::machine

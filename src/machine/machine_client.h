@@ -80,6 +80,7 @@ class MachineClient {
     const assent_acks_t acks_;
     const uint64_t id_ = generate_client_id();
     const OwnedHandle handle_;
+    const lib::BorrowedReactor borrowed_ = lib::borrow_reactor(handle_.get());
 
     // Protects the members below.
     std::mutex mutex_;
@@ -95,8 +96,8 @@ class MachineClient {
     // `poller_wakeup_` wakes the thread that is polling, and `changed_` wakes the others.
     EventFd poller_wakeup_;
     std::condition_variable changed_;
-    // Provides the descriptor. It is created on demand, because updating it costs system calls.
-    std::optional<lib::Reactor> reactor_;
+    // The descriptor is updated only after get_fd(), because that costs system calls.
+    bool is_descriptor_used_ = false;
     // Exists once the client has joined.
     std::unique_ptr<MemberThread> member_thread_;
     std::map<uint64_t, Ticket> tickets_;

@@ -99,7 +99,6 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
     machine_.set_step_listener([this](uint64_t index, uint32_t step, const char* name) {
         require_ok(assent_step_begin(handle_.get(), index, step, name));
     });
-    reactor_.add_without_source(handle_.fd());
     reactor_.add_without_source(stop_event_.fd());
     require_ok(assent_application_attach(handle_.get(), nullptr, machine_.applied_index(),
                                          &checkpointer_.cluster()));
@@ -110,7 +109,7 @@ Replica::~Replica() {
     run_locked([this] { coordinator_.start_leaving(); });
     const lib::Time deadline = lib::Clock::now() + std::chrono::milliseconds(500);
     for (process(); !error_ && coordinator_.is_leaving() && lib::Clock::now() < deadline; process())
-        wait_readable(handle_.fd(), deadline);
+        wait_readable(borrowed_.dispatch_fd, deadline);
     checkpointer_.cancel_jobs();
     handle_.finalize();
     if (is_state_valid_) run_locked([this] { checkpointer_.save_final_state(); });

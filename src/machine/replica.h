@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "base/event_fd.h"
-#include "libassent/reactor.h"
+#include "libassent/borrowed_reactor.h"
 #include "machine/checkpointer.h"
 #include "machine/coordinator.h"
 #include "machine/logger.h"
@@ -168,8 +168,9 @@ class Replica {
     lib::Clock::duration query_time_{};
     std::deque<WaitingRead> waiting_reads_;
 
-    // Combines the handle's descriptor, the next tick and `stop_event_`.
-    lib::Reactor reactor_;
+    const lib::BorrowedReactor borrowed_ = lib::borrow_reactor(handle_.get());
+    // Combines the handle's events, the next tick and `stop_event_`.
+    lib::Reactor& reactor_ = *borrowed_.reactor;
     lib::Time reactor_deadline_ = lib::kNever;
     EventFd stop_event_;
     const pid_t process_ = ::getpid();

@@ -1,9 +1,12 @@
 // Dispatching, blocking calls and file descriptors in libassent's client role.
+#include <assent/machine.h>
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 
+#include <filesystem>
+#include <fstream>
 #include <thread>
 #include <vector>
 
@@ -170,6 +173,31 @@ TEST_F(LibassentClient, HandlesDescriptorExhaustion) {
     EXPECT_EQ(next().outcome, ASSENT_CONFIRMED);
 }
 #endif
+
+// Each level of nested epoll sets would slow down every request.
+TEST_F(LibassentClient, DescriptorsContainNoOtherEpollSet) {
+    open();
+    int handle_fd = -1;
+    ASSERT_EQ(assent_fd_get(handle, &handle_fd), CS_OK);
+    const std::string path = daemon.path();
+    assent_client_options_t options{};
+    options.size = sizeof options;
+    options.group = "jobs";
+    options.address = path.c_str();
+    assent_client_t* client = nullptr;
+    ASSERT_EQ(assent_client_open(&options, &client), CS_OK);
+    for (const int fd : {handle_fd, assent_client_get_fd(client)}) {
+        std::ifstream info("/proc/self/fdinfo/" + std::to_string(fd));
+        std::string members;
+        for (std::string word; info >> word;) {
+            if (word == "tfd:" && info >> word)
+                members += std::filesystem::read_symlink("/proc/self/fd/" + word);
+        }
+        EXPECT_NE(members.find("socket"), std::string::npos) << members;
+        EXPECT_EQ(members.find("eventpoll"), std::string::npos) << members;
+    }
+    assent_client_close(client);
+}
 
 // Programs close all descriptors when they daemonize.
 TEST_F(LibassentClient, HandlesProgramClosingAllDescriptors) {
