@@ -81,6 +81,13 @@ class Peer:
         data = message(**frame)
         self.writer.write(struct.pack("<I", len(data)) + data)
 
+    def prepare(self, index: int, data: bytes) -> None:
+        """Prepares a run of one write, whose token equals its index."""
+        self.send(_4=message(_2=message(_1=index, _2=index, _6=message(_15=data))))
+
+    def confirm(self, index: int, data: bytes) -> None:
+        self.send(_4=message(_3=message(_1=index, _4=message(_15=data))))
+
     async def handshake(self) -> Message:
         hello = parse((await self.receive())[1][0])
         self.send(_1=message(_3=1, _5=3, f6=7, f7=7, _9=message(_1=5, f2=11)))

@@ -314,13 +314,14 @@ class TestApplication(unittest.TestCase):
             self.assertEqual(daemon.attach[6], [1])
             self.assertEqual(daemon.attach[8], [1], "digests")
             self.assertNotIn(7, daemon.attach, "no snapshots")
-            peer.send(_4=message(_2=message(_1=1, _2=1, _15=b"good")))
+            peer.prepare(1, b"good")
             self.assertEqual(parse((await peer.receive_application())[1][0]), {1: [1], 2: [1]})
-            peer.send(_4=message(_2=message(_1=2, _2=2, _15=b"bad")))
+            peer.prepare(2, b"bad")
             self.assertEqual(parse((await peer.receive_application())[2][0])[3], [b"it is bad"])
-            peer.send(_4=message(_3=message(_1=1, _15=b"good")))
+            peer.confirm(1, b"good")
             self.assertEqual(
-                parse((await peer.receive_application())[3][0]), {1: [1], 2: [1], 3: [b"result"]}
+                parse((await peer.receive_application())[3][0]),
+                {1: [1], 2: [1], 5: [message(_1=1, _2=b"result")]},
             )
             peer.send(_4=message(_6=message(_1=8, _15=b"q")))
             self.assertEqual(parse((await peer.receive_application())[4][0]), {1: [8], 15: [b"q!"]})
@@ -356,16 +357,18 @@ class TestApplication(unittest.TestCase):
         async with Daemon() as daemon, App(daemon.path) as app:
             app.attach()
             peer = await daemon.application()
-            peer.send(_4=message(_3=message(_1=1, _15=b"fork")))
-            self.assertEqual(parse((await peer.receive_application())[3][0])[3], [b"7"])
+            peer.confirm(1, b"fork")
+            self.assertEqual(
+                parse((await peer.receive_application())[3][0])[5], [message(_1=1, _2=b"7")]
+            )
 
     @async_test
     async def test_exception_closes_the_handle_without_a_response(self) -> None:
         async with Daemon() as daemon, App(daemon.path) as app:
             app.attach()
             peer = await daemon.application()
-            peer.send(_4=message(_2=message(_1=1, _2=1, _15=b"bug")))
-            peer.send(_4=message(_3=message(_1=1, _15=b"bug")))
+            peer.prepare(1, b"bug")
+            peer.confirm(1, b"bug")
             with self.assertRaisesRegex(RuntimeError, "a bug"):
                 await asyncio.wait_for(app.wait_closed(), STEP_TIMEOUT)
             self.assertEqual(app.lines, ["ATTACHED 9"])
@@ -394,12 +397,12 @@ class TestApplication(unittest.TestCase):
                     warnings.simplefilter("always", RuntimeWarning)
                     app.attach(stored, ClusterId(9, 9))
                 peer = await daemon.application()
-                peer.send(_4=message(_3=message(_1=4, _15=b"good")))
+                peer.confirm(4, b"good")
                 self.assertEqual(parse((await peer.receive_application())[3][0]), expected)
                 self.assertIn("does not override durable()", str(caught[-1].message))
                 app.synced(4, 3)
                 await peer.receive_application()
-                peer.send(_4=message(_3=message(_1=5, _15=b"good")))
+                peer.confirm(5, b"good")
                 self.assertEqual(parse((await peer.receive_application())[3][0]), {1: [5], 2: [3]})
 
     @async_test
@@ -407,9 +410,10 @@ class TestApplication(unittest.TestCase):
         async with Daemon() as daemon, LateApp(daemon.path) as app:
             app.attach()
             peer = await daemon.application()
-            peer.send(_4=message(_3=message(_1=4, _15=b"good")))
+            peer.confirm(4, b"good")
             self.assertEqual(
-                parse((await peer.receive_application())[3][0]), {1: [4], 2: [3], 3: [b"result"]}
+                parse((await peer.receive_application())[3][0]),
+                {1: [4], 2: [3], 5: [message(_1=4, _2=b"result")]},
             )
             app.synced(4, 4)
             self.assertEqual(parse((await peer.receive_application())[3][0]), {1: [4], 2: [4]})
@@ -456,7 +460,7 @@ class TestApplication(unittest.TestCase):
             peer.send(_4=message(_12=message(_1=1, _5=5)))
             self.assertEqual(parse((await peer.receive_application())[9][0]), {1: [1]})
             self.assertEqual(app.lines, ["loaded state 5 6 7 9"])
-            peer.send(_4=message(_3=message(_1=7, _15=b"good")))
+            peer.confirm(7, b"good")
             self.assertEqual(
                 parse((await peer.receive_application())[3][0])[1],
                 [7],
@@ -485,7 +489,7 @@ class TestAsyncCallbacks(unittest.TestCase):
             app.attach()
             peer = await daemon.application()
             for index, data in enumerate((b"first", b"second", b"plain"), 1):
-                peer.send(_4=message(_3=message(_1=index, _15=data)))
+                peer.confirm(index, data)
             peer.send(_4=message(_15=message(_1=3)))
             for number, data in enumerate((b"never", b"bad", b"q"), 1):
                 peer.send(_4=message(_6=message(_1=number, _15=data)))
@@ -502,7 +506,7 @@ class TestAsyncCallbacks(unittest.TestCase):
             for index, data in enumerate((b"first", b"second", b"plain"), 1):
                 self.assertEqual(
                     parse((await peer.receive_application())[3][0]),
-                    {1: [index], 2: [index], 3: [data]},
+                    {1: [index], 2: [index], 5: [message(_1=index, _2=data)]},
                 )
             self.assertEqual(parse((await peer.receive_application())[10][0]), {1: [3], 2: [3]})
             self.assertEqual(app.lines, ["q", "first", "second"])
@@ -512,9 +516,9 @@ class TestAsyncCallbacks(unittest.TestCase):
         async with Daemon() as daemon, SlowApp(daemon.path) as app:
             app.attach()
             peer = await daemon.application()
-            peer.send(_4=message(_3=message(_1=1, _15=b"first")))
+            peer.confirm(1, b"first")
             peer.send(_4=message(_15=message(_1=1)))
-            peer.send(_4=message(_3=message(_1=2, _15=b"second")))
+            peer.confirm(2, b"second")
             peer.send(_4=message(_6=message(_1=1, _15=b"q")))
             app.gates[b"second"].set()
             app.gates[b"q"].set()
@@ -536,9 +540,9 @@ class TestAsyncCallbacks(unittest.TestCase):
             peer = await daemon.application()
             for name in (b"good", b"bad", b"state"):
                 app.gates[name].set()
-            peer.send(_4=message(_2=message(_1=1, _2=1, _15=b"good")))
+            peer.prepare(1, b"good")
             self.assertEqual(parse((await peer.receive_application())[1][0]), {1: [1], 2: [1]})
-            peer.send(_4=message(_2=message(_1=2, _2=2, _15=b"bad")))
+            peer.prepare(2, b"bad")
             self.assertEqual(parse((await peer.receive_application())[2][0])[3], [b"it is bad"])
             peer.send(_4=message(_9=message(_1=1, _2=8, _3=8)))
             self.assertEqual(parse((await peer.receive_application())[6][0])[15], [b"state"])
@@ -557,7 +561,7 @@ class TestAsyncCallbacks(unittest.TestCase):
             peer = await daemon.application()
             for index, data in enumerate((b"bug", b"next"), 1):
                 app.gates[data].set()
-                peer.send(_4=message(_3=message(_1=index, _15=data)))
+                peer.confirm(index, data)
             with self.assertRaisesRegex(RuntimeError, "a bug"):
                 await asyncio.wait_for(app.wait_closed(), STEP_TIMEOUT)
             self.assertEqual(app.lines, [])

@@ -16,6 +16,8 @@ constexpr size_t kMaxReasonBytes = 1'024;
 constexpr size_t kMaxUndeliveredBytes = 32u << 20;
 // Snapshot chunks are queued only while the session's output is smaller than this.
 constexpr size_t kMaxQueuedChunkBytes = 1u << 20;
+// An Applied message takes no further result once it would exceed this size.
+constexpr size_t kMaxAppliedBytes = 16u << 10;
 constexpr size_t kMaxPendingDigests = 64;
 constexpr milliseconds kBusyPause{200};
 
@@ -36,22 +38,26 @@ assent_caller_t view_caller(const pb::Caller& caller) {
 }
 
 // Returns the view of a write that callbacks receive.
-assent_entry_t view_entry(const pb::ToApplication::Prepare& message, uint64_t token) {
+assent_entry_t view_entry(const pb::ToApplication::Write& write, uint64_t index, uint64_t epoch) {
     assent_entry_t entry{};
-    entry.index = message.index();
-    entry.epoch = message.epoch();
-    entry.prepare_token = token;
-    entry.data = data_or_null(message.data());
-    entry.length = message.data().size();
-    entry.time_us = message.stamp().time_us();
-    entry.seed = message.stamp().seed();
-    entry.node = message.stamp().node();
-    entry.version = message.stamp().version();
-    entry.elapsed_us = message.stamp().elapsed_us();
-    entry.caller = view_caller(message.stamp().caller());
-    entry.pid = message.stamp().pid();
-    entry.member = message.stamp().member();
+    entry.index = index;
+    entry.epoch = epoch;
+    entry.data = data_or_null(write.data());
+    entry.length = write.data().size();
+    entry.time_us = write.time_us();
+    entry.seed = write.seed();
+    entry.node = write.node();
+    entry.version = write.version();
+    entry.elapsed_us = write.elapsed_us();
+    entry.caller = {write.principal().c_str(), write.is_privileged()};
+    entry.pid = write.pid();
+    entry.member = write.member();
     return entry;
+}
+
+// Returns the number of bytes that the event of a write counts towards kMaxUndeliveredBytes.
+size_t measure_write(const pb::ToApplication::Write& write) {
+    return sizeof write + write.data().size();
 }
 
 }  // namespace
@@ -98,7 +104,7 @@ cs_error_t ApplicationRole::detach(bool graceful) {
             from.mutable_detach();
             send(std::move(from));
         }
-        send_queued_accepts();
+        send_run_response();
         session_.flush();
     }
     session_.stop();
@@ -180,7 +186,7 @@ void ApplicationRole::reset_session_state() {
     ++generation_;
     pending_prepares_.clear();
     undecided_writes_.clear();
-    has_queued_accepts_ = false;
+    run_response_ = nullptr;
     queries_.clear();
     deferred_applied_.clear();
     pending_digests_.clear();
@@ -296,10 +302,8 @@ void ApplicationRole::on_message(pb::ToApplication&& message, size_t bytes) {
             cluster_ = {message.joined().cluster_high(), message.joined().cluster_low()};
             current_history_ = {message.joined().history_high(), message.joined().history_low()};
             return report_attachment(ASSENT_ATTACHED, pb::DONE, "", delivered_index_ + 1);
-        case pb::ToApplication::kPrepare:
-            return on_prepare(std::move(*message.mutable_prepare()), bytes);
-        case pb::ToApplication::kConfirm:
-            return on_confirm(std::move(*message.mutable_confirm()), bytes);
+        case pb::ToApplication::kPrepare: return on_prepare(std::move(*message.mutable_prepare()));
+        case pb::ToApplication::kConfirm: return on_confirm(std::move(*message.mutable_confirm()));
         case pb::ToApplication::kCancel: {
             const uint64_t index = message.cancel().index();
             record_received_entry(index);
@@ -338,74 +342,86 @@ void ApplicationRole::on_message(pb::ToApplication&& message, size_t bytes) {
     }
 }
 
-void ApplicationRole::on_prepare(pb::ToApplication::Prepare&& prepare, size_t bytes) {
-    const auto received = std::make_shared<ReceivedWrite>();
+void ApplicationRole::on_prepare(pb::ToApplication::Prepare&& prepare) {
+    const auto received = std::make_shared<PreparedRun>();
     received->message = std::move(prepare);
     received->generation = generation_;
-    received->token = ++last_token_;
+    received->first_token = last_token_ + 1;
+    last_token_ += uint64_t(received->message.writes_size());
     if (!model_.promised) received->message.set_promised(false);
-    undecided_writes_[received->message.index()] = received;
-    const auto begin = [this, write = received.get()] {
-        return write->generation == generation_ &&
-               begin_prepare(write->token, write->message.index(),
-                             write->message.prepare_token()) &&
-               (!write->message.promised() || accept(write->token) == CS_OK);
+    const auto begin = [this, run = received.get()] {
+        const size_t offset = run->started_count++;
+        const uint64_t token = run->first_token + offset;
+        return run->generation == generation_ &&
+               begin_prepare(token, run->message.index() + offset,
+                             run->message.prepare_token() + offset) &&
+               (!run->message.promised() || accept(token) == CS_OK);
     };
-    const auto run = [this, write = received.get()] {
-        const bool promised = write->message.promised();
-        const assent_entry_t entry = view_entry(write->message, promised ? 0 : write->token);
-        (promised ? model_.promised : model_.prepare)(events_.owner.handle, &entry,
-                                                      events_.owner.context);
-    };
-    events_.push({begin, run, bytes, received});
+    const auto call = [this, run = received.get()] { call_prepare(*run); };
+    uint64_t index = received->message.index();
+    for (const pb::ToApplication::Write& write : received->message.writes()) {
+        undecided_writes_[index++] = received;
+        events_.push({begin, call, measure_write(write), received});
+    }
 }
 
-void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm, size_t bytes) {
-    std::shared_ptr<ReceivedWrite> received;
-    if (confirm.prepared()) {
-        const auto found = undecided_writes_.find(confirm.index());
+void ApplicationRole::call_prepare(const PreparedRun& run) {
+    const size_t offset = run.started_count - 1;
+    const uint64_t index = run.message.index() + offset;
+    const bool is_promised = run.message.promised();
+    assent_entry_t entry = view_entry(run.write_at(index), index, run.message.epoch());
+    entry.prepare_token = is_promised ? 0 : run.first_token + offset;
+    (is_promised ? model_.promised : model_.prepare)(events_.owner.handle, &entry,
+                                                     events_.owner.context);
+}
+
+void ApplicationRole::on_confirm(pb::ToApplication::Confirm&& confirm) {
+    const auto received = std::make_shared<ConfirmedRun>();
+    const uint64_t first = confirm.index();
+    received->sources.reserve(std::min<size_t>(confirm.prepared_count(), undecided_writes_.size()));
+    for (size_t offset = 0; offset < confirm.prepared_count(); ++offset) {
+        const auto found = undecided_writes_.find(first + offset);
         if (found == undecided_writes_.end() || found->second->message.epoch() != confirm.epoch())
             return session_.fail(
                 pb::OTHER_ERROR,
                 "protocol error: the daemon omitted the data of a write that it had not prepared");
-        received = found->second;
-        bytes += received->message.data().size();
-    } else {
-        auto write = std::make_shared<ReceivedWrite>();
-        write->message.set_index(confirm.index());
-        write->message.set_epoch(confirm.epoch());
-        write->message.set_data(std::move(*confirm.mutable_data()));
-        if (confirm.has_stamp()) write->message.mutable_stamp()->Swap(confirm.mutable_stamp());
-        write->generation = generation_;
-        if (model_.members) write->members.reset(confirm.release_members());
-        received = std::move(write);
+        received->sources.push_back(found->second);
     }
-    record_received_entry(confirm.index());
+    const size_t count = received->sources.size() + size_t(confirm.writes_size());
+    if (!count)
+        return session_.fail(pb::OTHER_ERROR, "protocol error: the daemon confirmed an empty run");
+    record_received_entry(first + count - 1);
     if (confirm.history_high() || confirm.history_low())
         received_history_ = {confirm.history_high(), confirm.history_low()};
+    received->message = std::move(confirm);
+    received->generation = generation_;
     received->history = received_history_;
-    received->fencing_number = confirm.fencing_number();
-    received->skipped_steps.assign(confirm.skipped_steps().begin(), confirm.skipped_steps().end());
-    const auto begin = [this, write = received.get()] {
-        return write->generation == generation_ && begin_delivery(write->message.index());
+    const auto begin = [this, run = received.get()] {
+        return run->generation == generation_ &&
+               begin_delivery(run->message.index() + run->started_count++);
     };
-    const auto run = [this, write = received.get()] {
-        assent_entry_t entry = view_entry(write->message, 0);
-        entry.history = write->history;
-        entry.fencing_number = write->fencing_number;
-        entry.skipped_steps = write->skipped_steps.data();
-        entry.skipped_step_count = write->skipped_steps.size();
-        progress_.begin_step(entry.index, 0, "");
-        if (write->members) {
-            const MembershipView lists(*write->members, entry.index);
-            const assent_membership_t membership = lists.get();
-            model_.members(events_.owner.handle, &entry, &membership, events_.owner.context);
-        } else {
-            model_.confirm(events_.owner.handle, &entry, events_.owner.context);
-        }
-        progress_.finish_write(entry.index);
-    };
-    events_.push({begin, run, bytes, std::move(received)});
+    const auto call = [this, run = received.get()] { call_confirm(*run); };
+    for (size_t offset = 0; offset < count; ++offset)
+        events_.push({begin, call, measure_write(received->write_at(first + offset)), received});
+}
+
+void ApplicationRole::call_confirm(const ConfirmedRun& run) {
+    const size_t offset = run.started_count - 1;
+    const uint64_t index = run.message.index() + offset;
+    assent_entry_t entry = view_entry(run.write_at(index), index, run.message.epoch());
+    entry.history = run.history;
+    entry.fencing_number = run.message.fencing_number() + offset;
+    entry.skipped_step_count = size_t(run.message.skipped_steps_size());
+    if (entry.skipped_step_count) entry.skipped_steps = run.message.skipped_steps().data();
+    progress_.begin_step(index, 0, "");
+    if (model_.members && run.message.has_members()) {
+        const MembershipView lists(run.message.members(), index);
+        const assent_membership_t membership = lists.get();
+        model_.members(events_.owner.handle, &entry, &membership, events_.owner.context);
+    } else {
+        model_.confirm(events_.owner.handle, &entry, events_.owner.context);
+    }
+    progress_.finish_write(index);
 }
 
 bool ApplicationRole::begin_prepare(uint64_t token, uint64_t index, uint64_t request_id) {
@@ -570,24 +586,38 @@ void ApplicationRole::on_snapshot(pb::ToApplication&& message) {
 void ApplicationRole::send(pb::FromApplication&& message) {
     pb::ClientFrame frame;
     *frame.mutable_application() = std::move(message);
-    send_queued_accepts();
+    send_run_response();
     session_.push(frame);
 }
 
 void ApplicationRole::queue_accept(uint64_t index, uint64_t request_id) {
     pb::FromApplication::Accept& queued = *accept_frame_.mutable_application()->mutable_accept();
-    const bool can_extend = has_queued_accepts_ && index == queued.index() + 1 &&
+    const bool can_extend = run_response_ == &accept_frame_ && index == queued.index() + 1 &&
                             request_id == queued.prepare_token() + 1 &&
                             queued.preceding() < max_preceding_accepts_;
-    if (!can_extend) send_queued_accepts();
+    if (!can_extend) send_run_response();
     queued.set_index(index);
     queued.set_prepare_token(request_id);
     queued.set_preceding(can_extend ? queued.preceding() + 1 : 0);
-    has_queued_accepts_ = true;
+    run_response_ = &accept_frame_;
 }
 
-void ApplicationRole::send_queued_accepts() {
-    if (std::exchange(has_queued_accepts_, false)) session_.push(accept_frame_);
+pb::FromApplication::Applied& ApplicationRole::queue_applied(size_t result_bytes) {
+    constexpr size_t kOverheadBytes = 32;
+    const size_t bytes = result_bytes + kOverheadBytes;
+    pb::FromApplication::Applied& queued = *applied_frame_.mutable_application()->mutable_applied();
+    if (run_response_ != &applied_frame_ || applied_bytes_ + bytes > kMaxAppliedBytes) {
+        send_run_response();
+        queued.Clear();
+        applied_bytes_ = 0;
+    }
+    run_response_ = &applied_frame_;
+    applied_bytes_ += bytes;
+    return queued;
+}
+
+void ApplicationRole::send_run_response() {
+    if (run_response_) session_.push(*std::exchange(run_response_, nullptr));
 }
 
 cs_error_t ApplicationRole::accept(uint64_t token) {
@@ -617,22 +647,21 @@ cs_error_t ApplicationRole::applied(uint64_t index, uint64_t durable, const void
     if (index > delivered_index_ || index < applied_index_ || durable > index ||
         durable < durable_index_)
         return CS_ERR_INVALID_PARAM;
-    pb::FromApplication& from = *applied_frame_.mutable_application();
-    from.mutable_applied()->Clear();
-    from.mutable_applied()->set_index(index);
-    from.mutable_applied()->set_durable(durable);
-    if (length > 0 && !no_result) from.mutable_applied()->set_result(result, length);
-    from.mutable_applied()->set_no_result(no_result);
     progress_.finish_write(index);
     applied_index_ = index;
     durable_index_ = durable;
     cancelled_indexes_.erase_up_to(std::min(applied_index_, last_received_index_));
     if (stage_ == Stage::attached || stage_ == Stage::attach_sent) {
-        if (index <= last_received_index_) {
-            send_queued_accepts();
-            session_.push(applied_frame_);
-        } else {
-            deferred_applied_.push_back(from);
+        pb::FromApplication::Applied& message =
+            index <= last_received_index_ ? queue_applied(no_result ? 0 : length)
+                                          : *deferred_applied_.emplace_back().mutable_applied();
+        message.set_index(index);
+        message.set_durable(durable);
+        if (length > 0) {
+            pb::FromApplication::Applied::Result& added = *message.add_results();
+            added.set_index(index);
+            added.set_is_lost(no_result);
+            if (!no_result) added.set_data(result, length);
         }
     }
     return no_result && length != ASSENT_NO_RESULT ? CS_ERR_TOO_BIG : CS_OK;
@@ -774,7 +803,7 @@ cs_error_t ApplicationRole::set_longest_lease(uint64_t duration_ms) {
 }
 
 void ApplicationRole::flush() {
-    send_queued_accepts();
+    send_run_response();
     for (;;) {
         const size_t queued_bytes = session_.out().bytes();
         if (session_.up() && queued_bytes < kMaxQueuedChunkBytes)

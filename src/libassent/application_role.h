@@ -107,19 +107,33 @@ class ApplicationRole {
         uint64_t request_id = 0;
     };
 
-    // A write from a Prepare or Confirm message. Both callbacks of a write share one object.
-    struct ReceivedWrite {
+    // The runs that have been received. Each write of a run has its own event, which increments
+    // `started_count` before its callback starts.
+    struct PreparedRun {
         pb::ToApplication::Prepare message;
-        // The value of `generation_` when the write was received.
+        // The value of `generation_` when the run was received.
         uint64_t generation = 0;
-        // The token for assent_accept() and assent_reject().
-        uint64_t token = 0;
-        // The values of the Confirm message, which only the `confirm` callback reads.
+        // The first write's token for assent_accept() and assent_reject().
+        uint64_t first_token = 0;
+        size_t started_count = 0;
+
+        const pb::ToApplication::Write& write_at(uint64_t index) const {
+            return message.writes(int(index - message.index()));
+        }
+    };
+    struct ConfirmedRun {
+        pb::ToApplication::Confirm message;
+        uint64_t generation = 0;
         assent_cluster_id_t history{};
-        uint64_t fencing_number = 0;
-        std::vector<uint32_t> skipped_steps;
-        // Null unless the entry is a MEMBERS entry.
-        std::unique_ptr<pb::MemberTable> members;
+        // For each write that `message` omits, the run that contains the write.
+        std::vector<std::shared_ptr<const PreparedRun>> sources;
+        size_t started_count = 0;
+
+        const pb::ToApplication::Write& write_at(uint64_t index) const {
+            const size_t offset = index - message.index();
+            return offset < sources.size() ? sources[offset]->write_at(index)
+                                           : message.writes(int(offset - sources.size()));
+        }
     };
 
     void on_up();
@@ -136,8 +150,11 @@ class ApplicationRole {
     void on_ping(const pb::ToApplication::Ping& ping);
     void on_withdraw(uint64_t from);
 
-    void on_prepare(pb::ToApplication::Prepare&& prepare, size_t bytes);
-    void on_confirm(pb::ToApplication::Confirm&& confirm, size_t bytes);
+    void on_prepare(pb::ToApplication::Prepare&& prepare);
+    void on_confirm(pb::ToApplication::Confirm&& confirm);
+    // Call the application for the write of `run` that has started last. They run without the lock.
+    void call_prepare(const PreparedRun& run);
+    void call_confirm(const ConfirmedRun& run);
     bool begin_prepare(uint64_t token, uint64_t index, uint64_t request_id);
     bool begin_delivery(uint64_t index);
     void record_received_entry(uint64_t index);
@@ -153,10 +170,12 @@ class ApplicationRole {
     void queue_session_event(std::function<bool()> begin, std::function<void()> run,
                              size_t bytes = 0);
     void send(pb::FromApplication&& message);
-    // Adds an acceptance to `accept_frame_`, so that consecutive acceptances share one message.
+    // These two functions add a response to `run_response_`, so that the responses to consecutive
+    // writes share one message.
     void queue_accept(uint64_t index, uint64_t request_id);
-    // Sends `accept_frame_` if it is not empty. Must be called before any other message is sent.
-    void send_queued_accepts();
+    pb::FromApplication::Applied& queue_applied(size_t result_bytes);
+    // Sends `run_response_` if there is one. Must be called before any other message is sent.
+    void send_run_response();
 
     const assent_model_v1_data_t& model_;
     Events& events_;
@@ -193,14 +212,15 @@ class ApplicationRole {
     SequenceMap<uint64_t, uint64_t> prepared_indexes_;
     // The writes for which this session has received a Prepare but no outcome or Withdraw, by
     // index. The daemon's `max_pending` limits their number.
-    SequenceMap<uint64_t, std::shared_ptr<ReceivedWrite>> undecided_writes_;
-    // The acceptances that have not been sent yet, if `has_queued_accepts_` is set.
-    pb::ClientFrame accept_frame_;
-    bool has_queued_accepts_ = false;
+    SequenceMap<uint64_t, std::shared_ptr<const PreparedRun>> undecided_writes_;
+    // These frames are reused, in order to avoid allocations.
+    pb::ClientFrame accept_frame_, applied_frame_;
+    // Points to the frame above that has not been sent yet, or is null.
+    const pb::ClientFrame* run_response_ = nullptr;
+    // An upper bound for the size of the results in `applied_frame_`.
+    size_t applied_bytes_ = 0;
     // See AttachReply.max_preceding_accepts.
     uint32_t max_preceding_accepts_ = 0;
-    // Reused for every Applied message, in order to avoid allocations.
-    pb::ClientFrame applied_frame_;
     // Delivered indexes that were cancelled. The daemon may still send a prepare for them.
     IndexRangeSet cancelled_indexes_;
     // The unanswered queries, by token. A running callback shares the ownership of its message.

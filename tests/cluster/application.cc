@@ -34,6 +34,7 @@
 #include <utility>
 
 #include "proto/client.pb.h"
+#include "../support/application_runs.h"
 
 namespace pb = assent::pb;
 
@@ -184,7 +185,7 @@ class Application {
         if (::connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0)
             return false;
         pb::ClientFrame hello;
-        hello.mutable_hello()->set_protocol(5);
+        hello.mutable_hello()->set_protocol(6);
         hello.mutable_hello()->set_program("test application");
         queue_frame(hello);
         pb::ClientFrame frame;
@@ -233,7 +234,8 @@ class Application {
             if (reply.code() != pb::DONE && reply.code() != pb::BUSY) std::exit(3);
             store_.set_cluster_id(reply.cluster_high(), reply.cluster_low());
         } else if (frame.has_application()) {
-            handle_message(frame.application());
+            for (const auto& part : assent::test::split_run(frame.application()))
+                handle_message(part);
         }
     }
 
@@ -251,8 +253,8 @@ class Application {
                 response.mutable_applied()->set_index(message.confirm().index());
                 if (!store_.is_lazy())
                     response.mutable_applied()->set_durable(message.confirm().index());
-                response.mutable_applied()->set_result(
-                    targets_node(message.confirm().data(), "misreport", node_)
+                assent::test::add_result(response).set_data(
+                    targets_node(message.confirm().writes(0).data(), "misreport", node_)
                         ? "nothing"
                         : "line " + std::to_string(store_.lines()));
                 break;
@@ -332,18 +334,19 @@ class Application {
     }
 
     std::string data_to_store(const pb::ToApplication::Confirm& confirm) const {
-        return targets_node(confirm.data(), "lie", node_) && confirm.index() <= last_prepared_index_
+        return targets_node(confirm.writes(0).data(), "lie", node_) &&
+                       confirm.index() <= last_prepared_index_
                    ? "a lie"
-                   : confirm.data();
+                   : confirm.writes(0).data();
     }
 
     void prepare(const pb::ToApplication::Prepare& request, pb::FromApplication& response) {
         last_prepared_index_ = request.index();
-        if (targets_node(request.data(), "die", node_)) {
+        if (targets_node(request.writes(0).data(), "die", node_)) {
             print("exiting on purpose at index " + std::to_string(request.index()));
             std::_Exit(9);
         }
-        if (targets_node(request.data(), "reject", node_) || store_.should_reject()) {
+        if (targets_node(request.writes(0).data(), "reject", node_) || store_.should_reject()) {
             response.mutable_reject()->set_index(request.index());
             response.mutable_reject()->set_prepare_token(request.prepare_token());
             response.mutable_reject()->set_reason("node " + node_ + " does not want it");

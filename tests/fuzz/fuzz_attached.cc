@@ -9,6 +9,7 @@
 #include "fuzz/input.h"
 #include "group/attached/attached.h"
 #include "../unit/group/fake_environment.h"
+#include "../support/application_runs.h"
 
 namespace {
 
@@ -64,7 +65,7 @@ struct SessionModel {
     void prepare(const LedgerModel& ledger, const pb::ToApplication::Prepare& p) {
         ASSENT_ASSERT(!loading && p.index() > last_delivered &&
                       p.prepare_token() > last_prepare_id);
-        ASSENT_ASSERT(p.data() == ledger.at(p.index()).data);
+        ASSENT_ASSERT(p.writes(0).data() == ledger.at(p.index()).data);
         last_prepare_id = pending_prepares[p.index()] = p.prepare_token();
         ASSENT_ASSERT(pending_prepares.size() <= max_pending);
     }
@@ -78,9 +79,10 @@ struct SessionModel {
             case pb::ToApplication::kPrepare: return prepare(ledger, m.prepare());
             case pb::ToApplication::kConfirm:
                 // The data may be omitted only if the application still has it from a Prepare.
-                ASSENT_ASSERT(m.confirm().prepared()
+                ASSENT_ASSERT(m.confirm().prepared_count()
                                   ? pending_prepares.contains(m.confirm().index())
-                                  : m.confirm().data() == ledger.at(m.confirm().index()).data);
+                                  : m.confirm().writes(0).data() ==
+                                        ledger.at(m.confirm().index()).data);
                 return check_decided_entry(ledger, m.confirm().index(), false);
             case pb::ToApplication::kCancel:
                 return check_decided_entry(ledger, m.cancel().index(), true);
@@ -208,7 +210,7 @@ class Group : public test::FakeEnvironment, public HostListener {
     }
     void send(uint64_t session, pb::ToApplication&& m) override {
         ASSENT_ASSERT(session == session_.id);
-        session_.take(ledger_, m);
+        for (const pb::ToApplication& part : test::split_run(m)) session_.take(ledger_, part);
     }
     void close(uint64_t session, pb::Code code, const std::string& reason) override {
         ASSENT_ASSERT(session == session_.id && (code == pb::DONE || !reason.empty()));
@@ -448,7 +450,7 @@ pb::FromApplication Group::make_valid_message(fuzz::Input& input) const {
             m.mutable_applied()->set_index(selector % 12 == 3 ? session_.last_delivered
                                                               : input.byte());
             m.mutable_applied()->set_durable(input.byte());
-            m.mutable_applied()->set_result(std::string(input.piece()));
+            test::add_result(m).set_data(std::string(input.piece()));
             break;
         case 5:
             m.mutable_answer()->set_id(input.byte());

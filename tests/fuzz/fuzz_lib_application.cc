@@ -35,10 +35,14 @@ struct SessionModel {
         const pb::ToApplication& m = frame.application();
         switch (m.what_case()) {
             case pb::ToApplication::kPrepare:
-                pending_prepares.emplace(m.prepare().index(), m.prepare().prepare_token());
+                for (uint64_t i = 0; i < uint64_t(m.prepare().writes_size()); ++i)
+                    pending_prepares.emplace(m.prepare().index() + i,
+                                             m.prepare().prepare_token() + i);
                 break;
             case pb::ToApplication::kConfirm:
-                last_delivered = std::max(last_delivered, m.confirm().index());
+                last_delivered =
+                    std::max(last_delivered, m.confirm().index() + m.confirm().prepared_count() +
+                                                 uint64_t(m.confirm().writes_size()) - 1);
                 break;
             case pb::ToApplication::kCancel:
                 last_delivered = std::max(last_delivered, m.cancel().index());
@@ -216,7 +220,7 @@ class Library {
     }
     void on_library_message(const pb::ClientFrame& frame) {
         if (!session_model_.has_hello_reply) {
-            ASSENT_ASSERT(frame.has_hello() && frame.hello().protocol() == 5);
+            ASSENT_ASSERT(frame.has_hello() && frame.hello().protocol() == 6);
             session_model_.has_hello_reply = true;
         } else if (!session_model_.attach) {
             ASSENT_ASSERT(frame.has_attach() &&
@@ -252,7 +256,7 @@ class Library {
         if (!daemon_.accept()) return;
         session_model_ = SessionModel();
         pb::ServerFrame frame;
-        frame.mutable_hello()->set_protocol(5);
+        frame.mutable_hello()->set_protocol(6);
         send_from_daemon(fuzz::framed(frame.SerializeAsString()));
         if (!attached) return;
         frame.mutable_attach()->set_next(attached_.applied_index() + 1);
@@ -339,12 +343,12 @@ std::string Library::make_valid_message(fuzz::Input& input) {
         case 1:
             m.mutable_prepare()->set_index(number);
             m.mutable_prepare()->set_prepare_token(input.byte());
-            m.mutable_prepare()->set_data(text());
+            m.mutable_prepare()->add_writes()->set_data(text());
             break;
         case 2:
         case 3:
             m.mutable_confirm()->set_index(number);
-            m.mutable_confirm()->set_data(text());
+            m.mutable_confirm()->add_writes()->set_data(text());
             break;
         case 4: m.mutable_cancel()->set_index(number); break;
         case 5: m.mutable_withdraw()->set_from(number); break;

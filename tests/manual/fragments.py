@@ -95,9 +95,9 @@ def reply(request: Message, **fields: Union[int, bytes]) -> bytes:
 
 
 async def accepts_and_rejects(test: unittest.TestCase, peer: Peer) -> None:
-    peer.send(_4=message(_2=message(_1=1, _2=1, _15=b"add lamp")))
+    peer.prepare(1, b"add lamp")
     test.assertEqual(parse((await peer.receive_application())[1][0]), {1: [1], 2: [1]})
-    peer.send(_4=message(_2=message(_1=2, _2=2, _15=b"addendum")))
+    peer.prepare(2, b"addendum")
     test.assertEqual(
         parse((await peer.receive_application())[2][0]),
         {1: [2], 2: [2], 3: [b"expected 'add TEXT'"]},
@@ -105,8 +105,10 @@ async def accepts_and_rejects(test: unittest.TestCase, peer: Peer) -> None:
 
 
 async def applies_then_syncs(test: unittest.TestCase, peer: Peer) -> None:
-    peer.send(_4=message(_3=message(_1=1, _15=b"lamp")))
-    test.assertEqual(parse((await peer.receive_application())[3][0]), {1: [1], 3: [b"done"]})
+    peer.confirm(1, b"lamp")
+    test.assertEqual(
+        parse((await peer.receive_application())[3][0]), {1: [1], 5: [message(_1=1, _2=b"done")]}
+    )
     test.assertEqual(parse((await peer.receive_application())[3][0]), {1: [1], 2: [1]})
 
 

@@ -1,4 +1,5 @@
 #include "attached_app.h"
+#include "../support/application_runs.h"
 
 #include <utility>
 
@@ -107,7 +108,7 @@ void AttachedApp::handle(const pb::ToApplication::Prepare& prepare) {
         }
         if (rejecting_) {
             rejection = "not now";
-        } else if (behaviour_.has_rules && violates_rules(prepare.data())) {
+        } else if (behaviour_.has_rules && violates_rules(prepare.writes(0).data())) {
             rejection = "against the rules";
         } else if (behaviour_.random_reject_permille &&
                    random_.below(1000) < behaviour_.random_reject_permille) {
@@ -136,9 +137,10 @@ void AttachedApp::handle(const pb::ToApplication::Confirm& confirm) {
     auto write = std::make_shared<Entry>();
     write->index = Index(confirm.index());
     write->epoch = Epoch(confirm.epoch());
-    const auto* prepare = confirm.prepared() ? &prepares_.at(confirm.index()) : nullptr;
-    write->data = prepare ? prepare->data() : confirm.data();
-    hooks_.on_stamp(write->index, prepare ? prepare->stamp() : confirm.stamp());
+    const pb::ToApplication::Write& contents =
+        confirm.prepared_count() ? prepares_.at(confirm.index()).writes(0) : confirm.writes(0);
+    write->data = contents.data();
+    hooks_.on_stamp(write->index, contents);
     prepares_.erase(prepares_.begin(), prepares_.upper_bound(confirm.index()));
     entries.push_back(write);
     std::vector<AppliedResult> results;
@@ -148,7 +150,7 @@ void AttachedApp::handle(const pb::ToApplication::Confirm& confirm) {
     pb::FromApplication response;
     response.mutable_applied()->set_index(confirm.index());
     response.mutable_applied()->set_durable(app_.durable_applied().value);
-    if (!results.empty()) response.mutable_applied()->set_result(results.back().result);
+    if (!results.empty()) test::add_result(response).set_data(results.back().result);
     hooks_.send(std::move(response));
 }
 

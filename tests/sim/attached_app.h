@@ -22,7 +22,7 @@ class AttachedApp {
         // Called when the application accepts the write at this position.
         std::function<void(Position)> on_accept;
         // Called with the stamp of each confirmed write.
-        std::function<void(Index, const pb::ToApplication::Stamp&)> on_stamp;
+        std::function<void(Index, const pb::ToApplication::Write&)> on_stamp;
         // Called before each message. Returns false if the application has crashed instead.
         std::function<bool(const pb::ToApplication&)> begin_message;
     };

@@ -5,6 +5,7 @@
 #include "base/failure.h"
 #include "world.h"
 #include "core/text.h"
+#include "../support/application_runs.h"
 
 namespace assent::sim {
 
@@ -68,7 +69,7 @@ Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
     AttachedApp::Hooks hooks;
     hooks.is_hung = [this] { return application_hung_; };
     hooks.on_accept = [this](Position p) { accepts_.record_accept(p); };
-    hooks.on_stamp = [this](Index index, const pb::ToApplication::Stamp& stamp) {
+    hooks.on_stamp = [this](Index index, const pb::ToApplication::Write& stamp) {
         world_.check_stamp(id_, index, stamp);
     };
     hooks.begin_message = [this](const pb::ToApplication& message) {
@@ -468,16 +469,19 @@ void Node::attach(Group& group) {
 void Node::send(uint64_t session, pb::ToApplication&& message) {
     world_.check_delegated_leases();
     if (session != session_) return;
-    world_.on_send_to_application(*this, message);
-    std::string bytes = message.SerializeAsString();
-    session_bytes_ += bytes.size();
-    const int64_t now = world_.schedule().now();
-    session_due_ = std::max(session_due_, now + world_.random().pick(kToApplication));
-    world_.schedule().after(session_due_ - now, [this, session, bytes = std::move(bytes)] {
-        if (session != session_) return;
-        session_bytes_ -= bytes.size();
-        process_->receive(bytes);
-    });
+    // The writes of a run arrive separately, so that a fault can occur between any two of them.
+    for (const pb::ToApplication& part : test::split_run(message)) {
+        world_.on_send_to_application(*this, part);
+        std::string bytes = part.SerializeAsString();
+        session_bytes_ += bytes.size();
+        const int64_t now = world_.schedule().now();
+        session_due_ = std::max(session_due_, now + world_.random().pick(kToApplication));
+        world_.schedule().after(session_due_ - now, [this, session, bytes = std::move(bytes)] {
+            if (session != session_) return;
+            session_bytes_ -= bytes.size();
+            process_->receive(bytes);
+        });
+    }
 }
 
 class Node::ProgressPage final : public ports::ProgressPage {

@@ -365,7 +365,7 @@ void World::check_applied(NodeId n, const Entry& entry) {
         fail(FailureKind::safety, description + " with the wrong data");
 }
 
-void World::check_stamp(NodeId n, Index index, const pb::ToApplication::Stamp& stamp) {
+void World::check_stamp(NodeId n, Index index, const pb::ToApplication::Write& stamp) {
     if (!setup().stamps || has_forked_ || index > cluster_.decided()) return;
     const Entry& decided = *cluster_.decided(index);
     const Stamp received{stamp.time_us(), NodeId(stamp.node()), stamp.version(),

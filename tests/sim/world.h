@@ -187,7 +187,7 @@ class World {
     // Checks the next entry that a node's application applies.
     void check_applied(NodeId n, const Entry& entry);
     // Checks the stamp with which a node's application receives the confirmed write at `index`.
-    void check_stamp(NodeId n, Index index, const pb::ToApplication::Stamp& stamp);
+    void check_stamp(NodeId n, Index index, const pb::ToApplication::Write& stamp);
     // Returns the index and key of each confirmed write up to `last_index`.
     std::vector<std::pair<Index, std::string>> writes(Index last_index) const;
     // Checks that an application's state after an index, or its result at that index, matches the

@@ -549,6 +549,7 @@ void AttachedHost::forget(Token token) {
 }
 
 void AttachedHost::note_waiting_reader(int64_t now_us) {
+    last_reader_index_ = cache_.last();
     if (!std::exchange(last_reader_us_, now_us)) core_.run(event::WaitingReaders{true});
 }
 
@@ -556,12 +557,17 @@ void AttachedHost::note_request() {
     if (attachment_) note_waiting_reader(ports_.clock.raw_us());
 }
 
-// The report outlasts the last reader, so that it also covers clients that return regularly.
+// The report outlasts the last reader, so that it also covers clients that return regularly. It
+// can cost a round of heartbeats for each write, so it ends early once many writes have found no
+// reader. An application's own occasional requests therefore do not slow down a busy group.
 void AttachedHost::report_waiting_readers(int64_t now_us) {
-    constexpr int64_t kLingerUs = 30'000'000;
+    constexpr int64_t kMinLingerUs = 1'000'000, kMaxLingerUs = 30'000'000;
+    constexpr uint64_t kMaxUnreadEntries = 500;
+    const bool is_wasteful = cache_.last().value >= last_reader_index_.value + kMaxUnreadEntries;
+    const int64_t linger_us = is_wasteful ? kMinLingerUs : kMaxLingerUs;
     if (queries_.has_parked()) {
         note_waiting_reader(now_us);
-    } else if (last_reader_us_ && now_us - last_reader_us_ >= kLingerUs) {
+    } else if (last_reader_us_ && now_us - last_reader_us_ >= linger_us) {
         last_reader_us_ = 0;
         core_.run(event::WaitingReaders{false});
     }
@@ -685,6 +691,7 @@ void AttachedHost::send_pending_work() {
     // delivered.
     send_role_if_changed();
     send_prepares();
+    socket().finish_run();
     send_queries();
 }
 

@@ -186,6 +186,8 @@ class AttachedHost final : public ApplicationHost {
     int64_t next_gap_check_us_ = 0;
     // When a reader was last seen, or 0 if the core has been told that no readers are waiting.
     int64_t last_reader_us_ = 0;
+    // The last decided entry at the time when a reader was last seen.
+    Index last_reader_index_;
     // The core's HISTORY and SKIP entries at the last call of track_skip_entries().
     std::vector<EntryPtr> known_directives_ = core_.directives();
     // The cached results that have been looked up, but not reported yet.

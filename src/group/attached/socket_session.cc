@@ -16,35 +16,31 @@ constexpr size_t kMaxTrackedWrites = 65'536;
 // sent to another master if the application turns out to be hung.
 constexpr int64_t kMaxPongDelayForQueriesUs = 50'000;
 
-// Copies the stamp of `entry`, if it has one, to a Prepare or Confirm message.
-template <typename Message> void copy_stamp(const Entry& entry, Message& message) {
-    if (entry.stamp) *message.mutable_stamp() = encode_stamp(entry);
-}
+// A run takes no further write once it would exceed this size, so that the application can start on
+// one run while the next is in transit.
+constexpr uint64_t kMaxRunBytes = 64 << 10;
 
 }  // namespace
 
-pb::ToApplication::Stamp encode_stamp(const Entry& entry) {
-    pb::ToApplication::Stamp stamp;
-    stamp.set_time_us(entry.stamp->time_us);
-    stamp.set_node(entry.stamp->node.value);
-    stamp.set_version(entry.stamp->version);
-    stamp.set_elapsed_us(entry.stamp->elapsed_us);
-    stamp.set_seed(derive_seed(entry));
-    stamp.set_pid(entry.stamp->pid);
-    stamp.set_member(entry.stamp->member);
-    if (entry.stamp->principal.empty()) return stamp;
-    stamp.mutable_caller()->set_principal(entry.stamp->principal);
-    stamp.mutable_caller()->set_is_privileged(entry.stamp->is_privileged);
-    return stamp;
+void encode_write(const Entry& entry, pb::ToApplication::Write& write) {
+    if (entry.kind == EntryKind::write) write.set_data(entry.data);
+    if (!entry.stamp) return;
+    write.set_time_us(entry.stamp->time_us);
+    write.set_node(entry.stamp->node.value);
+    write.set_version(entry.stamp->version);
+    write.set_elapsed_us(entry.stamp->elapsed_us);
+    write.set_seed(derive_seed(entry));
+    write.set_pid(entry.stamp->pid);
+    write.set_member(entry.stamp->member);
+    if (entry.stamp->principal.empty()) return;
+    write.set_principal(entry.stamp->principal);
+    write.set_is_privileged(entry.stamp->is_privileged);
 }
 
 void copy_contents(const Entry& entry, pb::ToApplication::Confirm& confirm) {
-    if (entry.kind == EntryKind::members) {
+    if (entry.kind == EntryKind::members)
         *confirm.mutable_members() = wire::decode_change(entry.data);
-    } else {
-        confirm.set_data(entry.data);
-    }
-    copy_stamp(entry, confirm);
+    encode_write(entry, *confirm.add_writes());
 }
 
 SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limits,
@@ -58,6 +54,25 @@ SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limi
       durable_index_(attach.durable()), last_write_index_(attach.applied()) {}
 
 // ---- Messages to the application
+
+void SocketSession::send(pb::ToApplication&& message) {
+    finish_run();
+    clients_.send(id_, std::move(message));
+}
+
+void SocketSession::finish_run() {
+    if (run_.last.index) clients_.send(id_, std::exchange(run_, {}).message);
+}
+
+bool SocketSession::extend_run(const Entry& entry, bool is_compatible) {
+    const bool continues = is_compatible && entry.index == next(run_.last.index) &&
+                           entry.epoch == run_.last.epoch &&
+                           run_.bytes + accounted_bytes(entry) <= kMaxRunBytes;
+    if (!continues) finish_run();
+    run_.last = entry.position();
+    run_.bytes += accounted_bytes(entry);
+    return continues;
+}
 
 bool SocketSession::can_deliver() const {
     const bool empty = unapplied_writes_.empty();
@@ -95,33 +110,48 @@ void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_
         prepares_.erase(request);
     }
     if (!is_interested_in(entry.kind)) return;
-    pb::ToApplication message;
     if (is_omitted) {
+        pb::ToApplication message;
         message.mutable_cancel()->set_index(entry.index.value);
         message.mutable_cancel()->set_reason(decided.cancel ? decided.cancel->data
                                                             : "an operator has skipped this write");
         if (!has_pending_work()) busy_since_us_ = 0;
-    } else {
-        message.mutable_confirm()->set_index(entry.index.value);
-        message.mutable_confirm()->set_epoch(entry.epoch.value);
-        message.mutable_confirm()->set_fencing_number(entry.fencing_number);
-        for (uint32_t step : skipped_steps) message.mutable_confirm()->add_skipped_steps(step);
+        return send(std::move(message));
+    }
+    last_write_index_ = entry.index;
+    unapplied_writes_.push_back({entry.index, entry.epoch, accounted_bytes(entry)});
+    unapplied_bytes_ += accounted_bytes(entry);
+    mark_busy(now_us);
+    queue_confirm(entry, skipped_steps, is_prepared && keeps_prepares_);
+}
+
+// A run lies within one history, because a history starts with an entry that is not a write.
+void SocketSession::queue_confirm(const Entry& entry, const std::vector<uint32_t>& skipped_steps,
+                                  bool is_kept) {
+    const bool is_alone = entry.kind != EntryKind::write || !skipped_steps.empty();
+    const pb::ToApplication::Confirm& open = run_.message.confirm();
+    const bool is_compatible =
+        run_.message.has_confirm() && !is_alone && (!is_kept || open.writes().empty()) &&
+        entry.fencing_number - open.fencing_number() == entry.index.value - open.index();
+    const bool is_first = !extend_run(entry, is_compatible);
+    pb::ToApplication::Confirm& confirm = *run_.message.mutable_confirm();
+    if (is_first) {
+        confirm.set_index(entry.index.value);
+        confirm.set_epoch(entry.epoch.value);
+        confirm.set_fencing_number(entry.fencing_number);
+        for (uint32_t step : skipped_steps) confirm.add_skipped_steps(step);
         if (const ClusterId history = find_history_id(core_, entry.index);
             history != std::exchange(sent_history_, history)) {
-            message.mutable_confirm()->set_history_high(history.high);
-            message.mutable_confirm()->set_history_low(history.low);
+            confirm.set_history_high(history.high);
+            confirm.set_history_low(history.low);
         }
-        if (is_prepared && keeps_prepares_) {
-            message.mutable_confirm()->set_prepared(true);
-        } else {
-            copy_contents(entry, *message.mutable_confirm());
-        }
-        last_write_index_ = entry.index;
-        unapplied_writes_.push_back({entry.index, entry.epoch, accounted_bytes(entry)});
-        unapplied_bytes_ += accounted_bytes(entry);
-        mark_busy(now_us);
     }
-    send(std::move(message));
+    if (is_kept) {
+        confirm.set_prepared_count(confirm.prepared_count() + 1);
+    } else {
+        copy_contents(entry, confirm);
+    }
+    if (is_alone) finish_run();
 }
 
 void SocketSession::schedule_digest(Index index, int64_t now_us) {
@@ -163,15 +193,16 @@ void SocketSession::send_prepare(const EntryPtr& entry, bool is_promised, int64_
     prepares_[entry->index] = {request_id, entry->epoch};
     ++unanswered_prepare_count_;
     mark_busy(now_us);
-    pb::ToApplication message;
-    pb::ToApplication::Prepare& prepare = *message.mutable_prepare();
-    prepare.set_index(entry->index.value);
-    prepare.set_prepare_token(request_id);
-    prepare.set_epoch(entry->epoch.value);
-    prepare.set_promised(is_promised);
-    prepare.set_data(entry->data);
-    copy_stamp(*entry, prepare);
-    send(std::move(message));
+    const bool is_first = !extend_run(*entry, run_.message.has_prepare() &&
+                                                  run_.message.prepare().promised() == is_promised);
+    pb::ToApplication::Prepare& prepare = *run_.message.mutable_prepare();
+    if (is_first) {
+        prepare.set_index(entry->index.value);
+        prepare.set_prepare_token(request_id);
+        prepare.set_epoch(entry->epoch.value);
+        prepare.set_promised(is_promised);
+    }
+    encode_write(*entry, *prepare.add_writes());
 }
 
 void SocketSession::withdraw(Index from) {
@@ -337,12 +368,26 @@ std::string SocketSession::handle_message(const pb::FromApplication::Applied& me
             "the application reported index {} as applied, but that entry was not delivered", upto);
     if (message.durable() > message.index())
         return "the application's durable index is above its applied index";
+    if (std::ranges::any_of(message.results(),
+                            [upto](const auto& result) { return result.index() > upto.value; }))
+        return "the application sent the result of a write above its applied index";
     if (upto < reported_applied_) {
         ++ignored_response_count_;
         return {};
     }
     reported_applied_ = upto;
     durable_index_ = std::max(durable_index_, Index(message.durable()));
+    for (const pb::FromApplication::Applied::Result& result : message.results()) {
+        const Index index(result.index());
+        if (mark_applied(index) && (result.is_lost() || !result.data().empty()))
+            replies_.results.push_back(
+                {index, result.is_lost() ? std::string() : result.data(), result.is_lost()});
+    }
+    mark_applied(upto);
+    return {};
+}
+
+bool SocketSession::mark_applied(Index upto) {
     bool is_new = false;
     while (!unapplied_writes_.empty() && unapplied_writes_.front().index <= upto) {
         is_new = unapplied_writes_.front().index == upto;
@@ -350,10 +395,7 @@ std::string SocketSession::handle_message(const pb::FromApplication::Applied& me
         last_applied_write_ = unapplied_writes_.front().index;
         unapplied_writes_.pop_front();
     }
-    if (is_new && (message.no_result() || !message.result().empty()))
-        replies_.results.push_back(
-            {upto, message.no_result() ? std::string() : message.result(), message.no_result()});
-    return {};
+    return is_new;
 }
 
 std::string SocketSession::park_query(uint64_t id) {

@@ -108,7 +108,10 @@ class SocketSession final : public ApplicationSession {
     // Sends the reason why the application's state is invalid. An empty `invalid_reason` means that
     // the state is valid. Does nothing if the value has not changed since the last call.
     void send_validity(const std::string& invalid_reason);
-    void send(pb::ToApplication&& message) override { clients_.send(id_, std::move(message)); }
+    void send(pb::ToApplication&& message) override;
+    // Sends the last run of writes. Must be called after a series of calls to deliver() and
+    // send_prepare(), because those functions collect consecutive writes in one message.
+    void finish_run();
 
     // ---- Messages from the application
 
@@ -172,6 +175,12 @@ class SocketSession final : public ApplicationSession {
         Epoch epoch;
         uint64_t bytes;
     };
+    // A Prepare or Confirm message that has not been sent yet. It is empty if `last` is 0.
+    struct Run {
+        pb::ToApplication message;
+        Position last;
+        uint64_t bytes = 0;
+    };
 
     std::string handle_message(const pb::FromApplication::Accept& accept);
     std::string handle_message(const pb::FromApplication::Reject& reject);
@@ -180,6 +189,14 @@ class SocketSession final : public ApplicationSession {
     std::string park_query(uint64_t id);
     std::string handle_message(const pb::FromApplication::Digest& digest, int64_t now_us);
     void send_decided_entry(const DecidedEntry& decided, int64_t now_us);
+    // Adds `entry` to a Confirm message. `is_kept` means that the application has its contents.
+    void queue_confirm(const Entry& entry, const std::vector<uint32_t>& skipped_steps,
+                       bool is_kept);
+    // Makes `entry` the last write of `run_`. Returns false if that has required a new run, whose
+    // message is still empty. `is_compatible` means that the current message can describe `entry`.
+    bool extend_run(const Entry& entry, bool is_compatible);
+    // Marks the writes up to `upto` as applied. Returns whether `upto` was an unapplied write.
+    bool mark_applied(Index upto);
     std::string record_acceptance(uint64_t index, uint64_t request_id);
     void request_digest(int64_t now_us);
     std::string find_prepare(uint64_t index, uint64_t request_id, PrepareRequest*& found);
@@ -196,7 +213,7 @@ class SocketSession final : public ApplicationSession {
     const bool supports_digests_;
     // Whether the application supports SnapshotSave and SnapshotLoad.
     const bool supports_snapshots_;
-    // Whether the application supports Confirm.prepared.
+    // Whether the application supports Confirm.prepared_count.
     const bool keeps_prepares_;
     // See Attach.wants_members. A MEMBERS entry then counts as a write in this class.
     const bool wants_members_;
@@ -239,12 +256,13 @@ class SocketSession final : public ApplicationSession {
     int64_t busy_since_us_ = 0;
     // The number of responses that were ignored because they were late or duplicates.
     uint64_t ignored_response_count_ = 0;
+    Run run_;
     Replies replies_;
 };
 
-// Returns the stamp of `entry`, which must have one, for a Prepare or Confirm message.
-pb::ToApplication::Stamp encode_stamp(const Entry& entry);
-// Copies the data and the stamp of a WRITE or MEMBERS entry to its Confirm message.
+// Copies the stamp of `entry` to `write`, and also its data if it is a WRITE entry.
+void encode_write(const Entry& entry, pb::ToApplication::Write& write);
+// Appends the contents of a WRITE or MEMBERS entry to a Confirm message.
 void copy_contents(const Entry& entry, pb::ToApplication::Confirm& confirm);
 
 }  // namespace assent::attached

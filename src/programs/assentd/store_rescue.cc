@@ -238,8 +238,7 @@ bool StoreRescue::prepare(const Entry& entry) {
     prepare.set_index(entry.index.value);
     prepare.set_prepare_token(entry.index.value);
     prepare.set_epoch(entry.epoch.value);
-    prepare.set_data(entry.data);
-    if (entry.stamp) *prepare.mutable_stamp() = attached::encode_stamp(entry);
+    attached::encode_write(entry, *prepare.add_writes());
     send(std::move(message));
     std::optional<bool> is_accepted;
     await([&](Inbox& inbox) {

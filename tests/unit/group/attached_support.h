@@ -10,6 +10,7 @@
 
 #include "group/attached/attached.h"
 #include "fake_environment.h"
+#include "../../support/application_runs.h"
 
 namespace assent::test {
 
@@ -31,7 +32,8 @@ struct FakeApplication {
     std::vector<std::string> take_messages() {
         std::vector<std::string> out;
         for (const pb::ToApplication& m : std::exchange(messages, {})) {
-            if (std::string w = describe_message(m); !w.empty()) out.push_back(std::move(w));
+            for (const pb::ToApplication& part : split_run(m))
+                if (std::string w = describe_message(part); !w.empty()) out.push_back(std::move(w));
         }
         return out;
     }
@@ -47,9 +49,9 @@ struct FakeApplication {
                 prepare_ids[m.prepare().index()] = m.prepare().prepare_token();
                 return (m.prepare().promised() ? "promised " : "prepare ") + n(m.prepare().index());
             case pb::ToApplication::kConfirm:
-                if (m.confirm().prepared())
-                    return "confirm prepared " + n(m.confirm().index()) + m.confirm().data();
-                return "confirm " + n(m.confirm().index()) + " " + m.confirm().data();
+                if (m.confirm().prepared_count())
+                    return "confirm prepared " + n(m.confirm().index());
+                return "confirm " + n(m.confirm().index()) + " " + m.confirm().writes(0).data();
             case pb::ToApplication::kCancel:
                 return "cancel " + n(m.cancel().index()) + " " + m.cancel().reason();
             case pb::ToApplication::kWithdraw: return "withdraw " + n(m.withdraw().from());
@@ -237,7 +239,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
         pb::FromApplication m;
         m.mutable_applied()->set_index(index);
         m.mutable_applied()->set_durable(durable);
-        m.mutable_applied()->set_result(result);
+        add_result(m).set_data(result);
         send_from(app, m);
     }
     void pong(const FakeApplication& app, uint64_t id) {

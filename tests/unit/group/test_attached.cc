@@ -38,6 +38,59 @@ TEST_F(AttachedTest, ConfirmationsAreUrgentWhileNodeHasClients) {
     EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
 }
 
+TEST_F(AttachedTest, OneRequestDoesNotKeepConfirmationsOfBusyGroupUrgent) {
+    attach(0);
+    host_->note_request();
+    for (uint64_t index = 1; index <= 500; ++index) append(write_at(index));
+    decide(500);
+    host_->tick(now_us += 500'000);
+    EXPECT_EQ(waiting_readers_, (std::vector{true}));
+    host_->tick(now_us += 500'000);
+    EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
+}
+
+TEST_F(AttachedTest, RunEndsAtNewEpochAtSizeLimitAndAtJumpOfFencingNumbers) {
+    pb::Attach request = store(0);
+    request.set_keeps_prepares(true);
+    FakeApplication& app = attach(request);
+    const auto take_run_lengths = [&app] {
+        std::vector<size_t> lengths;
+        for (const pb::ToApplication& m : std::exchange(app.messages, {}))
+            if (m.has_prepare() || m.has_confirm()) lengths.push_back(split_run(m).size());
+        return lengths;
+    };
+    for (uint64_t index = 1; index <= 8; ++index) {
+        Entry entry =
+            *write_at(index, std::string(index == 5 ? 64 << 10 : 1, 'x'), index < 3 ? 1 : 2);
+        entry.fencing_number = index < 8 ? index : 100;
+        append(std::make_shared<Entry>(entry));
+    }
+    prepare(environment_.ledger);
+    EXPECT_EQ(take_run_lengths(), (std::vector<size_t>{2, 2, 1, 3}));
+    decide(8);
+    EXPECT_EQ(take_run_lengths(), (std::vector<size_t>{2, 2, 1, 2, 1}));
+}
+
+TEST_F(AttachedTest, OneAppliedCarriesResultsOfRun) {
+    for (uint64_t index = 1; index <= 4; ++index) append(write_at(index));
+    FakeApplication& app = attach(0);
+    decide(4);
+    pb::FromApplication message;
+    for (const uint64_t index : {1, 3}) {
+        message.mutable_applied()->set_index(index);
+        add_result(message).set_data(std::to_string(index));
+    }
+    send_from(app, message);
+    ASSERT_EQ(results_.size(), 2u);
+    EXPECT_EQ(results_[0].result, "1");
+    EXPECT_EQ(results_[1].index, Index(3));
+
+    add_result(message).set_index(4);
+    send_from(app, message);
+    EXPECT_EQ(app.detach_code, pb::BAD_REQUEST);
+    EXPECT_EQ(applied_, Index(3));
+}
+
 TEST_F(AttachedTest, ConfirmOmitsOnlyDataThatApplicationHasKept) {
     pb::Attach request = store(0);
     request.set_keeps_prepares(true);
@@ -460,7 +513,7 @@ TEST_F(AttachedTest, DurableIndexUpdateDoesNotReplaceResult) {
     pb::FromApplication first, second;
     first.mutable_applied()->set_index(2);
     first.mutable_applied()->set_durable(1);
-    first.mutable_applied()->set_result("two");
+    add_result(first).set_data("two");
     second.mutable_applied()->set_index(2);
     second.mutable_applied()->set_durable(2);
     host_->handle_message(app.session, first);
@@ -484,7 +537,7 @@ TEST_F(AttachedTest, UnsendableResultIsReportedAsUnknown) {
     decide(1);
     pb::FromApplication applied_message;
     applied_message.mutable_applied()->set_index(1);
-    applied_message.mutable_applied()->set_no_result(true);
+    add_result(applied_message).set_is_lost(true);
     host_->handle_message(app.session, applied_message);
     host_->flush();
     ASSERT_EQ(results_.size(), 1u);

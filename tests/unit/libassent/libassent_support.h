@@ -111,7 +111,7 @@ class Peer {
     }
     void hello(uint64_t client, uint64_t cluster = 7) const {
         pb::ServerFrame frame;
-        frame.mutable_hello()->set_protocol(5);
+        frame.mutable_hello()->set_protocol(6);
         frame.mutable_hello()->set_node(3);
         frame.mutable_hello()->set_cluster_high(cluster);
         frame.mutable_hello()->set_cluster_low(cluster);
@@ -151,13 +151,13 @@ class Peer {
         send_application([&](auto& m) {
             m.mutable_prepare()->set_index(index);
             m.mutable_prepare()->set_prepare_token(request_id);
-            m.mutable_prepare()->set_data(data);
+            m.mutable_prepare()->add_writes()->set_data(data);
         });
     }
     void confirm(uint64_t index, const std::string& data = "data") const {
         send_application([&](auto& m) {
             m.mutable_confirm()->set_index(index);
-            m.mutable_confirm()->set_data(data);
+            m.mutable_confirm()->add_writes()->set_data(data);
         });
     }
     void cancel(uint64_t index, const std::string& reason) const {

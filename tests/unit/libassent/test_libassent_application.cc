@@ -104,7 +104,7 @@ class LibassentApplication : public ::testing::Test {
     static void confirm_prepared(Peer& peer, uint64_t index) {
         peer.send_application([index](auto& m) {
             m.mutable_confirm()->set_index(index);
-            m.mutable_confirm()->set_prepared(true);
+            m.mutable_confirm()->set_prepared_count(1);
         });
     }
     static void request_save(Peer& peer, uint64_t id) {
@@ -122,6 +122,45 @@ class LibassentApplication : public ::testing::Test {
     App app;
     assent_handle_t handle = 0;
 };
+
+TEST_F(LibassentApplication, EachWriteOfRunHasItsOwnResponse) {
+    Peer peer = attach();
+    peer.send_application([](auto& m) {
+        m.mutable_prepare()->set_index(1);
+        m.mutable_prepare()->set_prepare_token(11);
+        for (const char* data : {"a", "b", "c"}) m.mutable_prepare()->add_writes()->set_data(data);
+    });
+    wait_for("prepare 3 c");
+    EXPECT_EQ(assent_reject(handle, app.prepare_tokens.at(1), "no"), CS_OK);
+    EXPECT_EQ(peer.receive_application(handle).reject().prepare_token(), 12u);
+    EXPECT_EQ(assent_accept(handle, app.prepare_tokens.at(2)), CS_OK);
+    EXPECT_EQ(peer.receive_application(handle).accept().index(), 3u);
+}
+
+TEST_F(LibassentApplication, ResultsOfRunShareOneMessage) {
+    const std::string path = daemon.path();
+    assent_model_v1_data_t model = App::model(path);
+    model.confirm = [](assent_handle_t h, const assent_entry_t* e, void*) {
+        EXPECT_EQ(e->fencing_number, 100 + e->index);
+        EXPECT_EQ(assent_applied(h, e->index, 0, e->data, e->length), CS_OK);
+    };
+    ASSERT_EQ(assent_finalize(handle), CS_OK);
+    ASSERT_EQ(assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, &app), CS_OK);
+    Peer peer = attach();
+    peer.prepare(1, 1, "a");
+    peer.prepare(2, 2, "b");
+    peer.send_application([](auto& m) {
+        m.mutable_confirm()->set_index(1);
+        m.mutable_confirm()->set_fencing_number(101);
+        m.mutable_confirm()->set_prepared_count(2);
+        for (const char* data : {"", "d"}) m.mutable_confirm()->add_writes()->set_data(data);
+    });
+    const pb::FromApplication message = peer.receive_application(handle);
+    std::string results;
+    for (const auto& result : message.applied().results())
+        results += std::to_string(result.index()) + result.data();
+    EXPECT_EQ(results, "1a2b4d");
+}
 
 TEST_F(LibassentApplication, ConfirmWithoutDataUsesLatestPrepare) {
     Peer peer = attach();
@@ -226,21 +265,21 @@ TEST_F(LibassentApplication, DeliversEntriesAndSendsResponses) {
     message = peer.receive_application(handle);
     EXPECT_EQ(message.applied().index(), 11u);
     EXPECT_EQ(message.applied().durable(), 10u);
-    EXPECT_EQ(message.applied().result(), "r");
+    EXPECT_EQ(message.applied().results(0).data(), "r");
     EXPECT_EQ(assent_applied(handle, 11, 11, nullptr, 0), CS_OK);
     EXPECT_EQ(assent_applied(handle, 11, 10, nullptr, 0), CS_ERR_INVALID_PARAM)
         << "the durable index must not decrease";
     EXPECT_EQ(assent_applied(handle, 10, 10, nullptr, 0), CS_ERR_INVALID_PARAM);
     message = peer.receive_application(handle);
     EXPECT_EQ(message.applied().durable(), 11u);
-    EXPECT_EQ(message.applied().result(), "")
+    EXPECT_EQ(message.applied().results_size(), 0)
         << "a report that only advances the durable index must not repeat the result";
     const std::string huge((1u << 20) + 1, 'x');
     EXPECT_EQ(assent_applied(handle, 11, 11, huge.data(), huge.size()), CS_ERR_TOO_BIG);
-    EXPECT_TRUE(peer.receive_application(handle).applied().no_result())
+    EXPECT_TRUE(peer.receive_application(handle).applied().results(0).is_lost())
         << "the write must be reported as applied although its result is too large";
     EXPECT_EQ(assent_applied(handle, 11, 11, nullptr, ASSENT_NO_RESULT), CS_OK);
-    EXPECT_TRUE(peer.receive_application(handle).applied().no_result());
+    EXPECT_TRUE(peer.receive_application(handle).applied().results(0).is_lost());
 }
 
 TEST_F(LibassentApplication, RespondsFromAnotherThreadDuringDispatch) {
@@ -287,7 +326,7 @@ TEST_F(LibassentApplication, ReportsEarlierAcceptsThroughPromisedCallback) {
             m.mutable_prepare()->set_index(1);
             m.mutable_prepare()->set_prepare_token(1);
             m.mutable_prepare()->set_promised(true);
-            m.mutable_prepare()->set_data("old");
+            m.mutable_prepare()->add_writes()->set_data("old");
         });
     };
     Peer peer = attach();
@@ -324,7 +363,7 @@ TEST_F(LibassentApplication, DeliversEntryOnceAcrossSessions) {
     wait_for("confirm 4");
     const pb::FromApplication message = other.receive_application(handle);
     EXPECT_EQ(message.applied().index(), 3u);
-    EXPECT_EQ(message.applied().result(), "r");
+    EXPECT_EQ(message.applied().results(0).data(), "r");
     EXPECT_EQ(app.count("confirm 2"), 1u);
     EXPECT_EQ(app.count("confirm 3"), 1u);
     // The state at index 2 no longer exists. A digest of a later state would look like divergence.
@@ -349,12 +388,7 @@ TEST_F(LibassentApplication, AnswersRepeatedPrepareForDeliveredEntry) {
     peer.send_application([](auto& m) { m.mutable_cancel()->set_index(2); });
     wait_for("cancel 2 ");
     Peer other = reconnect(peer, 1);
-    for (const uint64_t index : {1, 2}) {
-        other.send_application([index](auto& m) {
-            m.mutable_prepare()->set_index(index);
-            m.mutable_prepare()->set_prepare_token(40 + index);
-        });
-    }
+    for (const uint64_t index : {1, 2}) other.prepare(index, 40 + index);
     const pb::FromApplication first = other.receive_application(handle),
                               second = other.receive_application(handle);
     EXPECT_EQ(first.accept().index(), 1u);
