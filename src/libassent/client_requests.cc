@@ -32,6 +32,9 @@ constexpr milliseconds kFailoverPause{5'000};
 // The idle time after which a client ID is replaced. An ID cannot be evicted sooner, because that
 // would require writes from 65,536 other clients within this time.
 constexpr milliseconds kClientIdIdleTime{1'000};
+// The minimum interval between two searches of all requests for approaching deadlines.
+constexpr milliseconds kTimerHorizon{250};
+constexpr size_t kMaxSpareNodes = 256;
 
 std::string describe_unknown_outcome(const pb::Request& request, const std::string& reason) {
     if (!request.has_write()) return "the operation may or may not take effect later: " + reason;
@@ -120,7 +123,7 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
                                 AllowRetry repeat) {
     if (request.has_awaited_acks()) done = await_acks(request, deadline, std::move(done));
     const uint64_t id = next_request_id();
-    Pending& pending = table_.try_emplace(table_.end(), id)->second;
+    Pending& pending = add_pending(id);
     pending.request = std::move(request);
     pending.request.set_id(id);
     if (pending.request.group().empty()) pending.request.set_group(session_.group());
@@ -130,8 +133,8 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
     // The caller chose the write's ID, so an earlier incarnation of the caller may have sent it.
     if (pending.request.sequence() != 0) {
         pending.client_id = std::make_shared<ClientIdState>();
-        pending.client_id->unanswered_sequences = {pending.request.first_unanswered(),
-                                                   pending.request.sequence()};
+        pending.client_id->unanswered_sequences = {
+            std::min(pending.request.first_unanswered(), pending.request.sequence())};
         pending.may_have_taken_effect = true;
     }
     if (pending.request.ordered())
@@ -139,11 +142,28 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
     bytes_ += payload_size(pending.request);
     if (pending.request.has_claim_wait()) ++claim_waiter_count_;
     if (pending.request.has_acks()) ++ack_wait_count_;
-    timers_.emplace_hint(timers_.end(), deadline, id);
+    track_deadline(id, deadline);
     reactor_.wake_at(deadline);
     if (!session_.up()) start_outage_timer(id, pending, Clock::now());
     send_queue_.push_back(id);
     return id;
+}
+
+ClientRequests::Pending& ClientRequests::add_pending(uint64_t id) {
+    if (spare_nodes_.empty()) return table_.try_emplace(table_.end(), id)->second;
+    Table::node_type node = std::move(spare_nodes_.back());
+    spare_nodes_.pop_back();
+    node.key() = id;
+    return table_.insert(table_.end(), std::move(node))->second;
+}
+
+void ClientRequests::remove_pending(Table::iterator it) {
+    Table::node_type node = table_.extract(it);
+    if (table_.empty()) first_distant_deadline_ = kNever;
+    if (spare_nodes_.size() == kMaxSpareNodes) return;
+    std::destroy_at(&node.mapped());
+    new (&node.mapped()) Pending;
+    spare_nodes_.push_back(std::move(node));
 }
 
 // The wait is a request of its own, so that it holds back none of the later writes.
@@ -273,16 +293,22 @@ void ClientRequests::assign_write_id(Pending& pending) {
         pending.client_id = current_client_id(pending);
         *pending.request.mutable_client() = pending.client_id->client;
         pending.request.set_sequence(++pending.client_id->last_sequence);
-        pending.client_id->unanswered_sequences.insert(
-            pending.client_id->unanswered_sequences.end(), pending.request.sequence());
+        pending.client_id->unanswered_sequences.push_back(pending.request.sequence());
     }
     pending.request.set_first_unanswered(*pending.client_id->unanswered_sequences.begin());
+}
+
+void ClientRequests::ClientIdState::mark_answered(uint64_t sequence) {
+    std::deque<uint64_t>& sequences = unanswered_sequences;
+    if (!sequences.empty() && sequences.front() == sequence) return sequences.pop_front();
+    const auto [first, last] = std::equal_range(sequences.begin(), sequences.end(), sequence);
+    sequences.erase(first, last);
 }
 
 // Clears the ID of a write whose client ID has been evicted. Call this only if no master can have
 // received the write.
 void ClientRequests::discard_write_id(Pending& pending) {
-    pending.client_id->unanswered_sequences.erase(pending.request.sequence());
+    pending.client_id->mark_answered(pending.request.sequence());
     pending.client_id->is_stale = pending.client_id->is_evicted = true;
     pending.client_id.reset();
 }
@@ -584,7 +610,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
         ClientIdState& client_id = *pending.client_id;
         const uint64_t sequence = pending.request.sequence();
         if (reply.code() != pb::UNKNOWN || reply.index() != 0) {
-            client_id.unanswered_sequences.erase(sequence);
+            client_id.mark_answered(sequence);
             const bool confirmed = reply.code() == pb::DONE || reply.code() == pb::UNKNOWN;
             if (confirmed)
                 client_id.last_confirmed_sequence =
@@ -600,7 +626,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
         *reply.mutable_client() = pending.request.outcome().client();
         reply.set_sequence(pending.request.outcome().sequence());
     }
-    timers_.erase({pending.deadline, it->first});
+    if (pending.deadline <= timer_horizon_) timers_.erase({pending.deadline, it->first});
     if (pending.retry_at != kNever) timers_.erase({pending.retry_at, it->first});
     if (pending.outage_deadline != kNever) timers_.erase({pending.outage_deadline, it->first});
     bytes_ -= payload_size(pending.request);
@@ -608,7 +634,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     if (pending.request.has_acks()) --ack_wait_count_;
     const CompletionFn done = std::move(pending.done);
     if (pending.request.ordered()) ordered_writes_.erase(it->first);
-    table_.erase(it);
+    remove_pending(it);
     if (done) done(std::move(reply));
     if (on_request_finished) on_request_finished();
     report_writable_if_drained();
@@ -640,9 +666,24 @@ void ClientRequests::request_client_id() {
 
 // ---- Timers
 
-Time ClientRequests::next_tick() const { return timers_.empty() ? kNever : timers_.begin()->first; }
+void ClientRequests::track_deadline(uint64_t id, Time deadline) {
+    if (deadline <= timer_horizon_) {
+        timers_.emplace(deadline, id);
+    } else {
+        first_distant_deadline_ = std::min(first_distant_deadline_, deadline);
+    }
+}
+
+Time ClientRequests::next_tick() const {
+    return std::min(first_distant_deadline_, timers_.empty() ? kNever : timers_.begin()->first);
+}
 
 void ClientRequests::tick(Time now) {
+    if (first_distant_deadline_ <= now) {
+        timer_horizon_ = now + kTimerHorizon;
+        first_distant_deadline_ = kNever;
+        for (const auto& [id, pending] : table_) track_deadline(id, pending.deadline);
+    }
     while (!timers_.empty() && timers_.begin()->first <= now) {
         const auto [time, id] = *timers_.begin();
         timers_.erase(timers_.begin());

@@ -10,6 +10,7 @@
 #include <memory>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "assent/assent.h"
 #include "libassent/daemon_session.h"
@@ -115,8 +116,8 @@ class ClientRequests {
         // The time of the last activity under this ID.
         Time last_used;
         uint64_t last_sequence = 0;
-        // The sequence numbers whose outcomes the daemons must still remember.
-        std::set<uint64_t> unanswered_sequences;
+        // The sequence numbers whose outcomes the daemons must still remember, in ascending order.
+        std::deque<uint64_t> unanswered_sequences;
         // True if this ID should be replaced.
         bool is_stale = false;
         // True if the ID has been evicted, so that no master accepts writes under it.
@@ -126,6 +127,7 @@ class ClientRequests {
         uint64_t last_confirmed_sequence = 0;
         uint64_t last_abandoned_sequence = 0;
 
+        void mark_answered(uint64_t sequence);
         // Returns whether an abandoned write could still take effect. A master can prevent it from
         // taking effect after later writes only if those writes use the same client ID.
         bool has_unfenced_write() const {
@@ -170,6 +172,9 @@ class ClientRequests {
     size_t count_pending() const { return table_.size() - claim_waiter_count_ - ack_wait_count_; }
     // Returns a callback that performs the wait in `awaited_acks`.
     CompletionFn await_acks(pb::Request& write, Time deadline, CompletionFn done);
+    Pending& add_pending(uint64_t id);
+    void remove_pending(Table::iterator it);
+    void track_deadline(uint64_t id, Time deadline);
     void enqueue(uint64_t id, const Pending& pending);
     void send(uint64_t id, Pending& pending, Time now);
     void send_ordered(uint64_t upto_id, Time now);
@@ -197,8 +202,14 @@ class ClientRequests {
     const Policy rules_;
     const std::function<void()> on_writable_;
     Table table_;
+    // The nodes of finished requests, which are too large for the fast paths of glibc's malloc.
+    std::vector<Table::node_type> spare_nodes_;
     // The deadlines and retry times of pending requests, with their IDs.
     std::set<std::pair<Time, uint64_t>> timers_;
+    // Deadlines after this time are not in timers_, because most requests finish long before.
+    Time timer_horizon_{};
+    // A lower bound for the deadlines after timer_horizon_.
+    Time first_distant_deadline_ = kNever;
     // The IDs of requests to send. Some of them may already have finished.
     std::deque<uint64_t> send_queue_;
     // The IDs of writes that are waiting for a new client ID. Some may already have finished.

@@ -366,7 +366,8 @@ void DaemonSession::receive() {
 }
 
 void DaemonSession::process_input(net::FrameReader::ReadResult input) {
-    std::string cause = "it closed the connection";
+    std::string cause;
+    if (input == net::FrameReader::ReadResult::ended) cause = "it closed the connection";
     if (input == net::FrameReader::ReadResult::failed)
         cause = channel_->last_error().empty() ? std::strerror(errno) : channel_->last_error();
     std::string_view bytes;

@@ -18,6 +18,8 @@ constexpr size_t kMaxIdleBufferBytes = 256u << 10;
 // A body up to this size is copied into the last chunk.
 constexpr size_t kMaxCopiedBodyBytes = 4u << 10;
 constexpr size_t kChunkBytes = 64u << 10;
+// An empty queue keeps a chunk up to this size, so that the next frames need no allocation.
+constexpr size_t kMaxIdleChunkBytes = 16u << 10;
 // The maximum number of buffers in one sendmsg() call.
 constexpr size_t kMaxIovecs = 64;
 
@@ -227,7 +229,12 @@ void OutQueue::consume(size_t bytes) {
             return;
         }
         bytes -= remaining;
-        chunks_.pop_front();
+        Chunk& chunk = chunks_.front();
+        if (chunks_.size() == 1 && !chunk.shared && chunk.owned.capacity() <= kMaxIdleChunkBytes) {
+            chunk.owned.clear();
+        } else {
+            chunks_.pop_front();
+        }
         offset_ = 0;
     }
 }
