@@ -132,9 +132,9 @@ class Application {
     // Announces the requests that will be passed to query_from_store() next, so that the
     // application can read their data in one batch.
     virtual void prefetch([[maybe_unused]] const std::vector<std::string_view>& requests) {}
-    // Caches the values that query_from_store() has read, for use by query_from_memory(). Must be
-    // called before any other method that can change the state.
-    virtual void update_read_cache() {}
+    // Releases the data that prefetch() has read. Must be called before any other method that can
+    // change the state.
+    virtual void end_prefetch() {}
     // Asks the application to make its applied state durable soon, so that the ledger can delete
     // the entries that it keeps for replay and free their disk space.
     virtual void request_flush() {}
@@ -173,6 +173,9 @@ class Application {
     // Returns whether this write only renews a lease. Such a write has a small result and may
     // overtake other writes.
     virtual bool is_renewal([[maybe_unused]] std::string_view request) const { return false; }
+    // Returns whether this query is short and depends only on the replicated state, so that a
+    // follower can answer it in place of the master.
+    virtual bool is_point_query([[maybe_unused]] std::string_view request) const { return false; }
     // Returns whether this query asks for lease secrets, which requires the admin permission.
     virtual bool is_secrets_query([[maybe_unused]] std::string_view request) const { return false; }
     // Returns the write in the form that is shown to watchers, with each secret replaced by its

@@ -332,7 +332,7 @@ void ApplicationRunner::execute_requests() {
         return;
     {
         const std::lock_guard application_lock(application_mutex_);
-        application_->update_read_cache();
+        application_->end_prefetch();
     }
     publish(std::move(completions));
 }
@@ -362,8 +362,8 @@ bool ApplicationRunner::try_execute(Request& request, AppCompletions& out) {
         }
     }
     const std::lock_guard application_lock(application_mutex_);
-    // The cache must be updated before a call that can change the state.
-    application_->update_read_cache();
+    // Prefetched data must be released before a call that can change the state.
+    application_->end_prefetch();
     if (request.kind != RequestKind::query || !try_start_scan(request))
         execute_exclusively(request, out);
     return true;
@@ -430,7 +430,7 @@ void ApplicationRunner::launch_digest() {
     cancel_digest();
     digest_cancelled_ = false;
     const std::lock_guard application_lock(application_mutex_);
-    application_->update_read_cache();
+    application_->end_prefetch();
     digest_thread_ = std::thread(&ApplicationRunner::run_digest, this,
                                  application_->prepare_digest(), applied_index_);
 }

@@ -135,6 +135,9 @@ struct ApplicationVersion {
     uint32_t version = 0;
 };
 
+// A follower has received a read index, and can apply it only once it knows the confirm index.
+struct AnnounceConfirm {};
+
 // Whether clients of this node wait for changes, so that it should learn of each confirmation at
 // once.
 struct WaitingReaders {
@@ -360,6 +363,6 @@ using Event = std::variant<
     event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover, event::Flush,
     event::Tick, event::Leave, event::PacketLoss, event::Preference, event::CpuWait,
     event::ApplicationVersion, event::LeaseDelegation, event::NewHistory, event::Skip,
-    event::WaitingReaders, event::AcceptLoss, event::ProposeMembers>;
+    event::WaitingReaders, event::AcceptLoss, event::ProposeMembers, event::AnnounceConfirm>;
 
 }  // namespace assent

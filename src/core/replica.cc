@@ -245,6 +245,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::ApplicationVersion& change) {
             peers.set_own_application_version(change.version);
         },
+        [&](event::AnnounceConfirm&) { heartbeats.announce_confirm_now(); },
         [&](event::WaitingReaders& readers) {
             application.set_waiting_readers(readers.are_present);
         },

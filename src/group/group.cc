@@ -328,6 +328,7 @@ void Group::release_ledger_entries(int64_t now_us) {
 void Group::end_batch() {
     status_json_.clear();
     members_json_.clear();
+    requests_->flush();
     // The reads of this batch reach the host before it is flushed, so they need no second batch.
     if (!events_.empty()) process_queued_events();
     watches_.flush();

@@ -63,6 +63,7 @@ group_sources = \
 	src/group/requests/operator_requests.cc \
 	src/group/requests/operator_requests.h \
 	src/group/requests/explanations.cc \
+	src/group/requests/follower_reads.cc \
 	src/group/requests/requests.cc \
 	src/group/requests/requests.h \
 	src/group/restore/assessment.cc \

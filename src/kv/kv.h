@@ -45,7 +45,7 @@ class Kv : public KvApplicationBase {
     void prefetch(const std::vector<std::string_view>& requests) override {
         machine_.prefetch(requests);
     }
-    void update_read_cache() override { store_.update_read_cache(); }
+    void end_prefetch() override { store_.end_prefetch(); }
     void request_flush() override { store_.request_flush(); }
     void begin_shutdown() override { store_.begin_shutdown(); }
     void take_lease_changes(std::vector<LeaseChange>& changes) override {

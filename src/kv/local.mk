@@ -13,6 +13,7 @@ kvmachine_sources = \
 	src/kv/format.h \
 	src/kv/leases.cc src/kv/leases.h \
 	src/kv/machine.cc src/kv/machine.h \
+	src/kv/prefetch.h \
 	src/kv/query.cc \
 	src/kv/scans.cc src/kv/scans.h \
 	src/kv/store.h \
@@ -28,6 +29,7 @@ kv_sources = \
 	src/kv/background_steps.h \
 	src/kv/kv.h \
 	src/kv/empty_range_cache.cc src/kv/empty_range_cache.h \
+	src/kv/value_cache.cc src/kv/value_cache.h \
 	src/kv/write_buffer.cc src/kv/write_buffer.h \
 	src/kv/rocks_loader.cc src/kv/rocks_loader.h \
 	src/kv/rocks_store.cc src/kv/rocks_store.h \

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "kv/format.h"
+#include "kv/prefetch.h"
 #include "core/text.h"
 #include "proto/kv.pb.h"
 
@@ -168,6 +169,8 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
         current_index_ = entry->index;
         if (entry->kind == EntryKind::config && entry->config) apply_config(*entry);
         if (entry->kind != EntryKind::write) continue;
+        if (const size_t later = next_write + 2 * kPrefetchDistance; later < writes_.size())
+            store_.prepare_write(key_.assign(kDataPrefix).append(writes_[later].key));
         leases_.begin_write(*entry);
         std::string result = apply_write(writes_[next_write++]);
         leases_.end_unused_leases();
@@ -177,7 +180,7 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
         results.push_back({entry->index, std::move(result)});
     }
     publish_lease_usage();
-    store_.update_read_cache();
+    store_.end_prefetch();
     applied_index_ = entries[applied_count - 1]->index;
     store_.put(kAppliedKey, encode_number(applied_index_.value));
     store_.commit(applied_index_, bytes);
@@ -196,6 +199,8 @@ size_t Machine::decode(const std::vector<EntryPtr>& entries) {
     for (const EntryPtr& entry : entries) {
         if (txn_operations >= kMaxOperationsPerBatch) break;
         ++decoded_count;
+        if (const size_t later = decoded_count + kPrefetchDistance; later < entries.size())
+            prefetch_record(entries[later]->data.data());
         if (entry->index != expected)
             throw Failure(fmt::format("the kv application received entry {} but expected entry {}",
                                       entry->index, expected));

@@ -52,6 +52,7 @@ class Machine {
     uint64_t digest();
     void take_lease_changes(std::vector<LeaseChange>& changes) { leases_.take_changes(changes); }
     LeaseUsage lease_usage() const;
+    static bool is_point_query(std::string_view request);
     static bool is_secrets_query(std::string_view request);
     Result<SnapshotChunk> save_snapshot_chunk(size_t bytes);
     void end_save() { serializer_.reset(); }
@@ -137,6 +138,9 @@ class KvApplicationBase : public Application {
     }
     bool is_renewal(std::string_view request) const final {
         return kind_of(request) == WriteKind::renew;
+    }
+    bool is_point_query(std::string_view request) const final {
+        return Machine::is_point_query(request);
     }
     bool is_secrets_query(std::string_view request) const final {
         return Machine::is_secrets_query(request);

@@ -52,7 +52,7 @@ std::optional<Result<std::string>> Machine::query_from_store(std::string_view re
     if (!key) return {};
     if (const Result<void> result = validate_key(*key); !result) return result.failure();
     key_.assign(kDataPrefix).append(*key);
-    const bool found = store_.get_without_caching(key_, value_);
+    const bool found = store_.get_concurrently(key_, value_);
     return encode_get_reply(found ? std::optional<std::string_view>(value_) : std::nullopt,
                             applied);
 }
@@ -64,6 +64,11 @@ void Machine::prefetch(const std::vector<std::string_view>& requests) {
             keys.push_back(std::string(kDataPrefix).append(*key));
     }
     store_.prefetch(keys);
+}
+
+// A scan does not qualify, because its pages must all come from the node that holds its view.
+bool Machine::is_point_query(std::string_view request) {
+    return find_key_to_get(request).has_value();
 }
 
 // Checks only the first byte, which is cheap enough for every read. A client cannot bypass the

@@ -35,15 +35,13 @@ rocksdb::Slice slice(std::string_view bytes) { return {bytes.data(), bytes.size(
 
 // The free space that the final flush needs in addition to the buffered data.
 constexpr uint64_t kMinFreeBytesToClose = 8 << 20;
-// The number of rotated write buffers that are kept as a read cache.
-constexpr size_t kOlderBufferCount = 2;
 // The free space is checked each time this many bytes of a snapshot have been loaded.
 constexpr uint64_t kSpaceCheckIntervalBytes = 1 << 20;
 // The maximum total size of the values that one prefetch reads.
 constexpr uint64_t kMaxPrefetchBytes = 1 << 20;
 // The number of changes between two progress reports.
 constexpr size_t kChangesPerStep = 1'024;
-constexpr size_t kMaxCachedValueBytes = 16 << 10;
+constexpr uint64_t kMaxMemtableBytes = 32 << 20;
 constexpr size_t kReadFilterBits = 1 << 20;
 
 // The fraction of a range's keys that must be deleted before the range is compacted. It is high
@@ -89,9 +87,9 @@ class DeletionFilter {
 };
 
 rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
-    rocksdb::Options out =
-        rocks::make_options("kv store", measure_space(options.dir), options.cache_bytes);
-    out.write_buffer_size = 2 * options.write_buffer_bytes;
+    // The ValueCache and the kernel's page cache make a block cache unnecessary.
+    rocksdb::Options out = rocks::make_options("kv store", measure_space(options.dir), 0);
+    out.write_buffer_size = std::min(2 * options.write_buffer_bytes, kMaxMemtableBytes);
     out.env = env;
     return out;
 }
@@ -101,15 +99,14 @@ rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
 RocksStore::RocksStore(const RocksOptions& options)
     : options_(options), files_(std::make_shared<rocks::RetryingFiles>()),
       env_(rocksdb::NewCompositeEnv(files_)), batch_(std::make_unique<rocksdb::WriteBatch>()),
-      active_buffer_(std::make_unique<WriteBuffer>(options.write_buffer_bytes)) {
+      active_buffer_(std::make_shared<WriteBuffer>(options.write_buffer_bytes)),
+      previous_buffer_(std::make_shared<WriteBuffer>(options.write_buffer_bytes)) {
     // All stores in this process share RocksDB's threads for flushes. Provide one per store,
     // because each store can block a thread while it waits for disk space.
     static std::atomic<int> store_count = 0;
     env_->IncBackgroundThreadsIfNeeded(++store_count, rocksdb::Env::HIGH);
     buffer_scale_ = options.first_buffer_scale;
     read_filter_.resize(kReadFilterBits);
-    while (older_buffers_.size() < kOlderBufferCount)
-        older_buffers_.push_back(std::make_unique<WriteBuffer>(options.write_buffer_bytes));
     open(true);
 }
 
@@ -276,20 +273,19 @@ bool RocksStore::rotate_write_buffer(std::chrono::milliseconds timeout) {
     wait_for_flush();
     if (read_only_ && !try_reopen_writable()) return false;
     if (active_buffer_->has_changes() && compactor_->is_overloaded()) return false;
-    older_buffers_.push_front(std::move(active_buffer_));
-    active_buffer_ = std::move(older_buffers_.back());
-    older_buffers_.pop_back();
-    active_buffer_->clear();
+    clear_previous_buffer();
+    std::swap(active_buffer_, previous_buffer_);
     active_copy_.reset();
     applied_entry_bytes_ = 0;
     deletes_since_rotation_ = 0;
     buffer_scale_ = 1;
-    if (older_buffers_.front()->has_changes() || memtable_is_dirty_) {
+    if (previous_buffer_->has_changes() || memtable_is_dirty_) {
         flush_is_urgent_ = false;
         flush_ = std::async(std::launch::async,
-                            [this, recent = older_buffers_.front().get(), applied = applied_,
+                            [this, recent = previous_buffer_.get(), applied = applied_,
                              memtable_is_dirty = memtable_is_dirty_] {
                                 ::pthread_setname_np(::pthread_self(), "kv changes");
+                                update_cache(*recent);
                                 flush_buffer(*recent, applied, memtable_is_dirty);
                             });
         memtable_is_dirty_ = false;
@@ -297,10 +293,25 @@ bool RocksStore::rotate_write_buffer(std::chrono::milliseconds timeout) {
     return true;
 }
 
+void RocksStore::clear_previous_buffer() {
+    if (std::exchange(is_previous_buffer_shared_, false)) {
+        previous_buffer_ = std::make_shared<WriteBuffer>(options_.write_buffer_bytes);
+    } else {
+        previous_buffer_->clear();
+    }
+}
+
+// A concurrent read cannot cache an older value of these keys, because it finds them in the buffer.
+void RocksStore::update_cache(const WriteBuffer& buffer) const {
+    buffer.for_each([this](std::string_view key, WriteBuffer::Value value) {
+        options_.cache->update(make_cache_key(key), value);
+    });
+}
+
 void RocksStore::wait_for_flush() {
     if (!flush_.valid()) return;
     flush_is_urgent_ = true;
-    flushing_copy_.reset();
+    flushing_changes_.reset();
     // If get() throws, is_committed_ remains false, so that no later state is flushed.
     const bool was_committed = std::exchange(is_committed_, false);
     flush_.get();
@@ -319,17 +330,17 @@ bool RocksStore::try_reopen_writable() {
 }
 
 KvStore::CachedValue RocksStore::get_cached(std::string_view key) const {
-    const WriteBuffer::Value* value = find(key);
-    return value ? CachedValue(*value) : CachedValue();
+    return find(key, cached_value_);
 }
 
-const WriteBuffer::Value* RocksStore::find(std::string_view key) const {
-    const size_t hash = WriteBuffer::hash(key);
-    if (const WriteBuffer::Value* value = active_buffer_->find(key, hash)) return value;
-    for (const auto& recent : older_buffers_) {
-        if (const WriteBuffer::Value* value = recent->find(key, hash)) return value;
+// Looks up a key in memory. The result may point into `buffer`.
+KvStore::CachedValue RocksStore::find(std::string_view key, std::string& buffer) const {
+    const ValueCache::Key cache_key = make_cache_key(key);
+    for (const WriteBuffer* recent : {active_buffer_.get(), previous_buffer_.get()}) {
+        if (const WriteBuffer::Value* value = recent->find(key, cache_key.hash))
+            return std::make_optional(*value);
     }
-    return nullptr;
+    return options_.cache->find(cache_key, buffer);
 }
 
 // The result of one MultiGet, which costs about half as much per key as individual reads.
@@ -355,8 +366,9 @@ struct RocksStore::PrefetchedValues {
 void RocksStore::prefetch(const std::vector<std::string>& keys) {
     prefetched_.reset();
     auto prefetched = std::make_unique<PrefetchedValues>();
+    std::string ignored_value;
     std::copy_if(keys.begin(), keys.end(), std::back_inserter(prefetched->keys),
-                 [this](const std::string& key) { return !find(key); });
+                 [&](const std::string& key) { return !find(key, ignored_value); });
     const size_t count = prefetched->keys.size();
     if (count < 2) return;
     const std::vector<rocksdb::Slice> slices(prefetched->keys.begin(), prefetched->keys.end());
@@ -364,30 +376,30 @@ void RocksStore::prefetch(const std::vector<std::string>& keys) {
     prefetched->found.resize(count);
     rocksdb::ReadOptions options;
     options.value_size_soft_limit = kMaxPrefetchBytes;
-    // Bypass the block cache, because keys that are read repeatedly are cached in the write buffer.
     options.fill_cache = false;
     db_->MultiGet(options, db_->DefaultColumnFamily(), count, slices.data(),
                   prefetched->values.data(), prefetched->found.data());
     prefetched_ = std::move(prefetched);
 }
 
-bool RocksStore::get_without_caching(std::string_view key, std::string& value) {
-    if (const WriteBuffer::Value* cached = find(key)) {
+bool RocksStore::get_concurrently(std::string_view key, std::string& value) {
+    if (const CachedValue cached = find(key, value)) {
         if (*cached) value = **cached;
         return cached->has_value();
     }
     const rocksdb::Status* read = prefetched_ ? prefetched_->take(key, value) : nullptr;
-    const rocksdb::Status status =
-        read ? *read : db_->Get(rocksdb::ReadOptions(), slice(key), &value);
+    rocksdb::ReadOptions options;
+    options.fill_cache = false;
+    const rocksdb::Status status = read ? *read : db_->Get(options, slice(key), &value);
     const bool found = !status.IsNotFound();
     if (found) check(status, "reading");
-    if ((value.size() <= kMaxCachedValueBytes || !found) && check_and_record_repeated_read(key))
-        pending_reads_.emplace_back(key, found ? std::optional(value) : std::nullopt);
+    options_.cache->insert(make_cache_key(key), found ? ValueCache::Value(value) : std::nullopt,
+                           check_and_record_repeated_read(key));
     return found;
 }
 
 // Records a read of `key` and returns whether the key was probably read recently. Only such keys
-// are cached, because caching keys that are read once is expensive and evicts useful ones.
+// enter a full cache, because keys that are read once would evict useful ones.
 bool RocksStore::check_and_record_repeated_read(std::string_view key) {
     auto bit = read_filter_[WriteBuffer::hash(key) % kReadFilterBits];
     if (bit) return true;
@@ -399,30 +411,13 @@ bool RocksStore::check_and_record_repeated_read(std::string_view key) {
     return false;
 }
 
-void RocksStore::update_read_cache() {
-    prefetched_.reset();
-    cache_pending_reads();
-}
-
-void RocksStore::cache_pending_reads() {
-    for (const auto& [key, value] : pending_reads_)
-        cache_value(key, value ? WriteBuffer::Value(*value) : WriteBuffer::Value());
-    pending_reads_.clear();
-}
+void RocksStore::end_prefetch() { prefetched_.reset(); }
 
 bool RocksStore::get(std::string_view key, std::string& value) {
-    const bool found = get_without_caching(key, value);
+    const bool found = get_concurrently(key, value);
     if (key.starts_with(kDataPrefix))
         value_sizes_.record_read(key.substr(kDataPrefix.size()), found ? value.size() : 0);
-    cache_pending_reads();
     return found;
-}
-
-void RocksStore::cache_value(std::string_view key, WriteBuffer::Value value) {
-    // A full buffer can be rotated only between batches.
-    if (active_buffer_->bytes() < scaled_limit(options_.write_buffer_bytes) ||
-        (is_committed_ && rotate_write_buffer({})))
-        active_buffer_->cache(key, value);
 }
 
 uint64_t RocksStore::estimated_bytes() const {
@@ -514,6 +509,8 @@ std::vector<WriteBuffer::Change> RocksStore::write_changes_file(const WriteBuffe
         const size_t end = std::min(next + kChangesPerStep, changes.size());
         for (size_t bytes = 0; next < end && bytes < kBytesPerStep; ++next) {
             const WriteBuffer::Change change = changes[next];
+            if (next + kPrefetchDistance < changes.size())
+                prefetch_record(changes[next + kPrefetchDistance].key.data());
             if (!filter.admit(change)) continue;
             if (written_count == 0) {
                 // A killed process may have left this path behind as a hard link to one of
@@ -583,8 +580,8 @@ Result<void> RocksStore::install(Index applied) {
     prefetched_.reset();
     wait_for_flush();
     active_buffer_->clear();
-    for (const auto& recent : older_buffers_) recent->clear();
-    pending_reads_.clear();
+    clear_previous_buffer();
+    cache_owner_ = options_.cache->create_owner();
     applied_entry_bytes_ = 0;
     compactor_.reset();
     db_.reset();

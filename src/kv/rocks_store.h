@@ -2,10 +2,12 @@
 // disabled because the ledger serves as the log: after a crash, the daemon applies the entries
 // above durable() again.
 //
-// Writes and cached reads go into the active WriteBuffer. When it is full, it is rotated, and a
-// background thread writes its changes to one sorted SST file, which RocksDB ingests atomically. A
-// few older buffers remain in memory as a read cache and are searched from newest to oldest.
-// Several small buffers are used because inserting into a large one is slower.
+// Writes go into the active WriteBuffer. When it is full, it becomes the previous buffer, and a
+// background thread writes its changes to one sorted SST file, which RocksDB ingests atomically.
+//
+// A read searches the active buffer, the previous buffer, the ValueCache and then RocksDB.
+// A write need not touch the cache, because the buffers hide the outdated value. The background
+// thread updates the cache before the previous buffer is discarded.
 //
 // A snapshot is loaded into DIR.new, which is renamed to DIR.whole once it is durable. That rename
 // is the commit point: if DIR.whole exists at startup, it replaces DIR.
@@ -15,9 +17,9 @@
 // database is opened read-only until space becomes available.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
-#include <deque>
 #include <future>
 #include <memory>
 #include <optional>
@@ -26,6 +28,7 @@
 #include "kv/empty_range_cache.h"
 #include "kv/write_buffer.h"
 #include "kv/store.h"
+#include "kv/value_cache.h"
 #include "kv/value_sizes.h"
 
 namespace rocksdb {
@@ -48,7 +51,7 @@ struct RocksOptions {
     // The database directory, which is created if necessary. Its parent must exist.
     std::string dir;
     // The size at which a write buffer is rotated and flushed.
-    uint64_t write_buffer_bytes = 16 << 20;
+    uint64_t write_buffer_bytes = 32 << 20;
     // A buffer is also flushed when the entries applied since the last flush reach this size.
     uint64_t flush_bytes = 16 << 20;
     // Scales both limits for the first buffer. Nodes use different values so that they do not all
@@ -56,7 +59,8 @@ struct RocksOptions {
     double first_buffer_scale = 1;
     // The amount of data that is still accepted into memory while the disk is full.
     uint64_t full_disk_buffer_bytes = 64 << 20;
-    uint64_t cache_bytes = 32 << 20;
+    // Several stores can share one cache.
+    std::shared_ptr<ValueCache> cache = std::make_shared<ValueCache>(32 << 20);
     // An empty key range is cached if skipping its deleted keys took at least this long.
     int64_t slow_seek_us = 2'000;
     // If false, closing the store loses unflushed changes, like a crash of the process.
@@ -66,9 +70,15 @@ struct RocksOptions {
     // See rocks::CompactorOptions.
     uint64_t min_leveled_bytes = 1 << 30;
 
+    // Flushes less often if the ledger retains the unflushed entries anyway, so that the buffer
+    // absorbs more overwrites. The maximum bounds the replay after a crash.
+    void fit_to_ledger(uint64_t retain_bytes) {
+        flush_bytes = std::clamp<uint64_t>(retain_bytes / 2, 16 << 20, 128 << 20);
+    }
     // Makes the flushed files small enough to be compacted when the volume is full.
     void fit_to_volume(const FileSystemSpace& space) {
-        flush_bytes = std::min(flush_bytes, space.file_bytes());
+        if (space.file_bytes() < write_buffer_bytes)
+            flush_bytes = std::min(flush_bytes, space.file_bytes());
     }
 };
 
@@ -97,11 +107,12 @@ class RocksStore : public KvStore {
 
     bool get(std::string_view key, std::string& value) override;
     CachedValue get_cached(std::string_view key) const override;
-    bool get_without_caching(std::string_view key, std::string& value) override;
-    void update_read_cache() override;
+    bool get_concurrently(std::string_view key, std::string& value) override;
+    void end_prefetch() override;
     void prefetch(const std::vector<std::string>& keys) override;
     void scan(std::string_view from, std::string_view end, const Visitor& visit) override;
     std::unique_ptr<View> view() override;
+    void prepare_write(std::string_view key) override { active_buffer_->prepare_set(key); }
     void put(std::string_view key, std::string_view value) override;
     void erase(std::string_view key) override;
     void commit(Index applied, uint64_t entry_bytes) override;
@@ -130,10 +141,13 @@ class RocksStore : public KvStore {
     std::vector<WriteBuffer::Change> write_changes_file(const WriteBuffer& buffer);
     void flush_buffer(const WriteBuffer& buffer, Index applied, bool memtable_is_dirty);
     bool write_to_memtable(const WriteBuffer& buffer);
-    const WriteBuffer::Value* find(std::string_view key) const;
+    ValueCache::Key make_cache_key(std::string_view key) const {
+        return {cache_owner_, key, WriteBuffer::hash(key)};
+    }
+    CachedValue find(std::string_view key, std::string& buffer) const;
+    void update_cache(const WriteBuffer& buffer) const;
+    void clear_previous_buffer();
     bool check_and_record_repeated_read(std::string_view key);
-    void cache_pending_reads();
-    void cache_value(std::string_view key, WriteBuffer::Value value);
     uint64_t scaled_limit(uint64_t bytes) const { return uint64_t(buffer_scale_ * double(bytes)); }
     void check(const rocksdb::Status& status, const char* operation) const;
 
@@ -144,18 +158,21 @@ class RocksStore : public KvStore {
     // Null while the database is read-only.
     std::unique_ptr<rocks::Compactor> compactor_;
     std::unique_ptr<rocksdb::WriteBatch> batch_;
-    std::unique_ptr<WriteBuffer> active_buffer_;
-    // The rotated buffers, newest first.
-    std::deque<std::unique_ptr<WriteBuffer>> older_buffers_;
-    // Values that were read from RocksDB and are waiting to be added to the cache.
-    std::vector<std::pair<std::string, std::optional<std::string>>> pending_reads_;
+    std::shared_ptr<WriteBuffer> active_buffer_;
+    std::shared_ptr<WriteBuffer> previous_buffer_;
+    // True if a view may refer to previous_buffer_, which then cannot be reused.
+    bool is_previous_buffer_shared_ = false;
+    // Identifies the current contents in the cache. It changes when a snapshot is installed.
+    uint64_t cache_owner_ = options_.cache->create_owner();
+    // Holds the result of get_cached().
+    mutable std::string cached_value_;
     // A hash-indexed bitmap of the keys that were recently read from RocksDB.
     std::vector<bool> read_filter_;
     size_t read_filter_count_ = 0;
     // The values that prefetch() has read.
     std::unique_ptr<PrefetchedValues> prefetched_;
-    // The background flush of the newest rotated buffer. Nothing else may write to RocksDB while it
-    // is running.
+    // The background flush of the previous buffer. Nothing else may write to RocksDB while it is
+    // running.
     std::future<void> flush_;
     // True if the application thread is waiting for flush_ or is about to.
     std::atomic<bool> flush_is_urgent_ = false;
@@ -163,12 +180,11 @@ class RocksStore : public KvStore {
     uint64_t last_background_work_ = 0;
     // Only the application thread sets this, so it does not advance if that thread is stuck.
     std::atomic<int64_t> last_progress_us_ = 0;
-    // A copy of the changes that flush_ is writing. It is shared between views and is null until a
-    // view needs it.
-    std::shared_ptr<const CopiedChanges> flushing_copy_;
+    // The changes that flush_ is writing, which views share. Null until a view needs them.
+    std::shared_ptr<const FrozenChanges> flushing_changes_;
     // A copy of the changes in active_buffer_ as of index active_copy_index_. It is shared between
     // views and is null until a view needs it.
-    std::shared_ptr<const CopiedChanges> active_copy_;
+    std::shared_ptr<const FrozenChanges> active_copy_;
     Index active_copy_index_;
     std::atomic<uint64_t> durable_ = 0;
     mutable EmptyRangeCache empty_ranges_;

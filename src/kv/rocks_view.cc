@@ -28,8 +28,8 @@ constexpr uint64_t kSmallCopyBytes = 1 << 20;
 
 // The changes that are missing from a view's RocksDB snapshot. Either part may be null.
 struct Overlay {
-    std::shared_ptr<const CopiedChanges> newer;
-    std::shared_ptr<const CopiedChanges> older;
+    std::shared_ptr<const FrozenChanges> newer;
+    std::shared_ptr<const FrozenChanges> older;
 };
 
 // Iterates over an overlay in key order. If both parts have a key, only the newer change is seen.
@@ -53,7 +53,7 @@ class OverlayCursor {
   private:
     using Changes = std::span<const WriteBuffer::Change>;
 
-    static Changes starting_at(const CopiedChanges* copy, std::string_view from) {
+    static Changes starting_at(const FrozenChanges* copy, std::string_view from) {
         if (!copy) return {};
         const std::vector<WriteBuffer::Change>& all = copy->sorted();
         const auto is_before = [from](const WriteBuffer::Change& change) {
@@ -79,8 +79,8 @@ class OverlayCursor {
 
 class RocksStore::RocksView : public KvStore::View {
   public:
-    RocksView(const RocksStore& store, std::shared_ptr<const CopiedChanges> newer,
-              std::shared_ptr<const CopiedChanges> older)
+    RocksView(const RocksStore& store, std::shared_ptr<const FrozenChanges> newer,
+              std::shared_ptr<const FrozenChanges> older)
         : store_(store), db_(store.db_), version_(store.empty_ranges_.add_reader()),
           snapshot_(db_.get()), overlay_{std::move(newer), std::move(older)},
           disk_was_full_(store.read_only_ || store.files_->is_waiting()) {}
@@ -147,8 +147,8 @@ class RocksStore::RocksView : public KvStore::View {
         store_.empty_ranges_.record_empty_range(from, first, version_);
     }
 
-    // Creates a new iterator that bypasses the block cache. Read-ahead is enabled if the previous
-    // call was for the same range, because the scan is then probably a long one.
+    // Creates a new iterator. Read-ahead is enabled if the previous call was for the same range,
+    // because the scan is then probably a long one.
     void create_iterator(std::string_view end) {
         reads_ahead_ = iterator_ && end == end_;
         iterator_.reset();
@@ -184,8 +184,8 @@ class RocksStore::RocksView : public KvStore::View {
 
 // This runs on the application thread, so it must not wait for the disk or spend much time on each
 // recent change. If there are only a few changes, they are written to RocksDB directly. Otherwise
-// the write buffer is rotated early, so that the background thread writes them. The view gets a
-// copy of any changes that have not reached RocksDB yet.
+// the write buffer is rotated early, so that the background thread writes them. The view keeps
+// any changes that have not reached RocksDB yet.
 std::unique_ptr<KvStore::View> RocksStore::view() {
     if (flush_.valid() && flush_.wait_for(std::chrono::seconds(0)) == std::future_status::ready)
         wait_for_flush();
@@ -196,15 +196,17 @@ std::unique_ptr<KvStore::View> RocksStore::view() {
             (void)rotate_write_buffer({});
         }
     }
-    if (flush_.valid() && !flushing_copy_)
-        flushing_copy_ = std::make_shared<CopiedChanges>(*older_buffers_.front());
+    if (flush_.valid() && !flushing_changes_) {
+        flushing_changes_ = std::make_shared<FrozenChanges>(previous_buffer_);
+        is_previous_buffer_shared_ = true;
+    }
     if (!active_buffer_->has_changes()) {
         active_copy_.reset();
     } else if (!active_copy_ || active_copy_index_ != applied_ || !is_committed_) {
-        active_copy_ = std::make_shared<CopiedChanges>(*active_buffer_);
+        active_copy_ = std::make_shared<FrozenChanges>(*active_buffer_);
     }
     active_copy_index_ = applied_;
-    return std::make_unique<RocksView>(*this, active_copy_, flushing_copy_);
+    return std::make_unique<RocksView>(*this, active_copy_, flushing_changes_);
 }
 
 // Internal scans have no deadline. RocksDB's deadlines use the wall clock, so a clock step could

@@ -30,15 +30,13 @@ class KvStore {
     // inner optional if it is known not to exist. The value is valid until the next call.
     using CachedValue = std::optional<std::optional<std::string_view>>;
     virtual CachedValue get_cached([[maybe_unused]] std::string_view key) const { return {}; }
-    // Like get(), but can run concurrently with get_cached() on another thread. The value may be
-    // added to the cache by the next update_read_cache().
-    virtual bool get_without_caching(std::string_view key, std::string& value) {
+    // Like get(), but can run concurrently with get_cached() on another thread.
+    virtual bool get_concurrently(std::string_view key, std::string& value) {
         return get(key, value);
     }
-    virtual void update_read_cache() {}
-    // Announces the keys that will be read next, in this order, before update_read_cache() is
-    // called.
+    // Announces the keys that will be read next, in this order, before end_prefetch() is called.
     virtual void prefetch([[maybe_unused]] const std::vector<std::string>& keys) {}
+    virtual void end_prefetch() {}
     // Calls `visit` for each key in [from, end), in order, until it returns false. The scan sees a
     // consistent state.
     using Visitor = std::function<bool(std::string_view key, std::string_view value)>;
@@ -64,6 +62,8 @@ class KvStore {
     };
     virtual std::unique_ptr<View> view() = 0;
 
+    // Announces a key that will be written after 2 * kPrefetchDistance other keys.
+    virtual void prepare_write([[maybe_unused]] std::string_view key) {}
     virtual void put(std::string_view key, std::string_view value) = 0;
     virtual void erase(std::string_view key) = 0;
     // Ends a batch of changes. The state now corresponds to index `applied`. `weight` is the size

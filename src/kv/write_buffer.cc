@@ -57,8 +57,10 @@ size_t WriteBuffer::find_slot(std::string_view key, size_t hash) const {
     const size_t mask = slots_.size() - 1;
     for (size_t position = hash & mask;; position = (position + 1) & mask) {
         const Slot& slot = slots_[position];
-        if (!slot.number || (slot.hash == uint32_t(hash) && entries_[slot.number - 1]->key == key))
-            return position;
+        if (!slot.entry) return position;
+        if (slot.hash != hash) continue;
+        prefetch_record(slot.entry);
+        if (slot.entry->key == key) return position;
     }
 }
 
@@ -66,9 +68,9 @@ void WriteBuffer::grow_table() {
     const std::vector<Slot> old = std::exchange(slots_, std::vector<Slot>(2 * slots_.size()));
     const size_t mask = slots_.size() - 1;
     for (const Slot& slot : old) {
-        if (!slot.number) continue;
+        if (!slot.entry) continue;
         size_t position = slot.hash & mask;
-        while (slots_[position].number) position = (position + 1) & mask;
+        while (slots_[position].entry) position = (position + 1) & mask;
         slots_[position] = slot;
     }
 }
@@ -78,12 +80,12 @@ WriteBuffer::Entry& WriteBuffer::entry(std::string_view key) {
     if (2 * entries_.size() >= slots_.size()) grow_table();
     const size_t key_hash = hash(key);
     Slot& slot = slots_[find_slot(key, key_hash)];
-    if (slot.number) return *entries_[slot.number - 1];
+    if (slot.entry) return *slot.entry;
     bytes_ += kNodeBytes;
     filter_[key_hash % kFilterBits] = true;
     void* memory = arena_.allocate(sizeof(Entry), alignof(Entry));
     entries_.push_back(new (memory) Entry{copy(key), {}});
-    slot = {uint32_t(key_hash), uint32_t(entries_.size())};
+    slot = {key_hash, entries_.back()};
     return *entries_.back();
 }
 
@@ -105,7 +107,17 @@ void WriteBuffer::set(std::string_view key, Value value) {
     if (!std::exchange(target.changed, true)) changed_entries_.push_back(&target);
 }
 
-void WriteBuffer::cache(std::string_view key, Value value) { assign(entry(key), value); }
+// Requests the slot of this key, and the entry of an earlier key, whose slot has arrived by now.
+void WriteBuffer::prepare_set(std::string_view key) {
+    const size_t mask = slots_.size() - 1;
+    size_t& prepared = prepared_hashes_[prepared_count_++ % kPrefetchDistance];
+    size_t position = prepared & mask;
+    while (slots_[position].entry && slots_[position].hash != prepared)
+        position = (position + 1) & mask;
+    if (slots_[position].entry) prefetch_record(slots_[position].entry);
+    prepared = hash(key);
+    __builtin_prefetch(&slots_[prepared & mask]);
+}
 
 std::vector<WriteBuffer::Change> WriteBuffer::unsorted_changes() const {
     std::vector<Change> changes;
@@ -137,7 +149,7 @@ void WriteBuffer::clear() {
     bytes_ = 0;
 }
 
-CopiedChanges::CopiedChanges(const WriteBuffer& buffer) : changes_(buffer.unsorted_changes()) {
+FrozenChanges::FrozenChanges(const WriteBuffer& buffer) : changes_(buffer.unsorted_changes()) {
     size_t data_bytes = 0;
     for (const WriteBuffer::Change& change : changes_)
         data_bytes += change.key.size() + change.value.value_or("").size();
@@ -154,8 +166,11 @@ CopiedChanges::CopiedChanges(const WriteBuffer& buffer) : changes_(buffer.unsort
     }
 }
 
-const std::vector<WriteBuffer::Change>& CopiedChanges::sorted() const {
-    std::call_once(sort_once_, [this] { sort_changes(changes_); });
+const std::vector<WriteBuffer::Change>& FrozenChanges::sorted() const {
+    std::call_once(sort_once_, [this] {
+        if (shared_buffer_) changes_ = shared_buffer_->unsorted_changes();
+        sort_changes(changes_);
+    });
     return changes_;
 }
 

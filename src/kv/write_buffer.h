@@ -1,7 +1,8 @@
-// An in-memory buffer of recently written and recently read keys. It serves most reads, and it lets
+// An in-memory buffer of recently written keys. It absorbs repeated writes of a key, and it lets
 // RocksDB receive changes in large sorted batches, which is much cheaper than individual writes.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <memory>
 #include <memory_resource>
@@ -9,6 +10,8 @@
 #include <optional>
 #include <string_view>
 #include <vector>
+
+#include "kv/prefetch.h"
 
 namespace assent::kv {
 
@@ -33,15 +36,19 @@ class WriteBuffer {
 
     // Records a change that has not been written to RocksDB yet.
     void set(std::string_view key, Value value);
-    // Caches a value that was read from RocksDB.
-    void cache(std::string_view key, Value value);
+    // Starts loading the memory for a key that will be set after 2 * kPrefetchDistance other keys.
+    void prepare_set(std::string_view key);
     static size_t hash(std::string_view key) { return std::hash<std::string_view>()(key); }
     // Returns null if the key is not in this buffer. The pointer is valid until the next non-const
     // call.
     const Value* find(std::string_view key, size_t hash) const {
         if (!filter_[hash % kFilterBits]) return nullptr;
         const Slot& slot = slots_[find_slot(key, hash)];
-        return slot.number ? &entries_[slot.number - 1]->value : nullptr;
+        return slot.entry ? &slot.entry->value : nullptr;
+    }
+    // Calls `visit` with each key and value, including those that have been marked as written.
+    template <typename Fn> void for_each(const Fn& visit) const {
+        for (const Entry* entry : entries_) visit(entry->key, entry->value);
     }
     bool has_changes() const { return !changed_entries_.empty(); }
     size_t change_count() const { return changed_entries_.size(); }
@@ -64,9 +71,9 @@ class WriteBuffer {
     // has to access the entries of other keys, so an insertion costs about one cache miss. That
     // matters when a single write deletes all keys of a large lease.
     struct Slot {
-        uint32_t hash = 0;
-        // The position in entries_ plus 1, or 0 if the slot is free.
-        uint32_t number = 0;
+        size_t hash = 0;
+        // Null if the slot is free.
+        Entry* entry = nullptr;
     };
     // The initial size of the hash table. It must be a power of two.
     static constexpr size_t kMinSlots = 1 << 10;
@@ -87,20 +94,28 @@ class WriteBuffer {
     std::vector<Slot> slots_ = std::vector<Slot>(kMinSlots);
     std::vector<Entry*> changed_entries_;
     std::vector<bool> filter_ = std::vector<bool>(kFilterBits);
+    // A ring of the hashes from the latest calls of prepare_set().
+    std::array<size_t, kPrefetchDistance> prepared_hashes_{};
+    size_t prepared_count_ = 0;
     uint64_t bytes_ = 0;
 };
 
-// An immutable copy of the changes in one write buffer. The constructor only copies bytes. The
-// first reader sorts the changes, so that the application thread does not have to.
-class CopiedChanges {
+// The changes of one write buffer at one point in time. The first reader sorts the changes, so that
+// the application thread does not have to.
+class FrozenChanges {
   public:
-    explicit CopiedChanges(const WriteBuffer& buffer);
+    // Copies the changes of a buffer that remains in use.
+    explicit FrozenChanges(const WriteBuffer& buffer);
+    // Shares a buffer that will never change again.
+    explicit FrozenChanges(std::shared_ptr<const WriteBuffer> buffer)
+        : shared_buffer_(std::move(buffer)), bytes_(shared_buffer_->bytes()) {}
 
     // Returns the changes in key order. Thread-safe.
     const std::vector<WriteBuffer::Change>& sorted() const;
     uint64_t bytes() const { return bytes_; }
 
   private:
+    std::shared_ptr<const WriteBuffer> shared_buffer_;
     std::unique_ptr<char[]> data_;
     uint64_t bytes_ = 0;
     mutable std::once_flag sort_once_;

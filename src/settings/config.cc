@@ -58,6 +58,7 @@ void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& 
     config.is_segment_size_default = !values.has("ledger_segment_bytes");
     config.is_retention_default = !values.has("ledger_retain_bytes");
     config.ledger_quota_bytes = values.number("ledger_quota_bytes");
+    config.kv_cache_bytes = values.number("kv_cache_bytes");
     config.max_write_bytes = values.number("max_write_bytes");
     config.max_attached_write_bytes = values.has("max_write_bytes")
                                           ? config.max_write_bytes

@@ -68,6 +68,7 @@ struct DaemonConfig {
     uint64_t ledger_segment_bytes = 0, ledger_retain_bytes = 0, ledger_quota_bytes = 0;
     // Whether these sizes are defaults, which a node lowers if its volume is small.
     bool is_segment_size_default = false, is_retention_default = false;
+    uint64_t kv_cache_bytes = 0;
     bool operator==(const DaemonConfig&) const = default;
 
     // Returns null if there is no such group.

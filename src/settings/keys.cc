@@ -28,6 +28,7 @@ constexpr Setting kSettings[] = {
     {"tls", key_file, kHost, kRestart, "on", 0, 0, "on,off"},
     {"log_level", choice, kHost, kReload, "", 0, 0, "error,warning,notice,info,debug"},
     {"initial_keys", path, kNode, kReload},
+    {"kv_cache_bytes", size, kHost, kRestart, "64M", 0, 64 * kGiB},
     {"groups", groups, kCluster, kReload, "kv", 1, 16},
     {"quorum_group", group, kCluster, kReload},
     {"admins", principals, kCluster, kReload},

@@ -117,6 +117,10 @@ void Heartbeats::schedule_confirm_announcement(int64_t delay_us) {
     announce_confirm_at_us_ = std::min(announce_confirm_at_us_, context_.now_us() + delay_us);
 }
 
+void Heartbeats::announce_confirm_now() {
+    if (master_state_.is_master() && announce_confirm_at_us_ != kNever) send();
+}
+
 void Heartbeats::handle_heartbeat_response(const Header& header,
                                            const HeartbeatResponse& response) {
     if (!master_state_.is_master()) return;

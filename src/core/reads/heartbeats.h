@@ -47,6 +47,8 @@ class Heartbeats {
     // Ensures that followers learn the new confirm index within `delay_us`, by a heartbeat if no
     // proposal is sent first.
     void schedule_confirm_announcement(int64_t delay_us);
+    // Sends the heartbeat that is scheduled to announce the confirm index, if there is one.
+    void announce_confirm_now();
     // Cancels the heartbeat that was scheduled to announce the confirm index, because a proposal
     // has announced it.
     void cancel_confirm_announcement() { announce_confirm_at_us_ = kNever; }

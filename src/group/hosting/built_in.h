@@ -84,6 +84,9 @@ class BuiltInHost final : public ApplicationHost {
     bool is_lease_end(std::string_view request) const override {
         return application().is_lease_end(request);
     }
+    bool is_point_query(std::string_view request) const override {
+        return application().is_point_query(request);
+    }
     bool is_secrets_query(std::string_view request) const override {
         return application().is_secrets_query(request);
     }

@@ -69,6 +69,9 @@ class Host {
     virtual bool is_built_in() const { return false; }
     // See Application::inspect_write(). A write to an attached application has only `work`.
     virtual Result<WriteTraits> inspect_write(std::string_view request) const = 0;
+    // See Application::is_point_query(). No query of an attached application qualifies, because a
+    // query that a hung application has received must not be repeated on the master.
+    virtual bool is_point_query(std::string_view) const { return false; }
 
     // These methods concern client leases, which only the built-in application has. See the methods
     // of Application that have the same names.

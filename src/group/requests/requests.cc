@@ -172,18 +172,13 @@ void Requests::start_read(PendingRequest& pending) {
         if (is_from_client && !core_.is_master() && core_.is_application_healthy())
             read.set_level(pb::LEVEL_BARRIER);
     }
+    if (can_share_read_index(pending)) return await_read_index(pending);
     if (pending.is_nearest || read.level() == pb::LEVEL_MASTER || is_barrier(pending.request))
         return route(pending);
     const NodeId node(read.node());
     if (!is_from_client || !is_read_for_other_node(pending.request) || node == options_.self)
         return start_local_read(pending);
     if (!forward_to_peer(pending, node)) handle_lost_reply(pending);
-}
-
-void Requests::leave_read_to_master(PendingRequest& pending) {
-    pending.request.mutable_read()->set_level(pb::LEVEL_NEAREST);
-    pending.barrier_point.reset();
-    park(pending);
 }
 
 void Requests::query(const PendingRequest& pending, Index after) {
@@ -209,10 +204,12 @@ void Requests::start_local_read(PendingRequest& pending) {
 }
 
 // Continues a read barrier with the master's read index. The wait takes place on the client's node.
-void Requests::start_barrier(PendingRequest& pending, const pb::HistoryPoint& point) {
-    pending.barrier_point = std::make_unique<pb::HistoryPoint>(point);
-    if (pending.origin.kind == Origin::Kind::peer) return finish(pending, pb::DONE, "");
-    await_index(pending, Index(point.index()));
+void Requests::start_barrier(PendingRequest& pending, const BarrierPoint& point) {
+    pending.barrier_point = point;
+    const Index index(point->index());
+    if (pending.origin.kind != Origin::Kind::peer) return await_index(pending, index);
+    if (std::exchange(announced_read_index_, index) != index) core_.post(event::AnnounceConfirm{});
+    finish(pending, pb::DONE, "");
 }
 
 void Requests::await_index(PendingRequest& pending, Index index) {
@@ -225,12 +222,13 @@ void Requests::await_index(PendingRequest& pending, Index index) {
 
 void Requests::run_local_read(PendingRequest& pending, Index after) {
     const std::string reason = host_.explain_invalid_state();
-    if (pending.is_nearest && (!reason.empty() || !ledger_contains(core_, *pending.barrier_point)))
+    const bool can_use_master = pending.is_nearest || pending.is_follower_read();
+    if (can_use_master && (!reason.empty() || !ledger_contains(core_, *pending.barrier_point)))
         return leave_read_to_master(pending);
     if (!reason.empty())
         return fail(pending, pb::BUSY, ASSENT_CAUSE_REPLICA_NOT_CURRENT,
                     "local read refused: " + reason);
-    if (pending.barrier_point && !pending.is_nearest) {
+    if (pending.barrier_point && !can_use_master) {
         // After a restore from backup, this node can have the same index in another history.
         if (!ledger_contains(core_, *pending.barrier_point))
             return fail(pending, pb::BUSY, ASSENT_CAUSE_REPLICA_NOT_CURRENT,
@@ -340,7 +338,8 @@ void Requests::handle_lost_reply(PendingRequest& pending) {
         return fail(pending, pb::OTHER_ERROR, ASSENT_CAUSE_NO_PEER_CONNECTION,
                     fmt::format("node {} is not reachable. Run 'assentctl status'",
                                 pending.request.read().node()));
-    if (pending.is_nearest && pending.barrier_point) return leave_read_to_master(pending);
+    if (pending.is_follower_read() || (pending.is_nearest && pending.barrier_point))
+        return leave_read_to_master(pending);
     if (!pending.request.has_write()) return park(pending);
     if (pending.origin.kind == Origin::Kind::peer) return reply_not_master(pending, true);
     const auto dropped = drop(pending);
@@ -518,6 +517,7 @@ void Requests::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (forwarded.request().empty()) {
         // Ignore replies to an earlier incarnation of this node.
         if (forwarded.incarnation() != options_.incarnation.value) return;
+        if (forwarded.key() & kReadIndexFlag) return on_read_index_reply(forwarded);
         on_peer_reply(from, forwarded);
         // A retry to the same node is deferred to the next tick, because that node may take a while
         // to learn that it is the master.
@@ -549,7 +549,7 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     if (forwarded.not_master() || !is_parsed) return handle_lost_reply(pending);
     if (!reply_matches(reply, pending.request)) return;
     if (is_barrier(pending.request) && reply.code() == pb::DONE)
-        return start_barrier(pending, reply.point());
+        return start_barrier(pending, std::make_shared<pb::HistoryPoint>(reply.point()));
     if (reply.no_result()) {
         pending.index = Index(reply.index());
         if (reply.epoch()) pending.epoch = Epoch(reply.epoch());
@@ -606,7 +606,8 @@ void Requests::on_core_response(const Response& response) {
             }
             ++counters_.reads_master;
             if (is_barrier(pending.request))
-                return start_barrier(pending, history_point(core_, response.index));
+                return start_barrier(pending, std::make_shared<pb::HistoryPoint>(
+                                                  history_point(core_, response.index)));
             pending.stage = Stage::application;
             query(pending, response.index);
             return;
@@ -838,7 +839,8 @@ void Requests::finish(PendingRequest& pending, pb::Code code, const std::string&
     if (!result.empty()) message.set_result(result);
     message.set_client_id_expired(pending.client_id_expired);
     message.set_no_result(pending.is_result_unknown);
-    if (pending.barrier_point) *message.mutable_point() = *pending.barrier_point;
+    if (pending.barrier_point && !pending.is_follower_read())
+        *message.mutable_point() = *pending.barrier_point;
     update_statistics(pending, code);
     deliver(pending.origin, message);
 }
@@ -859,6 +861,7 @@ void Requests::expire(PendingRequest& pending) {
         case Stage::awaiting_index: fail_expired(pending, !may_have_changed_group(pending)); return;
         case Stage::application:
         case Stage::peer:
+        case Stage::read_index:
         case Stage::applying: fail_expired(pending, false); return;
     }
 }
@@ -893,7 +896,7 @@ void Requests::retry_unrouted() {
 void Requests::retry_forwarded_to(NodeId node) {
     std::vector<uint64_t> keys;
     for (const auto& [key, pending] : pending_requests_) {
-        if (pending.stage == Stage::peer && pending.peer == node) keys.push_back(key);
+        if (pending.is_waiting_for_peer() && pending.peer == node) keys.push_back(key);
     }
     for_each_pending(std::move(keys), [this](PendingRequest& pending) {
         // Ask the same node again, because it has not responded yet.
@@ -979,7 +982,8 @@ void Requests::fail_exhausted_read(PendingRequest& pending) {
 // Returns whether to stop waiting for the node that is currently handling the request.
 bool Requests::is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const {
     if (pending.result_node) return now_us >= pending.result_deadline_us;
-    if (pending.stage != Stage::peer || pending.peer == master ||
+    if (pending.is_follower_read()) return now_us >= pending.retry_after_us;
+    if (!pending.is_waiting_for_peer() || pending.peer == master ||
         is_read_for_other_node(pending.request))
         return false;
     if (!pending.relayed) return now_us >= pending.retry_after_us;
@@ -1026,6 +1030,8 @@ void Requests::tick() {
         handle_lost_reply(pending);
     });
     for_each_pending(std::move(expired), [this](PendingRequest& pending) { expire(pending); });
+    std::erase_if(read_index_waiters_,
+                  [this](uint64_t key) { return !find_read_index_waiter(key); });
     // Clean up by_index_. A read that expires while it is waiting for a far-off index leaves a
     // stale entry behind.
     if (by_index_.size() > 2 * pending_requests_.size() + kMaxStaleIndexEntries) {

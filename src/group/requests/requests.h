@@ -8,6 +8,7 @@
 // may be what makes that application crash or hang.
 #pragma once
 
+#include <deque>
 #include <map>
 #include <memory>
 #include <set>
@@ -92,6 +93,8 @@ class Requests {
     // may have been lost.
     void retry_forwarded_to(NodeId node);
     void on_session_closed(uint64_t session);
+    // Requests one read index for the reads of this batch. Called at the end of each batch.
+    void flush();
 
     // Handles deadlines and retries. Must be called every kTickUs while has_pending() is true.
     void tick();
@@ -115,10 +118,15 @@ class Requests {
         throttled,       // queued on the master until less work is in flight
         core,            // submitted to this node's core
         peer,            // forwarded to another node
+        read_index,      // waiting for a read index that several reads share
         applying,        // confirmed, and waiting to be applied
         application,     // waiting for the response to a query or a result lookup
         awaiting_index,  // a local read or barrier that waits for its index to be applied
     };
+    using BarrierPoint = std::shared_ptr<const pb::HistoryPoint>;
+    // Marks the key of a shared request for a read index. The other bits contain the key of the
+    // last request that had arrived when the index was requested.
+    static constexpr uint64_t kReadIndexFlag = uint64_t(1) << 63;
     // The error of a request that times out.
     struct Explanation {
         pb::Code code = pb::TIMED_OUT;
@@ -168,15 +176,23 @@ class Requests {
         int64_t wait_notice_us = 0;
         // The latest wait notice from `peer`, or null.
         std::unique_ptr<Explanation> peer_explanation;
-        // Before this time, a forwarded query stays with `peer` even if the master has changed.
+        // Before this time, a forwarded query stays with `peer` even if the master has changed,
+        // and a follower read stays on this node.
         int64_t retry_after_us = 0;
         // The master's position that a read barrier waits for.
-        std::unique_ptr<pb::HistoryPoint> barrier_point;
+        BarrierPoint barrier_point;
         // The client has requested LEVEL_NEAREST. While this node's application is to answer, the
         // level in `request` is LEVEL_BARRIER.
         bool is_nearest = false;
 
         Token token() const { return Token(key); }
+        // Returns whether this node has obtained an index to answer a read in place of the master.
+        bool is_follower_read() const {
+            return barrier_point && request.read().level() == pb::LEVEL_MASTER;
+        }
+        bool is_waiting_for_peer() const {
+            return stage == Stage::peer || stage == Stage::read_index;
+        }
         // Returns whether the write may overtake others, both in the send queue and on the master.
         bool is_urgent() const { return traits.is_renewal && !request.ordered(); }
     };
@@ -185,7 +201,13 @@ class Requests {
     template <typename Fn> void for_each_pending(std::vector<uint64_t> keys, const Fn& fn);
     Result<WriteTraits> validate(const pb::Request& request) const;
     void start_read(PendingRequest& pending);
-    // Lets the master answer a read with LEVEL_NEAREST that this node's application cannot answer.
+    bool can_share_read_index(const PendingRequest& pending) const;
+    void await_read_index(PendingRequest& pending);
+    void on_read_index_reply(const pb::Forwarded& forwarded);
+    // Continues the waiting reads up to `last_key`. If `point` is null, routes them individually.
+    void resume_read_index_waiters(uint64_t last_key, const BarrierPoint& point);
+    PendingRequest* find_read_index_waiter(uint64_t key);
+    // Lets the master answer a linearizable read that this node's application cannot answer.
     void leave_read_to_master(PendingRequest& pending);
     bool is_stranded_nearest_read(const PendingRequest& pending) const;
     void query(const PendingRequest& pending, Index after);
@@ -217,7 +239,7 @@ class Requests {
     void start_local_read(PendingRequest& pending);
     // Resumes a local read or a read barrier once this node has applied `index`.
     void await_index(PendingRequest& pending, Index index);
-    void start_barrier(PendingRequest& pending, const pb::HistoryPoint& point);
+    void start_barrier(PendingRequest& pending, const BarrierPoint& point);
     void run_local_read(PendingRequest& pending, Index after);
     void handle_confirmed(PendingRequest& pending, Index index, Epoch epoch);
     void request_result_from_next_node(PendingRequest& pending);
@@ -265,6 +287,17 @@ class Requests {
     std::multimap<Index, uint64_t> by_index_;
     // The requests in Stage::unrouted. May contain the keys of completed requests.
     std::vector<uint64_t> parked_keys_;
+    // The keys of the reads in Stage::read_index, in ascending order. May contain outdated keys.
+    std::deque<uint64_t> read_index_waiters_;
+    // The timeout for the next request for a read index, or nothing if no read needs one.
+    std::optional<int64_t> read_index_timeout_us_;
+    // Follower reads are suspended until this time has passed and this index has been applied.
+    struct {
+        int64_t until_us = 0;
+        Index index;
+    } lag_;
+    // The latest read index whose announcement this node has requested as the master.
+    Index announced_read_index_;
     // The last relay that did not respond in time.
     NodeId unresponsive_relay_;
     // The writes in Stage::throttled, as pairs of client ID and key.

@@ -49,6 +49,7 @@ HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const Grou
     options.max_write_bytes = group.application == ApplicationKind::kv
                                   ? config.max_write_bytes
                                   : config.max_attached_write_bytes;
+    options.kv_cache_bytes = config.kv_cache_bytes;
     options.request_timeout_us = config.request_timeout_ms * 1000;
     options.core.priority = group.priority;
     options.core.read_lease_us = config.lease_ms * 1000;

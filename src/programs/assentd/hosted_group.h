@@ -41,6 +41,8 @@ struct HostedGroupOptions {
     uint64_t retention_divisor = 0;
     uint64_t ledger_quota_bytes = 8ull << 30;
     uint64_t max_write_bytes = 1 << 20;
+    // The size of the cache that all kv groups share. The first group to be opened determines it.
+    uint64_t kv_cache_bytes = 64ull << 20;
     int64_t request_timeout_us = 5'000'000;
     // HostedGroup fills in the node, the incarnation and the random seeds.
     Options core;

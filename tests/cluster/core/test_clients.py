@@ -154,3 +154,25 @@ def test_writes_keep_sender_order_across_master_changes():
             assert writer.wait_exit(60) == 0, "".join(writer.log_tail(3))
         finally:
             writer.kill()
+
+
+def test_follower_answers_gets_with_the_latest_value():
+    with Cluster(size=3) as cluster:
+        master = cluster.start()
+        follower = cluster.others(master.node)[0]
+
+        def is_answered_locally():
+            value = os.urandom(8).hex()
+            before = follower.status()["reads"]
+            assert master.put("key", value).rc == 0
+            assert follower.ctl("get", "key").json["value"] == value
+            after = follower.status()["reads"]
+            return after["local"] > before["local"] and after["forwarded"] == before["forwarded"]
+
+        wait_for(is_answered_locally, 30, "a local answer")
+        follower.daemon.kill()
+        assert master.put("key", "missed").rc == 0
+        follower.daemon.start()
+        cluster.wait_master()
+        assert follower.ctl("get", "key").json["value"] == "missed"
+        wait_for(is_answered_locally, 30, "a local answer after the restart")

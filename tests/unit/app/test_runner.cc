@@ -80,7 +80,7 @@ class TestApplication : public Application {
         std::atomic<int64_t> progress_us = 0;
         std::atomic<bool> installed = false;
         Gate scan_gate;
-        // Blocks update_read_cache(), which the runner calls before each step that can change the
+        // Blocks end_prefetch(), which the runner calls before each step that can change the
         // state.
         Gate cache_update_gate;
     };
@@ -95,7 +95,7 @@ class TestApplication : public Application {
     Result<WriteTraits> inspect_write(std::string_view) const override { return WriteTraits(); }
     bool poll_ready() override { return call_log_->ready; }
     int64_t last_progress_us() const override { return call_log_->progress_us; }
-    void update_read_cache() override { call_log_->cache_update_gate.pass(); }
+    void end_prefetch() override { call_log_->cache_update_gate.pass(); }
     size_t apply(const std::vector<EntryPtr>& entries,
                  std::vector<AppliedResult>& results) override {
         call_log_->gate.pass();

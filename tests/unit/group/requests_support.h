@@ -67,6 +67,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     }
     bool can_receive_from(NodeId) const override { return can_receive_replies_; }
     bool is_built_in() const override { return is_built_in_; }
+    bool is_point_query(std::string_view query) const override { return query == "get"; }
     bool is_renewal(std::string_view data) const override { return data == "renew"; }
     Result<WriteTraits> inspect_write(std::string_view data) const override {
         if (data == "bad") return Error{"no such operation"};

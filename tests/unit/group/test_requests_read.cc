@@ -141,6 +141,7 @@ class BarrierTest : public RequestsTest {
         for (uint64_t i = 1; i <= 12; ++i) ledger.push_back(write_at(i));
         set_master(NodeId(2));
         request(read_request(pb::LEVEL_BARRIER));
+        requests_.flush();
         pb::Reply reply;
         reply.mutable_point()->set_index(index);
         reply.mutable_point()->set_epoch(epoch);
@@ -168,6 +169,115 @@ TEST_F(BarrierTest, RefusesAnInvalidState) {
     invalid_reason_ = "invalid";
     start_barrier(5, 1);
     EXPECT_EQ(only_reply().code(), pb::BUSY);
+}
+
+class FollowerReadTest : public RequestsTest {
+  protected:
+    FollowerReadTest() {
+        for (uint64_t i = 1; i <= 12; ++i) ledger.push_back(write_at(i));
+        set_master(NodeId(2));
+    }
+    void submit_batch(int count, pb::ReadLevel level = pb::LEVEL_MASTER) {
+        pb::Request get = read_request(level);
+        get.mutable_read()->set_query("get");
+        for (int i = 0; i < count; ++i) request(get);
+        requests_.flush();
+    }
+    void reply_with_index(size_t message, uint64_t index, uint64_t epoch = 1) {
+        pb::Reply reply;
+        reply.mutable_point()->set_index(index);
+        reply.mutable_point()->set_epoch(epoch);
+        pb::Forwarded forwarded = make_reply_to(sent_.at(message));
+        reply.SerializeToString(forwarded.mutable_reply());
+        requests_.on_forwarded(NodeId(2), forwarded);
+    }
+    auto count_forwarded_gets() const {
+        return std::count_if(sent_.begin(), sent_.end(), [](const ForwardedMessage& message) {
+            return message.request().read().query() == "get";
+        });
+    }
+};
+
+TEST_F(FollowerReadTest, BatchSharesOneIndexAndWaitsUntilItIsApplied) {
+    request(read_request(pb::LEVEL_NEAREST));
+    submit_batch(2);
+    reply_with_index(0, 11);
+    EXPECT_TRUE(queries_.empty());
+    apply(Index(11));
+    ASSERT_EQ(queries_.size(), 3u);
+    requests_.on_application_response(queries_[1].first, std::string("value"), applied_);
+    EXPECT_EQ(only_reply().result(), "value");
+    EXPECT_EQ(sent_.size(), 1u);
+}
+
+TEST_F(FollowerReadTest, IgnoresIndexThatWasRequestedBeforeTheReadArrived) {
+    submit_batch(1);
+    submit_batch(1);
+    reply_with_index(0, 10);
+    EXPECT_EQ(queries_.size(), 1u);
+    reply_with_index(1, 10);
+    EXPECT_EQ(queries_.size(), 2u);
+}
+
+TEST_F(FollowerReadTest, LaggingFollowerForwardsUntilItHasCaughtUp) {
+    submit_batch(1);
+    reply_with_index(0, 12);
+    wait(Requests::kTickUs);
+    peer_replies(sent_.at(1), pb::DONE, "", "value");
+    EXPECT_EQ(only_reply().result(), "value");
+    wait(2'000'000);
+    submit_batch(1);
+    EXPECT_EQ(count_forwarded_gets(), 2);
+    apply(Index(12));
+    EXPECT_TRUE(queries_.empty());
+    submit_batch(1);
+    EXPECT_EQ(count_forwarded_gets(), 2);
+}
+
+TEST_F(FollowerReadTest, ForwardsIfTheApplicationDoesNotRespond) {
+    submit_batch(1);
+    reply_with_index(0, 10);
+    wait(Requests::kTickUs);
+    EXPECT_EQ(forgotten_.size(), 1u);
+    submit_batch(1);
+    EXPECT_EQ(count_forwarded_gets(), 2);
+}
+
+TEST_F(FollowerReadTest, ForwardsIfTheStateIsUnusable) {
+    is_application_responsive_ = false;
+    submit_batch(1);
+    is_application_responsive_ = true;
+    invalid_reason_ = "invalid";
+    submit_batch(1);
+    invalid_reason_.clear();
+    submit_batch(1);
+    reply_with_index(2, 10, 2);
+    EXPECT_EQ(count_forwarded_gets(), 3);
+    EXPECT_TRUE(queries_.empty());
+}
+
+TEST_F(FollowerReadTest, ForwardsIfTheIndexIsRefusedOrLost) {
+    submit_batch(1);
+    requests_.retry_forwarded_to(NodeId(2));
+    submit_batch(1);
+    peer_is_not_master(ForwardedMessage(sent_.back()));
+    EXPECT_EQ(count_forwarded_gets(), 2);
+    EXPECT_TRUE(queries_.empty());
+}
+
+TEST_F(FollowerReadTest, MovesToTheNextMaster) {
+    submit_batch(1);
+    set_master(NodeId(3));
+    for (int i = 0; i < 2; ++i) wait(Requests::kTickUs);
+    EXPECT_EQ(sent_.back().to, NodeId(3));
+}
+
+TEST_F(RequestsTest, MasterAnnouncesEachReadIndexOnce) {
+    for (const uint64_t index : {10, 10, 11}) {
+        submit_from(NodeId(2), 9, read_request(pb::LEVEL_BARRIER));
+        answer(last_event<event::Read>().token, ResponseKind::read_ready, Index(index));
+    }
+    EXPECT_EQ(count<event::AnnounceConfirm>(), 2u);
 }
 
 TEST_F(RequestsTest, ReadSurvivesTemporaryLossOfMaster) {

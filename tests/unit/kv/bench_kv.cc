@@ -128,7 +128,7 @@ void get_from_large_store(benchmark::State& state) {
         store.kv().prefetch({queries.begin(), queries.end()});
         for (const std::string& q : queries)
             benchmark::DoNotOptimize(store.kv().query_from_store(q, Index(1)));
-        store.kv().update_read_cache();
+        store.kv().end_prefetch();
     }
     state.SetItemsProcessed(int64_t(state.iterations() * kPrefetchBatch));
 }

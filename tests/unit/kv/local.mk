@@ -12,7 +12,7 @@ check_PROGRAMS += tests/unit/kv/test_kv
 tests_unit_kv_test_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 nodist_tests_unit_kv_test_kv_SOURCES = tests/unit/kv/test_kv.parts.cc
 EXTRA_tests_unit_kv_test_kv_SOURCES = tests/unit/kv/test_kv.cc tests/unit/kv/test_kv_bulk.cc \
-	tests/unit/kv/test_kv_empty_ranges.cc tests/unit/kv/test_kv_work.cc
+	tests/unit/kv/test_kv_cache.cc tests/unit/kv/test_kv_empty_ranges.cc tests/unit/kv/test_kv_work.cc
 tests_unit_kv_test_kv_LDADD = $(kv_library) src/kv/libassent_kvrequests.a \
 	src/wire/libassent_wire.a src/base/libassent_base.a $(ROCKSDB_LIBS) $(proto_libs) \
 	$(QB_LIBS) $(GTEST_LIBS)

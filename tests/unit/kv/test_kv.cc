@@ -483,9 +483,10 @@ TEST_F(KvTest, StateReportedAsDurableSurvivesCrash) {
     }
 }
 
-// Keys move constantly between the write buffers and RocksDB during this test.
+// Keys move constantly between the write buffers, the cache and RocksDB during this test.
 TEST_F(KvTest, BehavesLikeReferenceMap) {
     options_.write_buffer_bytes = 4 << 10;
+    options_.cache = std::make_shared<ValueCache>(32 << 10);
     options_.flush_bytes = 64 << 10;
     reopen();
     std::map<std::string, std::string> model;
@@ -506,7 +507,7 @@ TEST_F(KvTest, BehavesLikeReferenceMap) {
             const auto from_store = kv_->query_from_store(encode_get(key), Index(log_.size()));
             ASSERT_TRUE(from_store && *from_store);
             ASSERT_EQ(decode_get(**from_store)->value, expected) << key;
-            kv_->update_read_cache();
+            kv_->end_prefetch();
             learned += kv_->query_from_memory(encode_get(key), Index(log_.size())).has_value();
         }
         ASSERT_EQ(get(key), expected) << key;

@@ -78,6 +78,36 @@ TEST_F(BulkChanges, SpaceIsFreedAcrossSwitchesToAndFromLeveledCompaction) {
     }
 }
 
+TEST_F(BulkChanges, CachedValueFollowsWritesAndSnapshots) {
+    options_.flush_bytes = 1'000;
+    reopen();
+    Index index;
+    // Three rotations remove a key from both buffers. A scan sends it through the memtable.
+    const auto write_through = [&](std::string_view value, bool scans) {
+        store_->put("key", value);
+        if (scans) count_keys();
+        for (int i = 0; i < 3; ++i) {
+            store_->commit(index = next(index), options_.flush_bytes);
+            ASSERT_TRUE(wait_ready());
+        }
+    };
+    write_through("first", false);
+    EXPECT_TRUE(store_->get_cached("key"));
+    reopen();
+    EXPECT_FALSE(store_->get_cached("key"));
+    std::string value;
+    ASSERT_TRUE(store_->get("key", value));
+    EXPECT_TRUE(store_->get_cached("key"));
+    for (const bool scans : {false, true}) {
+        write_through(value += "+", scans);
+        EXPECT_EQ(store_->get_cached("key").value().value(), value);
+    }
+    ASSERT_TRUE(store_->load("key", "restored"));
+    ASSERT_TRUE(store_->install(Index(1)));
+    ASSERT_TRUE(store_->get("key", value));
+    EXPECT_EQ(value, "restored");
+}
+
 TEST_F(BulkChanges, FlushLooksUpFewDeletedKeysIfTheyExist) {
     put_keys();
     store_->commit(Index(1), 100);
