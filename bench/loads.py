@@ -110,6 +110,14 @@ LOADS = {
 }
 
 
+def measure_load(system, load, common):
+    """Runs a load once, updates the system's peak rate, and returns the client's report."""
+    report = LOADS[load](system, common)
+    if load.startswith("writes"):
+        system.peak = max(system.peak, report["per_second"])
+    return report
+
+
 def needs_store(load):
     """Returns True if fill_store() must run before this load."""
     return load.startswith("store")

@@ -2,7 +2,7 @@
 bench_programs = bench/arbiter-load $(machine_bench_programs)
 EXTRA_DIST += bench/arbiter bench/bench bench/growth bench/large-store bench/locks \
 	bench/loads.py bench/systems.py bench/plot.py
-EXTRA_DIST += bench/report.py bench/rounds.py \
+EXTRA_DIST += bench/baseline.py bench/report.py bench/rounds.py \
 	bench/test_bench.py
 script_tests += bench/test_bench.py
 if HAVE_PEERS
@@ -52,6 +52,10 @@ EXTRA_DIST += bench/etcd-api bench/etcd-size bench/etcd_clusters.py
 bench-etcd: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-api $(BENCH_FLAGS)
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-size $(BENCH_SIZE_FLAGS)
+EXTRA_DIST += bench/idle bench/idle_clusters.py
+.PHONY: bench-idle
+bench-idle: all bench-programs
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/idle $(BENCH_FLAGS)
 bench-locks: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/locks $(BENCH_FLAGS)
 

@@ -4,6 +4,8 @@ import math
 import os
 from xml.sax.saxutils import escape
 
+import baseline
+from loads import BATCHED_WRITES, LONE_WRITE, MANY_CLIENTS, READS
 from report import CPU, OUTAGE, P50, RATE
 
 COLOURS = {
@@ -26,6 +28,21 @@ WRITES = (
     "writes, 256 outstanding",
     "writes, 1000 outstanding",
 )
+# The panels of the overview, and the labels of its systems.
+PANELS = {
+    BATCHED_WRITES: "Writes, 256 outstanding",
+    MANY_CLIENTS: "Writes, 64 clients with one each",
+    LONE_WRITE: "Writes, one at a time",
+    READS: "Reads, 64 outstanding",
+}
+LABELS = {
+    "assent": "assent store",
+    "assent-machine": "assent machine",
+    "libraft": "libraft",
+    "redis": "Redis",
+    "zookeeper": "ZooKeeper",
+    "etcd": "etcd",
+}
 
 
 class Axis:
@@ -57,7 +74,8 @@ def text(x, y, label, anchor="middle", colour="#333", size=13):
 def svg_document(title, body, height=HEIGHT):
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height:.0f}" '
-        'font-family="sans-serif">'
+        f'width="{WIDTH}" role="img" font-family="sans-serif"><title>{escape(title)}</title>'
+        # The opaque background keeps the chart legible on a dark page.
         f'<rect width="{WIDTH}" height="{height:.0f}" fill="white"/>'
         f'{text(WIDTH / 2, 22, title, size=15)}{"".join(body)}</svg>\n'
     )
@@ -153,9 +171,50 @@ def bars(title, unit, values):
     return svg_document(title, body, TOP + 20 + 60 * len(values))
 
 
+def draw_panel(left, top, title, rates):
+    """Returns the elements of one bar chart of the overview. `rates` is {system: rate}."""
+    body = [f'<g font-weight="bold">{text(left, top, title, "start")}</g>']
+    for row, system in enumerate(sorted(rates, key=rates.get, reverse=True)):
+        x, y = left + 110, top + 12 + 22 * row
+        width = max(1, 165 * rates[system] / max(rates.values()))
+        colour = "#1565c0" if system.startswith("assent") else "#b0bec5"
+        body += [
+            text(x - 8, y + 13, LABELS[system], "end"),
+            f'<rect x="{x}" y="{y}" width="{width:.0f}" height="16" fill="{colour}"/>',
+            text(x + width + 6, y + 13, f"{float(f'{rates[system]:.3g}'):,.0f}", "start"),
+        ]
+    return body
+
+
+def overview(results):
+    """Returns the chart that opens the performance page, with one panel per main load."""
+    panels = {
+        title: rates
+        for load, title in PANELS.items()
+        if (
+            rates := {
+                name: of[RATE] for name, of in results.get(load, {}).items() if name in LABELS
+            }
+        )
+    }
+    if not panels:
+        return None
+    height = 44 + 22 * max(map(len, panels.values()))
+    note = "Medians; longer is better. Each panel has its own scale."
+    body = [text(WIDTH / 2, 42, note, colour="#666", size=12)]
+    for number, panel in enumerate(panels.items()):
+        body += draw_panel(16 + number % 2 * 352, 76 + number // 2 * height, *panel)
+    title = "Requests per second, with three servers on one machine"
+    return svg_document(title, body, 56 + math.ceil(len(panels) / 2) * height)
+
+
 def write(results, directory):
-    """Writes every chart for which `results` has data to the directory."""
-    charts = {"latency.svg": latency_of_throughput(results)}
+    """Writes every chart for which `results` has data to the directory. Omits the baselines."""
+    results = {
+        load: {name: of for name, of in systems.items() if not name.endswith(baseline.SUFFIX)}
+        for load, systems in results.items()
+    }
+    charts = {"throughput.svg": overview(results), "latency.svg": latency_of_throughput(results)}
     if cost := results.get("writes, 256 outstanding"):
         charts["cpu.svg"] = bars(
             "CPU time of all servers per 100,000 writes, 256 outstanding",

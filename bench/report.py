@@ -6,10 +6,12 @@ import statistics
 import tempfile
 import textwrap
 
+import baseline
 from loads import BATCHED_WRITES, FAILOVER, LONE_WRITE, MANY_CLIENTS, READS, SUSTAINED
 
-BASELINE = "assent"
+STORE = "assent"
 STATE_MACHINE = "assent-machine"
+COMPARED_WITH_BASELINE = (STORE, STATE_MACHINE)
 DID_NOT_FINISH = "did not finish"
 
 RATE = "requests/s"
@@ -55,6 +57,12 @@ def format_ratio(ratio):
     return f"{ratio:.0f}" if ratio >= 100 else f"{ratio:.1f}" if ratio >= 2 else f"{ratio:.2f}"
 
 
+def format_ratios(ratios):
+    """Returns the median of the ratios, followed by their range if there are several."""
+    spread = f", {format_ratio(min(ratios))} to {format_ratio(max(ratios))}" if ratios[1:] else ""
+    return f"{format_ratio(statistics.median(ratios))}×{spread}"
+
+
 def format_table(header, rows):
     lines = ["| " + " | ".join(row) + " |" for row in (header, *rows)]
     return "\n".join([lines[0], "|---" * len(header) + "|", *lines[1:]])
@@ -97,7 +105,7 @@ class Results:
         self.runs.setdefault(load, {}).setdefault(system, {})[round_number] = run
         self._save({"type": "run", "system": system, "load": load, "round": round_number, **run})
         self.log(
-            f"  {system:13}"
+            f"  {system:23}"
             + "".join(
                 f"  {metric} {format_value(METRICS[metric](run)):>7}"
                 for metric in self._metrics(load)
@@ -128,9 +136,9 @@ class Results:
         runs = self._finished_runs(load, system)
         return {number: METRICS[metric](run) for number, run in runs.items()}
 
-    def ratios(self, load, system, metric, baseline=BASELINE):
-        """Returns how many times better `baseline` was than `system` in each common round."""
-        ours, theirs = self._values(load, baseline, metric), self._values(load, system, metric)
+    def ratios(self, load, system, metric, reference=STORE):
+        """Returns how many times better `reference` was than `system` in each common round."""
+        ours, theirs = self._values(load, reference, metric), self._values(load, system, metric)
         pairs = [(ours[number], theirs[number]) for number in ours if number in theirs]
         return [a / b if metric == RATE else b / a for a, b in pairs if a and b]
 
@@ -156,11 +164,27 @@ class Results:
         if not values:
             return "not measured"
         cell = format_value(statistics.median(values.values())) + unit
-        ratios = self.ratios(load, system, metric) if system != BASELINE else []
-        if not ratios:
-            return cell
-        spread = f", {format_ratio(min(ratios))} to {format_ratio(max(ratios))}"
-        return f"{cell} ({format_ratio(statistics.median(ratios))}×{spread if ratios[1:] else ''})"
+        ratios = self.ratios(load, system, metric) if system != STORE else []
+        return f"{cell} ({format_ratios(ratios)})" if ratios else cell
+
+    def _format_baselines(self):
+        rows = []
+        for load in self.runs:
+            for system in COMPARED_WITH_BASELINE:
+                cells = {
+                    metric: format_ratios(ratios)
+                    for metric in self._metrics(load)
+                    if (ratios := self.ratios(load, system + baseline.SUFFIX, metric, system))
+                }
+                if cells:
+                    rows.append([load, system, *(cells.get(metric, "") for metric in METRICS)])
+        if not rows:
+            return []
+        return [
+            "### Comparison with the baseline",
+            "Each cell shows how many times better a system was than its own baseline.",
+            format_table(["load", "system", *METRICS], rows),
+        ]
 
     def _format_load(self, load):
         metrics, rows, notes, rounds = self._metrics(load), [], [], 0
@@ -206,7 +230,7 @@ class Results:
         ]
 
     def _format_readme(self):
-        systems = [system for system in self.systems if not system.endswith("floor")]
+        systems = [name for name in self.systems if not name.endswith(("floor", baseline.SUFFIX))]
         rows = [
             [title, *(self.format_cell(load, system, metric, unit) for system in systems)]
             for title, load, metric, unit in README_ROWS
@@ -239,4 +263,4 @@ class Results:
         ]
         for load in self.runs:
             blocks += self._format_load(load)
-        return "\n\n".join(blocks + self._format_readme()) + "\n"
+        return "\n\n".join(blocks + self._format_baselines() + self._format_readme()) + "\n"

@@ -3,7 +3,7 @@
 import subprocess
 import time
 
-from loads import FAILOVER, LOADS, README_LOADS, SUSTAINED, fill_store, needs_store
+from loads import FAILOVER, README_LOADS, SUSTAINED, fill_store, measure_load, needs_store
 
 WARM_UP_S = 0.5
 MAX_ERROR_FRACTION = 0.01
@@ -106,7 +106,8 @@ class Participant:
         system = self._system
         try:
             system.check_alive()
-            report = LOADS[load](system, ("-d", seconds, "-w", WARM_UP_S, "--seed", seed))
+            common = ("-d", seconds, "-w", WARM_UP_S, "--seed", seed)
+            report = system.apply(measure_load, load, common)
             if load != FAILOVER:
                 system.check_alive()
                 errors = sum(report["errors"].values())
@@ -115,8 +116,6 @@ class Participant:
         except Exception as error:
             self.stop(save_logs=True)
             raise DidNotFinish(describe_error(error)) from error
-        if load.startswith("writes"):
-            system.peak = max(system.peak, report["per_second"])
         return report
 
     def finish_round(self, load):

@@ -169,6 +169,10 @@ class System:
                 f"{process.name} to exit",
             )
 
+    def apply(self, function, *arguments):
+        """Returns function(self, *arguments). A BaselineSystem makes this call in its worker."""
+        return function(self, *arguments)
+
     def warm_up(self):
         """Writes every key once, so that reads find a value and writes replace one."""
         self.measure(

@@ -14,12 +14,13 @@ HERE = os.path.dirname(os.path.realpath(__file__))
 sys.path[:0] = [HERE, os.path.join(HERE, "..", "tests", "cluster")]
 sys.dont_write_bytecode = True
 import plot  # noqa: E402 (the path comes first)
+from baseline import BaselineSystem  # noqa: E402
 from loads import BATCHED_WRITES, LOADS, LONE_WRITE, READS, select_loads  # noqa: E402
 from machine_report import COSTS, KV, MACHINE, ROWS  # noqa: E402
 from machine_report import format_checkpoints, format_speed, split_latencies  # noqa: E402
 from report import DID_NOT_FINISH, P50, RATE, Results  # noqa: E402
 from rounds import Participant, run_all  # noqa: E402
-from systems import SYSTEMS  # noqa: E402
+from systems import SYSTEMS, System  # noqa: E402
 
 
 def make_report(rate=1000, p50_us=500, errors=0):
@@ -44,6 +45,7 @@ class FakeSystem:
     """
 
     peak = 0
+    apply = System.apply
 
     def __init__(self, name, events, script):
         self.name, self.events, self.script = name, events, script
@@ -153,10 +155,31 @@ class StatisticsTest(ResultsTestCase):
             "assent-machine reached 3.0 times the rate of libraft.", self.results.format_all()
         )
 
+    def test_each_system_is_compared_with_its_own_baseline_which_is_not_plotted(self):
+        self.results.systems = ["assent", "assent-machine", "assent-machine-baseline"]
+        for system, rate in zip(self.results.systems, (4000, 3000, 2000)):
+            self.add_rounds(system, make_report(rate))
+        self.assertIn(f"| {READS} | assent-machine | 1.50× |", self.results.format_all())
+        plot.write(self.results.medians(), self.results.directory)
+        self.assertIn(">3,000<", self.read("throughput.svg"))
+        self.assertNotIn(">2,000<", self.read("throughput.svg"))
+
     def test_incomplete_round_has_no_ratio(self):
         self.add_rounds("assent", make_report(1000), make_report(9000))
         self.add_rounds("etcd", make_report(500))
         self.assertEqual(self.results.ratios(READS, "etcd", RATE), [2])
+
+
+class BaselineTest(unittest.TestCase):
+    def test_worker_uses_the_other_tree_and_survives_an_error(self):
+        with tempfile.TemporaryDirectory() as tree:
+            os.mkdir(f"{tree}/bench")
+            with open(f"{tree}/bench/systems.py", "w") as file:
+                file.write("import io\nSYSTEMS = {'text': io.StringIO}\n")
+            system = BaselineSystem(tree, "text", "contents")
+            self.addCleanup(system.close)
+            self.assertRaisesRegex(RuntimeError, "no attribute 'start'", system.start)
+            self.assertEqual(system.read(3), "con")
 
 
 class MachineReportTest(unittest.TestCase):
