@@ -53,7 +53,6 @@ bench-etcd: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-api $(BENCH_FLAGS)
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-size $(BENCH_SIZE_FLAGS)
 EXTRA_DIST += bench/idle bench/idle_clusters.py
-.PHONY: bench-idle
 bench-idle: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/idle $(BENCH_FLAGS)
 bench-locks: all bench-programs
