@@ -1,19 +1,8 @@
 #include "app/reader_thread.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 
 namespace assent {
-
-ReaderThread::~ReaderThread() {
-    {
-        const std::lock_guard guard(mutex_);
-        stop_ = true;
-    }
-    wake_.notify_one();
-    if (thread_.joinable()) thread_.join();
-}
 
 void ReaderThread::submit(uint64_t requester, Job job) {
     {
@@ -27,22 +16,17 @@ void ReaderThread::submit(uint64_t requester, Job job) {
             existing->second = std::move(job);
         }
     }
-    if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
-    wake_.notify_one();
+    worker_.wake();
 }
 
-void ReaderThread::run() {
-    ::pthread_setname_np(::pthread_self(), "ledger-reader");
+void ReaderThread::run_next_job() {
     std::unique_lock lock(mutex_);
-    for (;;) {
-        wake_.wait(lock, [this] { return stop_ || !jobs_.empty(); });
-        if (stop_) return;
-        const Job job = std::move(jobs_.front().second);
-        jobs_.pop_front();
-        lock.unlock();
-        post_(lifetime_.wrap(job()));
-        lock.lock();
-    }
+    if (jobs_.empty()) return;
+    const Job job = std::move(jobs_.front().second);
+    jobs_.pop_front();
+    if (!jobs_.empty()) worker_.wake();
+    lock.unlock();
+    post_(lifetime_.wrap(job()));
 }
 
 }  // namespace assent

@@ -2,14 +2,13 @@
 // loop or delays the master.
 #pragma once
 
-#include <condition_variable>
 #include <deque>
 #include <functional>
 #include <mutex>
-#include <thread>
 #include <utility>
 
 #include "base/lifetime.h"
+#include "base/worker.h"
 
 namespace assent {
 
@@ -23,7 +22,7 @@ class ReaderThread {
 
     explicit ReaderThread(PostFn post) : post_(std::move(post)) {}
     // Waits for the running job. Callbacks that have not run yet are discarded.
-    ~ReaderThread();
+    ~ReaderThread() = default;
     ReaderThread(const ReaderThread&) = delete;
     ReaderThread& operator=(const ReaderThread&) = delete;
 
@@ -33,19 +32,15 @@ class ReaderThread {
     void submit(uint64_t requester, Job job);
 
   private:
-    void run();
+    void run_next_job();
 
     const PostFn post_;
     Lifetime lifetime_;
 
     std::mutex mutex_;
-    std::condition_variable wake_;
     // Pending jobs and their requesters. Guarded by mutex_.
     std::deque<std::pair<uint64_t, Job>> jobs_;
-    // Guarded by mutex_.
-    bool stop_ = false;
-    // Started when the first job is submitted.
-    std::thread thread_;
+    Worker worker_{"ledger-reader", [this] { run_next_job(); }};
 };
 
 }  // namespace assent

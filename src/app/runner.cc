@@ -44,20 +44,12 @@ ApplicationRunner::ApplicationRunner(std::unique_ptr<Application> application,
     completions_.applied = applied_index_;
     application_->take_lease_changes(completions_.leases);
     if (!completions_.leases.empty()) add_completions({});
-    scan_thread_ = std::thread([this] { run_scans(); });
-    try {
-        thread_ = std::thread([this] { run(); });
-    } catch (...) {
-        stop();
-        scan_thread_.join();
-        throw;
-    }
 }
 
 ApplicationRunner::~ApplicationRunner() {
     stop();
-    thread_.join();
-    scan_thread_.join();
+    worker_.stop();
+    scan_worker_.stop();
     cancel_digest();
 }
 
@@ -66,7 +58,6 @@ void ApplicationRunner::stop() {
         std::lock_guard lock(mutex_);
         stop_ = true;
     }
-    wake_.notify_one();
     scan_changed_.notify_all();
     application_->begin_shutdown();
 }
@@ -133,7 +124,7 @@ void ApplicationRunner::enqueue(uint64_t bytes, Item item) {
         if (!busy_since_us_) busy_since_us_ = raw_now_us();
         inbox_.push_back(std::move(item));
     }
-    wake_.notify_one();
+    worker_.wake();
 }
 
 AppCompletions ApplicationRunner::take_completions() {
@@ -151,7 +142,7 @@ AppCompletions ApplicationRunner::take_completions() {
         if (was_paused && busy_since_us_) busy_since_us_ = raw_now_us();
     }
     if (was_paused) {
-        wake_.notify_one();
+        worker_.wake();
         scan_changed_.notify_all();
     }
     return out;
@@ -164,10 +155,12 @@ int64_t ApplicationRunner::oldest_pending_us() const {
 }
 
 void ApplicationRunner::run() {
-    ::pthread_setname_np(::pthread_self(), "application");
+    if (has_failed_) return;
     try {
-        while (wait_for_work()) process_work();
+        for (bool is_poll = stalled_; take_work(is_poll); is_poll = false) process_work();
+        if (stalled_) worker_.wake(kStallPollInterval);
     } catch (const std::exception& e) {
+        has_failed_ = true;
         if (!stop_) on_failure_(e.what());
     }
 }
@@ -181,17 +174,13 @@ bool ApplicationRunner::has_work() const {
            ((has_entries || has_requests) && uncollected_bytes_ < options_.max_uncollected_bytes);
 }
 
-// Waits for work and moves the inbox to work_. Returns false if the runner is stopping.
-bool ApplicationRunner::wait_for_work() {
-    std::unique_lock lock(mutex_);
-    const auto should_wake = [this] { return stop_ || has_work(); };
-    if (stalled_) {
-        wake_.wait_for(lock, kStallPollInterval, should_wake);
-    } else {
-        if (inbox_.empty() && work_.empty() && batch_.empty() && requests_.empty())
-            busy_since_us_ = 0;
-        wake_.wait(lock, should_wake);
-    }
+// Moves the inbox to work_. Returns false if the runner is stopping or cannot make progress.
+// `is_poll` gives a stalled application another attempt.
+bool ApplicationRunner::take_work(bool is_poll) {
+    const std::lock_guard lock(mutex_);
+    if (!stalled_ && inbox_.empty() && work_.empty() && batch_.empty() && requests_.empty())
+        busy_since_us_ = 0;
+    if (!is_poll && !has_work()) return false;
     can_proceed_ = uncollected_bytes_ < options_.max_uncollected_bytes;
     if (work_.empty()) {
         std::swap(work_, inbox_);
@@ -396,31 +385,28 @@ bool ApplicationRunner::try_start_scan(const Request& request) {
         scan_ = Scan{request.token, applied_index_, std::move(*job)};
         scan_running_ = true;
     }
-    scan_changed_.notify_all();
+    scan_worker_.wake();
     return true;
 }
 
-void ApplicationRunner::run_scans() {
-    ::pthread_setname_np(::pthread_self(), "scans");
+void ApplicationRunner::run_scan() {
     std::unique_lock lock(mutex_);
+    scan_changed_.wait(lock, [this] {
+        return stop_ || uncollected_bytes_ < options_.max_uncollected_bytes;
+    });
+    if (stop_ || !scan_.job) return;
+    Scan next = std::exchange(scan_, Scan());
+    lock.unlock();
     try {
-        for (;;) {
-            scan_changed_.wait(lock, [this] {
-                return stop_ || (scan_.job && uncollected_bytes_ < options_.max_uncollected_bytes);
-            });
-            if (stop_) return;
-            Scan next = std::exchange(scan_, Scan());
-            lock.unlock();
-            AppCompletions completions;
-            completions.replies.push_back({next.token, next.applied, next.job()});
-            add_completions(std::move(completions));
-            // Destroy the job and its view of the store before taking the lock.
-            next.job = nullptr;
-            lock.lock();
-            scan_running_ = false;
-            scan_changed_.notify_all();
-            wake_.notify_one();
-        }
+        AppCompletions completions;
+        completions.replies.push_back({next.token, next.applied, next.job()});
+        add_completions(std::move(completions));
+        // Destroy the job and its view of the store before taking the lock.
+        next.job = nullptr;
+        lock.lock();
+        scan_running_ = false;
+        scan_changed_.notify_all();
+        worker_.wake();
     } catch (const std::exception& e) {
         if (!stop_) on_failure_(e.what());
     }
@@ -540,7 +526,7 @@ void ApplicationRunner::add_completions(AppCompletions&& completions) {
     event_.signal();
 }
 
-// Subtracts `bytes` of finished work from the backlog and restarts the hang timer. wait_for_work()
+// Subtracts `bytes` of finished work from the backlog and restarts the hang timer. take_work()
 // stops the timer if no work remains.
 void ApplicationRunner::record_progress(uint64_t bytes) {
     backlog_bytes_ -= bytes;

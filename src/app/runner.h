@@ -21,6 +21,7 @@
 
 #include "app/application_thread.h"
 #include "base/event_fd.h"
+#include "base/worker.h"
 
 namespace assent {
 
@@ -109,14 +110,14 @@ class ApplicationRunner : public ApplicationThread {
     void enqueue(uint64_t bytes, Item item);
     void enqueue_request(Request request);
     void run();
-    void run_scans();
+    void run_scan();
     bool try_start_scan(const Request& request);
     Request take_next_scan();
     bool wait_for_scan();
     void launch_digest();
     void run_digest(Application::DigestJob job, Index index);
     void cancel_digest();
-    bool wait_for_work();
+    bool take_work(bool is_poll);
     bool has_work() const;
     void process_work();
     void move_requests_ahead();
@@ -145,7 +146,6 @@ class ApplicationRunner : public ApplicationThread {
     std::atomic<bool> scan_running_ = false;
 
     std::mutex mutex_;
-    std::condition_variable wake_;
     // Work that the application thread has not received yet. Guarded by mutex_.
     std::deque<Item> inbox_;
     // The size of the replies and results in completions_. Guarded by mutex_.
@@ -185,9 +185,11 @@ class ApplicationRunner : public ApplicationThread {
     bool last_replies_hit_limit_ = false;
     // False while the event loop has too many uncollected completions.
     bool can_proceed_ = true;
+    // True once the application has thrown an exception.
+    bool has_failed_ = false;
 
-    std::thread thread_;
-    std::thread scan_thread_;
+    Worker worker_{"application", [this] { run(); }};
+    Worker scan_worker_{"scans", [this] { run_scan(); }};
     std::atomic<bool> digest_cancelled_ = false;
     // Started and joined by the application thread.
     std::thread digest_thread_;

@@ -41,7 +41,9 @@ base_sources = \
 	src/base/sequence_map.h \
 	src/base/service_manager.cc src/base/service_manager.h \
 	src/base/spare_fds.cc src/base/spare_fds.h \
+	src/base/ticks.h \
 	src/base/users.cc src/base/users.h \
+	src/base/worker.cc src/base/worker.h \
 	src/base/scoped_signal_block.h
 src_base_libassent_base_a_SOURCES = $(version_sources)
 nodist_src_base_libassent_base_a_SOURCES = src/base/libassent_base_a.parts.cc

@@ -28,6 +28,9 @@ class Context {
     int64_t now_us() const { return clock_.raw_us; }
     // Returns the time that has passed since the monotonic time `since_us`.
     int64_t elapsed_us(int64_t since_us) const { return clock_.raw_us - since_us; }
+    // Returns the next multiple of `period_us`, which is at most one period away. Periodic timers
+    // use it, so that all groups of a process wake up together and share their packets.
+    int64_t next_tick_us(int64_t period_us) const { return (now_us() / period_us + 1) * period_us; }
     // Returns both clocks of the current step. Read leases need the time spent in suspend.
     Now clock() const { return clock_; }
     // Returns the wall clock in milliseconds since 1970, or 0 if the caller did not provide it.

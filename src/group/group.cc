@@ -5,6 +5,7 @@
 
 #include "base/failure.h"
 #include "base/log.h"
+#include "base/ticks.h"
 #include "group/history.h"
 #include "group/requests/operator_requests.h"
 #include "group/status/descriptions.h"
@@ -353,10 +354,10 @@ void Group::end_batch() {
 void Group::arm_timer() {
     if (next_requests_tick_us_ == kNever && requests_->has_pending())
         next_requests_tick_us_ = ports_.clock.raw_us() + Requests::kTickUs;
-    const int64_t next_us = std::min(
-        {deadline_us_, transport_.deadline_us(), next_requests_tick_us_, next_periodic_tick_us_,
-         peer_snapshots_.due_us(), cpu_wait_probe_.due_us(), persist_hold_.deadline_us(),
-         participant_.is_retiring() ? kNever : members_.deadline_us()});
+    const int64_t next_us =
+        std::min({deadline_us_, transport_.deadline_us(), next_requests_tick_us_,
+                  next_periodic_tick_us_, peer_snapshots_.due_us(), persist_hold_.deadline_us(),
+                  participant_.is_retiring() ? kNever : members_.deadline_us()});
     if (next_us != scheduled_wakeup_us_) ports_.clock.wake_at(scheduled_wakeup_us_ = next_us);
 }
 
@@ -385,10 +386,6 @@ void Group::on_timer() {
     const int64_t now_us = ports_.clock.raw_us();
     persist_hold_.on_timer(now_us);
     if (now_us >= transport_.deadline_us()) needs_flush_ = true;
-    if (now_us >= cpu_wait_probe_.due_us()) {
-        cpu_wait_probe_.sample(now_us, ports_.clock.loop_cpu_us());
-        if (const int64_t wait_us = cpu_wait_probe_.wait_us()) run(event::CpuWait{wait_us});
-    }
     if (now_us >= deadline_us_) run(event::Tick{});
     if (now_us >= next_requests_tick_us_) {
         next_requests_tick_us_ = kNever;
@@ -397,7 +394,7 @@ void Group::on_timer() {
     }
     if (now_us >= next_periodic_tick_us_) {
         if (next_periodic_tick_us_) timings_.record_timer_delay(next_periodic_tick_us_, now_us);
-        next_periodic_tick_us_ = now_us + Host::kTickUs;
+        next_periodic_tick_us_ = next_tick_us(now_us, Host::kTickUs);
         if (attached_) attached_->sample_slowness(is_own_application_bottleneck(now_us), now_us);
         host_->tick(now_us);
         if (is_master()) comparisons_.start_if_due(connections_, replica_->last().index, now_us);
@@ -824,8 +821,19 @@ pb::GroupReport Group::report(bool with_status) {
     if (is_master()) identify_bottleneck(application, now_us, group_report);
     bottleneck_log_.record(name(), NodeId(group_report.bottleneck()),
                            group_report.bottleneck_reason());
-    if (with_status) group_report.set_status(status_json(false));
+    if (with_status) add_status_if_changed(group_report, now_us);
     return group_report;
+}
+
+// The status has several kilobytes, so an idle group repeats it only rarely.
+void Group::add_status_if_changed(pb::GroupReport& report, int64_t now_us) {
+    constexpr int64_t kRepeatIntervalUs = 60'000'000;
+    StatusKeys summary = keys();
+    summary["last_backup_ms"] = uint64_t(status_.last_backup_ms);
+    if (summary == reported_summary_ && now_us < repeat_status_us_) return;
+    reported_summary_ = std::move(summary);
+    repeat_status_us_ = now_us + kRepeatIntervalUs;
+    report.set_status(status_json(false));
 }
 
 void Group::identify_bottleneck(const Latencies& application, int64_t now_us,

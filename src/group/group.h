@@ -155,6 +155,7 @@ class Group : private Core, private HostListener {
     }
     StatusKeys keys() const { return status_keys(status()); }
     // Returns this group's report for the other hosts. Should be called once per second.
+    // `with_status` adds the status, unless an earlier report has a recent and equivalent one.
     pb::GroupReport report(bool with_status);
     // Returns the secret for the arbiters, which survives a restore. It is empty before a
     // bootstrap.
@@ -240,6 +241,7 @@ class Group : private Core, private HostListener {
     void release_ledger_entries(int64_t now_us);
     void track_master_change(Epoch ballot);
     void track_catch_up();
+    void add_status_if_changed(pb::GroupReport& report, int64_t now_us);
     void identify_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
     void arm_timer();
     void report_snapshot_progress();
@@ -321,7 +323,9 @@ class Group : private Core, private HostListener {
     // The fields of the status that no other member provides.
     GroupStatus status_;
     Timings timings_;
-    CpuWaitProbe cpu_wait_probe_;
+    // The main facts of the status that report() last included, and when it is repeated anyway.
+    StatusKeys reported_summary_;
+    int64_t repeat_status_us_ = 0;
     BottleneckLog bottleneck_log_;
     CatchUpMeter catch_up_meter_;
     // The snapshot progress that was last reported to the core.

@@ -242,8 +242,6 @@ class Clock {
     virtual int64_t wall_ms() const { return 0; }
     // Returns the same clock in microseconds, which is used to timestamp writes.
     virtual int64_t wall_us() const { return wall_ms() * 1000; }
-    // Returns the CPU time that the event loop has used, or nothing if this clock is simulated.
-    virtual std::optional<int64_t> loop_cpu_us() const { return std::nullopt; }
     // Schedules a call to Group::on_timer() at `raw_us`, replacing the previous schedule. kNever
     // cancels the timer.
     virtual void wake_at(int64_t raw_us) = 0;

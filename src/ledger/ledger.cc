@@ -9,10 +9,10 @@
 #include <condition_variable>
 #include <cstdio>
 #include <mutex>
-#include <thread>
 #include <utility>
 
 #include "base/event_fd.h"
+#include "base/worker.h"
 #include "core/text.h"
 #include "ledger/state_file.h"
 #include "ledger/store.h"
@@ -41,7 +41,9 @@ class ThreadedLedger : public Ledger {
         };
         store_->set_space_waiter(
             [this](const std::string& reason) { return wait_for_space(reason); });
-        thread_ = std::thread([this] { run(); });
+        check_space();
+        worker_.poll_every(kCheckInterval);
+        worker_.wake();
     }
 
     ~ThreadedLedger() override {
@@ -49,8 +51,9 @@ class ThreadedLedger : public Ledger {
             const std::lock_guard guard(mutex_);
             stop_ = true;
         }
-        wake_.notify_one();
-        thread_.join();
+        stopping_.notify_one();
+        worker_.stop();
+        run_step();
     }
 
     void for_each(Index from, const std::function<void(const EntryPtr&)>& fn) override {
@@ -67,7 +70,7 @@ class ThreadedLedger : public Ledger {
                     {request.resets_ledger ? Index(1) : request.truncate_from, request.seq});
             queue_.push_back(std::move(request));
         }
-        wake_.notify_one();
+        worker_.wake();
     }
 
     int event_fd() const override { return event_.fd(); }
@@ -104,7 +107,7 @@ class ThreadedLedger : public Ledger {
             const std::lock_guard guard(mutex_);
             repair_ = std::move(repair);
         }
-        wake_.notify_one();
+        worker_.wake();
     }
 
     void release(Index applied) override { store_->release(applied); }
@@ -132,10 +135,14 @@ class ThreadedLedger : public Ledger {
     }
 
   private:
+    using Clock = Worker::Clock;
+
     // The number of recent sync durations from which the 99th percentile is computed.
     static constexpr size_t kMaxSyncSamples = 1024;
     // How often the writer thread checks the free space and that its files still exist.
     static constexpr std::chrono::milliseconds kCheckInterval{500};
+    // The ledger is sealed when it has been idle for this duration.
+    static constexpr std::chrono::milliseconds kSealDelay{500};
 
     // The entries at index `from` and above are hidden from readers until persist request `until`
     // is durable.
@@ -144,43 +151,38 @@ class ThreadedLedger : public Ledger {
         PersistSeq until;
     };
 
-    void run() {
-        check_space();
-        last_check_ = std::chrono::steady_clock::now();
-        // The batch is swapped with queue_, so that both vectors keep their capacity.
-        std::vector<Persist> batch;
+    // Processes the queued requests and any other work that is due, and schedules the next step.
+    void run_step() {
+        if (has_ended_) return;
+        const Clock::time_point now = Clock::now();
         std::unique_lock lock(mutex_);
-        for (;;) {
-            // The thread also wakes up when it is idle, to preallocate the next segment in small
-            // steps.
-            const bool is_idle = !wake_.wait_for(lock, kCheckInterval, [&] {
-                return stop_ || !queue_.empty() || repair_ || should_prepare_segment();
-            });
-            const std::optional<LedgerRepair> repair = std::exchange(repair_, std::nullopt);
-            batch.swap(queue_);
-            if (!batch.empty()) busy_since_us_ = queued_since_us_;
-            const bool stop = stop_;
-            lock.unlock();
-            Result<void> result = process_batch(batch, stop);
-            // Free the entries outside the lock.
-            batch.clear();
-            if (result && is_idle) result = store_->seal();
-            if (result && repair && !stop) result = store_->repair(*repair);
-            if (result) result = run_periodic_checks();
-            lock.lock();
-            stats_.syncs = store_->syncs();
-            stats_.bytes = store_->bytes();
-            stats_.kept_bytes = store_->kept_bytes();
-            stats_.free_bytes = free_bytes_;
-            stats_.exceeds_retention = store_->exceeds_retention();
-            stats_.is_low_on_space = is_low_on_space();
-            stats_.compaction_point = store_->outline().compaction_point.index;
-            if (!result && stopped_waiting_for_space_) return;
-            // After a failure, the thread exits and no further request completes.
-            if (!result) return fail(lock, result.error());
-            busy_since_us_ = 0;
-            if (stop) return;
-        }
+        const std::optional<LedgerRepair> repair = std::exchange(repair_, std::nullopt);
+        batch_.swap(queue_);
+        if (!batch_.empty()) busy_since_us_ = queued_since_us_;
+        const bool stop = stop_;
+        lock.unlock();
+        Result<void> result = process_batch(batch_, stop);
+        if (!batch_.empty()) seal_at_ = Clock::now() + kSealDelay;
+        // Free the entries outside the lock.
+        batch_.clear();
+        if (result && !stop && now >= seal_at_) result = store_->seal();
+        if (result && !stop && repair) result = store_->repair(*repair);
+        if (result) result = run_periodic_checks();
+        lock.lock();
+        stats_.syncs = store_->syncs();
+        stats_.bytes = store_->bytes();
+        stats_.kept_bytes = store_->kept_bytes();
+        stats_.free_bytes = free_bytes_;
+        stats_.exceeds_retention = store_->exceeds_retention();
+        stats_.is_low_on_space = is_low_on_space();
+        stats_.compaction_point = store_->outline().compaction_point.index;
+        has_ended_ = stop || !result;
+        if (!result && stopped_waiting_for_space_) return;
+        if (!result) return fail(lock, result.error());
+        busy_since_us_ = 0;
+        lock.unlock();
+        if (should_prepare_segment()) worker_.wake();
+        if (!store_->is_sealed()) worker_.wake(seal_at_ - Clock::now());
     }
 
     // Writes and syncs `batch`, deletes unneeded segments, and then either closes the store or
@@ -218,11 +220,11 @@ class ThreadedLedger : public Ledger {
     }
 
     // Updates the disk space status and verifies that the ledger has not been deleted. Runs at most
-    // once per kCheckInterval. Entries that are written to a deleted file would be acknowledged and
-    // then lost when the process exits.
+    // twice per kCheckInterval, so that jitter skips no poll. Entries that are written to a deleted
+    // file would be acknowledged and then lost when the process exits.
     Result<void> run_periodic_checks() {
-        const auto now = std::chrono::steady_clock::now();
-        if (now - last_check_ < kCheckInterval) return {};
+        const Clock::time_point now = Clock::now();
+        if (now - last_check_ < kCheckInterval / 2) return {};
         last_check_ = now;
         if (env_.is_missing(dir_ + "/" + StateFile::kNames[0]))
             return Error{"its files were deleted or moved while assentd was running"};
@@ -275,7 +277,8 @@ class ThreadedLedger : public Ledger {
     bool wait_for_space(const std::string& reason) {
         publish_space({DiskSpace::exhausted, reason});
         std::unique_lock lock(mutex_);
-        stopped_waiting_for_space_ = wake_.wait_for(lock, kCheckInterval, [this] { return stop_; });
+        stopped_waiting_for_space_ =
+            stopping_.wait_for(lock, kCheckInterval, [this] { return stop_; });
         return !stopped_waiting_for_space_;
     }
 
@@ -313,7 +316,12 @@ class ThreadedLedger : public Ledger {
     std::atomic<uint64_t> completed_seq_ = 0;
 
     // The following fields belong to the writer thread.
-    std::chrono::steady_clock::time_point last_check_;
+    Clock::time_point last_check_ = Clock::now();
+    Clock::time_point seal_at_ = last_check_ + kSealDelay;
+    // The batch is swapped with queue_, so that both vectors keep their capacity.
+    std::vector<Persist> batch_;
+    // True once the store has failed or is closed. No further request completes.
+    bool has_ended_ = false;
     // Whether the most recently published status reported a shortage.
     bool shortage_reported_ = false;
     bool is_near_reserve_ = false;
@@ -327,7 +335,7 @@ class ThreadedLedger : public Ledger {
 
     // Guards the following fields. It is never held during I/O.
     mutable std::mutex mutex_;
-    std::condition_variable wake_;
+    std::condition_variable stopping_;
     std::vector<Persist> queue_;
     std::optional<LedgerRepair> repair_;
     // The time at which the oldest request in queue_ was submitted.
@@ -341,7 +349,8 @@ class ThreadedLedger : public Ledger {
     LedgerStats stats_;
     std::vector<uint64_t> sync_times_;
     std::function<void(const std::string&)> failure_handler_;
-    std::thread thread_;
+
+    Worker worker_{"ledger", [this] { run_step(); }};
 };
 
 }  // namespace

@@ -22,7 +22,7 @@ struct LedgerRepair;
 struct LedgerOptions {
     // The ledger's directory, normally /var/lib/assent/GROUP. It must exist.
     std::string dir;
-    // The size of each segment file. Segments are preallocated by writing zeros.
+    // The full size of a segment file. The first segments of a ledger are smaller.
     uint64_t segment_bytes = 64ull << 20;
     // How many bytes of entries to retain for lagging peers after this node no longer needs them.
     uint64_t retain_bytes = 0;

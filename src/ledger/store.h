@@ -43,9 +43,7 @@ class Store {
     Result<void> compact(bool is_low_on_space = false, uint64_t affordable_bytes = 0);
     // Returns whether the store keeps more old segments than LedgerOptions::retain_bytes requires,
     // as of the last compact().
-    bool exceeds_retention() const {
-        return current_.number > state_.first_segment + retained_segments_;
-    }
+    bool exceeds_retention() const;
     // Returns whether the current segment is full enough to start preallocating the next one.
     bool needs_next_segment() const;
     // Returns whether preallocation should proceed even while the ledger is busy. A lack of space
@@ -59,7 +57,8 @@ class Store {
     const std::string& shortage_reason() const { return shortage_reason_; }
     // Returns whether less than a quarter of the current segment is still free.
     bool is_segment_nearly_full() const {
-        return segment_ended_ || end_offset() + options_.segment_bytes / 4 > current_.capacity;
+        const uint64_t quarter = std::min(current_.capacity, options_.segment_bytes) / 4;
+        return segment_ended_ || end_offset() + quarter > current_.capacity;
     }
     // Called when a write cannot continue for lack of space. Returns true to retry, or false to
     // fail the write. If no waiter is set, every shortage is a failure.
@@ -155,7 +154,8 @@ class Store {
     // Managing segment files (store_segments.cc).
     Result<void> abandon_next_segment(Error error);
     Result<void> create_next_segment(bool run_to_completion);
-    Result<void> install_segment(const std::string& from, std::unique_ptr<File> file);
+    Result<void> install_segment(const std::string& from, std::unique_ptr<File> file,
+                                 uint64_t capacity);
     std::vector<Segment> drop_segments();
     Result<void> recycle_segments(const std::vector<Segment>& dropped,
                                   size_t max_spares = kMaxSpares);

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <bit>
 
 #include "ledger/store.h"
 
@@ -9,8 +10,26 @@ namespace assent::ledger {
 namespace {
 
 constexpr uint64_t kZeroStepBytes = 1 << 20;
+constexpr uint64_t kMaxFirstSegmentBytes = 4 << 20;
+
+// The segments of a new ledger double until they reach `full_bytes`, so that a group with little
+// data occupies little space. Returns the number of segments below that size.
+uint64_t count_small_segments(uint64_t full_bytes) {
+    return std::bit_width((full_bytes - 1) / kMaxFirstSegmentBytes);
+}
+
+uint64_t compute_capacity(uint64_t number, uint64_t full_bytes) {
+    const uint64_t first_full = count_small_segments(full_bytes) + 1;
+    return page_start(full_bytes >> (first_full - std::min(number, first_full)));
+}
 
 }  // namespace
+
+// The small segments count as one, because together they are smaller than a full segment.
+bool Store::exceeds_retention() const {
+    const uint64_t last_small = count_small_segments(options_.segment_bytes);
+    return current_.number > std::max(state_.first_segment, last_small) + retained_segments_;
+}
 
 bool Store::needs_next_segment() const {
     if (error_ || current_.number == 0 || current_.number != state_.last_segment) return false;
@@ -55,19 +74,19 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
         spares_.pop_back();
         auto file = env_.open(path(name), Env::Access::write);
         if (!file) return fail(Error{file.error()});
-        return install_segment(path(name), std::move(*file));
+        return install_segment(path(name), std::move(*file), options_.segment_bytes);
     }
+    const uint64_t capacity = compute_capacity(state_.last_segment + 1, options_.segment_bytes);
     if (!new_file_) {
         const FileSystemSpace space = env_.space(options_.dir);
         // The deletions that free the volume need segments too. Other writes remain refused, because
         // less than the reserve is then free.
         const uint64_t kept_free = is_segment_nearly_full() ? space.reserve() / 2 : space.reserve();
-        if (space_waiter_ && space.free < kept_free + options_.segment_bytes) {
+        if (space_waiter_ && space.free < kept_free + capacity) {
             return abandon_next_segment(
                 {fmt::format("the file system of {} has {} MiB left, but the next ledger "
                              "segment needs {} MiB",
-                             options_.dir, space.free >> 20,
-                             (kept_free + options_.segment_bytes) >> 20),
+                             options_.dir, space.free >> 20, (kept_free + capacity) >> 20),
                  true});
         }
         auto file = env_.open(path("new"), Env::Access::create);
@@ -79,25 +98,26 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
     do {
         // Write real zeros instead of calling fallocate(), because the first sync of a block that
         // is only allocated requires a journal write.
-        const uint64_t step = std::min(kZeroStepBytes, options_.segment_bytes - zeroed_bytes_);
+        const uint64_t step = std::min(kZeroStepBytes, capacity - zeroed_bytes_);
         if (Result<void> result = new_file_->write_zeros(zeroed_bytes_, step); !result)
             return abandon_next_segment(result.failure());
         zeroed_bytes_ += step;
-        if (run_to_completion && zeroed_bytes_ < options_.segment_bytes) continue;
+        if (run_to_completion && zeroed_bytes_ < capacity) continue;
         ++sync_count_;
         if (Result<void> result = new_file_->sync(); !result)
             return abandon_next_segment(result.failure());
-        if (zeroed_bytes_ == options_.segment_bytes)
-            return install_segment(path("new"), std::move(new_file_));
+        if (zeroed_bytes_ == capacity)
+            return install_segment(path("new"), std::move(new_file_), capacity);
     } while (run_to_completion);
     return {};
 }
 
-// Turns the full-size file `from` into the next segment. The segment becomes part of the ledger
+// Turns the preallocated file `from` into the next segment. The segment becomes part of the ledger
 // only when the state block lists it, and by then its header and its name are durable.
-Result<void> Store::install_segment(const std::string& from, std::unique_ptr<File> file) {
+Result<void> Store::install_segment(const std::string& from, std::unique_ptr<File> file,
+                                    uint64_t capacity) {
     const auto number = uint32_t(state_.last_segment + 1);
-    const SegmentBlock block{state_.state.ledger, number, options_.segment_bytes, state_.salt};
+    const SegmentBlock block{state_.state.ledger, number, capacity, state_.salt};
     const std::string to = path(segment_name(number));
     ++sync_count_;
     if (Result<void> result = file->write_at(0, encode_header_page(state_, number, block.capacity));

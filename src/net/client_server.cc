@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/ticks.h"
 #include "net/client_session.h"
 #include "net/tcp.h"
 #include "status/causes.h"
@@ -95,7 +96,7 @@ ClientServer::ClientServer(Loop& loop, ClientServerOptions options, Handlers han
                                        [this](Fd socket, const Address&) {
                                            enqueue_connection(std::move(socket), std::nullopt);
                                        });
-    tick_timer_ = loop_.timer_once(kTickIntervalUs, [this] { tick(); });
+    tick_timer_ = loop_.timer_once(until_next_tick_us(kTickIntervalUs), [this] { tick(); });
 }
 
 ClientServer::~ClientServer() {
@@ -458,7 +459,7 @@ void ClientServer::tick() {
         item.second.stream->close();
         return true;
     });
-    tick_timer_ = loop_.timer_once(kTickIntervalUs, [this] { tick(); });
+    tick_timer_ = loop_.timer_once(until_next_tick_us(kTickIntervalUs), [this] { tick(); });
 }
 
 }  // namespace assent::net

@@ -16,6 +16,7 @@
 #include "base/listening_socket.h"
 #include "base/log.h"
 #include "base/spare_fds.h"
+#include "base/ticks.h"
 #include "base/users.h"
 
 namespace assent::net {
@@ -105,7 +106,8 @@ Listener::Listener(Loop& loop, const std::string& path, const std::string& group
     : loop_(loop), on_accept_(std::move(on_accept)), path_(path), group_(find_group(path, group)) {
     fd_ = create_unix_socket();
     register_with_loop();
-    check_timer_ = loop_.timer_once(kSocketCheckIntervalUs, [this] { check_socket_file(); });
+    check_timer_ = loop_.timer_once(until_next_tick_us(kSocketCheckIntervalUs),
+                                    [this] { check_socket_file(); });
 }
 
 Fd Listener::create_unix_socket() {
@@ -143,7 +145,8 @@ bool Listener::is_socket_file_intact() const {
 // Recreates the socket file if it was removed. Otherwise, local clients would be unable to connect
 // until the daemon restarts.
 void Listener::check_socket_file() {
-    check_timer_ = loop_.timer_once(kSocketCheckIntervalUs, [this] { check_socket_file(); });
+    check_timer_ = loop_.timer_once(until_next_tick_us(kSocketCheckIntervalUs),
+                                    [this] { check_socket_file(); });
     if (is_socket_file_intact()) return;
     try {
         Fd new_socket = create_unix_socket();

@@ -5,6 +5,7 @@ net_sources = \
 	src/net/arbiter_client.cc src/net/arbiter_client.h \
 	src/net/client_server.cc src/net/client_server.h \
 	src/net/client_session.h src/net/client_traffic.cc \
+	src/net/deltas.h \
 	src/net/handshake.cc src/net/handshake.h \
 	src/net/keys.cc src/net/keys.h \
 	src/net/peer_connections.cc src/net/peer_connections.h src/net/peer_connections_impl.h \

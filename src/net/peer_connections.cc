@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/spare_fds.h"
+#include "base/ticks.h"
 #include "net/peer_connections_impl.h"
 #include "net/tcp.h"
 
@@ -234,12 +235,20 @@ bool PeerConnections::forward_urgent(NodeId to, std::string payload) {
     });
 }
 
-void PeerConnections::send(const std::vector<NodeId>& to, std::string message) {
+void PeerConnections::send(const std::vector<NodeId>& to, std::string message,
+                           const std::string& topic) {
     const auto shared = std::make_shared<const std::string>(std::move(message));
-    const auto push = [shared](Stream& stream) {
-        return stream.push(Lane::replication, frame_header(FrameKind::message), shared);
-    };
-    for (const NodeId node : to) push_or_hold(node, shared->size(), push);
+    for (const NodeId node : to) {
+        push_or_hold(node, shared->size(), [this, node, shared, topic](Stream& stream) {
+            DeltaEncoder& deltas = peers_.at(node)->deltas;
+            if (!deltas.can_encode(topic, *shared))
+                return stream.push(Lane::replication, frame_header(FrameKind::message), shared);
+            return deltas.encode(topic, *shared, [&stream](std::string delta) {
+                const std::string head = frame_header(FrameKind::delta) + checksum_of(delta);
+                return stream.push(Lane::replication, head, std::move(delta));
+            });
+        });
+    }
 }
 
 void PeerConnections::flush() {
@@ -317,6 +326,7 @@ void PeerConnections::connect(Peer& peer) {
     peer.stream->on_broken([this, &peer] {
         schedule_reconnect(peer, "the peer sent a frame that exceeds the size limit");
     });
+    peer.deltas = {};
     peer.handshake.emplace(keys_, peer.node);
     peer.connect_start_us = peer.last_progress_us = peer.ping_queued_us = raw_now_us();
     peer.written_bytes = 0;
@@ -445,8 +455,7 @@ void PeerConnections::send_ping(Peer& peer, int64_t now) {
     peer.is_ping_pending = true;
     peer.ping_end_offset = peer.stream->out().pushed();
     peer.ping_sent_us = 0;
-    const auto stream = peer.stream;
-    stream->flush();
+    ping_flush_.schedule();
 }
 
 void PeerConnections::handle_handshake_timeout(Peer& peer) {
@@ -493,7 +502,8 @@ void PeerConnections::check_liveness(Peer& peer, int64_t now) {
                                               format_milliseconds(options_.stall_timeout_us)));
     }
     if (!peer.is_ping_pending) {
-        if (now - peer.ping_queued_us >= options_.ping_interval_us) send_ping(peer, now);
+        // The margin selects every second tick despite their jitter.
+        if (now - peer.ping_queued_us >= options_.ping_interval_us / 4 * 3) send_ping(peer, now);
         return;
     }
     // Start the PONG timeout only when the PING has been written, because it may be queued behind a
@@ -534,7 +544,7 @@ void PeerConnections::tick() {
         return true;
     });
     if (now - last_listen_attempt_us_ >= kListenRetryUs) open_listeners();
-    tick_timer_ = loop_.timer_once(period, [this] { tick(); });
+    tick_timer_ = loop_.timer_once(until_next_tick_us(period), [this] { tick(); });
 }
 
 }  // namespace assent::net

@@ -37,6 +37,8 @@ enum class FrameKind : uint8_t {
     forward = 5,
     // The payload is Handshake::proof(), or empty if the acceptor rejects the initiator's proof.
     proof = 6,
+    // A CRC32C and a message in the encoding of deltas.h. The receiver delivers it as `message`.
+    delta = 7,
 };
 
 // The addresses of one node, in order of preference.
@@ -54,7 +56,7 @@ struct PeerConnectionOptions {
     NodeId node;
     // The local addresses. Tests use port 0, which lets the kernel choose.
     NodeAddresses listen;
-    int64_t ping_interval_us = 250'000;
+    int64_t ping_interval_us = 200'000;
     // A connection fails if a PING gets no PONG within this duration.
     int64_t pong_timeout_us = 1'000'000;
     // The time limit for the handshake, on both sides.
@@ -125,7 +127,9 @@ class PeerConnections {
     // frames.
     bool forward_urgent(NodeId to, std::string payload);
     // Queues one message for each of the given peers.
-    void send(const std::vector<NodeId>& to, std::string message);
+    // Short messages with the same nonempty `topic` are sent as deltas. Such messages must not
+    // contain secrets, because the size of a delta reveals how similar they are.
+    void send(const std::vector<NodeId>& to, std::string message, const std::string& topic = {});
     // Writes the queued frames of all connections.
     void flush();
     // Returns the peers to which this node can send, in sorted order.
@@ -194,6 +198,8 @@ class PeerConnections {
     int64_t last_tick_us_ = 0;
     // The refusals that have been logged, each as the source followed by the reason.
     std::set<std::string> logged_refusals_;
+    // Sends the PINGs of a tick in one packet with the heartbeats of the same tick.
+    DeferredCall ping_flush_{loop_, [this] { flush(); }};
     DeferredCall change_report_{loop_, [this] { report_change(); }};
     // The sockets of failed connections, which are closed after `on_changed_` has been called.
     std::vector<Fd> sockets_to_close_;

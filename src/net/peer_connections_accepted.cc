@@ -84,8 +84,6 @@ void PeerConnections::handle_incoming_frame(IncomingConnection& connection,
     const auto [kind, payload] = split_frame(frame);
     if (!connection.node) return handle_initiator_handshake(connection, kind, payload);
     connection.last_input_us = raw_now_us();
-    if (const auto peer = peers_.find(connection.node); peer != peers_.end())
-        peer->second->traffic.received_bytes += payload.size();
     const auto stream = connection.stream;
     // Report the connection when its first frame arrives, not right after authentication. Before
     // that, the peer might not be ready to send, so its response to a request would be lost.
@@ -93,19 +91,27 @@ void PeerConnections::handle_incoming_frame(IncomingConnection& connection,
         on_incoming_(connection.node);
         if (stream->is_closed()) return;
     }
+    const auto deliver = [&](FrameKind delivered_kind, std::string_view bytes) {
+        if (const auto peer = peers_.find(connection.node); peer != peers_.end())
+            peer->second->traffic.received_bytes += bytes.size();
+        on_frame_(connection.node, delivered_kind, bytes);
+    };
     switch (kind) {
         case FrameKind::ping:
             stream->push(frame_header(FrameKind::pong), "");
             return stream->flush();
-        case FrameKind::message: return on_frame_(connection.node, kind, payload);
-        case FrameKind::forward: {
-            const std::string_view forwarded =
-                payload.substr(std::min(kChecksumBytes, payload.size()));
-            if (payload.starts_with(checksum_of(forwarded)))
-                return on_frame_(connection.node, kind, forwarded);
-            return close_incoming(connection,
-                                  "received a frame with an invalid checksum; check for a faulty "
-                                  "switch or network card");
+        case FrameKind::message: return deliver(kind, payload);
+        case FrameKind::forward:
+        case FrameKind::delta: {
+            const std::string_view body = payload.substr(std::min(kChecksumBytes, payload.size()));
+            if (!payload.starts_with(checksum_of(body)))
+                return close_incoming(connection,
+                                      "received a frame with an invalid checksum; check for a "
+                                      "faulty switch or network card");
+            if (kind == FrameKind::forward) return deliver(kind, body);
+            if (const std::optional<std::string> message = connection.deltas.decode(body))
+                return deliver(FrameKind::message, *message);
+            return close_incoming(connection, "received a malformed delta");
         }
         default: close_incoming(connection, "received a frame of an unknown kind");
     }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/crc32c.h"
+#include "net/deltas.h"
 #include "net/frames.h"
 #include "net/handshake.h"
 #include "net/peer_connections.h"
@@ -20,7 +21,7 @@ constexpr size_t kMaxHandshakeFrameBytes = 1'024;
 inline std::string frame_header(FrameKind kind) { return std::string(1, char(kind)); }
 
 // Forwarded frames carry their own checksum, because the TCP checksum misses some corruption and
-// every node would store a corrupted write.
+// every node would store a corrupted write. So do deltas, because an error would persist.
 constexpr size_t kChecksumBytes = 4;
 inline std::string checksum_of(std::string_view payload) { return encode_u32(crc32c(payload)); }
 
@@ -85,6 +86,7 @@ struct PeerConnections::Peer {
     Failback failback;
     std::optional<Handshake> handshake;
     std::shared_ptr<Stream> stream;
+    DeltaEncoder deltas;
     bool is_up = false;
     // The number of failures since the connection was last up.
     size_t failures = 0;
@@ -116,6 +118,7 @@ struct PeerConnections::IncomingConnection {
     Address from;
     std::shared_ptr<Stream> stream;
     Handshake handshake;
+    DeltaDecoder deltas;
     // The peer's node ID, or 0 until the peer has authenticated.
     NodeId node;
     bool tls = false;

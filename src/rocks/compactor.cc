@@ -1,7 +1,6 @@
 #include "rocks/compactor.h"
 
 #include <fmt/format.h>
-#include <pthread.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/experimental.h>
 #include <rocksdb/sst_partitioner.h>
@@ -108,27 +107,27 @@ void Compactor::configure(rocksdb::Options& options) {
 
 Compactor::Compactor(rocksdb::DB& db, std::vector<Family*> families, CompactorOptions options)
     : db_(db), families_(std::move(families)), options_(std::move(options)),
-      last_sweep_end_(Clock::now() - kCheckInterval), thread_([this] { run(); }) {}
+      last_sweep_end_(Clock::now() - kCheckInterval) {
+    worker_.poll_every(kCheckInterval);
+    wake();
+}
 
 Compactor::~Compactor() {
     stop();
-    thread_.join();
+    worker_.stop();
 }
 
 void Compactor::stop() {
     {
         const std::lock_guard lock(mutex_);
         if (std::exchange(is_stopping_, true)) return;
+        for (std::promise<Status>& request : std::exchange(requests_, {}))
+            request.set_value(Status::ShutdownInProgress());
     }
-    changed_.notify_all();
     rocksdb::CancelAllBackgroundWork(&db_);
 }
 
-void Compactor::wake() {
-    const std::lock_guard lock(mutex_);
-    is_woken_ = true;
-    changed_.notify_all();
-}
+void Compactor::wake() { worker_.wake(); }
 
 void Compactor::suggest_compaction(const rocksdb::Slice& from, const rocksdb::Slice& to) {
     if (is_leveled_)
@@ -163,22 +162,14 @@ bool Compactor::is_overloaded() const {
 }
 
 void Compactor::run() {
-    // assent-etcd's AbortGuard recognizes RocksDB's threads by this prefix.
-    ::pthread_setname_np(::pthread_self(), "rocksdb:sweep");
     std::unique_lock lock(mutex_);
-    for (;;) {
-        changed_.wait_for(lock, kCheckInterval, [this] { return is_woken_ || is_stopping_; });
-        if (is_stopping_) break;
-        is_woken_ = false;
-        std::vector<std::promise<Status>> requests = std::exchange(requests_, {});
-        lock.unlock();
-        is_working_ = true;
-        const Status status = run_due_work(!requests.empty());
-        is_working_ = false;
-        for (std::promise<Status>& request : requests) request.set_value(status);
-        lock.lock();
-    }
-    for (std::promise<Status>& request : requests_) request.set_value(Status::ShutdownInProgress());
+    if (is_stopping_) return;
+    std::vector<std::promise<Status>> requests = std::exchange(requests_, {});
+    lock.unlock();
+    is_working_ = true;
+    const Status status = run_due_work(!requests.empty());
+    is_working_ = false;
+    for (std::promise<Status>& request : requests) request.set_value(status);
 }
 
 Status Compactor::run_due_work(bool is_forced) {
@@ -205,6 +196,8 @@ Status Compactor::run_due_work(bool is_forced) {
     }
     last_sweep_end_ = Clock::now();
     last_sweep_duration_ = last_sweep_end_ - start;
+    // The next periodic check comes before the minimum pause has ended.
+    worker_.wake(kCheckInterval);
     if (!std::exchange(has_lacked_space_, result.IsNoSpace()) && result.IsNoSpace()) {
         ASSENT_WARNING("cannot free the garbage in {}: {}. Free that much space on its file system",
                        db_.GetName(), result.ToString());

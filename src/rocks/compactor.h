@@ -10,14 +10,13 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <functional>
 #include <future>
 #include <mutex>
-#include <thread>
 #include <vector>
 
 #include "base/file_system_space.h"
+#include "base/worker.h"
 #include "rocks/layout.h"
 
 namespace assent::rocks {
@@ -41,14 +40,14 @@ class Compactor {
     // Sets the options with which the database must be opened.
     static void configure(rocksdb::Options& options);
 
-    // Starts a thread. The database and the handles must outlive this object.
+    // Starts a worker. The database and the handles must outlive this object.
     Compactor(rocksdb::DB& db, std::vector<rocksdb::ColumnFamilyHandle*> families,
               CompactorOptions options);
     ~Compactor();
 
     // Cancels all background work of the database, which can then no longer be flushed.
     void stop();
-    // Makes the thread check the files now. Call it after a flush.
+    // Makes the worker check the files now. Call it after a flush.
     void wake();
     // Reports that many keys of the first family were deleted between `from` and `to`, which slows
     // down scans until they have been compacted.
@@ -82,19 +81,18 @@ class Compactor {
     std::atomic<bool> is_working_ = false;
     std::atomic<bool> is_space_short_ = false;
     std::atomic<bool> has_suggestion_ = false;
-    // These four members belong to the thread.
+    // These four members belong to the worker.
     Clock::time_point last_step_end_;
     Clock::time_point last_sweep_end_;
     Clock::duration last_sweep_duration_{};
     bool has_lacked_space_ = false;
 
-    // Guards the following three members.
+    // Guards the following two members.
     std::mutex mutex_;
     bool is_stopping_ = false;
-    bool is_woken_ = true;
     std::vector<std::promise<rocksdb::Status>> requests_;
-    std::condition_variable changed_;
-    std::thread thread_;
+    // assent-etcd's AbortGuard recognizes RocksDB's threads by the prefix of this name.
+    Worker worker_{"rocksdb:sweep", [this] { run(); }};
 };
 
 }  // namespace assent::rocks

@@ -132,6 +132,25 @@ std::string encode_message(const std::string& group, const Header& header, const
     return out;
 }
 
+std::string find_periodic_topic(std::string_view bytes) {
+    std::string_view group;
+    for (Scanner scanner(bytes.substr(kPrefixBytes)); scanner.next();) {
+        switch (scanner.field()) {
+            case pb::Envelope::kGroupFieldNumber: group = scanner.value(); break;
+            case pb::Envelope::kHeaderFieldNumber: break;
+            case pb::Envelope::kAckFieldNumber:
+                for (Scanner ack(scanner.value()); ack.next();)
+                    if (ack.field() == pb::Ack::kRejectedFieldNumber) return {};
+                [[fallthrough]];
+            case pb::Envelope::kHeartbeatFieldNumber:
+            case pb::Envelope::kHeartbeatAnswerFieldNumber:
+                return std::string(group) + char(scanner.field());
+            default: return {};
+        }
+    }
+    return {};
+}
+
 Result<Envelope> decode_message(std::string_view bytes) {
     if (bytes.size() < kPrefixBytes || bytes.substr(0, kMagic.size()) != kMagic)
         return malformed_message("missing magic number (not an assent message)");

@@ -22,4 +22,9 @@ std::string encode_message(const std::string& group, const Header& header, const
 // protocol version, or contains a list that is too long.
 Result<Envelope> decode_message(std::string_view bytes);
 
+// Takes a result of encode_message(). If idle groups repeat that kind of message, returns a string
+// that identifies the group and the kind. Returns an empty string for all other messages, which
+// include every message with data from a client or an application.
+std::string find_periodic_topic(std::string_view bytes);
+
 }  // namespace assent::wire

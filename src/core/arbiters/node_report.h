@@ -26,7 +26,7 @@ struct GroupReadiness {
 using NodeReport = std::vector<GroupReadiness>;
 
 // A node checks this often whether its report has changed.
-constexpr int64_t kNodeReportCheckUs = 250'000;
+constexpr int64_t kNodeReportCheckUs = 200'000;
 // A node repeats an unchanged report at the first check after this time.
 constexpr int64_t kNodeReportIntervalUs = 900'000;
 // An arbiter considers a node lost when its last report is this old.

@@ -141,7 +141,7 @@ void Handover::handle_tick() {
                      suitability_.is_silent(attempt_->successor)))
         abandon_successor();
     if (attempt_ || now_us < next_check_us_) return;
-    next_check_us_ = now_us + options_.heartbeat_us;
+    next_check_us_ = context_.next_tick_us(options_.heartbeat_us);
     maybe_hand_over_for_cpu_starvation();
     if (!attempt_) maybe_hand_over_for_packet_loss();
     if (!attempt_) maybe_hand_over_for_local_problem();

@@ -82,7 +82,7 @@ bool Reconfiguration::is_self_removed() const {
 
 void Reconfiguration::maybe_propose_config() {
     if (context_.now_us() < next_check_us_) return;
-    next_check_us_ = context_.now_us() + options_.heartbeat_us;
+    next_check_us_ = context_.next_tick_us(options_.heartbeat_us);
     blocked_changes_.clear();
     std::erase_if(absent_since_us_, [this](const auto& node_and_time) {
         return view_.contains(node_and_time.first);

@@ -68,7 +68,7 @@ void Heartbeats::send() {
     ++last_id_;
     sent_heartbeats_.push_back({last_id_, context_.clock(), outcomes_.unstored_bytes()});
     if (sent_heartbeats_.size() > kMaxRememberedHeartbeats) sent_heartbeats_.pop_front();
-    next_heartbeat_us_ = context_.now_us() + options_.heartbeat_us;
+    next_heartbeat_us_ = context_.next_tick_us(options_.heartbeat_us);
     announce_confirm_at_us_ = kNever;
 
     Heartbeat heartbeat;

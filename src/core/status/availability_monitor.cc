@@ -147,7 +147,7 @@ void AvailabilityMonitor::refresh() {
     if (!key_changed && context_.now_us() < cache_deadline_us()) return;
     cache_key_ = key;
     stale_.mark_availability_evaluated();
-    cache_expires_us_ = context_.now_us() + options_.heartbeat_us;
+    cache_expires_us_ = context_.next_tick_us(options_.heartbeat_us);
     application_.expire_rejection_streak();
     if (!is_master) {
         update_cache();

@@ -120,7 +120,7 @@ void StatusSender::send(bool wants_responses) {
     const int64_t now_us = context_.now_us();
     stale_.mark_status_sent();
     rate_limit_until_us_ = now_us + kMinSpacingUs;
-    next_refresh_us_ = now_us + kRefreshIntervalUs;
+    next_refresh_us_ = context_.next_tick_us(kRefreshIntervalUs);
     next_round_us_ =
         now_us + kStatusRoundIntervalUs + context_.draw_delay_us(kStatusRoundIntervalUs / 4);
 }

@@ -4,23 +4,19 @@
 
 namespace assent {
 
-void CpuWaitProbe::sample(int64_t now_us, std::optional<int64_t> cpu_us) {
+void CpuWaitProbe::sample(int64_t now_us, int64_t cpu_us) {
     constexpr int64_t kMinIntervalUs = 100'000;
     constexpr uint32_t kJitterUs = 200'000;
-    if (!cpu_us) {
-        due_us_ = kNever;
-        return;
-    }
     if (due_us_) {
         // Discount the share of the time during which the loop was running. A delay that is caused
         // by the loop's own work would be the same on any other node.
-        const double busy_share = double(*cpu_us - last_cpu_us_) / double(now_us - last_sample_us_);
+        const double busy_share = double(cpu_us - last_cpu_us_) / double(now_us - last_sample_us_);
         samples_.push_back(
             std::max<int64_t>(int64_t(double(now_us - due_us_) * (1 - busy_share)), 1));
         if (samples_.size() > kSampleCount) samples_.pop_front();
     }
     last_sample_us_ = now_us;
-    last_cpu_us_ = *cpu_us;
+    last_cpu_us_ = cpu_us;
     due_us_ = now_us + kMinIntervalUs + int64_t(random_() % kJitterUs);
 }
 

@@ -43,8 +43,7 @@ class CpuWaitProbe {
   public:
     int64_t due_us() const { return due_us_; }
     // Takes a sample and schedules the next one. `cpu_us` is the CPU time that the loop has used.
-    // If it is empty, the probe is disabled.
-    void sample(int64_t now_us, std::optional<int64_t> cpu_us);
+    void sample(int64_t now_us, int64_t cpu_us);
     // Returns the median wait of the last few seconds, or 0 if there are too few samples.
     int64_t wait_us() const;
 

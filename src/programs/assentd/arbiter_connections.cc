@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/hex.h"
 #include "base/log.h"
+#include "base/ticks.h"
 #include "net/token_key.h"
 
 namespace assent {
@@ -148,7 +149,8 @@ void ArbiterConnections::announce_to_groups(const std::string& address) {
 void ArbiterConnections::send_reports_periodically() {
     send_due_reports();
     announce_loss_if_changed();
-    report_timer_ = loop_.timer_once(kNodeReportCheckUs, [this] { send_reports_periodically(); });
+    report_timer_ = loop_.timer_once(until_next_tick_us(kNodeReportCheckUs),
+                                     [this] { send_reports_periodically(); });
 }
 
 void ArbiterConnections::send_due_reports() {

@@ -6,6 +6,7 @@
 #include <csignal>
 
 #include "base/log.h"
+#include "base/ticks.h"
 #include "base/version.h"
 #include "ledger/directory.h"
 #include "net/address.h"
@@ -110,6 +111,7 @@ void Daemon::run() {
     });
     corosync_->start();
     send_heartbeat();
+    sample_cpu_wait();
     loop_.run();
     guard_.pause();
     if (failure_) throw Failure(*failure_);
@@ -117,7 +119,20 @@ void Daemon::run() {
 
 void Daemon::send_heartbeat() {
     guard_.send_heartbeat();
-    loop_.timer_once(Guard::kHeartbeatIntervalUs, [this] { send_heartbeat(); });
+    loop_.timer_once(until_next_tick_us(Guard::kHeartbeatIntervalUs), [this] { send_heartbeat(); });
+}
+
+// The groups learn of a significant wait at once, and otherwise from run_periodic_tasks().
+void Daemon::sample_cpu_wait() {
+    constexpr int64_t kSignificantWaitUs = 1'000;
+    cpu_wait_probe_.sample(raw_now_us(), thread_cpu_time_us());
+    if (cpu_wait_probe_.wait_us() >= kSignificantWaitUs) announce_cpu_wait();
+    loop_.timer_once(cpu_wait_probe_.due_us() - raw_now_us(), [this] { sample_cpu_wait(); });
+}
+
+void Daemon::announce_cpu_wait() {
+    if (const int64_t wait_us = cpu_wait_probe_.wait_us())
+        for (auto& [name, group] : groups_) (*group)->on_event(event::CpuWait{wait_us});
 }
 
 // ---- The nodelist, the settings and the groups
@@ -447,7 +462,7 @@ pb::HostState Daemon::describe_host_state() {
 }
 
 void Daemon::report_groups() {
-    // Only every fifth report includes the full status.
+    // Only every fifth report can include the full status.
     constexpr uint64_t kReportsPerStatus = 5;
     const bool with_status = report_count_++ % kReportsPerStatus == 0;
     std::vector<pb::GroupReport> reports;
@@ -461,6 +476,7 @@ void Daemon::report_groups() {
 }
 
 void Daemon::run_periodic_tasks() {
+    announce_cpu_wait();
     report_groups();
     keeper_.save_copy();
     clients_.retry_unknown_names();

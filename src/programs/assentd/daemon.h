@@ -60,6 +60,8 @@ class Daemon {
     void report_groups();
     void run_periodic_tasks();
     void send_heartbeat();
+    void sample_cpu_wait();
+    void announce_cpu_wait();
     void shut_down();
     void leave_all_groups(std::function<void()> done);
 
@@ -92,6 +94,7 @@ class Daemon {
     // The number of host reports that have been sent to the peers. It is 0 until the groups are
     // open.
     uint64_t report_count_ = 0;
+    CpuWaitProbe cpu_wait_probe_;
     Loop::HookId flush_hook_ = 0;
     bool quorate_ = false;
     // The state of corosync's quorum device, if assentd acts as that device.

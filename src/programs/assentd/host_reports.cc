@@ -18,6 +18,7 @@ namespace assent {
 namespace {
 
 constexpr size_t kMaxVersionLength = 64;
+constexpr int kMaxReportedGroups = 256;
 // pb::Host::config_digests covers three sections of corosync.conf, and assent.conf.
 constexpr int kSectionCount = 4;
 
@@ -52,11 +53,14 @@ bool might_contain_node(const Section& keys, NodeId node) {
 
 // Moves each group's status from `previous` to `current` if the new report does not include one.
 void carry_over_statuses(pb::Host& previous, pb::Host& current) {
-    for (int i = 0; i < std::min(previous.groups_size(), current.groups_size()); ++i) {
-        pb::GroupReport& report = *current.mutable_groups(i);
-        if (!report.status().empty() || report.group() != previous.groups(i).group()) continue;
-        report.mutable_status()->swap(*previous.mutable_groups(i)->mutable_status());
-        report.set_status_ms(previous.groups(i).status_ms());
+    auto& earlier = *previous.mutable_groups();
+    for (pb::GroupReport& report : *current.mutable_groups()) {
+        const auto found = std::find_if(earlier.begin(), earlier.end(), [&](const auto& other) {
+            return other.group() == report.group();
+        });
+        if (!report.status().empty() || found == earlier.end()) continue;
+        report.mutable_status()->swap(*found->mutable_status());
+        report.set_status_ms(found->status_ms());
     }
 }
 
@@ -84,8 +88,8 @@ void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState sta
     state.set_run(run_);
     if (auto inspection = read_inspection()) *state.mutable_inspection() = std::move(*inspection);
     local_report_.set_state(state.SerializeAsString());
-    pb::Host previous = local_report_;
-    local_report_.clear_groups();
+    pb::Host previous;
+    previous.mutable_groups()->Swap(local_report_.mutable_groups());
     for (pb::GroupReport& report : groups) *local_report_.add_groups() = std::move(report);
     for (const NodeId node : connected_) send_report(node);
     carry_over_statuses(previous, local_report_);
@@ -128,7 +132,9 @@ void HostReports::on_report(NodeId from, const std::string& bytes) {
     const bool is_valid =
         host.ParseFromString(bytes) &&
         (host.config_digests_size() == 0 || host.config_digests_size() == kSectionCount);
-    if (!is_valid || host.version().size() > kMaxVersionLength) return;
+    if (!is_valid || host.groups_size() > kMaxReportedGroups ||
+        host.version().size() > kMaxVersionLength)
+        return;
     host.set_node(from.value);
     host.set_clock_offset_ms(host.wall_ms() ? int64_t(host.wall_ms() - uint64_t(wall_now_ms()))
                                             : 0);

@@ -477,8 +477,6 @@ int64_t HostedGroup::raw_us() const { return raw_now_us(); }
 int64_t HostedGroup::wall_ms() const { return wall_now_ms(); }
 int64_t HostedGroup::wall_us() const { return wall_now_us(); }
 
-std::optional<int64_t> HostedGroup::loop_cpu_us() const { return thread_cpu_time_us(); }
-
 void HostedGroup::wake_at(int64_t at_us) {
     loop_.cancel(timer_);
     timer_ = 0;

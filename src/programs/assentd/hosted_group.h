@@ -125,7 +125,6 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     int64_t raw_us() const override;
     int64_t wall_ms() const override;
     int64_t wall_us() const override;
-    std::optional<int64_t> loop_cpu_us() const override;
     void wake_at(int64_t raw_us) override;
     void wake_now() override {
         loop_.defer([] {});

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/log.h"
+#include "base/ticks.h"
 #include "wire/entry_codec.h"
 
 namespace assent {
@@ -68,7 +69,8 @@ std::vector<std::string> LedgerRepairs::describe_problems() const {
 // ---- Scrubbing
 
 void LedgerRepairs::scrub_later(const std::string& group, uint64_t id, int64_t delay_us) {
-    loop_.timer_once(delay_us, [=, this] { scrub(group, id); });
+    loop_.timer_once(delay_us - kScrubIntervalUs + until_next_tick_us(kScrubIntervalUs),
+                     [=, this] { scrub(group, id); });
 }
 
 void LedgerRepairs::scrub(const std::string& group, uint64_t id) {
@@ -98,8 +100,11 @@ void LedgerRepairs::handle_step(const std::string& group, Served& served, bool e
     const uint64_t id = served.id;
     if (damage.empty()) {
         ++served.steps_in_pass;
+        if (!ends_pass) return scrub_later(group, id, kScrubIntervalUs);
+        // The minimum keeps the cost of nearly empty ledgers independent of their number.
         const int64_t intervals =
-            ends_pass ? kScrubPauseFactor * std::exchange(served.steps_in_pass, 0) : 1;
+            std::max(kScrubPauseFactor * std::exchange(served.steps_in_pass, 0),
+                     2 * int64_t(ledgers_.size()));
         return scrub_later(group, id, intervals * kScrubIntervalUs);
     }
     start_round(group, served, request, [=, this](const Responses& responses) {

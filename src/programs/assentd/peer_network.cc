@@ -101,6 +101,11 @@ void PeerNetwork::update_addresses() {
     peer_addresses_ = std::move(addresses_by_node);
 }
 
+void PeerNetwork::send(const std::vector<NodeId>& to, std::string message) {
+    const std::string topic = wire::find_periodic_topic(message);
+    connections_.send(to, std::move(message), topic);
+}
+
 void PeerNetwork::on_frame(NodeId from, net::FrameKind kind, std::string_view payload) {
     if (kind == net::FrameKind::forward) {
         pb::Forwarded forwarded;

@@ -25,9 +25,7 @@ class PeerNetwork : public ports::Peers {
     // Follows changes of the nodelist and of this host's addresses.
     void update_addresses();
 
-    void send(const std::vector<NodeId>& to, std::string message) override {
-        connections_.send(to, std::move(message));
-    }
+    void send(const std::vector<NodeId>& to, std::string message) override;
     bool forward(NodeId to, std::string forwarded) override {
         return connections_.send(to, net::FrameKind::forward, std::move(forwarded));
     }

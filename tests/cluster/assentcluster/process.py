@@ -104,8 +104,11 @@ class Process:
 
     def _states(self):
         for task in os.listdir(f"/proc/{self.pid}/task"):
-            with open(f"/proc/{self.pid}/task/{task}/stat") as stat:
-                yield stat.read().rsplit(")", 1)[1].split()[0]
+            try:
+                with open(f"/proc/{self.pid}/task/{task}/stat") as stat:
+                    yield stat.read().rsplit(")", 1)[1].split()[0]
+            except (FileNotFoundError, ProcessLookupError):
+                pass  # An idle thread has exited.
 
     def cpu_s(self):
         """Returns the CPU time of the running process in seconds."""

@@ -349,6 +349,26 @@ TEST_F(LedgerStore, StoresEntryOfMaximumSize) {
     EXPECT_EQ((*read)[0]->data, entry->data);
 }
 
+TEST_F(LedgerStore, FirstSegmentsDoubleAndAreRetainedAsOne) {
+    options_.segment_bytes = options_.retain_bytes = 10 << 20;
+    EXPECT_EQ(open().kept_bytes(), options_.segment_bytes / 4);
+    uint64_t last = 0;
+    const auto fill_segment = [&] {
+        const uint32_t number = std::max(store_->write_position().first.number, 1u);
+        while (store_->write_position().first.number <= number)
+            write_and_sync(*store_, make_append_unit(++last, 1, 1, 2 << 20));
+        write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(last)}));
+        EXPECT_TRUE(compact(*store_, Index(last)));
+        return store_->write_position().first.capacity;
+    };
+    EXPECT_EQ(fill_segment(), options_.segment_bytes / 2);
+    open();
+    EXPECT_EQ(fill_segment(), options_.segment_bytes);
+    EXPECT_EQ(store_->first(), Index(1));
+    EXPECT_EQ(fill_segment(), options_.segment_bytes);
+    EXPECT_EQ(store_->kept_bytes(), 2 * options_.segment_bytes);
+}
+
 TEST_F(LedgerStore, PreallocatesNextSegmentInSteps) {
     options_.segment_bytes = 4 << 20;
     write_and_sync(open(), make_append_unit(1, 20, 1, 100000));

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "core/message.h"
 #include "connection_support.h"
+#include "net/deltas.h"
 #include "net/peer_connections.h"
 #include "net_support.h"
 #include "proto/peer.pb.h"
@@ -107,6 +108,44 @@ TEST(PeerConnections, ConnectAndDeliverFramesInOrder) {
     EXPECT_EQ(two.frames[0].kind, FrameKind::message);
     ASSERT_EQ(one.changes.size(), 1u);
     EXPECT_EQ(one.changes[0], std::vector{NodeId(2)});
+}
+
+TEST(Deltas, ContainOnlyTheChangesSinceTheLastMessageThatWasSent) {
+    DeltaEncoder encoder;
+    DeltaDecoder decoder;
+    const auto expect_size = [&](const std::string& message, size_t size) {
+        encoder.encode("topic", message, [&](const std::string& delta) {
+            EXPECT_EQ(delta.size(), size);
+            EXPECT_EQ(decoder.decode(delta), message);
+            return true;
+        });
+    };
+    expect_size("beat 1", 14);
+    encoder.encode("topic", "beat 2", [](const std::string&) { return false; });
+    expect_size("beat 2", 4);
+    expect_size("beat", 2);
+    expect_size("beat 2", 6);
+    for (const char* malformed : {"", "\1", "\1\2\1", "\1\2\2x"})
+        EXPECT_FALSE(decoder.decode(malformed));
+}
+
+TEST(PeerConnections, DeliverAnyNumberOfTopicsAgainAfterReconnecting) {
+    Loop loop;
+    Node one(loop, fast_options(1)), two(loop, fast_options(2));
+    const auto flush = [&] { one.connections->flush(), two.connections->flush(); };
+    const auto make_message = [](size_t i) { return std::string(i % 280, char(i % 300)); };
+    for (int connection = 0; connection < 2; ++connection) {
+        connect_nodes(one, two);
+        ASSERT_TRUE(run_until(
+            loop, [&] { return one.is_connected_only_to(2); }, flush));
+        for (size_t i = 0; i < 900; ++i)
+            one.connections->send({NodeId(2)}, make_message(i), std::to_string(i % 300));
+        ASSERT_TRUE(run_until(
+            loop, [&] { return two.frames.size() == 900; }, flush));
+        for (size_t i = 0; i < 900; ++i) ASSERT_EQ(two.frames[i].payload, make_message(i));
+        two.frames.clear();
+        one.connections->set_peers(peer(2, one.connections->port()));
+    }
 }
 
 TEST(PeerConnections, BacklogDelaysNeitherTheOtherKindNorUrgentFrames) {

@@ -103,7 +103,7 @@ struct ReportCoverage {
     std::vector<uint32_t> nodes;
 };
 
-// Adds the status that each node last sent to this node, which can be several seconds old.
+// Adds the status that each node last sent to this node, which can be a minute old.
 ReportCoverage add_statuses(const admin::Session& session, ReportFiles& files) {
     pb::Request request;
     // A `members` request that names no group returns the host reports.
