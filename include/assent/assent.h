@@ -1102,7 +1102,7 @@ cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms,
 
 /** The consistency level of a read. */
 typedef enum {
-    /** A linearizable read, answered by the master. */
+    /** A linearizable read. The master answers it, or supplies the index for a local answer. */
     ASSENT_READ_MASTER = 0,
     /** A read of this node's state, which may be stale. */
     ASSENT_READ_LOCAL = 1,

@@ -126,7 +126,12 @@ TEST_F(FullDisk, FrequentSmallFlushesStartNoCompactionThatCannotFit) {
             std::this_thread::sleep_for(std::chrono::milliseconds(1));
         }
     }
-    EXPECT_GT(fs::space(mount_small_disk()).available, 3u << 20);
+    // A compaction that does fit reserves space until it ends.
+    const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+    while (fs::space(mount_small_disk()).available <= 3u << 20) {
+        ASSERT_LT(std::chrono::steady_clock::now(), deadline);
+        std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    }
     open();
     EXPECT_EQ(next_, first + 30);
     for (int n = 0; n < 30; ++n) EXPECT_EQ(has(n + 1), n % 2 == 1) << n;
