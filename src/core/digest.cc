@@ -64,7 +64,8 @@ uint64_t compute_digest(uint64_t previous_digest, const Entry& entry) {
     if (entry.stamp && (entry.stamp->pid || entry.stamp->member))
         digest = mix({entry.stamp->pid, entry.stamp->member}, digest);
     if (entry.config) digest = hash(*entry.config, digest);
-    return std::max<uint64_t>(1, hash(entry.data, digest));
+    // The data is hashed without a seed, because XXH3 expands a seed for each long input.
+    return std::max<uint64_t>(1, mix({hash(entry.data, 0)}, digest));
 }
 
 uint64_t derive_seed(const Entry& entry) { return mix({entry.digest}, 1); }

@@ -49,7 +49,7 @@ struct Options {
     // The maximum number of proposals that a majority has not stored yet.
     uint32_t max_proposals_in_flight = 4;
     // The minimum interval between the additional proposals that exceed `max_proposals_in_flight`
-    // on a high-latency peer connection.
+    // on a high-latency peer connection. It also limits how long a busy master collects writes.
     int64_t proposal_spacing_us = 4'000;
     // The master stops proposing when this many bytes are undecided.
     uint64_t max_undecided_bytes = 32 << 20;

@@ -257,6 +257,7 @@ void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
     for (const DecidedEntry& decided : entries) {
         if (decided.entry->kind == EntryKind::members) members_.handle_decided(*decided.entry);
     }
+    if (watches_.empty() && !members_.has_subscribers()) cache_.release(replica_->applied());
     cache_.add(std::move(entries), replica_->delivered());
     host_->on_decided(cache_.last());
     if (urgent) host_->request_apply(cache_.last());

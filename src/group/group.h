@@ -13,6 +13,7 @@
 
 #include "app/application_thread.h"
 #include "corosync/cluster.h"
+#include "core/run.h"
 #include "group/attached/persist_hold.h"
 #include "group/attached/skip_poll.h"
 #include "group/cluster_peers.h"
@@ -169,7 +170,9 @@ class Group : private Core, private HostListener {
     void run(Event&& event) override;
     void post(Event&& event) override { events_.push_back(std::move(event)); }
     void post_write(event::Submit&& write) override {
-        select_request_batch().writes.push_back(std::move(write));
+        std::vector<event::Submit>& writes = select_request_batch().writes;
+        if (writes.size() == 1) writes.reserve(kMaxRunEntries);
+        writes.push_back(std::move(write));
     }
     void post_read(Token token) override { select_request_batch().reads.push_back({token}); }
     bool is_master() const override { return replica_->is_master(); }

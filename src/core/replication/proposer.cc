@@ -169,6 +169,9 @@ bool Proposer::can_propose() const {
 
 bool Proposer::can_send_proposal() const {
     const event::TransportReport& transport = view_.transport();
+    const bool spacing_elapsed =
+        context_.elapsed_us(last_proposal_us_) >= options_.proposal_spacing_us;
+    if (!spacing_elapsed && should_collect_writes()) return false;
     if (in_flight_.size() < options_.max_proposals_in_flight) return !transport.congested;
     // On a high-latency link the normal limit is reached before the first ACK returns, so allow
     // additional proposals at a fixed rate. Their total size stays small, because heartbeats wait
@@ -177,9 +180,16 @@ bool Proposer::can_send_proposal() const {
     const bool is_backlog_small =
         outcomes_.undelivered_bytes() < options_.max_proposals_in_flight * transport.batch_bytes;
     const bool is_below_hard_limit = in_flight_.size() < kMaxProposalsInFlight;
-    const bool spacing_elapsed =
-        context_.elapsed_us(last_proposal_us_) >= options_.proposal_spacing_us;
     return transport.direct && is_backlog_small && is_below_hard_limit && spacing_elapsed;
+}
+
+// Every proposal costs each node a sync and several wakeups, so a busy master sends fewer and larger
+// ones. Under a light load, overlapping the proposals gives the lower latency.
+bool Proposer::should_collect_writes() const {
+    constexpr uint64_t kMinUnstoredEntries = 6;
+    constexpr uint64_t kSufficientBytes = 128 << 10;
+    return log_.last_index().value >= outcomes_.stored_index().value + kMinUnstoredEntries &&
+           queue_bytes_ < std::min(kSufficientBytes, view_.transport().batch_bytes);
 }
 
 bool Proposer::can_transport(const std::string& data) const {

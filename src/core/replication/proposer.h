@@ -78,6 +78,8 @@ class Proposer {
     // Returns whether another proposal may be sent, given the number in flight and the state of the
     // transport.
     bool can_send_proposal() const;
+    // Returns whether the queued writes should wait until the earlier proposals are stored.
+    bool should_collect_writes() const;
     // Returns whether the write `id` is in the queue.
     bool is_queued(const WriteId& id) const;
     // Returns the queue position for an urgent write, unless too many urgent writes are queued.

@@ -27,11 +27,12 @@ class DecidedEntryCache {
             added_bytes_ += bytes;
             entries_.push_back(std::move(decided));
         }
-        while (entries_.size() > 1 && bytes_ > max_bytes_) {
-            bytes_ -= accounted_bytes(*entries_.front().entry);
-            entries_.pop_front();
-        }
+        evict(max_bytes_, last());
     }
+
+    // Evicts all but the most recent of the entries up to `consumed`. New entries can then reuse
+    // memory that is still in the processor's cache.
+    void release(Index consumed) { evict(kRecentBytes, consumed); }
 
     // Empties the cache after the ledger has skipped ahead to `delivered`, because the skipped
     // entries are never delivered.
@@ -54,6 +55,15 @@ class DecidedEntryCache {
     Iterator end() const { return entries_.end(); }
 
   private:
+    static constexpr uint64_t kRecentBytes = 128 << 10;
+
+    void evict(uint64_t max_bytes, Index upto) {
+        while (entries_.size() > 1 && bytes_ > max_bytes && first() <= upto) {
+            bytes_ -= accounted_bytes(*entries_.front().entry);
+            entries_.pop_front();
+        }
+    }
+
     const uint64_t max_bytes_;
     DecidedIndexes delivered_;
     // Consecutive entries that end at last().

@@ -66,6 +66,7 @@ class Watches {
           deleted_keys_(options.built_in ? options.built_in->durable_applied() : Index(),
                         options.deleted_keys_bytes) {}
 
+    bool empty() const { return watches_.empty(); }
     // Notifies the watches that more entries have been decided.
     void on_decided() { needs_flush_ = needs_flush_ || !watches_.empty(); }
 

@@ -2,6 +2,7 @@
 // produces, and when.
 #include <gtest/gtest.h>
 
+#include "core/run.h"
 #include "replica_bench.h"
 
 namespace assent {
@@ -347,6 +348,27 @@ TEST(RecoveredLedger, SplitsLedgerAtAnnouncedConfirmedIndex) {
     EXPECT_EQ(recovered.decided(), (DecidedIndexes{Index(3), Index(3)}));
     EXPECT_EQ(recovered.clients.find(ClientId{Index(0), 3}, 1).outcome, Outcome::confirmed);
     EXPECT_EQ(recovered.clients.find(ClientId{Index(0), 5}, 1).outcome, Outcome::none);
+}
+
+TEST(Proposals, BusyMasterCollectsTheWritesOfAllClientsIntoOneRun) {
+    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    bench.become_master_of_three();
+    bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
+    bench.run_as_master(100'000, {2, 3});
+    bench.take_all_sent();
+    for (uint64_t client = 1; client <= 20; ++client) {
+        bench.deliver(event::Submit{Token(client), ClientId{Index(0), client}, 1, 1, "x"});
+        if (client >= 10) bench.deliver(event::Flush{});
+    }
+    EXPECT_EQ(bench.take_sent<Propose>().size(), 1u);
+    const int64_t max_delay_us = Bench::default_options().proposal_spacing_us;
+    EXPECT_LE(bench.time_to_deadline_us(), max_delay_us);
+    bench.sleep(max_delay_us);
+    bench.deliver(event::Flush{});
+    const auto proposals = bench.take_sent<Propose>();
+    ASSERT_EQ(proposals.size(), 1u);
+    EntrySpan entries = proposals[0].entries;
+    EXPECT_EQ(take_run(entries).size(), 10u);
 }
 
 // The normal number of proposals in flight suffices for a short round trip. On a slow link, the
