@@ -181,7 +181,7 @@ repair::Response Disk::respond(const repair::Request& request) const {
     const ledger::LedgerImage image = store_->image();
     const auto read = [this](Index index) {
         const auto entries = store_->read(index, index, 1);
-        return entries ? entries->front() : nullptr;
+        return entries ? *entries : std::vector<EntryPtr>();
     };
     const bool is_intact = !scrubber_ || scrubber_->damage().empty();
     return repair::respond(request, {image.cluster, store_->first(), image.last, is_intact, read});

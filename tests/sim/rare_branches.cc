@@ -31,7 +31,7 @@ bool RareBranches::should_take(uint64_t id, const char* name, std::optional<int6
     }
     ++branch.count.reached;
     const bool small =
-        id == planted::id("entry_written_by_itself") || id == planted::id("page_not_filled");
+        id == planted::id("run_written_by_itself") || id == planted::id("page_not_filled");
     const uint64_t permille = small_writes_ && small ? 500 : branch.permille;
     if (!(key ? Random(seed_ ^ id ^ uint64_t(*key)).permille(permille)
               : random_.permille(permille)))

@@ -367,7 +367,7 @@ TEST(Proposals, BusyMasterCollectsTheWritesOfAllClientsIntoOneRun) {
     bench.deliver(event::Flush{});
     const auto proposals = bench.take_sent<Propose>();
     ASSERT_EQ(proposals.size(), 1u);
-    EntrySpan entries = proposals[0].entries;
+    EntrySpan entries = std::get<Propose>(proposals[0].message).entries;
     EXPECT_EQ(take_run(entries).size(), 10u);
 }
 

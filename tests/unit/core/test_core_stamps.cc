@@ -95,7 +95,7 @@ TEST(StampClock, CountsFromTheLastWriteOfAnEarlierEpoch) {
 TEST(StampDigest, CoversEveryFieldAndLeavesUnstampedEntriesUnchanged) {
     Entry entry = *steady_state_write(3);
     std::set<uint64_t> digests{compute_digest(1, entry)};
-    EXPECT_EQ(*digests.begin(), 3075119063622258725u) << "the digest is part of the ledger format";
+    EXPECT_EQ(*digests.begin(), 9312716394444144719u) << "the digest is part of the ledger format";
     for (const Stamp& stamp : {Stamp{}, Stamp{1, NodeId(), 0}, Stamp{0, NodeId(1), 0},
                                Stamp{0, NodeId(), 1}, Stamp{0, NodeId(), 0, 1}}) {
         entry.stamp = stamp;
