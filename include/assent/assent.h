@@ -1121,11 +1121,12 @@ typedef enum {
  * timeout work as in assent_write(). The library retries the query until the timeout expires.
  * `level` is one of the following:
  *
- * - `ASSENT_READ_MASTER`: the read sees every write that was confirmed before it began. It is
- *   always answered by the application on the master's node, after that application's `role`
- *   callback has reported mastership. The application can therefore answer from data that is not in
- *   the ledger, such as the remaining time of a lease. Another node may be master by the time the
- *   answer arrives.
+ * - `ASSENT_READ_MASTER`: the read sees every write that was confirmed before it began. In a kv
+ *   group, a follower normally answers a get itself, after it has asked the master which writes are
+ *   confirmed. A query for an attached application is always answered on the master's node, after
+ *   that application's `role` callback has reported mastership. The application can therefore
+ *   answer from data that is not in the ledger, such as the remaining time of a lease. Another node
+ *   may be master by the time the answer arrives.
  * - `ASSENT_READ_LOCAL`: the read sees this node's applied state, no matter how stale it is. It
  *   does not require a majority. After a restart, it waits until the application has applied the
  *   writes that the local ledger knows to be confirmed. It is not answered while the state is

@@ -20,7 +20,10 @@ class ReaderThread {
     // Schedules a function on the event loop. It must be callable from any thread.
     using PostFn = std::function<void(std::function<void()>)>;
 
-    explicit ReaderThread(PostFn post) : post_(std::move(post)) {}
+    explicit ReaderThread(PostFn post) : post_(std::move(post)) {
+        // The periodic calls run the jobs if no thread can be created.
+        worker_.poll_every(Worker::kPollTick);
+    }
     // Waits for the running job. Callbacks that have not run yet are discarded.
     ~ReaderThread() = default;
     ReaderThread(const ReaderThread&) = delete;

@@ -44,6 +44,9 @@ ApplicationRunner::ApplicationRunner(std::unique_ptr<Application> application,
     completions_.applied = applied_index_;
     application_->take_lease_changes(completions_.leases);
     if (!completions_.leases.empty()) add_completions({});
+    // The periodic calls do the work if no thread can be created.
+    worker_.poll_every(Worker::kPollTick);
+    scan_worker_.poll_every(4 * Worker::kPollTick);
 }
 
 ApplicationRunner::~ApplicationRunner() {
@@ -392,7 +395,7 @@ bool ApplicationRunner::try_start_scan(const Request& request) {
 void ApplicationRunner::run_scan() {
     std::unique_lock lock(mutex_);
     scan_changed_.wait(lock, [this] {
-        return stop_ || uncollected_bytes_ < options_.max_uncollected_bytes;
+        return stop_ || !scan_.job || uncollected_bytes_ < options_.max_uncollected_bytes;
     });
     if (stop_ || !scan_.job) return;
     Scan next = std::exchange(scan_, Scan());

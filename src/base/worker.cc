@@ -7,6 +7,8 @@
 #include <set>
 #include <utility>
 
+#include "base/failure.h"
+#include "base/log.h"
 #include "base/ticks.h"
 
 namespace assent {
@@ -25,7 +27,9 @@ class Worker::Poller {
         return poller;
     }
 
-    Poller() { schedule_tick(); }
+    Poller() {
+        if (!schedule_tick()) throw Failure("cannot create a thread. Raise the limit on tasks");
+    }
 
     void add(Worker* worker, int64_t interval_ticks) {
         const std::lock_guard lock(mutex_);
@@ -42,9 +46,9 @@ class Worker::Poller {
   private:
     static constexpr std::chrono::milliseconds kTakeoverDelay{20};
 
-    void schedule_tick() {
+    bool schedule_tick() {
         using std::chrono::microseconds;
-        timer_.wake(microseconds(until_next_tick_us(microseconds(kPollTick).count())));
+        return timer_.wake(microseconds(until_next_tick_us(microseconds(kPollTick).count())));
     }
 
     void tick() {
@@ -89,19 +93,34 @@ class Worker::Poller {
     Worker timer_{"poll-timer", [this] { tick(); }};
 };
 
-void Worker::wake(Clock::duration delay) {
+bool Worker::wake(Clock::duration delay) {
     const Clock::time_point due = delay.count() > 0 ? Clock::now() + delay : Clock::time_point();
     {
         const std::lock_guard lock(mutex_);
-        if (is_stopped_ || due >= due_) return;
-        if (!has_thread_) {
-            if (thread_.joinable()) thread_.join();
-            thread_ = std::thread([this] { run(); });
-        }
-        has_thread_ = true;
+        if (is_stopped_ || due >= due_) return true;
+        if (!has_thread_ && !start_thread()) return false;
         due_ = due;
     }
     changed_.notify_one();
+    return true;
+}
+
+// The caller holds mutex_.
+bool Worker::start_thread() {
+    if (thread_.joinable()) thread_.join();
+    try {
+        thread_ = std::thread([this] { run(); });
+        has_thread_ = true;
+    } catch (const std::system_error& error) {
+        if (!has_logged_failure_) {
+            ASSENT_WARNING(
+                "cannot create the thread '{}', so its work is delayed: {}. Raise the limit on "
+                "tasks, such as TasksMax",
+                name_, error.what());
+        }
+    }
+    has_logged_failure_ = !has_thread_;
+    return has_thread_;
 }
 
 void Worker::poll_every(Clock::duration interval) {

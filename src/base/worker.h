@@ -26,8 +26,9 @@ class Worker {
     ~Worker() { stop(); }
 
     // Ensures that a call starts between now and the end of `delay`, or as soon as the running call
-    // has returned. Thread-safe. Throws std::system_error if no thread can be created.
-    void wake(Clock::duration delay = {});
+    // has returned. Thread-safe. Returns false if no thread can be created. The work then waits for
+    // the next call of wake(), or for a periodic call.
+    bool wake(Clock::duration delay = {});
     // Adds a call per `interval`, which is omitted if a call is running. All workers share the
     // threads and the wakeups for these calls. Call this at most once.
     void poll_every(Clock::duration interval);
@@ -38,6 +39,7 @@ class Worker {
     class Poller;
     static constexpr Clock::time_point kNotDue = Clock::time_point::max();
 
+    bool start_thread();
     void run();
 
     const char* const name_;
@@ -54,6 +56,7 @@ class Worker {
     bool is_stopped_ = false;
     // False if thread_ has not been started, or is about to exit.
     bool has_thread_ = false;
+    bool has_logged_failure_ = false;
     std::thread thread_;
 };
 

@@ -88,7 +88,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                        [this](const pb::Reply& reply) { on_daemon_request_reply(reply); },
                        options_.max_write_bytes,
                        [this] { return participant_.explain_stopped_writes(); },
-                       options_.serves_subscribers},
+                       options_.serves_subscribers,
+                       [this] { return comparisons_.agrees_with_master(); }},
         core, *host_, ports_);
 }
 

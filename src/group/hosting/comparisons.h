@@ -18,6 +18,11 @@ class Comparisons {
           results_(interval, group, self, ports.peers, core), schedule_(interval) {}
 
     std::optional<Mismatch> mismatch() const { return states_.mismatch(); }
+    // Returns whether the state matched the master's in the last comparison since this process
+    // started, or comparisons are disabled.
+    bool agrees_with_master() const {
+        return !schedule_.is_enabled() || states_.agrees_with(core_.master());
+    }
     // A newly connected node may have restarted with a different store.
     void request() { schedule_.request(); }
     void handle_connections(const std::vector<NodeId>& connected) {

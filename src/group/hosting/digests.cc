@@ -136,6 +136,15 @@ std::string Digests::check_divergence(Index index) const {
                        format_hex(*majority));
 }
 
+bool Digests::agrees_with(NodeId node) const {
+    const auto own = digests_by_node_.find(self_);
+    if (own == digests_by_node_.end() || cluster_ != core_.cluster()) return false;
+    for (auto it = own->second.rbegin(); it != own->second.rend(); ++it) {
+        if (const auto value = comparable_value(node, it->first)) return *value == it->second.value;
+    }
+    return false;
+}
+
 std::optional<Mismatch> Digests::mismatch() const {
     const auto own = digests_by_node_.find(self_);
     if (own == digests_by_node_.end()) return {};

@@ -52,6 +52,8 @@ class Digests {
     // Returns the connected nodes whose newest comparable digest differs from this node's, provided
     // that no digest has a majority. Returns nothing if there are no such nodes.
     std::optional<Mismatch> mismatch() const;
+    // Returns whether `node` has a comparable digest, and the newest one equals this node's.
+    bool agrees_with(NodeId node) const;
 
   private:
     struct Digest {

@@ -67,6 +67,8 @@ struct RequestOptions {
     std::function<Reason()> explain_stopped_writes = [] { return Reason(); };
     // Every write gets a stamp, because subscribers must learn its sender.
     bool stamps_all_writes = false;
+    // Returns whether the local store may answer in place of the master's.
+    std::function<bool()> is_store_verified = [] { return true; };
 };
 
 class Requests {

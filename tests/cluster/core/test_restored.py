@@ -10,6 +10,7 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.attached import Applications, write_batch
+from assentcluster.cluster import move_master
 from assentcluster.example import attached_cluster
 from assentcluster.state_backup import back_up_state, restore_state
 from assentcluster.watchers import assentctl_watch, library_watch
@@ -128,6 +129,40 @@ def test_second_origin_is_refused():
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["new0"]
 
 
+def restart_with_store_of_lost_history(cluster, divergent, healthy):
+    store, lost_store = f"{divergent.state_directory}/kv/kv", f"{cluster.directory}/lost-store"
+    back_up_all(cluster)
+    put_keys(healthy, "lost", 1)
+    cluster.wait_converged()
+    divergent.daemon.stop()
+    shutil.copytree(store, lost_store)
+    restore_all(cluster)
+    put_keys(healthy, "new", 5)
+    cluster.wait_converged()
+    divergent.daemon.stop()
+    shutil.rmtree(store)
+    shutil.copytree(lost_store, store)
+    divergent.daemon.start()
+
+
+@pytest.mark.time_limit(180)
+def test_follower_with_a_different_store_leaves_gets_to_the_master():
+    """With two nodes, no majority can decide which store is wrong."""
+    with Cluster(2) as cluster:
+        cluster.start()
+        follower = cluster[1]
+        restart_with_store_of_lost_history(cluster, follower, cluster[2])
+        cluster.wait_master()
+        move_master(cluster, 2)
+
+        def reads_correctly_until_mismatch():
+            state = follower.status()["application"]["state"]
+            assert [follower.ctl("get", key).rc for key in ("lost0", "new0")] == [105, 0]
+            return state == "inconsistent"
+
+        wait_for(reads_correctly_until_mismatch, 60, "the comparison")
+
+
 @pytest.mark.time_limit(150)
 def test_divergent_store_is_detected_and_repaired():
     """One node's store, but not its ledger, comes from a lost history. The comparison of the stores
@@ -135,19 +170,7 @@ def test_divergent_store_is_detected_and_repaired():
     with Cluster() as cluster:
         cluster.start()
         divergent, healthy = cluster[1], cluster[2]
-        store, lost_store = f"{divergent.state_directory}/kv/kv", f"{cluster.directory}/lost-store"
-        back_up_all(cluster)
-        put_keys(healthy, "lost", 1)
-        cluster.wait_converged()
-        divergent.daemon.stop()
-        shutil.copytree(store, lost_store)
-        restore_all(cluster)
-        put_keys(healthy, "new", 5)
-        cluster.wait_converged()
-        divergent.daemon.stop()
-        shutil.rmtree(store)
-        shutil.copytree(lost_store, store)
-        divergent.daemon.start()
+        restart_with_store_of_lost_history(cluster, divergent, healthy)
 
         def findings(host) -> list[str]:
             return [finding["id"] for finding in host.ctl("check", timeout=10).json["findings"]]

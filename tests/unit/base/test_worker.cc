@@ -1,4 +1,5 @@
 #include <gtest/gtest.h>
+#include <pthread.h>
 
 #include <atomic>
 #include <deque>
@@ -19,6 +20,20 @@ bool wait_for(std::promise<void>& promise) {
 TEST(Ticks, TimersOfOnePeriodFireTogetherAndNeverLate) {
     EXPECT_EQ(next_tick_us(200, 100), 300);
     EXPECT_EQ(next_tick_us(299, 100), 300);
+}
+
+TEST(Worker, WakeFailsWithoutAnExceptionIfNoThreadCanBeCreated) {
+    std::promise<void> called;
+    Worker worker("test", [&] { called.set_value(); });
+    pthread_attr_t usual, oversized;
+    ASSERT_EQ(::pthread_getattr_default_np(&usual), 0);
+    ASSERT_EQ(::pthread_attr_init(&oversized), 0);
+    ASSERT_EQ(::pthread_attr_setstacksize(&oversized, SIZE_MAX / 4), 0);
+    ASSERT_EQ(::pthread_setattr_default_np(&oversized), 0);
+    EXPECT_FALSE(worker.wake());
+    ASSERT_EQ(::pthread_setattr_default_np(&usual), 0);
+    EXPECT_TRUE(worker.wake());
+    EXPECT_TRUE(wait_for(called));
 }
 
 TEST(Worker, IdleThreadExitsAndIsReplacedOnDemand) {
