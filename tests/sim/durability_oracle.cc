@@ -93,10 +93,12 @@ void DurabilityOracle::on_start(Node& node) {
     host.is_voter = !node.view().observer;
     host.started_us = node.clock().raw_us;
     host.heard_us.clear();
+    host.reporters.clear();
     host.evidence.clear();
 }
 
 void DurabilityOracle::on_status(Node& receiver, const Header& header, const Status& status) {
+    hosts_[receiver.id()].reporters.insert(header.from);
     const ReplicaView view = receiver.view();
     if (!view.state.cluster || header.cluster != view.state.cluster) return;
     const bool mentions_receiver =
@@ -119,10 +121,24 @@ void DurabilityOracle::on_step(Node& node, const Update& update) {
     if (is_stopped_) return;
     if (update.persist) record_entries(node, *update.persist);
     for (const DecidedEntry& decided : update.decided_entries) record_delivery(node.id(), decided);
+    for (const OutgoingMessage& out : update.messages) check_vote_after_rollback(node, out);
     const auto has_promise = [](const OutgoingMessage& out) { return is_promise(out.message); };
     if (hosts_[node.id()].shortened_to && std::ranges::any_of(update.messages, has_promise))
         record_promise(node);
     if (disk_loss_us_ && world_.schedule().now() >= next_review_us_) end_repaired_faults();
+}
+
+// This rule is checked directly, because R23 and R24 hide nearly all effects of a violation.
+void DurabilityOracle::check_vote_after_rollback(Node& node, const OutgoingMessage& out) {
+    const auto* vote = std::get_if<Vote>(&out.message);
+    if (!vote || !vote->granted || !vote->rolled_back || vote->last != node.replica().last())
+        return;
+    for (const Voter& voter : node.replica().config().voters) {
+        if (voter.node == node.id() || hosts_[node.id()].reporters.contains(voter.node)) continue;
+        return world_.fail_divergence(
+            fmt::format("R15: node {} was rolled back, and votes without a report from node {}",
+                        node.id(), voter.node));
+    }
 }
 
 void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
@@ -422,7 +438,8 @@ std::optional<Exception> DurabilityOracle::find_exception() const {
         last_entries.push_back(cluster.decided(cluster.decided())->digest);
     for (Digest entry : last_entries) {
         if (!has_intact_copy(entry, false)) return Exception::no_intact_copy;
-        while (links_.contains(entry) &&
+        // A confirmed write is already marked as cancelled if this step has delivered its CANCEL.
+        while (links_.contains(entry) && !lost_writes_.contains(entry) &&
                (links_.at(entry).entry->kind != EntryKind::write || links_.at(entry).is_cancelled))
             entry = links_.at(entry).parent;
         if (links_.contains(entry) && !has_intact_copy(entry, true))

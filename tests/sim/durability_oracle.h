@@ -96,6 +96,8 @@ class DurabilityOracle {
     struct Host {
         Digest end = 0;
         bool is_voter = false;
+        // The nodes from which the current process has received a STATUS.
+        std::set<NodeId> reporters;
         // The node's clock at its start, and at the last STATUS of each peer that mentioned it.
         int64_t started_us = 0;
         std::map<NodeId, int64_t> heard_us;
@@ -139,6 +141,7 @@ class DurabilityOracle {
     void switch_history(NodeId n, Digest end);
     void record_lost_write(NodeId n, Digest write, std::optional<Exception> exception);
     void check_evidence_is_heeded(Node& master, Digest end);
+    void check_vote_after_rollback(Node& node, const OutgoingMessage& out);
     void record_promise(Node& node);
     void add_blind_action(uint64_t actor, BlindAction action);
     void end_repaired_faults();
