@@ -94,6 +94,7 @@ void DurabilityOracle::on_start(Node& node) {
     host.started_us = node.clock().raw_us;
     host.heard_us.clear();
     host.reporters.clear();
+    host.ballot_at_start = node.view().state.ballot;
     host.evidence.clear();
 }
 
@@ -133,6 +134,8 @@ void DurabilityOracle::check_vote_after_rollback(Node& node, const OutgoingMessa
     const auto* vote = std::get_if<Vote>(&out.message);
     if (!vote || !vote->granted || !vote->rolled_back || vote->last != node.replica().last())
         return;
+    // A node may repeat a vote that its previous process has cast.
+    if (vote->epoch <= hosts_[node.id()].ballot_at_start) return;
     for (const Voter& voter : node.replica().config().voters) {
         if (voter.node == node.id() || hosts_[node.id()].reporters.contains(voter.node)) continue;
         return world_.fail_divergence(
