@@ -1,7 +1,7 @@
-// An ordered map from the sequence numbers of one client, which mostly arrive and leave in ascending
-// order. Those operations take constant amortized time, and any other change takes linear time.
-// Every change invalidates all iterators. The items are in a vector, because a deque would need
-// more than 500 bytes for each of the many clients that have only one write.
+// An ordered map from the sequence numbers of one client, which mostly arrive and leave in
+// ascending order. Those operations take constant amortized time, and any other change takes linear
+// time. Every change invalidates all iterators. The items are in a vector, because a deque would
+// need more than 500 bytes for each of the many clients that have only one write.
 #pragma once
 
 #include <algorithm>

@@ -79,8 +79,8 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
     const uint64_t capacity = compute_capacity(state_.last_segment + 1, options_.segment_bytes);
     if (!new_file_) {
         const FileSystemSpace space = env_.space(options_.dir);
-        // The deletions that free the volume need segments too. Other writes remain refused, because
-        // less than the reserve is then free.
+        // The deletions that free the volume need segments too. Other writes remain refused,
+        // because less than the reserve is then free.
         const uint64_t kept_free = is_segment_nearly_full() ? space.reserve() / 2 : space.reserve();
         if (space_waiter_ && space.free < kept_free + capacity) {
             return abandon_next_segment(

@@ -1,5 +1,5 @@
-// The C interface, except for members, claims and transactions. Each function validates its arguments and
-// forwards the call to a Handle.
+// The C interface, except for members, claims and transactions. Each function validates its
+// arguments and forwards the call to a Handle.
 #include "assent/assent.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 // A client of assentd: a session that reconnects automatically, with its requests, watches, claims
-// and membership. libassent, assentctl and assent-bench all use it. It is not thread-safe. Only run(),
-// connect() and call() block.
+// and membership. libassent, assentctl and assent-bench all use it. It is not thread-safe. Only
+// run(), connect() and call() block.
 #pragma once
 
 #include <functional>

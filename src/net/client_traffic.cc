@@ -236,7 +236,8 @@ bool ClientServer::send(SessionId id, uint64_t request,
     return finish_send(*it->second, it->second->stream->push(prefix, watched), false);
 }
 
-// Schedules the flush of a message that has been queued, or closes the session if the queue is full.
+// Schedules the flush of a message that has been queued, or closes the session if the queue is
+// full.
 bool ClientServer::finish_send(Session& session, bool is_queued, bool is_urgent) {
     if (!is_queued) {
         // Defer the close, because the caller does not expect on_closed to run during a send.

@@ -52,8 +52,8 @@ class Compactor {
     // Reports that many keys of the first family were deleted between `from` and `to`, which slows
     // down scans until they have been compacted.
     void suggest_compaction(const rocksdb::Slice& from, const rocksdb::Slice& to);
-    // Frees all garbage that has been flushed, and blocks until then. The error is NoSpace if a step
-    // does not fit, and ShutdownInProgress after stop().
+    // Frees all garbage that has been flushed, and blocks until then. The error is NoSpace if a
+    // step does not fit, and ShutdownInProgress after stop().
     rocksdb::Status sweep_completely();
     // Returns whether the owner should delay flushes, because compactions have fallen behind.
     bool is_overloaded() const;

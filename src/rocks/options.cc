@@ -27,6 +27,8 @@ class ForwardingLogger : public rocksdb::Logger {
     void Logv(const char* format, va_list arguments) override {
         // A writer routinely waits for the previous flush, and slow disks are reported elsewhere.
         if (std::strstr(format, "immutable memtables")) return;
+        // The store ingests most of its files, and RocksDB 7.8 warns when it opens the first one.
+        if (std::strstr(format, "without unique ID to verify")) return;
         std::array<char, 480> line;
         std::vsnprintf(line.data(), line.size(), format, arguments);
         ASSENT_WARNING("{}: {}", prefix_, line.data());

@@ -12,8 +12,8 @@ namespace assent::rocks {
 // Creates a reserve file of a few MiB at `path`, if it is missing and space is ample. Errors are
 // ignored.
 void create_reserve_file(const std::string& path);
-// Makes the file `path` occupy `wanted_bytes` if that space could soon run out, and otherwise deletes
-// the file. Call it regularly, because errors are ignored.
+// Makes the file `path` occupy `wanted_bytes` if that space could soon run out, and otherwise
+// deletes the file. Call it regularly, because errors are ignored.
 void resize_reserve_file(const std::string& path, uint64_t wanted_bytes);
 // Returns whether there is enough space to open a database for writing. Deletes the reserve file if
 // its space is needed for that.

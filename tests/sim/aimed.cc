@@ -75,7 +75,8 @@ void Nemesis::aim_bad_disk(NodeId n, Random& random) {
         harm_arbiter_disk(i, age_us + 1, random);
     const NodeId lagging = world_.any_node();
     if ((hits_arbiter || lagging != n) && !random.one_in(3)) {
-        schedule(random.between(0, age_us / 2), [this, lagging, age_us, is_off = random.one_in(2)] {
+        const int64_t delay_us = random.between(0, age_us / 2);
+        schedule(delay_us, [this, lagging, age_us, is_off = random.one_in(2)] {
             is_off ? power_cycle(lagging, age_us) : isolate(lagging, 2 * age_us);
         });
     }

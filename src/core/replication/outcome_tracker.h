@@ -136,7 +136,8 @@ class OutcomeTracker {
 
     // Delivers the entry at `index`, taking the CANCEL entries up to `stored` into account.
     void deliver_entry(Index index, Index stored);
-    // Reverses track_entry() and add_pending_write(). Returns the hash of the write's data, or 0 if it is not known.
+    // Reverses track_entry() and add_pending_write(). Returns the hash of the write's data, or 0 if
+    // it is not known.
     uint32_t untrack_entry(const Entry& entry);
 
     // Components that this class reads but does not modify.

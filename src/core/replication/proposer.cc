@@ -183,8 +183,8 @@ bool Proposer::can_send_proposal() const {
     return transport.direct && is_backlog_small && is_below_hard_limit && spacing_elapsed;
 }
 
-// Every proposal costs each node a sync and several wakeups, so a busy master sends fewer and larger
-// ones. Under a light load, overlapping the proposals gives the lower latency.
+// Every proposal costs each node a sync and several wakeups, so a busy master sends fewer and
+// larger ones. Under a light load, overlapping the proposals gives the lower latency.
 bool Proposer::should_collect_writes() const {
     constexpr uint64_t kMinUnstoredEntries = 6;
     constexpr uint64_t kSufficientBytes = 128 << 10;

@@ -167,7 +167,8 @@ void ReplicaService::start_call(const CallPtr& call, std::string_view request) {
         return;
     }
     switch (call->method()) {
-        // RabbitMQ checks for a leader before it authenticates, and never sends a token with Status.
+        // RabbitMQ checks for a leader before it authenticates, and never sends a token with
+        // Status.
         case Method::status:
             if (!access_.auth().is_enabled() || !call->token().empty()) break;
             [[fallthrough]];

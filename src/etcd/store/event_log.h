@@ -15,7 +15,8 @@ class EventLog {
     Event pop_newest();
     // The event must be earlier than the compacted revision.
     void pop_oldest();
-    // Stops counting the history before a revision, and clears `previous` in that revision's events.
+    // Stops counting the history before a revision, and clears `previous` in that revision's
+    // events.
     void compact(int64_t revision);
 
     const std::deque<Event>& events() const { return events_; }

@@ -33,8 +33,8 @@ class StoreData {
     void compact(int64_t revision);
     // Raises the revision and compacts all earlier ones.
     void jump_to_revision(int64_t revision);
-    // Replaces all versions of a key without an event. The record must be earlier than the compacted
-    // revision.
+    // Replaces all versions of a key without an event. The record must be earlier than the
+    // compacted revision.
     void import_record(Record record, std::string_view value);
     bool collect_garbage(size_t max_steps);
     void set_auth(pb::AuthState state);
@@ -78,8 +78,8 @@ class StoreData {
     size_t compacted_count_ = 0;
     // The number of events at the end of the log that are not committed.
     size_t staged_count_ = 0;
-    // The number of events at the start of the log that are at the compacted revision and whose keys
-    // have no obsolete versions left.
+    // The number of events at the start of the log that are at the compacted revision and whose
+    // keys have no obsolete versions left.
     size_t collected_count_ = 0;
     std::vector<RecordPtr> added_records_;
     // They leave the disk in this order, so that a deletion outlives the version that it hides.

@@ -136,29 +136,27 @@ std::string Digests::check_divergence(Index index) const {
                        format_hex(*majority));
 }
 
-bool Digests::agrees_with(NodeId node) const {
+std::optional<Digests::Comparison> Digests::compare_newest(NodeId node) const {
     const auto own = digests_by_node_.find(self_);
-    if (own == digests_by_node_.end() || cluster_ != core_.cluster()) return false;
+    if (own == digests_by_node_.end()) return {};
     for (auto it = own->second.rbegin(); it != own->second.rend(); ++it) {
-        if (const auto value = comparable_value(node, it->first)) return *value == it->second.value;
+        if (const auto value = comparable_value(node, it->first))
+            return Comparison{it->first, *value == it->second.value};
     }
-    return false;
+    return {};
+}
+
+bool Digests::agrees_with(NodeId node) const {
+    const auto newest = compare_newest(node);
+    return cluster_ == core_.cluster() && newest && newest->is_equal;
 }
 
 std::optional<Mismatch> Digests::mismatch() const {
-    const auto own = digests_by_node_.find(self_);
-    if (own == digests_by_node_.end()) return {};
     Mismatch found;
     for (NodeId node : connected_nodes_) {
-        const auto newest =
-            std::find_if(own->second.rbegin(), own->second.rend(), [&](const auto& item) {
-                return comparable_value(node, item.first).has_value();
-            });
-        if (newest == own->second.rend()) continue;
-        const Index index = newest->first;
-        if (comparable_value(node, index) == newest->second.value || majority_value(index))
-            continue;
-        found.index = std::max(found.index, index);
+        const auto newest = compare_newest(node);
+        if (!newest || newest->is_equal || majority_value(newest->index)) continue;
+        found.index = std::max(found.index, newest->index);
         found.nodes.push_back(node);
     }
     if (found.nodes.empty()) return {};

@@ -72,6 +72,12 @@ class Digests {
     // Returns the digest that `node` computed at `index`. Returns nothing unless this node also has
     // a digest at that index and both belong to the same history and digest function.
     std::optional<uint64_t> comparable_value(NodeId node, Index index) const;
+    struct Comparison {
+        Index index;
+        bool is_equal = false;
+    };
+    // Compares this node with `node` at the highest index that has a comparable value, if any.
+    std::optional<Comparison> compare_newest(NodeId node) const;
     // Like comparable_value(), but also returns nothing if `node` runs a newer version.
     std::optional<uint64_t> find_vote(NodeId node, Index index) const;
     std::optional<uint64_t> majority_value(Index index) const;

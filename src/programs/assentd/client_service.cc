@@ -21,8 +21,8 @@ namespace assent {
 namespace {
 
 // Returns the permission that a request needs. The user of a group's application may move the
-// master, because the application can already attract it with assent_prefer_master(). Only that user
-// and administrators may join as the application.
+// master, because the application can already attract it with assent_prefer_master(). Only that
+// user and administrators may join as the application.
 Permission select_permission(const net::SessionInfo& session, HostedGroup& group,
                              const pb::Request& request) {
     if (request.has_move_master() || request.join().member().is_application()) {

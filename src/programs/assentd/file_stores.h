@@ -1,5 +1,5 @@
-// The built-in applications whose whole state is one small file: that of the cluster's settings, and
-// that of a group of subscribers.
+// The built-in applications whose whole state is one small file: that of the cluster's settings,
+// and that of a group of subscribers.
 #pragma once
 
 #include <memory>

@@ -49,7 +49,10 @@ HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const Grou
     options.max_write_bytes = group.application == ApplicationKind::kv
                                   ? config.max_write_bytes
                                   : config.max_attached_write_bytes;
-    options.kv_cache_bytes = config.kv_cache_bytes;
+#ifdef ASSENT_WITH_ROCKSDB
+    if (!kv_cache_) kv_cache_ = std::make_shared<kv::ValueCache>(config.kv_cache_bytes);
+    options.kv_cache = kv_cache_;
+#endif
     options.request_timeout_us = config.request_timeout_ms * 1000;
     options.core.priority = group.priority;
     options.core.read_lease_us = config.lease_ms * 1000;

@@ -104,6 +104,8 @@ class GroupSet {
     const DaemonOptions& options_;
     const Hooks hooks_;
     NodeId node_;
+    // The first configuration determines the size, which changes only with a restart.
+    std::shared_ptr<kv::ValueCache> kv_cache_;
     std::map<std::string, WantedGroup> wanted_;
     std::map<std::string, std::unique_ptr<HostedGroup>> groups_;
     std::map<std::string, OpeningGroup> opening_groups_;

@@ -58,10 +58,9 @@ std::unique_ptr<Application> open_application(ledger::Env& env, const std::strin
         return open_subscriber_store(env, store, options.max_write_bytes,
                                      options.ledger_segment_bytes / 4);
 #ifdef ASSENT_WITH_ROCKSDB
-    static const auto cache = std::make_shared<kv::ValueCache>(options.kv_cache_bytes);
     kv::KvOptions kv_options;
     kv_options.dir = store;
-    kv_options.cache = cache;
+    if (options.kv_cache) kv_options.cache = options.kv_cache;
     kv_options.fit_to_ledger(options.ledger_retain_bytes);
     kv_options.fit_to_volume(env.space(options.state_dir));
     kv_options.max_write_bytes = options.max_write_bytes;

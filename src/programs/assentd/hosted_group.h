@@ -16,6 +16,7 @@
 #include "programs/assentd/processes.h"
 #include "programs/assentd/store_rescue.h"
 #include "group/group.h"
+#include "kv/value_cache.h"
 #include "ledger/ledger.h"
 #include "settings/config.h"
 
@@ -41,8 +42,8 @@ struct HostedGroupOptions {
     uint64_t retention_divisor = 0;
     uint64_t ledger_quota_bytes = 8ull << 30;
     uint64_t max_write_bytes = 1 << 20;
-    // The size of the cache that all kv groups share. The first group to be opened determines it.
-    uint64_t kv_cache_bytes = 64ull << 20;
+    // The cache that all kv groups share. If it is null, the store creates its own.
+    std::shared_ptr<kv::ValueCache> kv_cache;
     int64_t request_timeout_us = 5'000'000;
     // HostedGroup fills in the node, the incarnation and the random seeds.
     Options core;
