@@ -168,9 +168,17 @@ bool ArbiterClient::poll_bid(const std::vector<Member>& members, const ArbiterFi
     const ArbiterBid bid{members};
     if (bids_.renew(bid, context_.now_us())) sessions_.forget_bids();
     send_request(bid, filter);
-    return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
-        return find_connected(id) && bids_.is_approved_by(id, context_.now_us());
-    });
+    const auto is_connected = [this](ArbiterId id) { return find_connected(id) != nullptr; };
+    const auto has_approved = [&](ArbiterId id) {
+        return is_connected(id) && bids_.is_approved_by(id, context_.now_us());
+    };
+    // Lost arbiters must not block their own replacement, which needs an in-sync set. That set has
+    // no effect on any decision until the old arbiters have recorded it or have been replaced.
+    const Config& config = log_.config();
+    if (master_state_.is_master() && config.arbitration &&
+        !is_arbiter_majority(config.outgoing_arbitration, is_connected))
+        return is_arbiter_majority(config.arbitration, has_approved);
+    return is_arbiter_majority(config, has_approved);
 }
 
 void ArbiterClient::maybe_measure_loss() {
@@ -263,10 +271,14 @@ void ArbiterClient::retire_replaced_arbiters() {
     }
 }
 
+// Any response shows whether the arbiter still waits. A query must not displace another request,
+// because both would then be sent again after every step, and each response causes a step.
 void ArbiterClient::poll_waiting_arbiters() {
     send_request(ArbiterQuery{}, [this](ArbiterId id) {
         const ArbiterSession* session = find_connected(id);
-        return session && session->is_waiting;
+        return session && session->is_waiting &&
+               (!session->last_request ||
+                context_.elapsed_us(session->request_sent_us) >= kArbiterRetryUs);
     });
 }
 
