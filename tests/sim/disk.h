@@ -115,6 +115,8 @@ class Disk {
     std::string damage(std::string_view in_path = {});
     // Returns true from damage() until the ledger has been opened or scrubbed without a finding.
     bool is_damaged() const { return damaged_; }
+    // Returns whether the running node reports damage that it has failed to repair in place.
+    bool reports_damage() const { return damaged_ && scrubber_ && !scrubber_->damage().empty(); }
     // Ends all injected faults. Existing damage remains.
     void clear_faults();
     // Replaces the disk with an empty one. The daemon must be stopped.

@@ -153,6 +153,12 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
         if (is_new && entry->loss) recorded_losses_.push_back(entry->loss->last);
         if (is_new && entry->kind == EntryKind::epoch)
             check_evidence_is_heeded(node, entry->digest);
+        if (is_new && entry->kind == EntryKind::cancel && entry->cancel.index) {
+            const Digest write = find_ancestor(entry->digest, entry->cancel.index);
+            links_.at(entry->digest).follows_lost_acceptances =
+                write && is_confirmed_write(write) &&
+                find_excuse(write, /*was_cancelled=*/true) == Exception::no_intact_copy;
+        }
     }
     const auto is_config = [](const EntryPtr& entry) { return entry->config != nullptr; };
     if (unit.truncate_from || unit.resets_ledger || std::ranges::any_of(unit.append, is_config))
@@ -193,7 +199,10 @@ void DurabilityOracle::record_delivery(NodeId n, const DecidedEntry& decided) {
     Link& link = links_.at(digest);
     if (link.delivered_us >= 0) {
         if (decided.cancel && !link.is_cancelled) {
-            record_lost_write(n, digest, find_excuse(digest, /*was_cancelled=*/true));
+            record_lost_write(n, digest,
+                              links_.at(decided.cancel->digest).follows_lost_acceptances
+                                  ? Exception::no_intact_copy
+                                  : find_excuse(digest, /*was_cancelled=*/true));
             link.is_cancelled = true;
         }
         return;

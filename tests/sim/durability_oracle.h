@@ -90,6 +90,9 @@ class DurabilityOracle {
         // When a node first delivered the entry, or -1, and whether it was cancelled then.
         int64_t delivered_us = -1;
         bool is_cancelled = false;
+        // For a CANCEL of a confirmed write: no disk had an acceptance when it was proposed. That
+        // cannot be determined later, because an accepted index also passes cancelled writes.
+        bool follows_lost_acceptances = false;
         // The exception under which several histories continue from this entry.
         std::optional<Exception> fork{};
     };

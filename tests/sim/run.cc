@@ -608,9 +608,25 @@ class Run {
                             world_.cluster().decided().value, watchers_.describe_positions()));
             return;
         }
+        if (restart_damaged_nodes() && !wait_until([this] { return all_applied(); })) {
+            fail_liveness("a restart has not repaired a damaged ledger");
+            return;
+        }
         for (NodeId n : online_) {
             if (!world_.is_interrupted()) compare(n);
         }
+    }
+
+    // Follows "A ledger is damaged" in the runbook. Returns whether a node was restarted.
+    bool restart_damaged_nodes() {
+        bool has_restarted = false;
+        for (NodeId n : online_) {
+            if (world_.is_interrupted() || !world_.node(n).disk().reports_damage()) continue;
+            world_.node(n).stop();
+            world_.boot(n);
+            has_restarted = true;
+        }
+        return has_restarted;
     }
 
     void run_incidents() {
