@@ -3,15 +3,29 @@
 #include <fmt/format.h>
 #include <rocksdb/version.h>
 
+#include <cstdlib>
 #include <filesystem>
 
 namespace assent::rocks {
+namespace {
+
+// RocksDB 7.8 reads a table's format version before it checks the magic number, so it reports a
+// destroyed footer as an unsupported version. Real versions are small numbers.
+bool names_plausible_version(const std::string& text) {
+    constexpr std::string_view kPrefix = "unsupported format_version: ";
+    constexpr unsigned long kMaxPlausibleVersion = 100;
+    const size_t at = text.find(kPrefix);
+    return at != std::string::npos &&
+           std::strtoul(text.c_str() + at + kPrefix.size(), nullptr, 10) <= kMaxPlausibleVersion;
+}
+
+}  // namespace
 
 // RocksDB has no codes for a newer format and for a lock, so this function reads its messages.
 ErrorClass classify_error(const rocksdb::Status& status) {
     const std::string text = status.ToString();
     const auto mentions = [&](const char* part) { return text.find(part) != std::string::npos; };
-    if (mentions("unsupported format_version") || mentions("VersionEdit: unknown tag") ||
+    if (names_plausible_version(text) || mentions("VersionEdit: unknown tag") ||
         mentions("custom field not supported"))
         return ErrorClass::newer_format;
     if (status.IsCorruption() || status.IsPathNotFound() || status.IsNotFound())

@@ -285,5 +285,20 @@ TYPED_TEST(Stores, WritesAnOldFormatAndRefusesANewerOneWithoutLosingIt) {
     this->reopen_and_verify();
 }
 
+TYPED_TEST(Stores, DoesNotMistakeADestroyedFooterForANewerFormat) {
+    this->set(1, 100);
+    this->store_->flush();
+    this->store_.reset();
+    for (const fs::path& table : this->list_tables()) {
+        std::fstream file(table, std::ios::in | std::ios::out | std::ios::binary);
+        file.seekp(-64, std::ios::end) << std::string(64, '?');
+    }
+    try {
+        this->store_.emplace(this->directory_);
+    } catch (const std::exception& error) {
+        EXPECT_PRED_FORMAT2(testing::IsNotSubstring, "a newer RocksDB", error.what());
+    }
+}
+
 }  // namespace
 }  // namespace assent
