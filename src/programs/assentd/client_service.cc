@@ -215,12 +215,18 @@ std::string ClientService::explain_closed_group(const std::string& name) const {
 }
 
 pb::Reply ClientService::reject_unknown_group(const std::string& name) const {
-    // A node without a copy of the settings does not know which groups exist.
-    if (HostedGroup* group = groups_.find(kSettingsGroup);
-        keeper_.settings().is_provisional && (!group || (*group)->cluster()))
+    // Clients treat an unknown group as a permanent error, but a node that has lost its disk or has
+    // been offline may lack groups. The default group is exempt, because assentctl relies on its
+    // rejection to select another group, also during an outage.
+    HostedGroup* settings = groups_.find(kSettingsGroup);
+    const bool awaits_copy =
+        keeper_.settings().is_provisional && (!settings || (*settings)->cluster());
+    if (awaits_copy || (!keeper_.is_current() && name != "kv"))
         return make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
-                            "this node has not received the cluster's settings yet. Run "
-                            "'assentctl -g _settings status'");
+                            fmt::format("this node does not know the group '{}', but has not "
+                                        "received the cluster's current settings yet. Check the "
+                                        "name, and run 'assentctl -g _settings status'",
+                                        name));
     pb::Reply reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_UNKNOWN_GROUP, "");
     for (const GroupConfig& group : keeper_.config().groups) reply.add_available_groups(group.name);
     reply.set_reason(fmt::format(

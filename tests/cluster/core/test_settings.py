@@ -103,6 +103,22 @@ def test_key_that_was_revoked_while_a_node_was_down_does_not_work_there():
         assert read_with_key(node3, kept).rc == 0
 
 
+def test_node_with_outdated_or_lost_settings_does_not_deny_that_a_group_exists():
+    with Cluster() as cluster:
+        cluster.start()
+        node = cluster[3]
+        node.daemon.stop()
+        run_ctl(cluster[1], "group", "add", "jobs", "--force=absent-nodes")
+        cluster.switch.cut(3)
+        for _ in ("outdated", "lost"):
+            node.daemon.start()
+            wait_for(lambda: node.ctl("status", group="_settings").json["node"], 30, "the start")
+            error = node.ctl("get", "job", group="jobs", timeout=1).json["error"]
+            assert error["cause"] == "settings_not_current", error
+            node.daemon.stop()
+            node.run("find", "/var/lib/assent", "-mindepth", "1", "-delete")
+
+
 def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
     with Cluster(assent="groups: jobs") as cluster:
         cluster.start()
