@@ -226,7 +226,8 @@ class RuleRunner {
             return;
         add({"settings-rejected", Severity::outage, "The configuration needs attention",
              "assentd cannot use all of its settings", problem,
-             "correct the setting with 'assentctl config set' or in the file that the cause names. "
+             "follow any advice in the cause. Otherwise, correct the setting with 'assentctl "
+             "config set' or in the file that the cause names. "
              "Test a file with 'assentd -t', and then reload or restart assentd, one node at a "
              "time"});
     }
@@ -642,18 +643,23 @@ class RuleRunner {
         if (has_problem("no-writes") || has_problem("disk-full") || has_problem("device-silent") ||
             has_problem("arbiter-on-node") || std::ranges::any_of(problems_, is_arbiter_outage))
             return;
-        const std::string& reason = status_.tolerance_reason;
+        std::string cause = status_.tolerance_reason;
+        std::string remedy = fmt::format("check the arbiters in '{0} status' on each node", ctl_);
+        if (cause.empty()) {
+            cause = "no write can be confirmed without " + join_list(critical_nodes);
+            remedy = fmt::format(
+                "check in '{0} status' whether a node is catching up, is not in sync yet, or has "
+                "more votes than the others",
+                ctl_);
+        }
+        for (const status::Member& voter : status_.voters) {
+            const MemberCondition condition = classify_member(voter);
+            if (condition.kind != MemberCondition::Kind::unhealthy) continue;
+            cause += fmt::format("; {}: {}", name_node(voter.node), condition.label);
+            remedy = fmt::format("for {}, {}", name_node(voter.node), condition.remedy);
+        }
         add({"no-fault-tolerance", Severity::outage, "The cluster has no redundancy",
-             "one more failure will stop all writes",
-             reason.empty() ? "no write can be confirmed without " + join_list(critical_nodes)
-                            : reason,
-             reason.empty()
-                 ? fmt::format(
-                       "check the voters in '{0} status' for an unhealthy application or "
-                       "connection, or for a node that has more votes than the others. The vote "
-                       "counts were taken from corosync when the cluster first started",
-                       ctl_)
-                 : fmt::format("check the arbiters in '{0} status' on each node", ctl_)});
+             "one more failure will stop all writes", cause, remedy});
     }
 
     void check_changes_in_progress() {

@@ -82,6 +82,15 @@ TEST(Findings, ReportsArbitersOnClusterNodes) {
     EXPECT_EQ(finding_ids(observed), Ids()) << "the other two are enough";
 }
 
+TEST(Findings, NamesTheAbsentApplicationThatCostsTheRedundancy) {
+    TestFacts observed = healthy_cluster();
+    observed.status.tolerated_failures = 0;
+    observed.status.critical_nodes = {1, 3};
+    observed.status.voters[1].health = status::Health::absent;
+    ASSERT_EQ(finding_ids(observed), Ids{"no-fault-tolerance"});
+    EXPECT_TRUE(find_problems(observed)[0].remedy.starts_with("for node 2, start the application"));
+}
+
 TEST(Findings, ReportsIndispensableNodeWhenAllAreOnline) {
     TestFacts observed = healthy_cluster();
     observed.status.tolerated_failures = 0;
