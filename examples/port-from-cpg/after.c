@@ -8,6 +8,7 @@
  * run `assentctl group import GROUP` on the node whose lines all nodes should have.
  */
 #include <assent/assent.h>
+#include <err.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <poll.h>
@@ -92,7 +93,7 @@ static void confirm(assent_handle_t handle, const assent_entry_t *entry, void *c
              (const char *)entry->data);
     count_line(parse_line(line));
     fputs(line, store);
-    if (fflush(store) != 0 || fsync(fileno(store)) != 0) exit(1); /* redelivered after a restart */
+    if (fflush(store) != 0 || fsync(fileno(store)) != 0) err(1, "%s", path); /* redelivered after a restart */
     if (assent_applied(handle, entry->index, entry->index, NULL, 0) != CS_OK) die("assent_applied");
 }
 
@@ -151,7 +152,7 @@ static void state(assent_handle_t handle, const assent_application_state_t *s, v
     }
     if (s->state != ASSENT_ATTACHED || cluster.high == s->cluster.high || (!s->cluster.high && !s->cluster.low)) return;
     cluster = s->cluster;
-    if (!save_position(store, &cluster, applied)) exit(1);
+    if (!save_position(store, &cluster, applied)) err(1, "%s", path);
 }
 
 static void done(assent_handle_t handle, const assent_reply_t *reply, void *user) {
