@@ -170,11 +170,12 @@ check-day: all
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/day '$(OLD)' $(WORDS)
 .PHONY: check-day
 
-# Injects random faults into real clusters: make nemesis HOURS=N [SEED=S]
+# Runs the soak test on a real cluster: make nemesis [HOURS=N] [HOSTS=2] [SEED=S]
 HOURS = 1
+HOSTS = 3
 nemesis: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hours $(HOURS) \
-	    $(if $(SEED),--seed $(SEED))
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hosts $(HOSTS) \
+	    --seconds $$((3600 * $(HOURS))) $(if $(SEED),--seed $(SEED))
 
 # Tests failover with real Pacemaker and PostgreSQL. This target requires root:
 #   make check-postgresql-pacemaker [ROUNDS=2] [WORDS="event names"]
@@ -219,12 +220,6 @@ check-vip-manager:
 	$(top_srcdir)/tests/package/vip-manager $(RELEASE:%=--release %) $(if $(ETCD),--etcd) \
 	    $(DEBS)
 .PHONY: check-vip-manager
-
-# Injects random faults while clients hold claims: make nemesis-claims HOURS=N [SEED=S]
-nemesis-claims: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/claims-nemesis --hours \
-	    $(HOURS) $(if $(SEED),--seed $(SEED))
-.PHONY: nemesis-claims
 
 # These targets test the Debian packages on hosts that boot systemd, and require root. FROM, TO and
 # DEBIAN13 each name a commit or a directory of .deb files. LIMIT is the maximum time that a request

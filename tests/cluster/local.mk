@@ -40,7 +40,7 @@ EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
 	tests/cluster/integrations tests/cluster/machine tests/cluster/programs
 # Without this rule, make would try to build these directories from claims.cc and machine.cc.
 tests/cluster/claims tests/cluster/machine: ;
-EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot tests/cluster/claims-nemesis \
+EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
 	tests/cluster/corosync-conf tests/cluster/day tests/cluster/etcd-snapshots \
 	tests/cluster/nemesis tests/cluster/old-data tools/convert-etcd-snapshot
 
@@ -56,7 +56,6 @@ tests_cluster_assent_test_machine_SOURCES = tests/cluster/machine.cc
 tests_cluster_assent_test_machine_LDADD = src/libassent/libassent.la
 tests_cluster_assent_test_allocator_SOURCES = tests/cluster/allocator.cc
 tests_cluster_assent_test_allocator_LDADD = src/libassent/libassent.la
-EXTRA_DIST += tests/cluster/allocator-nemesis
 
 # The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application

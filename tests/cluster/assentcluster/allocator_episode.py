@@ -57,7 +57,7 @@ class AllocatorEpisode(Episode):
 
     def command(self):
         return (
-            f"tests/cluster/allocator-nemesis --language {self.language} "
+            f"tests/cluster/nemesis --focus allocator --language {self.language} "
             f"--seconds {self.seconds} --seed {self.seed}"
         )
 

@@ -49,7 +49,8 @@ class ClaimsEpisode(Episode):
 
     def command(self):
         mode = f"ASSENT_REPLICATION={self.replication} " if self.replication else ""
-        return f"{mode}tests/cluster/claims-nemesis --seconds {self.seconds} --seed {self.seed}"
+        options = f"--seconds {self.seconds} --seed {self.seed}"
+        return f"{mode}tests/cluster/nemesis --focus claims {options}"
 
     def _plan(self):
         """Returns one list of (kind, Fault) pairs per round, sorted by start time."""

@@ -113,8 +113,8 @@ class Episode:
         arbiters = " --arbiters" if self.with_arbiters else ""
         mode = f" --replication {self.replication}" if self.replication else ""
         return (
-            f"tests/cluster/nemesis --hosts {self.size}{arbiters}{mode} --seconds {self.seconds} "
-            f"--seed {self.seed}{faults_option}"
+            f"tests/cluster/nemesis --focus kv --hosts {self.size}{arbiters}{mode} "
+            f"--seconds {self.seconds} --seed {self.seed}{faults_option}"
         )
 
     def _plan(self):

@@ -48,9 +48,7 @@ class WatchEpisode(AllocatorEpisode):
     RELEASES = ("Release1", "Release2")
 
     def command(self):
-        return (
-            f"tests/cluster/allocator-nemesis --watches --seconds {self.seconds} --seed {self.seed}"
-        )
+        return f"tests/cluster/nemesis --focus watches --seconds {self.seconds} --seed {self.seed}"
 
     def _start_program(self, host, name, program, *arguments):
         process = Process(

@@ -1,7 +1,7 @@
 """Runs short episodes of the nemesis, which injects random faults.
 
 Each episode has a fixed seed, and therefore always the same faults, unless ASSENT_TEST_SEED is set.
-For longer runs, use `make nemesis HOURS=n`.
+For longer runs, use tests/cluster/nemesis.
 """
 
 import os
@@ -11,6 +11,8 @@ import pytest
 from assentcluster.allocator_episode import AllocatorEpisode
 from assentcluster.claims_episode import ClaimsEpisode
 from assentcluster.episode import Episode
+from assentcluster.soak.soak import PLANTED_BUGS, Soak
+from assentcluster.wait import TimedOut
 from assentcluster.watch_episode import WatchEpisode
 
 pytestmark = pytest.mark.nemesis
@@ -53,7 +55,6 @@ def test_replication_over_cpg_survives_random_faults():
 
 @pytest.mark.time_limit(400)
 def test_claims_survive_random_faults():
-    """For longer runs, use `make nemesis-claims HOURS=n`."""
     statistics = ClaimsEpisode(choose_seed("claims"), 20).run()
     print(f"# {sum(statistics['faults'].values())} faults; {statistics['claims']}")
 
@@ -61,11 +62,23 @@ def test_claims_survive_random_faults():
 @pytest.mark.time_limit(400)
 @pytest.mark.parametrize("language", ["c++", pytest.param("python", marks=pytest.mark.manual)])
 def test_allocator_survives_faults_and_rolling_upgrade(language):
-    """For longer runs, use tests/cluster/allocator-nemesis."""
     print(f"# {AllocatorEpisode(choose_seed('allocator'), 12, language).run()}")
 
 
 @pytest.mark.time_limit(400)
 def test_watches_and_idempotency_keys_survive_faults():
-    """For longer runs, use `tests/cluster/allocator-nemesis --watches`."""
     print(f"# {WatchEpisode(choose_seed('watches'), 12).run()}")
+
+
+@pytest.mark.time_limit(900)
+@pytest.mark.parametrize("size", [2, 3])
+def test_all_applications_survive_faults_and_administration(size):
+    Soak(choose_seed(f"short{size}"), size, 180).run()
+
+
+@pytest.mark.manual
+@pytest.mark.time_limit(400)
+@pytest.mark.parametrize("bug", PLANTED_BUGS)
+def test_soak_test_finds_planted_bug(bug):
+    with pytest.raises((AssertionError, TimedOut), match=PLANTED_BUGS[bug]):
+        Soak("planted", 2, 0, ["restart_applications"] * 2, bug).run()

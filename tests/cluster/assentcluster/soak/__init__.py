@@ -1,0 +1,1 @@
+"""The soak test, which doc/internals/testing.md describes."""
