@@ -92,6 +92,8 @@ bool Store::can_apply(const SegmentPatch& patch) const {
 // Replaces a segment with a patched copy, because writing in place would endanger the intact
 // records in the same pages.
 Result<void> Store::apply_patch(const SegmentPatch& patch) {
+    // The scrubber repeats its request, and each futile attempt would use up more of the segment.
+    if (env_.space(options_.dir).free < segments_.at(patch.segment).bytes) return {};
     if (Result<void> result = restate(); !result) return result;
     // Waiting for space can have dropped the segment.
     if (!can_apply(patch)) return {};
@@ -103,8 +105,10 @@ Result<void> Store::apply_patch(const SegmentPatch& patch) {
     auto file = copy_segment(env_, view, path(kReplacementName));
     // The ledger is unchanged, and the scrubber will request the repair again.
     if (!file) return {};
-    if (Result<void> result = env_.rename(path(kReplacementName), segment.path); !result)
-        return fail(result.failure());
+    if (Result<void> result = env_.rename(path(kReplacementName), segment.path); !result) {
+        if (result.failure().is_shortage) result = env_.unlink(path(kReplacementName));
+        return result ? result : fail(result.failure());
+    }
     if (Result<void> result = env_.sync_dir(options_.dir); !result) return fail(result.failure());
     segment.file = std::move(*file);
     if (is_current) {

@@ -120,12 +120,15 @@ Result<void> Store::install_segment(const std::string& from, std::unique_ptr<Fil
     const SegmentBlock block{state_.state.ledger, number, capacity, state_.salt};
     const std::string to = path(segment_name(number));
     ++sync_count_;
-    if (Result<void> result = file->write_at(0, encode_header_page(state_, number, block.capacity));
-        !result)
-        return fail(result.failure());
-    if (Result<void> result = file->sync(); !result) return fail(result.failure());
-    if (Result<void> result = env_.rename(from, to); !result)
-        return abandon_next_segment(result.failure());
+    // On a copy-on-write file system, each of these steps can run out of space.
+    Result<void> prepared = file->write_at(0, encode_header_page(state_, number, block.capacity));
+    if (prepared) prepared = file->sync();
+    if (prepared) prepared = env_.rename(from, to);
+    if (!prepared) {
+        // A failure is harmless, because the next start reuses or removes the file.
+        if (prepared.failure().is_shortage) (void)env_.unlink(from);
+        return abandon_next_segment(prepared.failure());
+    }
     if (Result<void> result = env_.sync_dir(options_.dir); !result) return fail(result.failure());
     state_.last_segment = number;
     if (Result<void> result = save_state(); !result) return result;
@@ -202,12 +205,15 @@ Result<void> Store::recycle_segments(const std::vector<Segment>& dropped, size_t
         auto size = (*file)->size();
         if (!size) return fail(Error{size.error()});
         if (*size == options_.segment_bytes && spares_.size() + spares.size() < max_spares) {
-            spares.push_back(spare_name(segment.number));
-            if (Result<void> result = env_.rename(segment.path, path(spares.back())); !result)
-                return fail(result.failure());
-        } else if (Result<void> result = env_.unlink(segment.path); !result) {
-            return fail(result.failure());
+            const std::string name = spare_name(segment.number);
+            const Result<void> result = env_.rename(segment.path, path(name));
+            if (result) {
+                spares.push_back(name);
+                continue;
+            }
+            if (!result.failure().is_shortage) return fail(result.failure());
         }
+        if (Result<void> result = env_.unlink(segment.path); !result) return fail(result.failure());
     }
     // Sync the directory before a spare is reused, because a crash could otherwise leave one file
     // under two names.

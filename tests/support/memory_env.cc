@@ -60,7 +60,7 @@ class FaultEnv::MemoryFile : public File {
         if (env_.should_fail(Op::write, path_)) {
             const std::string part(bytes.substr(0, env_.next_random() % (bytes.size() + 1)));
             write(offset, part);
-            return Error{"cannot write " + path_ + ": made to fail"};
+            return Error{"cannot write " + path_ + ": made to fail", env_.fails_with_shortages_};
         }
         const uint64_t size = inode_->cached.at.size();
         const uint64_t growth = offset + bytes.size() > size ? offset + bytes.size() - size : 0;
@@ -236,7 +236,8 @@ Result<std::vector<std::string>> FaultEnv::list(const std::string& dir) {
 
 Result<void> FaultEnv::rename(const std::string& from, const std::string& to) {
     const std::lock_guard guard(mutex_);
-    if (should_fail(Op::rename, from)) return Error{"cannot rename " + from + ": made to fail"};
+    if (should_fail(Op::rename, from))
+        return Error{"cannot rename " + from + ": made to fail", fails_with_shortages_};
     const auto it = names_.find(from);
     if (it == names_.end()) return Error{"cannot rename " + from + ": No such file or directory"};
     const NameChange change{from, to, it->second};

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <functional>
 #include <map>
 #include <mutex>
@@ -51,6 +52,9 @@ class FaultEnv : public Env {
     // Makes the nth next operation of this kind fail once. A failing write stores a random part of
     // its data.
     void fail(Op op, uint64_t nth = 1);
+    // Makes the injected failures of writes and renames count as a lack of space, which a
+    // copy-on-write file system can report for any change.
+    void fail_with_shortages() { fails_with_shortages_ = true; }
     // Cancels all pending failures.
     void cancel_failures();
     // Sets the number of bytes by which all files together can grow before the disk is full.
@@ -117,6 +121,7 @@ class FaultEnv : public Env {
     std::array<uint64_t, kOps> failing_{};
     std::array<uint64_t, kOps> counts_{};
     uint64_t failed_ = 0;
+    std::atomic<bool> fails_with_shortages_ = false;
     uint64_t free_bytes_ = UINT64_MAX;
     std::function<void(Op, const std::string&)> hook_;
 };

@@ -8,6 +8,7 @@ namespace assent::ledger {
 namespace {
 
 using Outcome = repair::DamagedLedger::Outcome;
+using Op = FaultEnv::Op;
 
 class LedgerRepairs : public ::testing::Test {
   protected:
@@ -54,6 +55,23 @@ class LedgerRepairs : public ::testing::Test {
         repair::DamagedLedger damaged(*env_, kDir);
         return damaged.repair(ask(damaged.make_request(), first));
     }
+    // Returns false if the store fails or damage remains.
+    bool repair_open() {
+        repair::Scrubber scrubber(*env_, [this] { return store_->image(); });
+        for (int passes = 0; passes < 2;) {
+            const repair::Scrubber::Step step = scrubber.step(3000);
+            passes += step.ends_pass;
+            if (!store_->repair(step.repair)) return false;
+            if (scrubber.damage().empty()) continue;
+            if (!store_->repair(scrubber.plan_repair(ask(scrubber.make_request())))) return false;
+        }
+        return scrubber.damage().empty();
+    }
+    // Opens the ledger like assentd, with a peer that has the entries from `first` on.
+    void open_with_repairs(uint64_t first = 1) {
+        for (int attempts = 0; !open(); repair_closed(first))
+            if (++attempts > 2) throw std::logic_error("the repairs make no progress");
+    }
     void expect_complete() {
         const auto found = read_all_entries(*store_);
         ASSERT_EQ(found.size(), entries_.size());
@@ -80,6 +98,39 @@ class LedgerRepairs : public ::testing::Test {
             }
         }
     }
+    // Runs the three functions on a new ledger for each file operation of `action`, which fails.
+    void fail_each_operation(const std::function<void()>& prepare,
+                             const std::function<void()>& action,
+                             const std::function<void()>& check,
+                             const std::vector<Op>& kinds = {Op::open, Op::write, Op::sync,
+                                                             Op::rename, Op::unlink,
+                                                             Op::sync_dir}) {
+        for (const Op kind : kinds) {
+            for (uint64_t nth = 1; nth == 1 || env_->failed(); ++nth) {
+                SCOPED_TRACE(testing::Message() << "operation " << nth << " of kind " << int(kind));
+                run_length_ = 7;
+                write_ledger(nth);
+                prepare();
+                env_->fail(kind, nth);
+                try {
+                    action();
+                } catch (const Failure& failure) {
+                    EXPECT_PRED_FORMAT2(testing::IsSubstring, "made to fail", failure.what());
+                }
+                env_->cancel_failures();
+                check();
+            }
+        }
+    }
+    void destroy_blocks_of_every_kind() {
+        write_and_sync(*store_, make_compaction_unit(entries_[9]->position()));
+        ASSERT_TRUE(store_->seal());
+        env_->destroy_block(std::string(kDir) + "/" + StateFile::kNames[0], 0, true);
+        env_->destroy_block(segment_path(1), kFirstRecordOffset + kPageBytes, true);
+        env_->destroy_block(segment_path(2), 0, true);
+        const auto [segment, offset] = store_->write_position();
+        env_->destroy_block(segment.path, offset, true);
+    }
 
     std::unique_ptr<FaultEnv> env_;
     LedgerOptions options_ = test_options(20 << 10);
@@ -101,15 +152,7 @@ TEST_F(LedgerRepairs, AnyBlockIsRepairedAtStartup) {
 
 TEST_F(LedgerRepairs, AnyBlockIsRepairedWhileOpen) {
     for_each_destroyed_block([this] {
-        repair::Scrubber scrubber(*env_, [this] { return store_->image(); });
-        for (int passes = 0; passes < 2;) {
-            const repair::Scrubber::Step step = scrubber.step(3000);
-            passes += step.ends_pass;
-            ASSERT_TRUE(store_->repair(step.repair));
-            if (scrubber.damage().empty()) continue;
-            ASSERT_TRUE(store_->repair(scrubber.plan_repair(ask(scrubber.make_request()))));
-        }
-        EXPECT_EQ(scrubber.damage(), "");
+        ASSERT_TRUE(repair_open());
         expect_complete();
         append(3, 2);
         ASSERT_TRUE(open());
@@ -196,6 +239,108 @@ TEST_F(LedgerRepairs, CutWithoutAnyCopyLeavesEvidenceOfTheLoss) {
     EXPECT_EQ(repair::DamagedLedger(*env_, kDir).repair({}), Outcome::cut);
     ASSERT_TRUE(open());
     EXPECT_EQ(recovery_.state.known_confirmed.position, entries_.back()->position());
+}
+
+TEST_F(LedgerRepairs, FailedRepairLosesNothing) {
+    const auto prepare = [this] { destroy_blocks_of_every_kind(); };
+    const auto check = [this] {
+        env_->crash();
+        open_with_repairs();
+        expect_complete();
+    };
+    fail_each_operation(
+        prepare, [this] { repair_open(); }, check);
+    fail_each_operation(
+        prepare, [this] { open_with_repairs(); }, check);
+}
+
+// Without the compaction point, the node would not know the voters.
+TEST_F(LedgerRepairs, FailedCutKeepsTheCompactionPointAndAllSegments) {
+    Segments segments;
+    const auto prepare = [&] {
+        append(60, 2);
+        write_and_sync(*store_, make_compaction_unit(entries_[89]->position()));
+        ASSERT_TRUE(compact(*store_, Index(90), true));
+        segments = store_->image().files;
+        env_->destroy_block(segments.begin()->second.path, kFirstRecordOffset + kPageBytes, true);
+    };
+    const auto cut = [this] { open_with_repairs(entries_.size()); };
+    fail_each_operation(prepare, cut, [&] {
+        env_->crash();
+        cut();
+        EXPECT_TRUE(recovery_.state.rolled_back);
+        EXPECT_TRUE(recovery_.compaction_point);
+        for (const auto& [path, contents] : env_->durable()) {
+            if (path.starts_with("/ledger/aside-"))
+                segments.erase(uint32_t(segment_number(path.substr(path.rfind('/') + 1))));
+        }
+        EXPECT_TRUE(segments.empty());
+    });
+}
+
+TEST_F(LedgerRepairs, LackOfSpaceNeitherFailsTheStoreNorLeaksAFile) {
+    const auto prepare = [this] {
+        destroy_blocks_of_every_kind();
+        env_->fail_with_shortages();
+        store_->set_space_waiter([](const std::string&) { return true; });
+        run_length_ = 50;
+    };
+    const auto repair_and_reuse_segments = [this] {
+        repair_open();
+        write_and_sync(*store_, make_compaction_unit(entries_[89]->position()));
+        ASSERT_TRUE(compact(*store_, Index(90)));
+        append(160, 2);
+    };
+    const auto check = [this] {
+        ASSERT_TRUE(store_->close());
+        const uint64_t segments = store_->kept_bytes() / options_.segment_bytes;
+        EXPECT_EQ(env_->list(kDir)->size(), std::size(StateFile::kNames) + segments);
+        ASSERT_TRUE(open());
+        EXPECT_EQ(recovery_.last.index, Index(entries_.size()));
+    };
+    fail_each_operation(prepare, repair_and_reuse_segments, check, {Op::write, Op::rename});
+}
+
+// The scrubber requests the repair again and again, and elections need the rest of the segment.
+TEST_F(LedgerRepairs, RepairAppendsNothingWhileTheDiskIsFull) {
+    write_ledger();
+    destroy_blocks_of_every_kind();
+    env_->set_free_bytes(kPageBytes);
+    const uint64_t bytes = store_->bytes();
+    EXPECT_FALSE(repair_open());
+    EXPECT_EQ(store_->bytes(), bytes);
+    env_->set_free_bytes(UINT64_MAX);
+    EXPECT_TRUE(repair_open());
+}
+
+TEST_F(LedgerRepairs, LedgerThatWasReplacedDuringTheRepairIsUnchanged) {
+    write_ledger();
+    destroy_blocks_of_every_kind();
+    ASSERT_FALSE(open());
+    repair::DamagedLedger damaged(*env_, kDir);
+    env_->wipe();
+    EXPECT_THROW(repair_closed(), Failure);
+    ASSERT_TRUE(open() && store_->close());
+    const auto before = env_->durable();
+    EXPECT_THROW(damaged.repair(ask(damaged.make_request())), Failure);
+    EXPECT_TRUE(env_->durable() == before);
+}
+
+TEST_F(LedgerRepairs, IntactRecordThatContradictsTheLedgerIsRefused) {
+    using enum RecordKind;
+    for (const RecordKind kind : {start, entry, truncate, compaction_point, begin}) {
+        SCOPED_TRACE(name_of(kind));
+        write_ledger();
+        repair::RecordWriter writer(store_->image().files.at(1), {}, 0);
+        writer.append(start, {}, encode_start(Index()));
+        writer.append(kind, {});
+        env_->damage(segment_path(1), kFirstRecordOffset, writer.bytes(), true);
+        store_.reset();
+        const auto before = env_->durable();
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, "inconsistent",
+                            open_error_message(*env_, options_));
+        EXPECT_TRUE(env_->durable() == before);
+    }
 }
 
 }  // namespace

@@ -483,6 +483,34 @@ TEST_F(LedgerStore, FailedPreallocationReleasesItsSpace) {
     EXPECT_FALSE(env_.exists(std::string(kDir) + "/new"));
 }
 
+// The writes in flight can exceed the rest of a small segment.
+TEST_F(LedgerStore, YoungLedgerSurvivesAnotherProgramFillingTheDisk) {
+    constexpr size_t kEntryBytes = 1 << 20;
+    options_.segment_bytes = 64 << 20;
+    env_.set_free_bytes(kEntryBytes);
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "free space", open_error_message(env_, options_));
+    env_.set_free_bytes(UINT64_MAX);
+    open().set_space_waiter([](const std::string&) { return false; });
+    write_and_sync(*store_, make_append_unit(1, 1, 1, kEntryBytes));
+    ASSERT_TRUE(store_->prepare_next_segment());
+    env_.set_free_bytes(0);
+    ASSERT_TRUE(store_->prepare_next_segment());
+    EXPECT_NE(store_->shortage_reason(), "");
+    EXPECT_FALSE(store_->is_segment_nearly_full());
+    // The process stops while this write waits, and restarts on the full disk.
+    EXPECT_FALSE(store_->write(std::vector{make_append_unit(2, 4, 1, kEntryBytes)}));
+    env_.crash();
+    expect_entries(open(), 1, 3, 1, kEntryBytes);
+    EXPECT_FALSE(recovery_.state.rolled_back);
+    // The ledger continues with much less space than a full segment needs.
+    store_->set_space_waiter([this, waits = 0](const std::string&) mutable {
+        env_.set_free_bytes(9 << 20);
+        return ++waits == 1;
+    });
+    write_and_sync(*store_, make_append_unit(4, 2, 1, kEntryBytes));
+    expect_entries(open(), 1, 5, 1, kEntryBytes);
+}
+
 // Unlike a failed write, a failed sync must never be retried (rule R4).
 TEST_F(LedgerStore, DoesNotRetryFailedSync) {
     open();

@@ -93,6 +93,21 @@ TEST(PosixFile, WritePagesMatchesWriteAt) {
     EXPECT_TRUE(all == expected);
 }
 
+TEST(PosixFile, ReportsErrorsAndRecognizesALackOfSpace) {
+    Env& env = posix_env();
+    const auto full = env.open("/dev/full", Env::Access::write);
+    EXPECT_TRUE((*full)->write_pages(0, pad_to_page("x")).failure().is_shortage);
+    EXPECT_TRUE((*full)->write_zeros(0, kPageBytes).failure().is_shortage);
+    const TemporaryDirectory directory;
+    const std::string missing = directory.path() + "/missing/file";
+    for (const auto& result : {env.rename(missing, missing), env.unlink(missing),
+                               env.make_directory(missing), env.sync_dir(missing)})
+        EXPECT_FALSE(result.failure().is_shortage) << result.error();
+    EXPECT_FALSE(env.open(missing, Env::Access::create));
+    EXPECT_FALSE(map_watermark(missing));
+    EXPECT_FALSE(read_page(**env.open(directory.path(), Env::Access::read), 0));
+}
+
 TEST_F(LedgerThread, StoresUnitsDuringConcurrentReadsAndCompaction) {
     constexpr uint64_t kUnits = 2000, kEach = 5;
     {
