@@ -62,22 +62,29 @@ bool is_backup_name(std::string name, const std::string& stem) {
 }
 
 // The new backup is always kept, because its name is not the last one if a clock was wrong.
-void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) {
+void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) try {
     std::set<fs::path> others;
     for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
         if (entry.path() != newest && is_backup_name(entry.path().filename(), stem))
             others.insert(entry.path());
     }
     while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
+} catch (const fs::filesystem_error& error) {
+    throw Failure(fmt::format("{} was saved, but the old backups cannot be deleted: {}: {}",
+                              newest.string(), error.path1().string(), error.code().message()));
+}
+
+// Returns the limit for a check, which must leave time for the transfer and for the other groups.
+TransferDeadline halve(TransferDeadline time_limit) {
+    time_limit.end -= (time_limit.end - Clock::now()) / 2;
+    return time_limit;
 }
 
 void save_group(const Session& session, bool allows_stale, const std::string& group,
                 const fs::path& file, TransferDeadline& time_limit, SavedBackup& backup) {
     lib::Reactor reactor;
     lib::Client client(reactor, session.make_client_options(group));
-    // The check must leave time for the other groups, and with --stale for the transfer.
-    TransferDeadline check_limit = time_limit;
-    check_limit.end -= (time_limit.end - Clock::now()) / 2;
+    TransferDeadline check_limit = halve(time_limit);
     if (allows_stale) check_limit = {Clock::now() + std::chrono::seconds(2), true};
     const pb::Reply check = wait_until_current(client, check_limit);
     if (!allows_stale) require_done(check, "cannot save group " + group);
@@ -109,9 +116,6 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
     manifest.host = system.nodename;
     time_limit.record_progress();
     if (options.add_settings) options.add_settings(manifest, time_limit.end);
-    for (const std::string& group : groups)
-        manifest.applications[group] =
-            to_string(require_group_status(session, group, time_limit.end).application.kind);
 
     const fs::path directory = fs::absolute(options.directory);
     const StagingDirectory staging(directory / (".assent-" + manifest.host));
@@ -120,11 +124,13 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
         const fs::path file = staging.path() / make_snapshot_path(group);
         try {
             time_limit.record_progress();
+            const status::Status status =
+                require_group_status(session, group, halve(time_limit).end);
             save_group(session, options.allows_stale, group, file, time_limit, backup);
+            manifest.applications[group] = to_string(status.application.kind);
         } catch (const Failure& failure) {
-            manifest.applications.erase(group);
-            if (manifest.applications.empty()) throw;
             backup.missing_groups[group] = failure.what();
+            if (backup.missing_groups.size() == groups.size()) throw;
         }
     }
     manifest.is_stale = backup.is_stale;
@@ -169,9 +175,11 @@ SavedBackup back_up(const Session& session, const BackupOptions& options) {
         save_backup(session, options, groups,
                     session.has_group ? "assent." + session.group : "assent", time_limit);
     if (!backup.missing_groups.empty()) {
-        const auto& [group, reason] = *backup.missing_groups.begin();
-        throw Failure(fmt::format("the backup {} has the other groups, but group {} is missing: {}",
-                                  backup.path, group, reason));
+        std::vector<std::string> problems;
+        for (const auto& [group, reason] : backup.missing_groups)
+            problems.push_back(fmt::format("group {} is missing: {}", group, reason));
+        throw Failure(fmt::format("the backup {} has the other groups, but {}", backup.path,
+                                  fmt::join(problems, "; ")));
     }
     if (backup.is_stale) return backup;
     pb::Request request;

@@ -180,40 +180,43 @@ pb::ClusterSettings update_settings(const Session& session,
                                     const std::function<void(pb::ClusterSettings&)>& change) {
     // The write of an earlier attempt whose outcome is unknown.
     std::string undecided;
-    for (const TimePoint deadline = deadline_after(step_timeout(session));;) {
-        pb::SettingsWrite write;
-        pb::ClusterSettings& document = *write.mutable_settings();
-        try {
+    try {
+        for (const TimePoint deadline = deadline_after(step_timeout(session));;) {
+            pb::SettingsWrite write;
+            pb::ClusterSettings& document = *write.mutable_settings();
             document = read_settings(session);
-        } catch (const Failure& failure) {
-            if (undecided.empty()) throw;
-            fail(fmt::format("the change may still take effect: {}. Repeat the command",
-                             failure.what()),
-                 ExitCode::unknown);
+            const std::string current = document.SerializeAsString();
+            write.set_expected_version(document.version());
+            if (current != undecided) change(document);
+            if (document.SerializeAsString() == current) return document;
+            document.set_version(document.version() + 1);
+            settings::validate_document(document);
+            const pb::Reply reply =
+                session.call(kSettingsGroup, lib::make_write_request(write.SerializeAsString()),
+                             make_request_deadline(session));
+            if (reply.code() == pb::UNKNOWN || reply.no_result()) {
+                undecided = document.SerializeAsString();
+            } else {
+                require_done(reply, "cannot write the settings");
+                if (reply.result().empty()) return document;
+            }
+            if (!pause_before_retry(deadline))
+                fail(undecided.empty()
+                         ? "other commands keep changing the settings. Repeat the command"
+                         : "the write was not confirmed in time",
+                     ExitCode::busy);
         }
-        const std::string current = document.SerializeAsString();
-        write.set_expected_version(document.version());
-        if (current != undecided) change(document);
-        if (document.SerializeAsString() == current) return document;
-        document.set_version(document.version() + 1);
-        settings::validate_document(document);
-        lib::Reactor reactor;
-        const pb::Reply reply = lib::Client(reactor, session.make_client_options(kSettingsGroup))
-                                    .call(lib::make_write_request(write.SerializeAsString()),
-                                          make_request_deadline(session));
-        if (reply.code() == pb::UNKNOWN || reply.no_result()) {
-            undecided = document.SerializeAsString();
-        } else {
-            require_done(reply, "the settings were not changed");
-            if (reply.result().empty()) return document;
-        }
-        if (!pause_before_retry(deadline))
-            fail("other commands keep changing the settings. Repeat the command",
-                 undecided.empty() ? ExitCode::busy : ExitCode::unknown);
+    } catch (const Failure& failure) {
+        if (undecided.empty()) throw;
+        fail(fmt::format("the settings may have been changed, because the outcome of a write is "
+                         "unknown. Check them with 'assentctl config get' or 'assentctl key list'. "
+                         "The last attempt has failed: {}",
+                         failure.what()),
+             ExitCode::unknown);
     }
 }
 
-std::string wait_for_settings(const Session& session, uint64_t version) {
+std::string wait_for_settings(const Session& session, uint64_t version) try {
     std::vector<std::string> late;
     for (const TimePoint deadline = make_request_deadline(session);;) {
         const auto hosts = read_host_states(session);
@@ -233,6 +236,9 @@ std::string wait_for_settings(const Session& session, uint64_t version) {
                                   "reach a quorum: {}.",
                                   fmt::join(late, ", "));
     }
+} catch (const Failure& failure) {
+    return fmt::format("\nWarning: some nodes may not have applied the change yet ({}).",
+                       failure.what());
 }
 
 }  // namespace assent::admin

@@ -75,7 +75,8 @@ pb::ClusterSettings update_settings(const Session& session,
 // Waits until assentd has written back its copy with this version, if the group had lost it.
 void wait_for_write_back(const Session& session, uint64_t version);
 // Waits until all connected nodes have applied `version`. Returns a sentence, preceded by a
-// newline, about the nodes that will apply it later, or an empty string.
+// newline, about the nodes that will apply it later, or an empty string. Never throws, because the
+// command must still report the change that it has made.
 std::string wait_for_settings(const Session& session, uint64_t version);
 
 // Returns the time limit for each step of a command.

@@ -358,7 +358,11 @@ Outcome drain_node(const Session& session, const Consent& consent, Seconds lifet
             wait_until("the handover", session.timeout_or(Seconds(15)),
                        [&] { return move_masters(session, facts); });
         } catch (const Failure& failure) {
-            if (facts.settings_error.empty()) end_drain(session);
+            try {
+                if (facts.settings_error.empty()) end_drain(session);
+            } catch (const Failure&) {
+                // The reservation expires by itself.
+            }
             fail(fmt::format("cannot drain this node, so keep it running: {}", failure.what()),
                  ExitCode::no_majority);
         }

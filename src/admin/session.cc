@@ -16,11 +16,13 @@ lib::ClientOptions Session::make_client_options(const std::string& name) const {
 }
 
 // The connection names no group, so that assentd responds even if it has not joined its cluster.
+// The exception is a write, which needs a client ID from its group.
 pb::Reply Session::call(const std::string& name, pb::Request request, TimePoint until) const {
     request.set_group(name);
     if (fake_daemon) return fake_daemon(request);
     lib::Reactor reactor;
-    return lib::Client(reactor, make_client_options("")).call(std::move(request), until);
+    lib::Client client(reactor, make_client_options(request.has_write() ? name : ""));
+    return client.call(std::move(request), until);
 }
 
 pb::Reply Session::send_once(const std::string& name, pb::Request request, TimePoint until) const {
@@ -38,6 +40,7 @@ pb::Reply Session::send_once(const std::string& name, pb::Request request, TimeP
 }
 
 std::vector<std::string> Session::list_groups(TimePoint until) const {
+    if (fake_daemon) return {group};
     pb::Request request;
     request.mutable_members();
     for (;;) {

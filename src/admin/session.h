@@ -32,7 +32,7 @@ struct Session {
     // True if the operator has set the time limit.
     bool has_timeout = false;
     TimePoint start_time = Clock::now();
-    // If set, it receives the requests of call() and send_once() instead of assentd. For tests.
+    // If set, it receives the requests instead of assentd, and has only `group`. For tests.
     std::function<pb::Reply(const pb::Request&)> fake_daemon{};
 
     // Returns the end of the time limit for the entire command.
@@ -43,7 +43,7 @@ struct Session {
     // Returns the options of a client for group `name`, or for the whole host if `name` is empty.
     lib::ClientOptions make_client_options(const std::string& name) const;
     // Sends `request` for group `name`, which is empty for a request that concerns the host, and
-    // resends it like libassent. The request must not be a write, which needs a lib::Client.
+    // resends it like libassent. The request can be a write only if `name` is not empty.
     pb::Reply call(const std::string& name, pb::Request request, TimePoint until) const;
     // Like call(), but never resends the request.
     pb::Reply send_once(const std::string& name, pb::Request request, TimePoint until) const;

@@ -329,6 +329,27 @@ uint64_t write_values(const Session& session, const pb::ClusterSettings& base,
         .version();
 }
 
+// Undoes a change of the arbiters, and describes the result. The other values must stay, because
+// the nodes have already removed groups and revoked permissions.
+std::string restore_arbiters(const Session& session, const pb::ClusterSettings& before,
+                             const pb::ClusterSettings& after) try {
+    Section values = settings::get_values(after), previous = settings::get_values(before);
+    for (const char* key : {"arbiters", "arbiter_votes"}) {
+        values.erase(key);
+        values.insert(previous.extract(key));
+    }
+    update_settings(session, [&](pb::ClusterSettings& document) {
+        if (settings::get_values(document) != settings::get_values(after))
+            fail("another command has changed the settings");
+        settings::set_values(document, values);
+    });
+    return values == settings::get_values(before)
+               ? "the previous arbiters remain"
+               : "the previous arbiters remain, but the other settings were changed";
+} catch (const Failure& failure) {
+    return fmt::format("the settings may still list the new arbiters ({})", failure.what());
+}
+
 Outcome run_settings_change(
     const Session& session, const Consent& consent, const EditValues& edit,
     const std::function<void(SettingsPlan&, const Names& added_arbiters)>& amend,
@@ -363,8 +384,8 @@ Outcome run_settings_change(
         try {
             wait_for_arbiters(session, config, consent.forced.empty() ? step.name : "");
         } catch (const Failure& failure) {
-            write_values(session, plan.document, facts.document);
-            fail(fmt::format("the previous arbiters remain, because the change has failed: {}",
+            fail(fmt::format("{}. The change of the arbiters has failed: {}",
+                             restore_arbiters(session, facts.document, plan.document),
                              failure.what()),
                  to_exit_code(failure.exit_code()));
         }

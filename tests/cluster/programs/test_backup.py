@@ -289,6 +289,45 @@ def test_backup_saves_the_other_groups_if_an_application_is_absent():
         host.restore(f"/run/backups/{file}")
 
 
+def test_backup_saves_the_other_groups_if_ledgers_cannot_be_opened():
+    with Cluster(1, "groups: kv,jobs,mail\n") as cluster:
+        host = cluster.start()
+        assert host.daemon.stop() == 0
+        for group in ("jobs", "mail"):
+            os.truncate(f"{host.state_directory}/{group}/segment-0000000001", 0)
+        host.daemon.start()
+        put(host, "saved")
+        result = host.ctl("backup", "/run/backups", timeout=20, as_json=False)
+        assert result.rc == 1 and "group jobs is missing" in result.err, str(result)
+        assert "group mail is missing" in result.err
+        [file] = host.run("ls", "/run/backups").stdout.split()
+        assert (
+            "group kv" in host.ctl("backup", "--verify", f"/run/backups/{file}", as_json=False).out
+        )
+
+
+def test_failed_backup_names_the_cause_and_keeps_the_previous_backup():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+
+        def fail(directory="/run/small"):
+            result = host.ctl("backup", directory, "--keep", 1, timeout=30, as_json=False)
+            assert result.rc != 0, str(result)
+            return result.err
+
+        assert "another disk" in fail("/var/lib/assent/backups")
+        host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=1m", "none", "/run/small")
+        assert host.ctl("backup", "/run/small", timeout=30).rc == 0
+        files = host.run("find", "/run/small").stdout
+        # The first value leaves no room for the archive, and the second none for the snapshot.
+        for key in ("a", "b"):
+            assert host.ctl("put", key, "-", input=os.urandom(450_000).hex()).rc == 0
+            assert "No space left" in fail()
+            assert host.run("find", "/run/small").stdout == files
+        host.run("mkdir", "-p", "/run/backups/assent-node1-20000101T000000.000Z.tar/obstacle")
+        assert "was saved, but" in fail("/run/backups")
+
+
 def test_last_machine_is_restored_without_quorum():
     with start_pair() as (cluster, arbiter, backup):
         for process in (arbiter.daemon, cluster[2].daemon, cluster[2].corosync):

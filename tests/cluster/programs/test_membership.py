@@ -105,6 +105,30 @@ def test_abandoned_removal_returns_the_vote(steps):
         wait_no_findings(alpha, beta)
 
 
+def test_failed_join_and_failed_removal_are_undone():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha)
+        operator.ctl(alpha, "cluster token")
+        # The command cannot test this direction in advance.
+        rule = f"ip saddr {beta.address} udp dport 5405 drop"
+        alpha.run(
+            "nft", f"table ip t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}"
+        )
+        assert "has not joined" in operator.ctl(beta, "-t 5 cluster join TOKEN", 124)
+        assert "node2" not in alpha.read_conf()
+        wait_writable(alpha)
+        alpha.run("nft", "delete table ip t")
+        operator.ctl(beta, "cluster join --yes TOKEN")
+
+        obstacle = "/etc/corosync/corosync.conf.replaced-next"
+        beta.run("mkdir", obstacle)
+        output = operator.ctl(alpha, "-t 5 cluster remove node2 --yes", 124)
+        assert "no node was removed" in output
+        beta.run("rmdir", obstacle)
+        operator.cluster.wait_voters([1, 2])
+        wait_no_findings(alpha, beta)
+
+
 @pytest.mark.ci
 def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
     with fresh_hosts(2) as (operator, _, alpha, beta):

@@ -80,6 +80,22 @@ def test_join_through_a_firewall_changes_nothing_and_can_be_repeated():
         assert beta.get("color") == "green"
 
 
+def test_mistaken_commands_leave_a_fresh_host_unchanged():
+    with fresh_hosts(1) as (operator, _, alpha):
+        token = f"join-1:{'0' * 32}"
+        for arguments, code, text in (
+            ("create --address 192.0.2.1", 64, "not an address of this host"),
+            ("create --keep /missing", 64, "existing file"),
+            ("create --from /missing", 65, "/missing"),
+            ("token", 78, "was not set up"),
+            (f"join {token}", 65, "not a join token"),
+            (f"join {token}@{alpha.address}", 64, "has issued the token"),
+            ("leave", 64, "--yes"),
+        ):
+            assert text in operator.ctl(alpha, f"cluster {arguments}", code)
+        assert not os.listdir(f"{alpha.directory}/etc")
+
+
 def test_arbiter_on_a_node_does_not_count():
     with fresh_hosts(2) as (operator, _, alpha, beta):
         operator.ctl(alpha, "cluster create")

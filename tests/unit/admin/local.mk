@@ -2,6 +2,7 @@ check_PROGRAMS += tests/unit/admin/test_admin
 tests_unit_admin_test_admin_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 nodist_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/test_admin.parts.cc
 EXTRA_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/admin_support.h \
+	tests/unit/admin/test_archive.cc tests/unit/admin/test_failed_commands.cc \
 	tests/unit/admin/test_host_files.cc tests/unit/admin/test_join.cc \
 	tests/unit/admin/test_nodelist.cc tests/unit/admin/test_removal.cc \
 	tests/unit/admin/test_settings_change.cc

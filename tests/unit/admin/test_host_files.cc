@@ -1,6 +1,7 @@
 // Tests which files a backup contains, and the conversion of those of version 0.10.0.
 #include "../../support/temporary_directory.h"
 #include "admin/host_files.h"
+#include "admin/system.h"
 #include "admin_support.h"
 
 namespace assent::admin {
@@ -10,6 +11,24 @@ Names list_paths(const HostFiles& files) {
     Names paths;
     for (const HostFile& file : files) paths.push_back(file.path);
     return paths;
+}
+
+TEST(HostFiles, OversizedOrDamagedSettingsAreRefused) {
+    const test::TemporaryDirectory root;
+    root.write("/etc/assent/large", std::string(kMaxHostFilesBytes - 1, 'x'));
+    EXPECT_FAILURE(collect_host_files({}, root.path()), "exceed 8 MiB");
+    EXPECT_FAILURE(get_document({{.path = kSettingsCopyPath, .contents = "x"}}), "damaged");
+}
+
+TEST(HostFiles, FailedWriteKeepsThePreviousContents) {
+    const test::TemporaryDirectory root;
+    const std::string path = root.write("file", "old");
+    EXPECT_FAILURE(write_file({.path = path, .owner = "no one", .contents = ""}), "is unknown");
+    EXPECT_FAILURE(write_file({.path = path + "/a/b", .contents = ""}), "cannot create");
+    EXPECT_FAILURE(set_aside(path + "2"), "cannot rename");
+    root.write(fmt::format("file{}next/obstacle", kReplacedSuffix), "");
+    EXPECT_FAILURE(rewrite_file(path, "new"), "cannot create");
+    EXPECT_EQ(read_conf_text(path), "old");
 }
 
 TEST(HostFiles, IncludeReferencedKeysWithTheProtectionOfTheirDirectory) {

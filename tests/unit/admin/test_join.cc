@@ -147,6 +147,27 @@ TEST(Creation, UsesTheKeysOfABackupOnlyForANewCluster) {
     EXPECT_EQ(list_refusals(plan_creation(host, make_node(1), {}, {})), "already-member");
 }
 
+TEST(Creation, AsksBeforeItSetsDataAsideAndKeepsTheNameOfACluster) {
+    HostFacts host;
+    host.data = {"/var/lib/assent/kv"};
+    EXPECT_EQ(plan_creation(host, make_node(1), {}, {}).consequences.size(), 1u);
+    host.corosync_conf = make_cluster(1).corosync_conf;
+    host.state.set_phase(pb::AgentState::FINISHED);
+    host.state.set_command("create");
+    CreateOptions options;
+    options.cluster_name = "other";
+    EXPECT_EQ(list_refusals(plan_creation(host, make_node(1), {}, options)), "already-member");
+}
+
+TEST(Join, NeedsANameIfSeveralNodesAreOfflineAndOneAddressPerLink) {
+    JoinFacts facts = make_join(without_node(without_node(make_cluster(5), 5), 4), 9);
+    EXPECT_PRED2(contains, list_refusals(plan_replacement(facts)), "nothing-to-replace");
+    facts.local.set_name("n5");
+    EXPECT_EQ(plan_replacement(facts).replaced.value().id(), 5u);
+    facts.local.add_addresses("198.51.100.9");
+    EXPECT_FAILURE(plan_replacement(facts), "once for each");
+}
+
 TEST(Token, ErrorOmitsTheSecret) {
     const std::string secret(32, 'a');
     EXPECT_EQ(parse_token("join-1:" + secret + "@2001:db8::1\r\n").host, "2001:db8::1");

@@ -45,6 +45,21 @@ TEST(SettingsChange, RefusesValuesThatTheClusterCannotUse) {
     EXPECT_THROW(refuse_values(pair, {{"lease_ms", "5000"}}), Failure);
 }
 
+TEST(SettingsChange, AsksBeforeAChangeThatCanStopClients) {
+    const Section current{{"groups", "kv,jobs"}, {"client_port", "5408"}};
+    for (const auto& [key, value] : Section{{"quorum_group", "jobs"},
+                                            {"client_port", "5410"},
+                                            {"client_tls", "off"},
+                                            {"master_timeout_ms", "9000"},
+                                            {"max_write_bytes", "65536"},
+                                            {"assent-etcd.group", "other"}}) {
+        Section values = current;
+        values[key] = value;
+        EXPECT_NE(plan_settings_change(make_cluster(3, current), values).consequences, Names())
+            << key;
+    }
+}
+
 TEST(SettingsChange, RefusesQuotaThatTheLedgerNearlyFills) {
     ClusterFacts facts = make_cluster(2);
     EXPECT_EQ(refuse_values(facts, {{"ledger_quota_bytes", "1G"}}), "");

@@ -137,5 +137,19 @@ TEST_F(PlanRestore, ForceAcceptsOnlyTheNamedRisks) {
               uint32_t(pb::RISK_ABSENT_NODES));
 }
 
+TEST_F(PlanRestore, ImportNeedsAnAttachedApplicationWithExistingData) {
+    const auto refuse = [this] {
+        const Plan plan = plan_import(status_, "/backups");
+        return plan.refusals.empty() ? "" : plan.refusals.front().check.name;
+    };
+    EXPECT_STREQ(refuse(), "no-data");
+    status_.application.awaits_import = true;
+    EXPECT_STREQ(refuse(), "");
+    status_.application.state = status::Health::failed;
+    EXPECT_STREQ(refuse(), "no-data");
+    status_.application.kind = ApplicationKind::kv;
+    EXPECT_STREQ(refuse(), "other-application");
+}
+
 }  // namespace
 }  // namespace assent::admin
