@@ -17,6 +17,22 @@ markdown_extensions:
   - pymdownx.superfences
   - toc:
       permalink: true
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [bindings/python]
+          options:
+            filters: ["!^_", "^__init__$"]
+            members_order: source
+            separate_signature: true
+            line_length: 80
+            show_if_no_docstring: true
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
 nav:
   - Home: index.md
   - Tutorials:
@@ -48,8 +64,14 @@ nav:
   - Reference:
       - reference/man/index.md
       - reference/cpp-state-machine.md
+      - C++ API: reference/cpp/index.html
       - reference/python-state-machine.md
       - reference/python-client.md
+      - Python API:
+          - reference/python/assent.md
+          - reference/python/assent/kv.md
+          - reference/python/assent/machine.md
+          - reference/python/assent/machine/testing.md
       - reference/status-json.md
       - reference/error-causes.md
       - reference/glossary.md

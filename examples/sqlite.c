@@ -288,8 +288,8 @@ static void on_query(assent_handle_t h, uint64_t query, const void *data, size_t
     sqlite3_finalize(s);
 }
 
-static void on_application(assent_handle_t h, const assent_application_state_t *state,
-                           void *context) {
+static void on_attached(assent_handle_t h, const assent_application_state_t *state,
+                        void *context) {
     (void)h, (void)context;
     fprintf(stderr, "sqlite: %s %s\n",
             state->state == ASSENT_ATTACHED  ? "attached"
@@ -440,7 +440,7 @@ static void serve(assent_model_v1_data_t *model) {
     model->cancel = on_cancel;
     model->withdraw = on_withdraw;
     model->query = on_query;
-    model->application = on_application;
+    model->attached = on_attached;
     model->snapshot_save = on_snapshot_save;
     model->snapshot_load = on_snapshot_load;
     model->snapshot_test = on_snapshot_test;
@@ -471,7 +471,7 @@ static int run_client(const assent_model_v1_data_t *model, int writes, const cha
                writes ? "\n" : "");
     else
         fprintf(stderr, "sqlite: %s\n", reply ? reply->reason : assent_error_detail());
-    return error == CS_OK ? 0 : reply ? reply->code : 1;
+    return error == CS_OK ? 0 : reply ? reply->exit_code : 1;
 }
 
 int main(int argc, char **argv) {

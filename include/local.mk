@@ -1,6 +1,6 @@
 # The header-only C++ interface for state machines. src/libassent/local.mk lists the other headers.
-assentinclude_HEADERS += include/assent/errors.hpp include/assent/machine.hpp \
-	include/assent/testing.hpp
+assentinclude_HEADERS += include/assent/acks.hpp include/assent/errors.hpp \
+	include/assent/machine.hpp include/assent/testing.hpp
 assentdetaildir = $(assentincludedir)/detail
 assentdetail_HEADERS = include/assent/detail/client.hpp include/assent/detail/description.hpp \
 	include/assent/detail/encoding.hpp include/assent/detail/handle.hpp \

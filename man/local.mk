@@ -18,10 +18,11 @@ dist_man_MANS = \
 	man/assentd.8 \
 	man/libassent_overview.3
 
-# The page of each library function is generated from its comment in assent.h or machine.h.
+# The page of each library function is generated from its comment in one of these headers.
 EXTRA_DIST += man/generate-api-pages
 CLEANFILES += man/api-pages.stamp man/assent_*.3
-api_headers = $(top_srcdir)/include/assent/assent.h $(top_srcdir)/include/assent/machine.h
+api_headers = $(top_srcdir)/include/assent/assent.h $(top_srcdir)/include/assent/machine.h \
+	$(top_srcdir)/include/assent/runtime.h
 api_functions = $(shell $(SED) -n 's/^\(assent_[a-z_]*\)@.*/\1/p' $(top_srcdir)/tests/abi/symbols)
 api_pages = $(api_functions:%=man/%.3)
 EXTRA_DIST += tests/abi/symbols

@@ -6,7 +6,7 @@ import os
 import re
 import sys
 
-from assent import Application, Attachment, Refusal, ClusterId, Entry
+from assent import Application, Attachment, Refused, ClusterId, Entry
 
 
 class Counter(Application):
@@ -34,9 +34,9 @@ class Counter(Application):
 
     def prepare(self, entry: Entry) -> None:  # with max_pending=1, all earlier writes are applied
         if not re.fullmatch(rb"[+-]\d{1,18}", entry.data):
-            raise Refusal("neither +N nor -N")
+            raise Refused("neither +N nor -N")
         if self.store["sum"] + int(entry.data) < 0:
-            raise Refusal(f"the sum is {self.store['sum']}")
+            raise Refused(f"the sum is {self.store['sum']}")
 
     def confirm(self, entry: Entry) -> bytes:
         self.save(applied=entry.index, sum=self.store["sum"] + int(entry.data))

@@ -18,6 +18,7 @@ os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/lib
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import assent  # noqa: E402 (needs the sys.path entry above)
+import assent.machine  # noqa: E402
 from assent import (  # noqa: E402
     Application,
     Attachment,
@@ -28,7 +29,7 @@ from assent import (  # noqa: E402
     Later,
     LibraryError,
     Outcome,
-    Refusal,
+    Refused,
     WriteId,
 )  # noqa: E402
 from assent import kv  # noqa: E402
@@ -42,7 +43,7 @@ class App(Application):
 
     def prepare(self, entry: Entry) -> None:
         if entry.data == b"bad":
-            raise Refusal("it is bad")
+            raise Refused("it is bad")
         if entry.data == b"bug":
             raise RuntimeError("a bug")
 
@@ -57,7 +58,7 @@ class App(Application):
 
     def query(self, data: bytes) -> bytes:
         if data == b"name":
-            raise Refusal("no such file: " + os.fsdecode(b"caf\xe9"))
+            raise Refused("no such file: " + os.fsdecode(b"caf\xe9"))
         if data == b"bug":
             raise KeyError("a bug")
         return bytes(2 << 20) if data == b"all" else data + b"!"
@@ -102,7 +103,7 @@ class SlowApp(Application):
     async def wait_for_gate(self, data: bytes) -> bytes:
         await self.gates[data].wait()
         if data == b"bad":
-            raise Refusal("it is bad")
+            raise Refused("it is bad")
         if data == b"bug":
             raise RuntimeError("a bug")
         self.lines.append(data.decode())
@@ -225,7 +226,7 @@ class TestClient(unittest.TestCase):
                 peer.send(_2=message(_1=request[1][0], _2=code, _3=b"why", _4=42))
                 reply = await task
                 self.assertEqual(
-                    (reply.outcome, reply.code, reply.index, reply.reason, reply.id),
+                    (reply.outcome, reply.exit_code, reply.index, reply.reason, reply.id),
                     (outcome, code, 42, "why", WriteId(5, 11, 3)),
                 )
             with self.assertRaises(LibraryError):
@@ -587,12 +588,6 @@ class TestStore(unittest.TestCase):
                 await kv.txn(client, [kv.get(b"key")])
         self.assertEqual(caught.exception.exit_code, 69)
 
-    def test_reference_mentions_every_public_name(self) -> None:
-        top = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../..")
-        with open(f"{top}/doc/reference/python-client.md", encoding="utf-8") as page:
-            documented = set(re.findall(r"`(\w+)", page.read()))
-        self.assertEqual({*assent.__all__, *kv.__all__} - documented, set())
-
 
 class TestImport(unittest.TestCase):
     def test_old_python_is_told_the_required_version(self) -> None:
@@ -606,6 +601,41 @@ class TestImport(unittest.TestCase):
                 check=False,
             )
             self.assertRegex(result.stderr, "ImportError: .* needs Python 3.11 or later")
+
+
+def find_in_header(name: str, pattern: str) -> set[str]:
+    """Returns the matches in the header's code, of which there must be at least one."""
+    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../include/assent", name)
+    with open(path, encoding="utf-8") as file:
+        matches = set(re.findall(pattern, re.sub(r"(?s)/\*.*?\*/|//[^\n]*", "", file.read())))
+    assert matches, f"{name} does not contain {pattern}"
+    return matches
+
+
+class TestNames(unittest.TestCase):
+    """Checks that one thing has the same name in C, C++ and Python."""
+
+    def test_exceptions(self) -> None:
+        statuses = find_in_header("machine.h", r"ASSENT_CALL_(\w+) =") - {"OK"}
+        names = {status.title().replace("_", "") for status in statuses}
+        self.assertEqual(names - find_in_header("errors.hpp", r"(\w+) : "), set())
+        self.assertEqual(names - set(assent.machine.__all__), set())
+        self.assertIs(assent.Refused, assent.machine.Refused)
+
+    def test_callbacks(self) -> None:
+        names = find_in_header("assent.h", r"\(\*(\w+)(?<!_t)\)\(assent_handle_t")
+        self.assertEqual(names - set(dir(Application)), {"connection", "writable"})
+        in_cpp = find_in_header("assent.hpp", r"\)>\s+(\w+);")
+        self.assertEqual(in_cpp - names, {"member_event"})
+
+    def test_structures(self) -> None:
+        for name in "Entry MemberEvent Membership Process Receipt Reply State WriteId".split():
+            c_name = "assent" + re.sub("([A-Z])", r"_\1", name).lower() + "_t"
+            (body,) = find_in_header("assent.h", rf"\{{([^{{}}]*)\}} {c_name};")
+            fields = set(getattr(assent, name).__annotations__)
+            self.assertEqual(fields - set(re.findall(r"(\w+);", body)), set(), name)
+        in_cpp = find_in_header("assent.hpp", r"\nstruct (\w+)")
+        self.assertEqual(in_cpp - {*assent.__all__, *kv.__all__}, {"Callbacks"})
 
 
 class TestLayout(unittest.TestCase):

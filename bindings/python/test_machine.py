@@ -37,7 +37,7 @@ os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/lib
 sys.path.insert(0, DIRECTORY)
 
 import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
-from assent.machine import Context, Event, Refused, _native, command, on_event, query  # noqa: E402
+from assent.machine import Context, Refused, _native, command, query  # noqa: E402
 from assent.machine._client import Request  # noqa: E402
 from assent.machine._codec import Mismatch, Use, Writer, make_codec, parse  # noqa: E402
 from assent.machine._host import Host  # noqa: E402
@@ -195,6 +195,7 @@ def check_amount(name: str, amount: int = 1) -> None:
 ERRORS = {
     "key": KeyError(object()),
     "long": ValueError("é" * 400),
+    "fatal": am.Fatal("the device is missing"),
     "memory": MemoryError(),
     "recursion": RecursionError(),
     "exit": SystemExit(3),
@@ -251,11 +252,11 @@ class Bank:
     def fail_in_query(self, kind: str) -> None:
         raise ERRORS[kind]
 
-    @on_event(Event.CLIENT_LEFT)
+    @am.on_client_left
     def forget_client(self, context: Context) -> None:
         self.log.append(f"client {context.sender} left node {context.sender_node}")
 
-    @on_event(Event.NODE_JOINED)
+    @am.on_node_joined
     def greet_node(self, context: Context) -> None:
         self.log.append(f"nodes {[m.node for m in context.members if m.is_replica]}")
 
@@ -372,21 +373,22 @@ class CallTest(unittest.TestCase):
             self.bank.restart(replica, machine=NewBank)
         self.bank.call("freeze", "ann")
         self.assertEqual(self.bank.state, NewBank({"ann": 3}, [], {"ann"}))
-        with self.assertRaisesRegex(am.ReplicaError, "version") as raised:
+        with self.assertRaisesRegex(am.Fatal, "version") as raised:
             self.bank.restart(1, machine=Bank)
         self.assertIsInstance(raised.exception, am.Error)
         self.assertEqual(raised.exception.exit_code, 78)
 
     def test_local_errors_stop_the_replica(self) -> None:
-        with self.assertRaisesRegex(am.ReplicaError, "'fail' at index 1.*skip 1.1") as raised:
+        with self.assertRaisesRegex(am.Fatal, "'fail' at index 1.*skip 1.1") as raised:
             self.bank.call(Bank.fail, "memory")
         self.assertIsInstance(raised.exception.__cause__, MemoryError)
+        self.assertRaises(am.Fatal, TestCluster(Bank).call, Bank.fail, "fatal")
         with self.assertRaises(KeyboardInterrupt):
             TestCluster(Bank).call(Bank.fail, "interrupt")
 
     def test_exit_validation_and_queries_cannot_stop_the_replica(self) -> None:
         self.assertRaises(am.Failed, self.bank.call, Bank.fail, "exit")
-        for kind in ("memory", "recursion", "exit"):
+        for kind in ("fatal", "memory", "recursion", "exit"):
             self.assertRaises(am.Rejected, self.bank.call, Bank.deposit, kind)
             self.assertRaises(am.Failed, self.bank.call, Bank.fail_in_query, kind)
         self.assertEqual(self.bank.call(Bank.deposit, "ann"), 1)
@@ -396,7 +398,7 @@ class CallTest(unittest.TestCase):
 
     def test_timer_that_a_new_version_cannot_decode_stops_the_replica(self) -> None:
         self.bank.call(Bank.remind, "a", 1)
-        with self.assertRaisesRegex(am.ReplicaError, "saved timer.*expected int"):
+        with self.assertRaisesRegex(am.Fatal, "saved timer.*expected int"):
             self.bank.restart(machine=IncompatibleBank)
 
     def test_idempotency_key_belongs_to_its_principal(self) -> None:
@@ -445,7 +447,7 @@ class HostTest(unittest.TestCase):
         host = Host(Bank)
         host.type.execute = _native.ExecuteFn(lambda *_: _native.Status.OK)
         error, _ = self.step(host, Bank.deposit, "ann")
-        with self.assertRaises(am.ReplicaError):
+        with self.assertRaises(am.Fatal):
             host.check(error)
 
 
@@ -461,7 +463,7 @@ class ReplicaTest(unittest.TestCase):
     def test_directory_is_locked_until_the_replica_is_closed(self) -> None:
         with self.open_replica() as replica:
             client = am.Client(Bank, replica=replica)
-            self.assertRaises(am.ReplicaError, self.open_replica)
+            self.assertRaises(am.Fatal, self.open_replica)
         with self.assertRaisesRegex(am.NotDone, "closed"):
             client.call(Bank.roll)
         self.open_replica().close()
@@ -471,7 +473,7 @@ class ReplicaTest(unittest.TestCase):
         replica.stop()
         replica.run()
         self.assertIs(signal.getsignal(signal.SIGTERM), signal.SIG_DFL)
-        self.assertRaises(am.ReplicaError, replica.dispatch)
+        self.assertRaises(am.Fatal, replica.dispatch)
 
     def test_close_waits_for_the_thread_that_runs_the_replica(self) -> None:
         is_in_callback, may_continue = threading.Event(), threading.Event()
@@ -545,7 +547,7 @@ class ReplicaTest(unittest.TestCase):
             raise RuntimeError("the task is restarted unless it was cancelled")
 
         self.enterContext(mock.patch("assent.machine._replica._TASK_RETRY_SECONDS", 0))
-        with am.Replica(Bank, "bank", self.directory, address=self.address, master_task=work) as r:
+        with am.Replica(Bank, "bank", self.directory, address=self.address, while_master=work) as r:
             report_mastership = r._options.mastership
             report_mastership(None, 1)
             started.get(timeout=20)
@@ -901,7 +903,7 @@ class SwitchTest(unittest.TestCase):
     def test_load_handler_follows_a_migration_and_must_not_change_a_field(self) -> None:
         cluster = TestCluster(Indexed)
         self.assertEqual(cluster.state.count, 1)
-        with self.assertRaisesRegex(am.ReplicaError, "has changed a field"):
+        with self.assertRaisesRegex(am.Fatal, "has changed a field"):
             cluster.call(Indexed.add, "another")
 
 
@@ -983,7 +985,7 @@ class UpgradeTest(unittest.TestCase):
     def test_timer_that_the_new_version_cannot_run_is_refused_at_the_start(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Calls1)
         cluster.call(Calls1.remind)
-        with self.assertRaisesRegex(am.ReplicaError, "cannot run a saved timer"):
+        with self.assertRaisesRegex(am.Fatal, "cannot run a saved timer"):
             cluster.restart(1, machine=Calls2)
 
     def test_switch_waits_until_all_replicas_run_the_same_build(self) -> None:
@@ -1013,8 +1015,8 @@ class UpgradeTest(unittest.TestCase):
 
     def test_mistakes_are_named(self) -> None:
         for machine, error, pattern in (
-            (ForgetfulFleet, am.ReplicaError, "lacks the saved field ForgetfulFleet.notes"),
-            (UnversionedFleet, am.ReplicaError, "Raise the version of the application to 2"),
+            (ForgetfulFleet, am.Fatal, "lacks the saved field ForgetfulFleet.notes"),
+            (UnversionedFleet, am.Fatal, "Raise the version of the application to 2"),
             (StingyFleet, Divergence, "self.quota is 4 in the old version, but 2 in the new"),
         ):
             with self.assertRaisesRegex(error, pattern):

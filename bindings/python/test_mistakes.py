@@ -89,7 +89,7 @@ class Cron:
     def fail_later(self, context: Context) -> None:
         context.set_timer("late", 1, Cron.fail_late)
 
-    @am.on_event(am.Event.NODE_JOINED)
+    @am.on_node_joined
     def welcome(self, context: Context) -> None:
         self.fail_late()
 
@@ -147,7 +147,7 @@ class DefaultsTest(unittest.TestCase):
 
     def test_new_field_with_varying_default_is_refused(self) -> None:
         newer = extend_cron(("salt", UUID, field(default_factory=uuid4)))
-        with self.assertRaisesRegex(am.ReplicaError, "'salt' of Cron .* no constant default"):
+        with self.assertRaisesRegex(am.Fatal, "'salt' of Cron .* no constant default"):
             TestCluster(Cron).restart(machine=newer)
 
     def test_switch_fails_if_a_new_default_differs(self) -> None:
@@ -208,7 +208,7 @@ class WrongTypeTest(unittest.TestCase):
     def test_save_succeeds_and_reports_the_path(self) -> None:
         replica = TestCluster(Cron)._replicas[0]
         replica.object.owners["backup"] = None
-        with mock.patch.object(_native.library(), "output_set_error") as report:
+        with mock.patch.object(_native.library(), "output_error_set") as report:
             replica.save()
         message = b"Cron.owners['backup']: expected str, got None"
         report.assert_called_once_with(mock.ANY, None, message)
@@ -300,7 +300,7 @@ class MasterTaskTest(unittest.TestCase):
                     self.effects.append(master.fencing_number)
                     master.client.call(Cron.tick, amount=-1)
 
-        self.cluster.start_master_task(send)
+        self.cluster.while_master(send)
         self.cluster.fail_over_before(Cron.tick)
         self.cluster.call(Cron.tick)
         self.assertEqual(self.effects, [])
@@ -316,7 +316,7 @@ class MasterTaskTest(unittest.TestCase):
             for change in master.client.watch(Cron.count):
                 self.effects.append(change.value)
 
-        self.cluster.start_master_task(follow)
+        self.cluster.while_master(follow)
         self.assertRaises(am.NotDone, self.cluster.advance, 60)
         self.cluster.call(Cron.start)
         self.cluster.advance(30)

@@ -183,7 +183,7 @@ int main(int argc, char **argv) {
     model.prepare = prepare;
     model.confirm = confirm;
     model.query = query;
-    model.application = state;
+    model.attached = state;
     model.digest = digest;
     model.snapshot_save = snapshot_save;
     model.snapshot_load = snapshot_load;

@@ -83,10 +83,10 @@ typedef struct {
     const char* name;
     /** 0 if the acknowledgement is missing. */
     int has_acknowledged;
-    /** 1 if 'data' and 'length' are the result, and 0 if it is unknown or too large. */
+    /** 1 if 'result' is valid, and 0 if the result is unknown or too large. */
     int has_result;
-    const void* data;
-    size_t length;
+    const void* result;
+    size_t result_length;
 } assent_receipt_t;
 
 /** The reply to a request. */
@@ -97,7 +97,7 @@ typedef struct {
     /** CS_OK, or one of the errors documented for the function that submitted the request. */
     cs_error_t error;
     /** The corresponding exit code of assentctl(8), which is more specific than the error. */
-    int32_t code;
+    int32_t exit_code;
     /** The index of the write, or the applied index at which a read was answered; 0 if none. */
     uint64_t index;
     /** The epoch of the write. */
@@ -227,7 +227,7 @@ typedef struct {
      * keep.
      */
     uint64_t fencing_number;
-    /** The steps of this write that the application must omit. See assent_step_begin(). */
+    /** Empty unless the application uses the unstable function assent_step_begin(). */
     const uint32_t* skipped_steps;
     size_t skipped_step_count;
     /** The sender of a stamped write. It is equal on all nodes, and is also set in 'prepare'. */
@@ -248,12 +248,12 @@ typedef enum {
     ASSENT_REFUSED = 2
 } assent_attachment_t;
 
-/** The attachment state that is passed to the `application` callback. */
+/** The attachment state that is passed to the `attached` callback. */
 typedef struct {
     uint32_t size;
     assent_attachment_t state;
     /** Why the application was detached or refused, as an assentctl(8) exit code. */
-    int32_t code;
+    int32_t exit_code;
     const char* reason;
     /**
      * The cluster ID, which you must save together with your data. If it is zero, a later callback
@@ -272,17 +272,12 @@ typedef struct {
 
 typedef enum { ASSENT_MODEL_V1 = 1 } assent_model_t;
 
-/** The flags of assent_model_v1_data_t. See assent_model_initialize(). */
+/** The flags of assent_model_v1_data_t. runtime.h uses the missing bits. */
 enum assent_model_flag {
     ASSENT_FAIL_FAST = 1,
-    ASSENT_LATE_DIGESTS = 2,
     ASSENT_STAMP_WRITES = 4,
-    ASSENT_DELEGATE_LEASE = 8,
     ASSENT_USE_DISK_RESERVE = 16,
     ASSENT_IDENTIFY_CALLER = 32,
-    ASSENT_TRACK_QUERIES = 64,
-    ASSENT_PREFER_SNAPSHOTS = 128,
-    ASSENT_COMMON_DIGESTS = 256,
     ASSENT_EXISTING_DATA = 512
 };
 
@@ -368,8 +363,8 @@ typedef struct {
      */
     void (*role)(assent_handle_t handle, int master, uint64_t epoch, void* context);
     /** Reports that the attachment state has changed. See assent_application_attach(). */
-    void (*application)(assent_handle_t handle, const assent_application_state_t* state,
-                        void* context);
+    void (*attached)(assent_handle_t handle, const assent_application_state_t* state,
+                     void* context);
     /**
      * Asks the application to write its state to 'fd'. See assent_snapshot_saved(). Snapshots
      * require both snapshot_save and snapshot_load.
@@ -401,7 +396,7 @@ typedef struct {
      * needs the space or because the write has been unsaved for half a minute. Report the new
      * durable index with assent_applied(), now or later.
      */
-    void (*checkpoint)(assent_handle_t handle, uint64_t index, void* context);
+    void (*checkpoint_requested)(assent_handle_t handle, uint64_t index, void* context);
     /** The version of the application, which the daemon announces. See assent_entry_t. */
     uint32_t version;
     /** Must be 0. */
@@ -487,24 +482,15 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * - `ASSENT_FAIL_FAST`: if there is no master, no majority or no daemon, requests fail immediately
  *   with `ASSENT_NOT_DONE` (code 114, 106 or 69) instead of waiting for their timeout. If there are
  *   several addresses, a request fails only after all of them have been tried.
- * - `ASSENT_LATE_DIGESTS`: the application queues its callbacks and executes them later, in order.
- *   See assent_digest().
  * - `ASSENT_STAMP_WRITES`: the master adds its time, the sender's node and the version of the
  *   applications to each write of this handle.
- * - `ASSENT_DELEGATE_LEASE`: the application may answer linearizable reads itself while its node is
- *   master, at the price of a slower failover. See assent_read_index().
- * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the reads and the stamped writes
- *   of this handle. See assent_query_caller_get().
- * - `ASSENT_TRACK_QUERIES`: the application calls assent_query_begin() around every query.
- * - `ASSENT_PREFER_SNAPSHOTS`: an empty application receives a snapshot instead of replaying the
- *   ledger, provided that another node has a healthy application.
- * - `ASSENT_COMMON_DIGESTS`: the application's digests are comparable with those of its other
- *   versions that set this flag. Newer versions never outvote an older one.
+ * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the stamped writes of this
+ *   handle, from the `caller` of each entry.
  * - `ASSENT_EXISTING_DATA`: the application's store contains data from before it used assent. While
  *   its applied index is 0, it rejects all writes and receives none. `assentctl group import` then
  *   starts the group from the store of one node, and sends a snapshot to the others.
  * - `ASSENT_USE_DISK_RESERVE`: the writes of this handle are accepted even if the ledgers' disks
- *   are nearly full. See assent_disk_reserve_set().
+ *   are nearly full. Use such a handle only for small writes that renew leases or free space.
  *
  * @par Example
  * @code
@@ -658,23 +644,6 @@ cs_error_t assent_context_get(assent_handle_t handle, void** context);
  */
 cs_error_t assent_context_set(assent_handle_t handle, void* context);
 
-/**
- * @brief Choose whether later writes may use the disk reserve.
- *
- * When the ledgers' disks are nearly full, the group refuses all writes except those that may use
- * the disk reserve. Allow that only for small writes that renew leases or free space. The built-in
- * store ignores the setting, because it recognizes such writes itself.
- *
- * The setting applies to the writes that any thread submits through the handle after this call. It
- * is initially off, unless the handle has the flag `ASSENT_USE_DISK_RESERVE`. The writes of a
- * handle stay in order, so a refused write delays all later ones until it times out. Use a second
- * handle for writes that must not wait.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_disk_reserve_set(assent_handle_t handle, int is_allowed);
-
 /** The state of a handle. */
 typedef struct {
     /** Set this to sizeof(assent_state_t). The library fills in at most this many bytes. */
@@ -794,8 +763,8 @@ const char* assent_version(void);
  * assent_write_as(), or the writes that the library uses to acquire and renew claims.
  *
  * @par Outcomes
- * `reply->outcome` is one of the following. `reply->code` is the corresponding assentctl(8) exit
- * code.
+ * `reply->outcome` is one of the following. The codes are the values of `reply->exit_code`, which
+ * are those of assentctl(8).
  *
  * - `ASSENT_CONFIRMED`: the write has taken effect permanently, on all nodes. `reply->error` is
  *   `CS_OK`, or `CS_ERR_NOT_EXIST` if the application's result is not known. In that case, read the
@@ -1272,8 +1241,8 @@ cs_error_t assent_outcome_wait(assent_handle_t handle, const assent_write_id_t* 
  * Requests the daemon's current view of the group and passes it to `done`. The daemon does not
  * contact other nodes. The client needs the `status` permission.
  *
- * If `reply->outcome` is `ASSENT_ANSWERED`, `reply->code` is 0 when the group can confirm writes
- * through this daemon. Otherwise the code is 106 (no majority) or 114 (no master), and
+ * If `reply->outcome` is `ASSENT_ANSWERED`, `reply->exit_code` is 0 when the group can confirm
+ * writes through this daemon. Otherwise the code is 106 (no majority) or 114 (no master), and
  * `reply->reason` explains the cause. `reply->data` contains the full status in the format of
  * `assentctl -o json status`, without a terminating null byte.
  *
@@ -1302,27 +1271,6 @@ cs_error_t assent_status(assent_handle_t handle, uint32_t timeout_ms, assent_rep
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply);
-
-/**
- * @brief Hand mastership over to another node.
- *
- * Asks the master to hand over to `node`, or to the most suitable voter if `node` is 0, and passes
- * the result to `done`. This is the request of `assentctl master move`. The client needs the
- * `admin` permission, unless it runs as the user of the group's application.
- *
- * If `reply->outcome` is `ASSENT_ANSWERED`, the node is the master. Otherwise `reply->reason`
- * explains the failure. The library does not repeat the request after a lost connection, because a
- * second move could select an unintended master.
- *
- * @retval CS_OK The request was queued.
- * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
- *   callback is called.
- * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
- * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_move_master(assent_handle_t handle, uint32_t node, uint32_t timeout_ms,
-                              assent_reply_fn_t done, void* user);
 
 /**
  * @brief Free a reply.
@@ -1358,9 +1306,9 @@ typedef struct {
     assent_write_id_t id;
     const void* data;
     size_t length;
-    /** For ASSENT_WATCH_ENDED, the 'error', 'code' and 'reason' fields describe the cause. */
+    /** For ASSENT_WATCH_ENDED, the 'error', 'exit_code' and 'reason' fields describe the cause. */
     cs_error_t error;
-    int32_t code;
+    int32_t exit_code;
     const char* reason;
     /**
      * Pass this string to assent_watch_from() to resume after this event. It is empty for
@@ -1390,8 +1338,8 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  *   cannot be used to write as that client.
  * - `ASSENT_WATCH_PROGRESS`: all confirmed writes up to `index` have been reported, so a later
  *   watch can start after it.
- * - `ASSENT_WATCH_ENDED`: this is the last event. The `error`, `code` and `reason` fields describe
- *   the cause.
+ * - `ASSENT_WATCH_ENDED`: this is the last event. The `error`, `exit_code` and `reason` fields
+ *   describe the cause.
  *
  * @par Why a watch ends
  * A watch does not end when the daemon is busy, is unreachable or has no master. The library
@@ -1513,8 +1461,7 @@ enum assent_join_flag {
     ASSENT_JOIN_SUBSCRIBE = 1,
     ASSENT_JOIN_START_NOW = 2,
     ASSENT_JOIN_KEEPALIVE = 4,
-    ASSENT_JOIN_APPLICATION = 8,
-    ASSENT_JOIN_OWN_FORMAT = 16
+    ASSENT_JOIN_APPLICATION = 8
 };
 
 /** The options of a membership. An option that is NULL or 0 has its default value. */
@@ -1566,7 +1513,7 @@ typedef struct {
     uint64_t max_write_bytes;
     /** Why the member is cut off or its membership has ended, as in assent_reply_t. */
     cs_error_t error;
-    int32_t code;
+    int32_t exit_code;
     assent_cause_t cause;
     const char* reason;
 } assent_member_event_t;
@@ -1603,8 +1550,6 @@ typedef void (*assent_member_fn_t)(assent_handle_t handle, const assent_member_e
  * - `ASSENT_JOIN_APPLICATION`: the member represents the node's attached application, and replaces
  *   any earlier such member. Its writes carry no member ID. This requires the application's user or
  *   admin permission.
- * - `ASSENT_JOIN_OWN_FORMAT`: the member exchanges messages of its own format. The join fails with
- *   `CS_ERR_INVALID_PARAM` if the group is a key-value store.
  *
  * @par Events
  * - `ASSENT_EVENT_JOINED`: `process` is a member. Unless the join fails, this is the first event.
@@ -1773,7 +1718,7 @@ typedef struct {
     uint32_t valid_for_ms;
     /** For ASSENT_CLAIM_ENDED, one of the errors that assent_claim() describes. */
     cs_error_t error;
-    int32_t code;
+    int32_t exit_code;
     /**
      * A human-readable explanation; never NULL. If assent_claim_check() set this field, the string
      * is valid until the thread's next library call.
@@ -1807,8 +1752,8 @@ typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim,
  * - `ASSENT_CLAIM_IN_DOUBT`: no renewal was confirmed in time. Stop using the protected resource
  *   immediately. Later, the claim either ends or returns to `ASSENT_CLAIM_HELD` with the same
  *   fencing number.
- * - `ASSENT_CLAIM_ENDED`: the claim has ended permanently. The `error`, `code` and `reason` fields
- *   describe the cause.
+ * - `ASSENT_CLAIM_ENDED`: the claim has ended permanently. The `error`, `exit_code` and `reason`
+ *   fields describe the cause.
  *
  * @par Why a claim ends
  * - `CS_ERR_EXIST` (code 108): another client holds the claim, and `ASSENT_CLAIM_NO_WAIT` was set.
@@ -2104,12 +2049,12 @@ cs_error_t assent_txn_each(const assent_reply_t* reply,
  * be configured with `application: attached`.
  *
  * `applied` is the index up to which your store is durable, or 0 if the store is empty. `cluster`
- * is the cluster ID that the `application` callback reported when the store was created. It may be
+ * is the cluster ID that the `attached` callback reported when the store was created. It may be
  * NULL or zero only if the store is empty.
  *
  * The callbacks (see assent_model_initialize()) are then called in this order:
  *
- * - `application`, with the state `ASSENT_ATTACHED`.
+ * - `attached`, with the state `ASSENT_ATTACHED`.
  * - `confirm` or `cancel` for each write after `applied` that this node missed.
  * - `promised` for each undecided write that this node accepted earlier, then `prepare` for the
  *   other undecided writes.
@@ -2119,7 +2064,7 @@ cs_error_t assent_txn_each(const assent_reply_t* reply,
  * assent_applied(). A decided entry is never delivered twice to the same process.
  *
  * @par If the daemon does not accept the application
- * The `application` callback receives a state, a reason and an assentctl(8) exit code. If the state
+ * The `attached` callback receives a state, a reason and an assentctl(8) exit code. If the state
  * is `ASSENT_DETACHED`, the library keeps trying to attach:
  *
  * - Code 75: another healthy process is attached, the store is ahead of this node's ledger, or the
@@ -2164,10 +2109,9 @@ cs_error_t assent_txn_each(const assent_reply_t* reply,
  *   an empty one.
  * - Numbers that clients keep come from the `fencing_number` of an `assent_entry_t`, because a
  *   restore repeats indexes. When the entry's `history` changes, clients must discard their caches.
- * - An application that calls assent_step_begin() omits the entry's `skipped_steps`.
  * - The `cluster` of the last `assent_application_state_t` is saved together with the data.
  *
- * @retval CS_OK The library has started to attach. The `application` callback reports the result.
+ * @retval CS_OK The library has started to attach. The `attached` callback reports the result.
  * @retval CS_ERR_INVALID_PARAM The `prepare`, `confirm` or `query` callback is missing, the group
  *   name is empty or too long, or `applied` is not 0 and no cluster ID was given.
  * @retval CS_ERR_NOT_SUPPORTED None of the handle's addresses is a Unix socket. An application must
@@ -2359,141 +2303,6 @@ cs_error_t assent_answer(assent_handle_t handle, uint64_t query, const char* err
                          const void* data, size_t length);
 
 /**
- * @brief Get the sender of a query.
- *
- * `caller->principal` remains valid until the query is answered or the `query` callback returns,
- * whichever is earlier.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_query_caller_get(assent_handle_t handle, uint64_t query, assent_caller_t* caller);
-
-/**
- * @brief Let a query wait for a change of the state.
- *
- * The daemon normally considers an application slow while a query is unanswered. After this call,
- * the application may take as long as the read's timeout to call assent_answer(3). While a node has
- * parked queries, it learns of each confirmed write without delay. Answer every parked query
- * eventually, because the daemon closes a session that has more than 65536 of them.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
-
-/**
- * @brief Name the query that the application is running.
- *
- * An application with the flag `ASSENT_TRACK_QUERIES` calls this function before it runs a query,
- * and again with 0 afterwards. If the application crashes, only the named query is suspected of
- * being the cause, and its other queries are sent to another node. The call needs no system call.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query);
-
-/** The counters of one kind of request, since the application started. */
-typedef struct {
-    /** At most 64 bytes. */
-    const char* name;
-    uint64_t calls;
-    /** The number of those calls that have failed. */
-    uint64_t errors;
-    /** The total duration of the calls. */
-    uint64_t duration_us;
-} assent_method_counters_t;
-
-/** The kinds of faults of an application. The numbers are part of the wire format. */
-typedef enum {
-    /** The switch to a newer version was aborted, and the previous version continues. */
-    ASSENT_FAULT_SWITCH_FAILED = 1,
-    /** The command of a timer has failed. */
-    ASSENT_FAULT_TIMER_FAILED = 2,
-    /** The handler of a join or a departure has failed. */
-    ASSENT_FAULT_HANDLER_FAILED = 3,
-    /** A command has returned different results on different nodes. */
-    ASSENT_FAULT_RESULTS_DIFFER = 4,
-    /** The state contains a value of a wrong type, or cannot be saved. */
-    ASSENT_FAULT_STATE_INVALID = 5,
-    /** The application has called assent_state_discard(), and waits for a snapshot. */
-    ASSENT_FAULT_STATE_DISCARDED = 6
-} assent_fault_kind_t;
-
-/** A fault that the application has survived, and that `assentctl check` reports. */
-typedef struct {
-    assent_fault_kind_t kind;
-    /** A human-readable description of at most 1024 bytes. */
-    const char* message;
-    /** The index of the last occurrence, or 0 if that is unknown. */
-    uint64_t index;
-    /** The number of occurrences. */
-    uint64_t count;
-} assent_fault_t;
-
-/** The information that an application adds to the status of its node. */
-typedef struct {
-    /** Must be sizeof(assent_report_t). */
-    uint32_t size;
-    /** The version whose behaviour is in effect, or 0 if the application has no versions. */
-    uint32_t active_version;
-    /** 1 if an operator has held back the switch to a newer version. */
-    uint32_t is_upgrade_held;
-    /** The version to which the group is switching, or 0. */
-    uint32_t pending_version;
-    /** The daemon uses at most the first 256. */
-    const assent_method_counters_t* methods;
-    size_t method_count;
-    /** The daemon uses at most the first 32. */
-    const assent_fault_t* faults;
-    size_t fault_count;
-} assent_report_t;
-
-/**
- * @brief Publish the application's counters.
- *
- * The daemon adds the report to its status, from which assent-exporter(8) derives metrics. It keeps
- * the report until the next one or the end of the session. About one call per second is enough.
- *
- * @retval CS_OK Success, even if the application is not attached and the report was dropped.
- * @retval CS_ERR_INVALID_PARAM `report` or one of its names is NULL, or `size` is wrong.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* report);
-
-/**
- * @brief Give up the application's state, and request a snapshot.
- *
- * Call this function if the confirmed write at `index` has left the state unusable on this node
- * alone. The library attaches again, and the daemon then sends neither writes nor queries until the
- * application has loaded the state of another node. Do not make the unusable state durable: a
- * process that later attaches with an applied index below `index` receives the writes again.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_INVALID_PARAM `index` is 0 or has not been delivered.
- * @retval CS_ERR_NOT_SUPPORTED The application does not support snapshots.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_state_discard(assent_handle_t handle, uint64_t index);
-
-/**
- * @brief Find out whether an older state may be sent as a snapshot.
- *
- * Another node receives the writes that follow a snapshot, whereas a backup does not. If the
- * application cannot save its current state, it may therefore send its durable state to a node.
- * `snapshot` is the token from the `snapshot_save` callback.
- *
- * @retval CS_OK The snapshot is for another node.
- * @retval CS_ERR_NOT_EXIST The snapshot must be current, or is no longer needed.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_snapshot_may_lag(assent_handle_t handle, uint64_t snapshot);
-
-/**
  * @brief Report that a snapshot has been written.
  *
  * The `snapshot_save` callback is called when an administrator runs `assentctl backup`, or
@@ -2589,10 +2398,7 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
  * and no value has a majority, writes continue, but `assentctl status` and `assentctl check` report
  * the mismatch.
  *
- * Respond before the next decided entry is delivered. If your application queues its callbacks and
- * executes them later in order, pass the `ASSENT_LATE_DIGESTS` flag to assent_model_initialize().
- * You can then respond after later entries have been delivered, but the value must still describe
- * the state as of `index`.
+ * Respond before the next decided entry is delivered.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST No digest was requested for this index, or a later entry has been
@@ -2601,30 +2407,6 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value);
-
-/**
- * @brief Prefer this node as the master.
- *
- * Sets the application's preference for its own node to be the group's master. The default `weight`
- * of 0 means no preference. The weight applies while the handle is attached, and the library sends
- * it again each time it attaches.
- *
- * The master transfers mastership to a node with a higher weight if that node is connected to a
- * majority, is up to date, and has a disk that is neither full nor slow. The effect of
- * `assentctl master move` is therefore temporary if the target has a lower weight. However, a new
- * master keeps its role for at least three seconds before such a transfer. In an election, the
- * conditions above take precedence over the weight, and the weight takes precedence over the
- * `priority` setting in assent.conf(5).
- *
- * If the link between two nodes fails and both can reach the arbiters, the node with the lower
- * weight delays contacting them by an additional half of `master_timeout_ms`. The preferred node
- * therefore remains master. If the preferred node has failed, the election is delayed by the same
- * amount.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
 
 /**
  * @brief Report how long clients rely on the application's leases.
@@ -2648,76 +2430,6 @@ cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms);
-
-/**
- * @brief Check whether the application may answer a linearizable read itself.
- *
- * If the handle has the flag `ASSENT_DELEGATE_LEASE` and this node holds the master's read lease,
- * stores in `*index` the index of the last confirmed write. A read that began before this call is
- * then linearizable if it sees a state that includes that write. The application reaches the index
- * without further writes, either through the `confirm` callback or because it is the index of the
- * state that the application attached with or loaded. Call the function again for each read.
- *
- * The function reads shared memory and the clock. It does not contact the daemon, does not wait for
- * assent_dispatch(), and may be called from any thread.
- *
- * Delegation slows down failover. The application can outlive its daemon, so if the master's
- * assentd crashes, the other nodes wait for up to `lease_ms` (300 ms by default) before they elect
- * a new master. Without the flag, they elect one immediately. A planned handover is not delayed.
- *
- * There is no lease if `lease_ms` is 0 in assent.conf(5), or while the application's store is
- * being replaced.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_TRY_AGAIN The application does not hold the lease. Use assent_read() instead.
- * @retval CS_ERR_INVALID_PARAM `index` is NULL.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index);
-
-/**
- * @brief Read the clock against which the application's leases should expire.
- *
- * Stores in `*time_us` the number of microseconds for which the group could accept writes while
- * this handle was attached. The clock stops within about a second if the group loses its master or
- * its majority, if the disk reserve is exhausted, or if this host or its daemon stops. Leases that
- * expire by this clock therefore survive an outage in which their holders cannot renew them.
- *
- * The clock never runs faster than `CLOCK_MONOTONIC_RAW`. Readings from different handles are not
- * comparable, so do not store them in the replicated state. Record the reading when you apply a
- * renewal, and let the master end an expired lease with a write.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_INVALID_PARAM `time_us` is NULL.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us);
-
-/**
- * @brief Name the part of a confirmed write that the application is about to apply.
- *
- * If the application crashes or hangs in its `confirm` callback, `assentctl status` names the
- * write. If every replica fails at that write, you can run `assentctl repair skip`, and all
- * applications then receive `cancel` for the write instead. That needs no code in the application.
- *
- * Call this function if one write contains several independent commands, so that the operator can
- * skip only the command that fails. Number the steps of the write at `index` from 1, in the same
- * way on all nodes, and omit those that the entry lists in `skipped_steps`. `name` describes the
- * step in the status. It may be NULL, and is truncated to 116 bytes.
- *
- * During a step that can take longer than the master timeout, repeat the call with a new `name`,
- * such as the number of processed items. The application then does not count as hung.
- *
- * The step lasts until the next call, until assent_applied() reports the write, or until the
- * `confirm` callback returns. Call the function on the thread that calls assent_dispatch(). It
- * makes no system call.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_INVALID_PARAM `index` or `step` is 0.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_step_begin(assent_handle_t handle, uint64_t index, uint32_t step,
-                             const char* name);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

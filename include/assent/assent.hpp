@@ -8,8 +8,9 @@
 #ifndef ASSENT_ASSENT_HPP
 #define ASSENT_ASSENT_HPP
 
-#include <assent/assent.h>
+#include <assent/runtime.h>
 
+#include <assent/acks.hpp>
 #include <assent/detail/handle.hpp>
 #include <assent/errors.hpp>
 #include <chrono>
@@ -28,6 +29,7 @@
 
 namespace assent {
 
+// Throws a LibraryError unless `error`, the result of a C function, is CS_OK.
 inline void check(cs_error_t error) {
     if (error != CS_OK) throw LibraryError(error, assent_error_detail());
 }
@@ -42,17 +44,11 @@ struct Receipt {
     std::optional<std::string> result;
 };
 
-// The applications for which a write waits, such as {ASSENT_ACKS_NODES, {1, 3}}.
-struct Acks {
-    assent_ack_scope_t scope = ASSENT_ACKS_MAJORITY;
-    std::vector<uint32_t> nodes{};
-};
-
 // A copy of an assent_reply_t that owns its data.
-struct Answer {
+struct Reply {
     assent_outcome_t outcome = ASSENT_NOT_DONE;
     cs_error_t error = CS_OK;
-    int code = 0;
+    int exit_code = 0;
     uint64_t index = 0;
     uint64_t epoch = 0;
     assent_write_id_t id{};
@@ -61,10 +57,10 @@ struct Answer {
     assent_cause_t cause = ASSENT_CAUSE_NONE;
     std::vector<Receipt> receipts;
 
-    Answer() = default;
-    explicit Answer(const assent_reply_t& reply)
-        : outcome(reply.outcome), error(reply.error), code(reply.code), index(reply.index),
-          epoch(reply.epoch), id(reply.id),
+    Reply() = default;
+    explicit Reply(const assent_reply_t& reply)
+        : outcome(reply.outcome), error(reply.error), exit_code(reply.exit_code),
+          index(reply.index), epoch(reply.epoch), id(reply.id),
           data(static_cast<const char*>(reply.data ? reply.data : ""), reply.length),
           reason(reply.reason), cause(reply.cause) {
         for (size_t i = 0; i < reply.receipt_count; ++i) {
@@ -72,12 +68,14 @@ struct Answer {
             receipts.push_back(
                 {source.node, source.pid, source.name, source.has_acknowledged != 0, {}});
             if (source.has_result)
-                receipts.back().result = detail::view_bytes(source.data, source.length);
+                receipts.back().result = detail::view_bytes(source.result, source.result_length);
         }
     }
+    // Returns whether the request has succeeded.
     explicit operator bool() const { return error == CS_OK; }
 };
 
+// Returns the data of a write without copying it.
 inline std::string_view bytes_of(const assent_entry_t& entry) {
     return detail::view_bytes(entry.data, entry.length);
 }
@@ -89,16 +87,21 @@ inline assent_op_t op(assent_op_kind_t kind, std::string_view key, std::string_v
     return {kind, key.data(), key.size(), value.data(), value.size(), number};
 }
 
-struct TxnAnswer : Answer {
-    struct Found {
-        std::string key;
-        std::optional<std::string> value;
-        uint64_t version = 0;
-    };
+// The result of one get operation of a transaction.
+struct Found {
+    std::string key;
+    // Empty if the key does not exist.
+    std::optional<std::string> value;
+    uint64_t version = 0;
+};
+
+// The reply to a transaction.
+struct TxnResult : Reply {
     // The results of the transaction's get operations, in order.
     std::vector<Found> found{};
 };
 
+// A client that holds a claim or is waiting for it. See assent_claims_each(3).
 struct Claimant {
     std::string name;
     std::string holder;
@@ -121,6 +124,7 @@ class Claim {
 
     // Returns the claim ID, which ASSENT_PUT uses to attach a key to the claim.
     uint64_t get() const { return claim_id_; }
+    // Returns a number that is greater than that of every earlier holder.
     uint64_t fencing_number() const { return fencing_number_; }
     // Returns how long the claim is guaranteed to remain held, and sends a renewal if one is due.
     // If the result is 0, stop using the protected resource.
@@ -202,6 +206,7 @@ class Claim {
 };
 
 // The callbacks of a handle. They are called from dispatch(). Leave any that you do not need empty.
+// assent_model_initialize(3) describes each of them.
 struct Callbacks {
     std::function<void(bool connected, const std::string& reason)> connection;
     std::function<void()> writable;
@@ -212,13 +217,13 @@ struct Callbacks {
     std::function<void(uint64_t from)> withdraw;
     std::function<void(uint64_t query, std::string_view data)> query;
     std::function<void(bool master, uint64_t epoch)> role;
-    std::function<void(const assent_application_state_t&)> application;
+    std::function<void(const assent_application_state_t&)> attached;
     std::function<void(uint64_t snapshot, int fd)> snapshot_save;
     std::function<void(uint64_t snapshot, int fd, uint64_t length, uint64_t index,
                        const assent_cluster_id_t&)>
         snapshot_load;
     std::function<void(uint64_t index)> digest;
-    std::function<void(uint64_t index)> checkpoint;
+    std::function<void(uint64_t index)> checkpoint_requested;
     std::function<void(bool valid, const char* reason)> validity;
     // Receives the members in index order among the confirmed writes. Respond with applied().
     std::function<void(const assent_entry_t&, const assent_membership_t&)> members;
@@ -226,8 +231,13 @@ struct Callbacks {
     std::function<void(const assent_member_event_t&)> member_event;
 };
 
+// A client, a member or an application of one group. A method that takes a `Done` callback returns
+// false if the queue is full, and Callbacks::writable then reports when to retry. A method that
+// returns a Reply does not throw if the request itself fails. A method that responds to a callback
+// returns false if the daemon no longer expects the response.
 class Handle {
   public:
+    // Receives the reply to a request, in dispatch().
     using Done = std::function<void(const assent_reply_t&)>;
 
     // Opens a handle. The `model` and `size` fields and the callback pointers in `options` are
@@ -249,7 +259,9 @@ class Handle {
     // The handle must not be destroyed while another thread is dispatching it.
     ~Handle() = default;
 
+    // Returns the handle for the C functions.
     assent_handle_t get() const { return handle_; }
+    // Returns the descriptor to poll. See assent_fd_get(3).
     int fd() const {
         int fd = -1;
         check(assent_fd_get(handle_, &fd));
@@ -269,6 +281,7 @@ class Handle {
     void finalize() noexcept {
         if (std::exchange(handle_, 0)) shared_->handle->finalize();
     }
+    // Returns the state of the handle. See assent_state_get(3).
     assent_state_t state() const {
         assent_state_t state{};
         state.size = sizeof state;
@@ -276,13 +289,15 @@ class Handle {
         return state;
     }
 
-    // ---- Client role. write(), read() and write_as() return false if the queue is full. The
-    // `writable` callback then reports when to retry.
+    // ---- Client role
+
+    // Submits a write. See assent_write(3).
     bool write(std::string_view data, Done done = nullptr, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
             return assent_write(handle_, data.data(), data.size(), timeout_ms, fn, user);
         });
     }
+    // Submits a write whose reply waits for applications. See assent_write_acked(3).
     bool write_acked(std::string_view data, const Acks& acks, Done done, uint32_t timeout_ms = 0) {
         const assent_acks_t terms{acks.scope, acks.nodes.data(), acks.nodes.size()};
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
@@ -290,6 +305,7 @@ class Handle {
                                       user);
         });
     }
+    // Sends a query. See assent_read(3).
     bool read(std::string_view query, Done done, assent_read_level_t level = ASSENT_READ_MASTER,
               uint64_t index = 0, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
@@ -297,7 +313,7 @@ class Handle {
                                user);
         });
     }
-    // Submits a write under an ID that the caller preserves across restarts. See assent_write_as()
+    // Submits a write under an ID that the caller preserves across restarts. See assent_write_as(3)
     // for the rules.
     bool write_as(const assent_write_id_t& id, uint64_t first_unanswered, std::string_view data,
                   Done done = nullptr, uint32_t timeout_ms = 0) {
@@ -306,46 +322,50 @@ class Handle {
                                    timeout_ms, fn, user);
         });
     }
-    // The blocking methods do not throw if the request itself fails. Check the returned Answer.
-    Answer write_wait(std::string_view data, uint32_t timeout_ms = 0) {
+    // Submits a write and waits for its outcome. See assent_write_wait(3).
+    Reply write_wait(std::string_view data, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_write_wait(handle_, data.data(), data.size(), timeout_ms, reply);
         });
     }
-    Answer write_acked_wait(std::string_view data, const Acks& acks = {}, uint32_t timeout_ms = 0) {
+    // Like write_acked(), but waits for the reply. See assent_write_acked_wait(3).
+    Reply write_acked_wait(std::string_view data, const Acks& acks = {}, uint32_t timeout_ms = 0) {
         const assent_acks_t terms{acks.scope, acks.nodes.data(), acks.nodes.size()};
         return wait([&](assent_reply_t** reply) {
             return assent_write_acked_wait(handle_, data.data(), data.size(), &terms, timeout_ms,
                                            reply);
         });
     }
-    Answer read_wait(std::string_view query, assent_read_level_t level = ASSENT_READ_MASTER,
-                     uint64_t index = 0, uint32_t timeout_ms = 0) {
+    // Sends a query and waits for the answer. See assent_read_wait(3).
+    Reply read_wait(std::string_view query, assent_read_level_t level = ASSENT_READ_MASTER,
+                    uint64_t index = 0, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_read_wait(handle_, level, index, query.data(), query.size(), timeout_ms,
                                     reply);
         });
     }
-    Answer write_as_wait(const assent_write_id_t& id, uint64_t first_unanswered,
-                         std::string_view data, uint32_t timeout_ms = 0) {
+    // Like write_as(), but waits for the reply. See assent_write_as_wait(3).
+    Reply write_as_wait(const assent_write_id_t& id, uint64_t first_unanswered,
+                        std::string_view data, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_write_as_wait(handle_, &id, first_unanswered, data.data(), data.size(),
                                         timeout_ms, reply);
         });
     }
-    // Requests a client ID for write_as(), and returns it in Answer::id.
-    Answer identity_wait(uint32_t timeout_ms = 0) {
+    // Requests a client ID for write_as(), and returns it in Reply::id.
+    Reply identity_wait(uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_identity_wait(handle_, timeout_ms, reply);
         });
     }
-    // Requests the group's status. Answer::code is 0 if the group can accept writes, and
-    // Answer::data contains the status as JSON.
-    Answer status_wait(uint32_t timeout_ms = 0) {
+    // Requests the group's status. Reply::exit_code is 0 if the group can accept writes, and
+    // Reply::data contains the status as JSON.
+    Reply status_wait(uint32_t timeout_ms = 0) {
         return wait(
             [&](assent_reply_t** reply) { return assent_status_wait(handle_, timeout_ms, reply); });
     }
-    Answer outcome_wait(const assent_write_id_t& id, uint32_t timeout_ms = 0) {
+    // Returns the outcome of an earlier write. See assent_outcome(3).
+    Reply outcome_wait(const assent_write_id_t& id, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_outcome_wait(handle_, &id, timeout_ms, reply);
         });
@@ -361,10 +381,12 @@ class Handle {
         };
         check(assent_join(handle_, &options, deliver, shared_.get()));
     }
-    // These two methods return false if the handle is not a member.
+    // Acknowledges the events up to `index`, or returns false if the handle is not a member. See
+    // assent_acknowledge(3).
     bool acknowledge(uint64_t index, std::string_view result = {}) {
         return check_response(assent_acknowledge(handle_, index, result.data(), result.size()));
     }
+    // Starts to leave, or returns false if the handle is not a member. See assent_leave(3).
     bool leave(uint32_t timeout_ms = 0) {
         return check_response(assent_leave(handle_, timeout_ms));
     }
@@ -384,6 +406,7 @@ class Handle {
         constexpr uint32_t kDefaultTtlMs = 10'000;
         return Claim(handle_, claim, number, options.ttl_ms ? options.ttl_ms : kDefaultTtlMs);
     }
+    // Lists the holders and waiters of the claims that begin with `prefix`. See assent_claims(3).
     std::vector<Claimant> claims_wait(const std::string& prefix = {}, uint32_t timeout_ms = 0) {
         std::vector<Claimant> claimants;
         const auto add = [](const assent_claimant_t* c, void* output) {
@@ -392,18 +415,19 @@ class Handle {
         };
         assent_reply_t* raw = nullptr;
         const cs_error_t error = assent_claims_wait(handle_, prefix.c_str(), timeout_ms, &raw);
-        const Reply reply(raw, assent_reply_free);
+        const OwnedReply reply(raw, assent_reply_free);
         if (reply && error != CS_OK)
-            throw LibraryError(error, reply->reason, reply->code, ASSENT_CALL_NOT_DONE,
+            throw LibraryError(error, reply->reason, reply->exit_code, ASSENT_CALL_NOT_DONE,
                                reply->cause);
         check(error);
         check(assent_claims_each(raw, add, &claimants));
         return claimants;
     }
+    // Performs several operations atomically. See assent_txn(3).
     // If a comparison failed, the outcome is ASSENT_CONFIRMED and the error is CS_ERR_EXIST.
-    TxnAnswer txn_wait(const std::vector<assent_op_t>& ops, uint32_t timeout_ms = 0) {
+    TxnResult txn_wait(const std::vector<assent_op_t>& ops, uint32_t timeout_ms = 0) {
         const auto add = [](const assent_op_t* result, void* output) {
-            auto& found = static_cast<TxnAnswer*>(output)->found.emplace_back();
+            auto& found = static_cast<TxnResult*>(output)->found.emplace_back();
             found.key.assign(static_cast<const char*>(result->key), result->key_length);
             if (result->value)
                 found.value.emplace(static_cast<const char*>(result->value), result->value_length);
@@ -411,47 +435,59 @@ class Handle {
         };
         assent_reply_t* raw = nullptr;
         const cs_error_t error = assent_txn_wait(handle_, ops.data(), ops.size(), timeout_ms, &raw);
-        const Reply reply(raw, assent_reply_free);
+        const OwnedReply reply(raw, assent_reply_free);
         if (!reply) check(error);
-        TxnAnswer answer{Answer(*reply)};
-        if (reply->length) check(assent_txn_each(raw, add, &answer));
-        return answer;
+        TxnResult result{Reply(*reply)};
+        if (reply->length) check(assent_txn_each(raw, add, &result));
+        return result;
     }
 
-    // ---- Application role. The methods that respond to a callback return false if the daemon no
-    // longer expects the response (CS_ERR_NOT_EXIST).
+    // ---- Application role
+
+    // Attaches as the group's application. See assent_application_attach(3).
     void attach(uint64_t applied, const assent_cluster_id_t& cluster, const char* group = nullptr) {
         check(assent_application_attach(handle_, group, applied, &cluster));
     }
+    // Detaches the application. See assent_application_detach(3).
     void detach() { check(assent_application_detach(handle_)); }
+    // Accepts a prepared write. See assent_accept(3).
     bool accept(uint64_t token) { return check_response(assent_accept(handle_, token)); }
+    // Rejects a prepared write. See assent_reject(3).
     bool reject(uint64_t token, const std::string& reason) {
         return check_response(assent_reject(handle_, token, reason.c_str()));
     }
+    // Reports which writes are applied and durable. See assent_applied(3).
     void applied(uint64_t index, uint64_t durable, std::string_view result = {}) {
         check(assent_applied(handle_, index, durable, result.data(), result.size()));
     }
+    // Answers a query. See assent_answer(3).
     bool answer(uint64_t query, std::string_view data) {
         return check_response(assent_answer(handle_, query, nullptr, data.data(), data.size()));
     }
+    // Answers a query with an error. See assent_answer(3).
     bool refuse_query(uint64_t query, const std::string& error) {
         return check_response(assent_answer(handle_, query, error.c_str(), nullptr, 0));
     }
+    // Reports that a snapshot has been written. See assent_snapshot_saved(3).
     bool snapshot_saved(uint64_t snapshot, uint64_t index, const char* error = nullptr) {
         return check_response(assent_snapshot_saved(handle_, snapshot, index, error));
     }
+    // Reports that a snapshot has been loaded. See assent_snapshot_loaded(3).
     bool snapshot_loaded(uint64_t snapshot, const char* error = nullptr) {
         return check_response(assent_snapshot_loaded(handle_, snapshot, error));
     }
+    // Reports a checksum of the state. See assent_digest(3).
     bool digest(uint64_t index, uint64_t value) {
         return check_response(assent_digest(handle_, index, value));
     }
+    // Unstable: sets the preference for this node as the master. See assent_prefer_master(3).
     void prefer_master(uint32_t weight) { check(assent_prefer_master(handle_, weight)); }
+    // Reports how long clients rely on a lease. See assent_longest_lease_set(3).
     void set_longest_lease(uint64_t duration_ms) {
         check(assent_longest_lease_set(handle_, duration_ms));
     }
-    // Returns the index that a linearizable read must include, or nothing if the application does
-    // not hold the read lease. See assent_read_index(3).
+    // Unstable: returns the index that a linearizable read must include, or nothing if the
+    // application does not hold the read lease. See assent_read_index(3).
     std::optional<uint64_t> read_index() {
         uint64_t index = 0;
         const cs_error_t error = assent_read_index(handle_, &index);
@@ -459,19 +495,19 @@ class Handle {
         check(error);
         return index;
     }
-    // Returns the clock for leases in microseconds. See assent_lease_clock_get(3).
+    // Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3).
     uint64_t lease_clock_us() {
         uint64_t time_us = 0;
         check(assent_lease_clock_get(handle_, &time_us));
         return time_us;
     }
-    // Names the part of a write that is applied next. See assent_step_begin(3).
+    // Unstable: names the part of a write that is applied next. See assent_step_begin(3).
     void begin_step(uint64_t index, uint32_t step, const char* name = nullptr) {
         check(assent_step_begin(handle_, index, step, name));
     }
 
   private:
-    using Reply = std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)>;
+    using OwnedReply = std::unique_ptr<assent_reply_t, void (*)(assent_reply_t*)>;
     // The state whose address must not change when the Handle is moved.
     struct SharedState {
         explicit SharedState(Callbacks c) : callbacks(std::move(c)) {}
@@ -505,12 +541,12 @@ class Handle {
         check(error);
         return true;
     }
-    template <typename Call> static Answer wait(Call&& call) {
+    template <typename Call> static Reply wait(Call&& call) {
         assent_reply_t* raw = nullptr;
         const cs_error_t error = call(&raw);
-        const Reply reply(raw, assent_reply_free);
+        const OwnedReply reply(raw, assent_reply_free);
         if (!reply) check(error);
-        return Answer(*reply);
+        return Reply(*reply);
     }
 
     void install_callbacks(assent_model_v1_data_t& model) const {
@@ -518,7 +554,7 @@ class Handle {
         model.connection = nullptr, model.writable = nullptr, model.prepare = nullptr,
         model.confirm = nullptr, model.cancel = nullptr;
         model.withdraw = nullptr, model.query = nullptr, model.role = nullptr,
-        model.application = nullptr, model.digest = nullptr, model.checkpoint = nullptr;
+        model.attached = nullptr, model.digest = nullptr, model.checkpoint_requested = nullptr;
         model.snapshot_save = nullptr, model.snapshot_load = nullptr, model.promised = nullptr;
         model.validity = nullptr, model.members = nullptr;
         if (c.members)
@@ -580,11 +616,11 @@ class Handle {
                 run_callback(handle, shared_state(context),
                              [&] { shared_state(context)->callbacks.role(master != 0, epoch); });
             };
-        if (c.application)
-            model.application = [](assent_handle_t handle, const assent_application_state_t* state,
-                                   void* context) {
+        if (c.attached)
+            model.attached = [](assent_handle_t handle, const assent_application_state_t* state,
+                                void* context) {
                 run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.application(*state); });
+                             [&] { shared_state(context)->callbacks.attached(*state); });
             };
         if (c.snapshot_save)
             model.snapshot_save = [](assent_handle_t handle, uint64_t snapshot, int fd,
@@ -606,10 +642,10 @@ class Handle {
                 run_callback(handle, shared_state(context),
                              [&] { shared_state(context)->callbacks.digest(index); });
             };
-        if (c.checkpoint)
-            model.checkpoint = [](assent_handle_t handle, uint64_t index, void* context) {
+        if (c.checkpoint_requested)
+            model.checkpoint_requested = [](assent_handle_t handle, uint64_t index, void* context) {
                 run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.checkpoint(index); });
+                             [&] { shared_state(context)->callbacks.checkpoint_requested(index); });
             };
         if (c.validity)
             model.validity = [](assent_handle_t handle, int valid, const char* reason,

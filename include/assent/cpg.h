@@ -71,7 +71,7 @@ typedef struct {
     /** 1 if an earlier process with this handle's name may already have received the message. */
     int may_be_repeated;
     /** Equal for all members, and greater than that of every earlier message of the group. */
-    uint64_t number;
+    uint64_t fencing_number;
 } assent_cpg_delivery_t;
 
 /**

@@ -10,8 +10,7 @@
 #include <string>
 
 namespace assent {
-// The inline namespace keeps these symbols distinct from the library's internal ones.
-inline namespace errors {
+inline namespace errors {  // keeps these symbols distinct from the library's internal ones
 
 // The base class of all errors of handles, calls and replicas.
 class Error : public std::runtime_error {
@@ -34,9 +33,9 @@ class Error : public std::runtime_error {
     assent_cause_t cause_;
 };
 
-// A function of <assent/assent.h> has failed, or a claim of <assent/assent.hpp> has been lost. The
-// status is ASSENT_CALL_FENCED for a lost claim, and ASSENT_CALL_NOT_DONE otherwise. The exit code
-// is 1 unless libassent has reported a more specific code.
+// A function of `<assent/assent.h>` has failed, or a Claim has been lost. The status is
+// ASSENT_CALL_FENCED for a lost claim, and ASSENT_CALL_NOT_DONE otherwise. The exit code is 1
+// unless libassent has reported a more specific code.
 class LibraryError : public Error {
   public:
     LibraryError(cs_error_t error, const std::string& message, int exit_code = 1,
@@ -107,7 +106,7 @@ struct NotDone : ErrorWithStatus<ASSENT_CALL_NOT_DONE, 1> {
 };
 
 // The command timed out, and may or may not take effect.
-struct OutcomeUnknown : ErrorWithStatus<ASSENT_CALL_UNKNOWN, 112> {
+struct OutcomeUnknown : ErrorWithStatus<ASSENT_CALL_OUTCOME_UNKNOWN, 112> {
     using ErrorWithStatus::ErrorWithStatus;
 };
 

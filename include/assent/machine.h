@@ -3,12 +3,12 @@
  * @brief The state machine runtime of libassent, on which the C++ and Python interfaces are built.
  *
  * Application authors should use <assent/machine.hpp> or the Python package assent.machine. This
- * header is for authors of bindings to other languages.
+ * header is for bindings, and is unstable: any release may change or remove any part of it.
  *
  * A binding describes the author's class in an assent_machine_type_t. A replica then keeps one
  * object of that class equal to those on the other nodes: it applies commands, answers queries,
  * runs timers, writes checkpoints and transfers snapshots. A client calls the methods of the object
- * from any process. The runtime reaches assentd only through the functions of <assent/assent.h>.
+ * from any process. The runtime reaches assentd only through assent.h and runtime.h.
  *
  * - Encoding: the arguments of a call are one MessagePack array, and its result is one MessagePack
  *   value. A schema describes their types and that of the state; see "Schemas" in
@@ -22,7 +22,7 @@
 #ifndef ASSENT_MACHINE_H
 #define ASSENT_MACHINE_H
 
-#include <assent/assent.h>
+#include <assent/runtime.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -61,7 +61,7 @@ typedef enum {
     /** The call did not reach the replicas and had no effect. The result gives the cause. */
     ASSENT_CALL_NOT_DONE = 8,
     /** The command timed out, and may or may not take effect. Exit code 112. */
-    ASSENT_CALL_UNKNOWN = 9,
+    ASSENT_CALL_OUTCOME_UNKNOWN = 9,
     /**
      * Returned only by callbacks, for a failure that the other replicas may not share, such as a
      * lack of memory. The replica stops, because its state may now differ from theirs. Validation
@@ -155,8 +155,8 @@ typedef struct {
 
 /** A replica, or a client that has called assent_client_join() or assent_join(). */
 typedef struct {
-    /** The ID that assent_context_t.client has in the member's commands. */
-    uint64_t client;
+    /** The ID that assent_context_t.sender has in the member's commands. */
+    uint64_t id;
     /** The corosync ID of the node through which the member joined. */
     uint32_t node;
     /** 1 for a replica and 0 for a client. */
@@ -182,12 +182,12 @@ typedef struct {
     uint64_t index;
     /** A seed for random numbers, which differs for each call. It is not suitable for secrets. */
     uint64_t seed;
-    /** The sender, or the subject of an event; 0 in a timer. See assent_client_get_id(). */
-    uint64_t client;
+    /** The sender, or the subject of an event; 0 in a timer. See assent_client_id_get(). */
+    uint64_t sender;
     /** The node through which the sender is connected; 0 in a timer or a query. */
-    uint32_t node;
+    uint32_t sender_node;
     /** 1 if the sender is a member, so that an event will report its departure. */
-    uint32_t is_member;
+    uint32_t is_sender_member;
     /** The current members, sorted by client ID. */
     const assent_member_t* members;
     size_t member_count;
@@ -197,7 +197,7 @@ typedef struct {
      */
     const char* principal;
     /** The process ID that the sender or the subject of an event has reported, or 0. */
-    uint32_t pid;
+    uint32_t sender_pid;
     /** In an event, why the member has joined or left. */
     assent_member_reason_t reason;
 } assent_context_t;
@@ -215,7 +215,7 @@ typedef struct assent_output assent_output_t;
 /**
  * The methods and callbacks of a state machine. The callbacks for one object never run at the same
  * time, and must not call the functions for replicas or clients. A callback that returns a status
- * other than ASSENT_CALL_OK explains it with assent_output_set_error().
+ * other than ASSENT_CALL_OK explains it with assent_output_error_set().
  */
 typedef struct {
     /** Must be sizeof(assent_machine_type_t). */
@@ -299,7 +299,7 @@ void assent_output_write(assent_output_t* output, const void* data, size_t lengt
  * The function truncates the name to 64 bytes and the message to 1024 bytes. About 230 bytes of a
  * message from `validate` reach the caller.
  */
-void assent_output_set_error(assent_output_t* output, const char* name, const char* message);
+void assent_output_error_set(assent_output_t* output, const char* name, const char* message);
 
 /**
  * @brief Schedule a command on all replicas.
@@ -330,7 +330,7 @@ cs_error_t assent_timer_set(const assent_context_t* context, const char* name, s
  * @retval CS_ERR_INVALID_PARAM `method` is not a command of the group's current version, or the
  *   period is less than a millisecond.
  */
-cs_error_t assent_timer_set_periodic(const assent_context_t* context, const char* name,
+cs_error_t assent_periodic_timer_set(const assent_context_t* context, const char* name,
                                      size_t name_length, uint64_t period_us, const char* method,
                                      const void* arguments, size_t length);
 
@@ -367,7 +367,7 @@ typedef enum {
     ASSENT_ANY_CALLER = 0,
     /** The query has read the context's 'principal'. */
     ASSENT_SAME_PRINCIPAL = 1,
-    /** The query has read the context's 'client', 'is_member' or 'seed'. */
+    /** The query has read the context's 'sender', 'is_sender_member' or 'seed'. */
     ASSENT_SAME_CLIENT = 2
 } assent_caller_scope_t;
 
@@ -452,7 +452,7 @@ cs_error_t assent_replica_open(const assent_replica_options_t* options,
  *
  * The descriptor never changes. Poll it in level-triggered mode, and never read or close it.
  */
-int assent_replica_get_fd(assent_replica_t* replica);
+int assent_replica_fd_get(assent_replica_t* replica);
 
 /**
  * @brief Perform the pending work of a replica.
@@ -563,7 +563,7 @@ cs_error_t assent_client_open(const assent_client_options_t* options, assent_cli
  *
  * The ID is a random number other than 0. Any client with write permission can claim any ID.
  */
-uint64_t assent_client_get_id(assent_client_t* client);
+uint64_t assent_client_id_get(assent_client_t* client);
 
 /**
  * @brief Start a call.
@@ -595,7 +595,7 @@ cs_error_t assent_client_call_wait(assent_client_t* client, const assent_call_t*
  *
  * The descriptor never changes. Poll it in level-triggered mode, and never read or close it.
  */
-int assent_client_get_fd(assent_client_t* client);
+int assent_client_fd_get(assent_client_t* client);
 
 /**
  * @brief Send queued calls and deliver their results.
@@ -791,7 +791,7 @@ cs_error_t assent_machine_step(assent_machine_t* machine, const assent_step_t* s
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST No timer is set.
  */
-cs_error_t assent_machine_get_next_timer(assent_machine_t* machine, uint64_t* due_us,
+cs_error_t assent_machine_next_timer_get(assent_machine_t* machine, uint64_t* due_us,
                                          const char** method);
 
 /**
@@ -802,7 +802,7 @@ cs_error_t assent_machine_get_next_timer(assent_machine_t* machine, uint64_t* du
  * @retval CS_OK Success.
  * @retval CS_ERR_LIBRARY The `save` callback failed.
  */
-cs_error_t assent_machine_get_digest(assent_machine_t* machine, uint64_t* digest);
+cs_error_t assent_machine_digest_get(assent_machine_t* machine, uint64_t* digest);
 
 /**
  * @brief Save the state of a machine as a checkpoint would.
@@ -846,7 +846,7 @@ cs_error_t assent_machine_load_backup(assent_machine_t* machine, const char* pat
  *
  * @retval CS_OK Success.
  */
-cs_error_t assent_machine_get_position(assent_machine_t* machine,
+cs_error_t assent_machine_position_get(assent_machine_t* machine,
                                        assent_machine_position_t* position);
 
 /**

@@ -20,10 +20,10 @@
 //     int64_t sum = assent::Client<Counter>("counter").call(&Counter::add, 5);
 //
 // A command runs on every replica, so its effect must depend only on the fields, the arguments and
-// the Context. <assent/testing.hpp> checks this. The class must be default-constructible, and may
+// the Context. `<assent/testing.hpp>` checks this. The class must be default-constructible, and may
 // declare `static constexpr uint32_t version`, which is 1 otherwise.
 //
-// <assent/errors.hpp> lists the exceptions, and doc/reference/cpp-state-machine.md is the manual.
+// `<assent/errors.hpp>` lists the exceptions, and doc/reference/cpp-state-machine.md is the manual.
 #ifndef ASSENT_MACHINE_HPP
 #define ASSENT_MACHINE_HPP
 
@@ -31,6 +31,7 @@
 #error "<assent/machine.hpp> requires C++20. Compile with -std=c++20."
 #endif
 
+#include <assent/acks.hpp>
 #include <assent/detail/description.hpp>
 #include <assent/errors.hpp>
 
@@ -45,6 +46,9 @@
 // machine, or a struct that is used in a field, an argument or a result. Write it inside the class.
 // The names are stored in checkpoints, so a later version must declare the fields that it renames
 // or drops; see Methods::field().
+#ifdef ASSENT_DOXYGEN
+#define ASSENT_FIELDS(...)
+#endif
 
 namespace assent {
 
@@ -70,6 +74,9 @@ using Bytes = std::vector<std::byte>;
 //     template <> struct assent::Converter<Status> {
 //         static constexpr Status values[] = {Status::kOk, Status::kNotFound};
 //     };
+#ifdef ASSENT_DOXYGEN
+template <typename T> struct Converter {};
+#endif
 
 // A replica, or a client that has called Client::join().
 struct Member {
@@ -84,7 +91,7 @@ struct Member {
 };
 
 // A random number generator (SplitMix64) whose results are equal on all platforms. It is not
-// suitable for secrets. Prefer between() to the distributions of <random> and to std::shuffle,
+// suitable for secrets. Prefer between() to the distributions of `<random>` and to std::shuffle,
 // because their results differ between versions of the standard library.
 class Random {
   public:
@@ -108,6 +115,7 @@ class Random {
 // do not pass this parameter. The context is valid until the method returns.
 class Context {
   public:
+    // @private
     Context(const assent_context_t& values, const detail::Description& description,
             detail::TopicLog* topic_log)
         : values_(values), description_(description), topic_log_(topic_log), random_(values.seed) {}
@@ -117,26 +125,27 @@ class Context {
     // minute. A query sees the time of the last write.
     Time now() const { return Time(std::chrono::microseconds(values_.time_us)); }
     // Returns the ID of the calling client, or 0 in a timer.
-    uint64_t sender() const { return read_caller(ASSENT_SAME_CLIENT).client; }
+    uint64_t sender() const { return read_caller(ASSENT_SAME_CLIENT).sender; }
     // Returns the authenticated caller: "user:NAME" on the local socket, "key:ID" over TCP, or ""
     // in a timer, an event or an upgrade. The gateway appends a colon and the name of its user.
     std::string_view principal() const { return read_caller(ASSENT_SAME_PRINCIPAL).principal; }
     // Returns the node through which the sender is connected, or 0 in a timer or a query.
-    uint32_t sender_node() const { return values_.node; }
+    uint32_t sender_node() const { return values_.sender_node; }
     // Returns the process ID that the sender or the subject of an event has reported, or 0.
-    uint32_t sender_pid() const { return values_.pid; }
+    uint32_t sender_pid() const { return values_.sender_pid; }
     // In an event handler, returns why the member has joined or left.
     assent_member_reason_t reason() const { return values_.reason; }
     // Returns whether the sender has joined, so that an event will report its departure.
-    bool is_sender_member() const { return read_caller(ASSENT_SAME_CLIENT).is_member != 0; }
+    bool is_sender_member() const { return read_caller(ASSENT_SAME_CLIENT).is_sender_member != 0; }
     // Returns the current members, sorted by ID.
     std::vector<Member> members() const;
     // Returns the version of the application to which the group has switched.
     uint32_t version() const { return values_.version; }
     // Returns the index of the write in the ledger. Several commands may share one write.
     uint64_t index() const { return values_.index; }
-    // Returns a number that differs for each call, and a generator that starts from that number.
+    // Returns a number that differs for each call. It is not suitable for secrets.
     uint64_t seed() const { return read_caller(ASSENT_SAME_CLIENT).seed; }
+    // Returns a generator that starts from seed(), and is equal on all replicas.
     Random& random() { return random_; }
 
     // Runs the command `method` once on all replicas after `delay`, and replaces any earlier timer
@@ -153,9 +162,10 @@ class Context {
     // Cancels a timer, and returns whether it was set.
     bool cancel_timer(std::string_view name);
 
-    // Topics are optional. A watch whose query has called depends_on() is repeated only after a
-    // command has called notify() with one of those topics, and not after every command.
+    // Makes a watch repeat this query only after a command has passed one of the query's topics to
+    // notify(). A query without topics is repeated after every command.
     void depends_on(std::string_view topic) const;
+    // Repeats the watches whose queries depend on `topic`, after this command.
     void notify(std::string_view topic);
 
   private:
@@ -177,6 +187,7 @@ class Context {
 // The settings of one method, as returned by Methods::add().
 template <detail::Method M> class MethodSettings {
   public:
+    // @private
     explicit MethodSettings(detail::MethodEntry& entry) : entry_(entry) {}
 
     // Calls `check` with the command's arguments on each replica before the command is confirmed.
@@ -203,6 +214,7 @@ template <detail::Method M> class MethodSettings {
 // The settings of one field, as returned by Methods::field().
 class FieldSettings {
   public:
+    // @private
     FieldSettings(detail::FormerNames& former_names, const void* type, std::string_view name)
         : former_names_(former_names), type_(type), name_(name) {}
 
@@ -221,6 +233,7 @@ class FieldSettings {
 // The settings of one refusal, as returned by Methods::add_refusal().
 class RefusalSettings {
   public:
+    // @private
     explicit RefusalSettings(detail::SchemaNode& node) : node_(node) {}
 
     // Makes assent-gateway(8) respond with `code` instead of 409. A replica does not start unless
@@ -240,6 +253,7 @@ class RefusalSettings {
 // The argument of `static void T::describe(Methods<T>&)`, which runs once per process.
 template <typename T> class Methods {
   public:
+    // @private
     explicit Methods(detail::Description& description) : description_(description) {}
 
     // Makes a method callable under `name` (1 to 64 bytes). A const method is a query, which runs
@@ -258,23 +272,28 @@ template <typename T> class Methods {
         description_.type_docs[&detail::type_key<S>] = std::move(text);
     }
 
-    // Registers a handler for changes of the members, which are ordered with the commands. A
+    // Registers a handler for the joins of clients, which are ordered with the commands. A
     // handler is a method with the parameters (Member) or (Context&, Member).
     template <detail::Method M> void on_client_joined(M handler) {
         on(ASSENT_CLIENT_JOINED, handler);
     }
+    // Like on_client_joined(), but for the departure of a client.
     template <detail::Method M> void on_client_left(M handler) { on(ASSENT_CLIENT_LEFT, handler); }
+    // Like on_client_joined(), but for the join of a node's replica.
     template <detail::Method M> void on_node_joined(M handler) { on(ASSENT_NODE_JOINED, handler); }
+    // Like on_client_joined(), but for the departure of a node's replica.
     template <detail::Method M> void on_node_left(M handler) { on(ASSENT_NODE_LEFT, handler); }
 
     // Registers a method that runs after the fields have been loaded from a checkpoint. Use it to
-    // rebuild members that are derived from the fields, such as an index.
+    // rebuild members that are derived from the fields, such as an index. It also runs after a
+    // migration. If it changes a field, the replica refuses to start.
     void on_load(void (T::*handler)());
 
-    // A replica refuses to start if it would lose a saved field of T or of any struct in T. Declare
-    // a renamed field with field(&Vm::cpus).was("cores"), and one that was removed with
-    // dropped<Vm>("notes"). Keep the declarations for as long as you keep older backups.
+    // Selects a renamed field, as in `field(&Vm::cpus).was("cores")`. A replica refuses to start if
+    // it would lose a saved field of T or of any struct in T. Keep the declaration for as long as
+    // you keep older backups.
     template <typename F, typename S> FieldSettings field(F S::*member);
+    // Declares that a field of S was removed, as in `dropped<Vm>("notes")`. See field().
     template <typename S = T> void dropped(std::string name);
 
     // Registers a method with the parameters () or (Context&) that migrates the state. It runs once
@@ -294,27 +313,29 @@ template <typename T> class Methods {
 template <typename T> class Replica;
 template <typename T> class Mastership;
 
+// The options of a Client.
 struct ClientOptions {
-    // One or more daemon addresses, and the key file for TCP; see assent_model_initialize(3). The
-    // default is the local daemon.
+    // One or more daemon addresses, by default the local one. See assent_model_initialize(3).
     std::string address{};
+    // The key file for TCP addresses.
     std::string key_file{};
     // The time limit of each call.
     std::chrono::milliseconds timeout{5000};
     // If not 0, commands fail with Fenced unless this is the group's current fencing number.
     uint64_t fencing_number = 0;
     // If set, a command also waits until these replicas have run it. If one of them is missing at
-    // the timeout, the command throws an error with the exit code 113, although it has run.
-    std::optional<assent_ack_scope_t> acks{};
-    // The nodes for ASSENT_ACKS_NODES.
-    std::vector<uint32_t> ack_nodes{};
+    // the timeout, the command throws NoResult with the exit code 113, although it has run. The
+    // client's later commands wait too.
+    std::optional<Acks> acks{};
 };
 
 // The outcome of an asynchronous call of a method that returns R, or one result of a watch.
 template <typename R> class Result {
   public:
+    // @private
     Result(const assent_result_t& result, const detail::Description* description);
 
+    // Returns whether the method has returned a value.
     bool ok() const { return !error_; }
     assent_call_status_t status() const { return status_; }
     // Returns the index of the write that carried the command or that the query saw, or 0.
@@ -345,6 +366,7 @@ template <typename R> class Result {
 class [[nodiscard]] Watch {
   public:
     Watch() = default;
+    // @private
     explicit Watch(std::function<void()> cancel) : cancel_(std::move(cancel)) {}
     Watch(Watch&& other) noexcept { cancel_.swap(other.cancel_); }
     Watch& operator=(Watch other) noexcept {
@@ -353,7 +375,7 @@ class [[nodiscard]] Watch {
     }
     ~Watch() { cancel(); }
 
-    // No callback starts afterwards, but one may still be running in another thread.
+    // Ends the watch. No callback starts afterwards, but one may be running in another thread.
     void cancel() {
         if (const auto function = std::exchange(cancel_, nullptr)) function();
     }
@@ -369,8 +391,8 @@ class [[nodiscard]] Watch {
 // watches and outstanding calls. A client of a Replica object throws NotDone there.
 //
 // Each kind of call names the method either by a pointer, or by a string and the type of its
-// result: call<std::string>("allocate", "alice", 60). Client<> has only the second form, and needs
-// no C++ class, for example because the service is written in Python.
+// result: `call<std::string>("allocate", "alice", 60)`. `Client<>` has only the second form, and
+// needs no C++ class, for example because the service is written in Python.
 template <typename T = void> class Client {
   public:
     // Opens a client without waiting for the daemon. Throws NotDone if an option is invalid.
@@ -392,6 +414,7 @@ template <typename T = void> class Client {
 
     // Like call(), but runs a query on the replica of the connected node. That works without a
     // master. The result may be out of date, but it includes this client's completed commands.
+    // The call waits while the replica replays its ledger or lacks the group's data.
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call_local(M query, const Arguments&... arguments);
     template <typename R = void, typename... Arguments>
@@ -464,6 +487,7 @@ template <typename T = void> class Client {
 
 // ---- Running a state machine
 
+// The options of a Replica.
 struct ReplicaOptions {
     // The name of the group; required.
     std::string group{};
@@ -489,10 +513,11 @@ struct ReplicaOptions {
 // One period in which this node is master, as seen by the task of Replica::while_master().
 template <typename T> class Mastership {
   public:
+    // @private
     Mastership(Replica<T>& replica, uint64_t fencing_number, std::stop_token stop_token)
         : fencing_number_(fencing_number), stop_token_(std::move(stop_token)),
           client_(replica, {.fencing_number = fencing_number}) {}
-    // The test kit uses this constructor.
+    // @private The test kit uses this constructor.
     Mastership(detail::Simulation& simulation, uint64_t fencing_number, std::stop_token stop_token)
         : fencing_number_(fencing_number), stop_token_(std::move(stop_token)), client_(simulation),
           simulation_(&simulation) {}
@@ -534,9 +559,10 @@ template <typename T> class Replica {
     // handler may call this function.
     void stop();
 
-    // For your own event loop: call dispatch() whenever fd() is readable. It waits up to `timeout`
-    // for work and performs it. It returns false if the replica has stopped, and throws like run().
+    // Returns the descriptor for your own event loop. Call dispatch() whenever it is readable.
     int fd() const;
+    // Waits up to `timeout` for work and performs it. Returns false if the replica has stopped, and
+    // throws like run().
     bool dispatch(std::chrono::milliseconds timeout = {});
 
     // Runs `task` in its own thread each time that this replica has become master and caught up,
@@ -555,7 +581,7 @@ template <typename T> class Replica {
     // Returns this replica's object, which may be out of date. The reference and the references to
     // its parts are valid only until the replica is dispatched again.
     const T& state() const;
-    // Returns the handle for the functions of <assent/machine.h>.
+    // Unstable: returns the handle for the functions of `<assent/machine.h>`.
     assent_replica_t* handle() const;
 
   private:

@@ -59,10 +59,11 @@ namespace assent {
 // would stop.
 template <typename T> class TestClient {
   public:
+    // @private
     TestClient(detail::TestReplicas& replicas, uint32_t node, std::string principal)
         : replicas_(&replicas), caller_{replicas.make_client_id(), node, std::move(principal)} {}
 
-    // These functions have the same results and exceptions as those of Client.
+    // Calls a method, with the results and exceptions of Client::call().
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call(M method, const Arguments&... arguments) {
         return call_as<detail::ResultOf<M>>(detail::make_call<T>(method, arguments...));
@@ -72,6 +73,7 @@ template <typename T> class TestClient {
         return call_as<R>(
             {method.c_str(), ASSENT_METHOD_UNSPECIFIED, detail::encode_untyped(arguments...)});
     }
+    // Works like Client::call_idempotent().
     template <detail::MethodOf<T> M, typename... Arguments>
     detail::ResultOf<M> call_idempotent(const std::string& key, M command,
                                         const Arguments&... arguments) {
@@ -87,10 +89,12 @@ template <typename T> class TestClient {
                                                      caller_, std::move(changed));
     }
 
-    // Reports that this client has joined or left. Throws the error of the event handler, if any.
+    // Reports that this client has joined. Throws the error of the event handler, if any.
     void join() { replicas_->report_event(ASSENT_CLIENT_JOINED, id(), caller_.node); }
+    // Reports that this client has left.
     void leave() { replicas_->report_event(ASSENT_CLIENT_LEFT, id(), caller_.node); }
 
+    // Returns the value that Context::sender() has in this client's calls.
     uint64_t id() const { return caller_.id; }
 
   private:
@@ -140,10 +144,12 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     void advance(std::chrono::duration<Rep, Period> duration) {
         task_.advance(detail::to_microseconds(duration));
     }
+    // Returns the simulated time.
     Time now() const { return Time(std::chrono::microseconds(this->replicas.time_us())); }
 
-    // Reports that the replica of `node` has joined or left. No node has joined at the start.
+    // Reports that the replica of `node` has joined. No node has joined at the start.
     void join_node(uint32_t node) { this->replicas.report_event(ASSENT_NODE_JOINED, node, node); }
+    // Reports that the replica of `node` has left.
     void leave_node(uint32_t node) { this->replicas.report_event(ASSENT_NODE_LEFT, node, node); }
 
     // Starts `task` as Replica::while_master() would. The task and the test take turns: each

@@ -41,7 +41,7 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
 Outcome decode_command_failure(const pb::Reply& reply) {
     if (reply.no_result() || (reply.code() == pb::UNKNOWN && reply.index() != 0)) {
         return make_failure(
-            ASSENT_CALL_UNKNOWN,
+            ASSENT_CALL_OUTCOME_UNKNOWN,
             fmt::format("{}. Retry with its idempotency key, or use a query to check its effect",
                         machine::kReplyIsMissing));
     }
@@ -50,7 +50,7 @@ Outcome decode_command_failure(const pb::Reply& reply) {
             return make_failure(rejection->status, rejection->message);
     }
     Outcome outcome = make_not_done(reply);
-    if (reply.code() == pb::UNKNOWN) outcome.status = ASSENT_CALL_UNKNOWN;
+    if (reply.code() == pb::UNKNOWN) outcome.status = ASSENT_CALL_OUTCOME_UNKNOWN;
     return outcome;
 }
 
@@ -88,7 +88,7 @@ const char* name_status(assent_call_status_t status) {
         case ASSENT_CALL_NO_RESULT: return "no_result";
         case ASSENT_CALL_FENCED: return "fenced";
         case ASSENT_CALL_NOT_DONE: return "not_done";
-        case ASSENT_CALL_UNKNOWN: return "unknown";
+        case ASSENT_CALL_OUTCOME_UNKNOWN: return "unknown";
         default: return "failed";
     }
 }

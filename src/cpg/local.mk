@@ -12,13 +12,15 @@ assentinclude_HEADERS += include/assent/cpg.h
 src_cpg_libassent_cpg_la_CPPFLAGS = $(AM_CPPFLAGS) $(CPG_CFLAGS)
 src_cpg_libassent_cpg_la_CXXFLAGS = $(hidden_cxxflags)
 src_cpg_libassent_cpg_la_LDFLAGS = $(AM_LDFLAGS) -version-info 1:0:0 \
-	-Wl,--version-script=$(top_srcdir)/src/libassent/libassent.versions -Wl,-z,nodelete
+	-Wl,--version-script=$(top_srcdir)/src/cpg/libassent-cpg.versions -Wl,-z,nodelete
 # libtool does not learn of libassent, because it would link this library again during the
 # installation, and would then refuse `make install prefix=DIRECTORY`. A program in this tree must
 # therefore name both libraries.
 src_cpg_libassent_cpg_la_LDFLAGS += -Wl,-rpath,'$$ORIGIN' \
 	-Wl,--push-state,--no-as-needed,src/libassent/.libs/libassent.so,--pop-state
-EXTRA_src_cpg_libassent_cpg_la_DEPENDENCIES = src/libassent/libassent.la
+EXTRA_src_cpg_libassent_cpg_la_DEPENDENCIES = src/libassent/libassent.la \
+	src/cpg/libassent-cpg.versions
+EXTRA_DIST += src/cpg/libassent-cpg.versions
 cpg_libraries = src/cpg/libassent-cpg.la src/libassent/libassent.la
 nodist_src_cpg_libassent_cpg_la_SOURCES = src/cpg/libassent_cpg_la.parts.cc
 EXTRA_src_cpg_libassent_cpg_la_SOURCES = $(cpg_sources)

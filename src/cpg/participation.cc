@@ -1,5 +1,6 @@
 #include "cpg/participation.h"
 
+#include <assent/runtime.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -56,7 +57,7 @@ struct OwnedReply {
         view.receipts = receipts.data();
         for (assent_receipt_t& receipt : receipts) {
             receipt.name = texts.emplace_back(receipt.name).c_str();
-            receipt.data = copy_bytes(receipt.data, receipt.length);
+            receipt.result = copy_bytes(receipt.result, receipt.result_length);
         }
     }
     const void* copy_bytes(const void* data, size_t length) {
@@ -222,7 +223,7 @@ void Participation::close_handle() {
     reply.size = sizeof reply;
     reply.outcome = ASSENT_UNKNOWN;
     reply.error = CS_ERR_TIMEOUT;
-    reply.code = 112;
+    reply.exit_code = 112;
     reply.cause = ASSENT_CAUSE_MEMBERSHIP_ENDED;
     reply.reason = "the sender's membership has ended, so the message may or may not be delivered";
     // The entries stay, because a callback that has already started may still refer to one.

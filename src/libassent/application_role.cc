@@ -132,7 +132,7 @@ void ApplicationRole::on_up() {
     attach.set_keeps_prepares(true);
     attach.set_digests(model_.digest != nullptr);
     attach.set_version(model_.version);
-    attach.set_checkpoints(model_.checkpoint != nullptr);
+    attach.set_checkpoints(model_.checkpoint_requested != nullptr);
     if (model_.flags & ASSENT_DELEGATE_LEASE) {
         attach.set_delegate_lease(true);
         attach.set_clock_us(LeaseReader::clock_sample_us());
@@ -238,18 +238,18 @@ void ApplicationRole::report_attachment(assent_attachment_t state, pb::Code code
     if (state == reported_state_ && state == ASSENT_DETACHED && reason == reported_reason_) return;
     reported_state_ = state;
     reported_reason_ = reason;
-    if (!model_.application) return;
+    if (!model_.attached) return;
     queue_attachment_event(
         [this, state, code, reason, next, cluster = cluster_, history = current_history_] {
             assent_application_state_t s{};
             s.size = sizeof s;
             s.state = state;
-            s.code = code;
+            s.exit_code = code;
             s.reason = reason.c_str();
             s.cluster = cluster;
             s.next = next;
             s.history = history;
-            model_.application(events_.owner.handle, &s, events_.owner.context);
+            model_.attached(events_.owner.handle, &s, events_.owner.context);
         });
 }
 
@@ -324,10 +324,10 @@ void ApplicationRole::on_message(pb::ToApplication&& message, size_t bytes) {
         case pb::ToApplication::kRole: return on_role(message.role());
         case pb::ToApplication::kDigest: return on_digest(message.digest().index());
         case pb::ToApplication::kCheckpoint:
-            return queue_session_event([this] { return model_.checkpoint != nullptr; },
+            return queue_session_event([this] { return model_.checkpoint_requested != nullptr; },
                                        [this, index = message.checkpoint().index()] {
-                                           model_.checkpoint(events_.owner.handle, index,
-                                                             events_.owner.context);
+                                           model_.checkpoint_requested(events_.owner.handle, index,
+                                                                       events_.owner.context);
                                        });
         case pb::ToApplication::kPing: return on_ping(message.ping());
         case pb::ToApplication::kValidity:

@@ -1,6 +1,6 @@
 // The C interface, except for members, claims and transactions. Each function validates its
 // arguments and forwards the call to a Handle.
-#include "assent/assent.h"
+#include "assent/runtime.h"
 
 #include <errno.h>
 #include <pthread.h>

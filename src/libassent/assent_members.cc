@@ -1,5 +1,5 @@
 // The C interface for members and acknowledgements.
-#include "assent/assent.h"
+#include "assent/runtime.h"
 
 #include "libassent/calls.h"
 #include "wire/member_table.h"

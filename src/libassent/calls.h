@@ -72,7 +72,7 @@ inline assent_reply_t* copy_reply(const assent_reply_t& source) {
     const std::span receipts(source.receipts, source.receipt_count);
     size_t size = sizeof source + source.length + std::strlen(source.reason) + 1;
     for (const assent_receipt_t& receipt : receipts)
-        size += sizeof receipt + receipt.length + std::strlen(receipt.name) + 1;
+        size += sizeof receipt + receipt.result_length + std::strlen(receipt.name) + 1;
     auto* end = static_cast<char*>(std::malloc(size));
     if (!end) throw std::bad_alloc();
     const auto append = [&end](const void* data, size_t length) {
@@ -87,7 +87,7 @@ inline assent_reply_t* copy_reply(const assent_reply_t& source) {
     reply->data = append(source.data, source.length);
     reply->reason = append_text(source.reason);
     for (assent_receipt_t& receipt : std::span(copies, receipts.size())) {
-        receipt.data = append(receipt.data, receipt.length);
+        receipt.result = append(receipt.result, receipt.result_length);
         receipt.name = append_text(receipt.name);
     }
     return reply;

@@ -6,7 +6,7 @@
 #include <functional>
 #include <memory>
 
-#include "assent/assent.h"
+#include "assent/runtime.h"
 
 namespace assent::lib {
 

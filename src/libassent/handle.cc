@@ -481,7 +481,7 @@ ReplyView::ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type)
     view.receipts = receipts_.data();
     view.receipt_count = receipts_.size();
     view.error = to_cs_error(reply.code());
-    view.code = reply.code();
+    view.exit_code = reply.code();
     view.index = reply.index();
     view.epoch = reply.epoch();
     if (is_write || is_outcome_request)
@@ -489,12 +489,12 @@ ReplyView::ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type)
     if (request_type == pb::Request::kIdentity && reply.code() == pb::DONE)
         view.id = {reply.client().creation_index(), reply.client().random(), 1};
     const bool status = request_type == pb::Request::kStatus && reply.code() == pb::DONE;
-    if (status) view.code = reply.write_availability();
+    if (status) view.exit_code = reply.write_availability();
     const std::string& data = status ? reply.json() : reply.result();
     view.data = data.empty() ? nullptr : data.data();
     view.length = data.size();
     view.reason = reply.reason().c_str();
-    view.cause = status::select_cause(view.code, reply.cause());
+    view.cause = status::select_cause(view.exit_code, reply.cause());
     if (reply.no_result()) {
         view.error = CS_ERR_NOT_EXIST;
         view.cause = ASSENT_CAUSE_RESULT_UNAVAILABLE;
@@ -519,7 +519,7 @@ assent_claim_state_t view_of(const ClaimState& state) {
         view.valid_for_ms =
             uint32_t(std::max<int64_t>(state.good_until_us - boot_now_us(), 0) / 1000);
     view.error = state.stage == Holder::Stage::ended ? to_cs_error(state.code) : CS_OK;
-    view.code = state.code;
+    view.exit_code = state.code;
     view.reason = state.reason.c_str();
     return view;
 }

@@ -21,9 +21,10 @@ src_libassent_libassent_client_la_CXXFLAGS = $(hidden_cxxflags)
 nodist_src_libassent_libassent_client_la_SOURCES = src/libassent/libassent_client_la.parts.cc
 EXTRA_src_libassent_libassent_client_la_SOURCES = $(client_sources)
 
-# ---- libassent, the C library. It exports only the functions in assent.h and machine.h.
+# ---- libassent, the C library. It exports only the functions in assent.h, runtime.h and machine.h.
 #
 # Update -version-info CURRENT:REVISION:AGE for each release; tests/abi records the current ABI.
+# Only assent.h counts here, because libassent.versions has a separate rule for the other two.
 # - If a function or field was added, increment CURRENT and AGE, and set REVISION to 0.
 # - If one was removed or changed, increment CURRENT, set AGE and REVISION to 0, and add a node to
 #   libassent.versions.
@@ -34,7 +35,7 @@ EXTRA_src_libassent_libassent_client_la_SOURCES = $(client_sources)
 lib_LTLIBRARIES += src/libassent/libassent.la
 assentincludedir = $(includedir)/assent
 assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp \
-	include/assent/causes.h include/assent/machine.h
+	include/assent/causes.h include/assent/machine.h include/assent/runtime.h
 src_libassent_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 6:0:5 \

@@ -53,8 +53,8 @@ inline std::vector<assent_receipt_t> view_receipts(const pb::Reply& reply) {
         view.name = receipt.name().c_str();
         view.has_acknowledged = !receipt.is_missing();
         view.has_result = !receipt.is_missing() && !receipt.no_result();
-        view.data = receipt.result().empty() ? nullptr : receipt.result().data();
-        view.length = receipt.result().size();
+        view.result = receipt.result().empty() ? nullptr : receipt.result().data();
+        view.result_length = receipt.result().size();
     }
     return views;
 }

@@ -283,7 +283,7 @@ void Membership::queue_notice(assent_member_event_kind_t kind, const pb::Reply& 
     queued.run = [kind, reply, listener = state_.listener] {
         assent_member_event_t event = make_member_event(kind);
         event.error = to_cs_error(reply.code());
-        event.code = reply.code();
+        event.exit_code = reply.code();
         event.cause = status::select_cause(reply.code(), reply.cause());
         event.reason = reply.reason().c_str();
         (*listener)(event);

@@ -239,7 +239,7 @@ void Subscriptions::report_end(uint64_t id, const Watch& watch, const pb::Reply&
     event.run = [this, code = reply.code(), reason = reply.reason(), fn = watch.fn,
                  user = watch.user] {
         assent_watched_t notification = make_watch_event(ASSENT_WATCH_ENDED);
-        notification.code = code;
+        notification.exit_code = code;
         notification.error = code == pb::USAGE || code == pb::BAD_REQUEST ? CS_ERR_INVALID_PARAM
                              : code == pb::NOT_PERMITTED                  ? CS_ERR_ACCESS
                              : code == pb::NO_SUCH_KEY                    ? CS_ERR_NOT_EXIST

@@ -263,7 +263,8 @@ void CallBatcher::handle_methods(Lane& lane) {
 
 void CallBatcher::handle_failure(Lane& lane, const assent_reply_t& reply) {
     if (reply.outcome == ASSENT_UNKNOWN)
-        return fail_batch(lane, ASSENT_CALL_UNKNOWN, reply.reason, reply.code, reply.cause);
+        return fail_batch(lane, ASSENT_CALL_OUTCOME_UNKNOWN, reply.reason, reply.exit_code,
+                          reply.cause);
     // A cancelled write never takes effect, so its other commands can safely be sent again.
     const std::optional<CallRejection> rejection =
         reply.cause == ASSENT_CAUSE_WRITE_REJECTED
@@ -279,7 +280,7 @@ void CallBatcher::handle_failure(Lane& lane, const assent_reply_t& reply) {
         max_batch_bytes_ /= 2;
         return requeue_batch(lane);
     }
-    fail_batch(lane, ASSENT_CALL_NOT_DONE, reply.reason, reply.code, reply.cause);
+    fail_batch(lane, ASSENT_CALL_NOT_DONE, reply.reason, reply.exit_code, reply.cause);
 }
 
 void CallBatcher::requeue_batch(Lane& lane) {
@@ -295,7 +296,8 @@ void CallBatcher::fail_batch(Lane& lane, assent_call_status_t status, const std:
     for (CallPtr& call : std::exchange(lane.sent, {})) {
         call->index = lane.confirmed_index;
         if (lane.confirmed_index && !lane.has_run) {
-            fail_call(std::move(call), ASSENT_CALL_UNKNOWN, kReplyIsMissing + (": " + message));
+            fail_call(std::move(call), ASSENT_CALL_OUTCOME_UNKNOWN,
+                      kReplyIsMissing + (": " + message));
         } else if (cause == ASSENT_CAUSE_NOT_ACKNOWLEDGED) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT, message, daemon_code, cause);
         } else if (lane.confirmed_index) {

@@ -91,8 +91,8 @@ void ClientWatches::on_reply(assent_handle_t, const assent_reply_t* reply, void*
     watch.outage = reply->error == CS_OK ? "" : reply->reason;
     if (reply->error == CS_OK) {
         self.handle_result(watch, *reply);
-    } else if (!is_temporary_failure(reply->code)) {
-        self.fail(watch, reply->reason, reply->code, reply->cause);
+    } else if (!is_temporary_failure(reply->exit_code)) {
+        self.fail(watch, reply->reason, reply->exit_code, reply->cause);
     } else if (!watch.is_contact_lost) {
         self.report_lost_contact(watch, *reply);
     }
@@ -119,7 +119,7 @@ void ClientWatches::report_lost_contact(Watch& watch, const assent_reply_t& repl
     watch.is_contact_lost = true;
     // The next replica then responds at once, even if the result is unchanged.
     watch.query.mutable_watch()->clear_known_hash();
-    Change change{watch.id, {}, 0, ASSENT_RESULT_CONTACT_LOST, reply.code, reply.cause};
+    Change change{watch.id, {}, 0, ASSENT_RESULT_CONTACT_LOST, reply.exit_code, reply.cause};
     set_failure(change.result, ASSENT_CALL_NOT_DONE,
                 "the watch has lost contact with the group and keeps retrying: " + watch.outage);
     store_change(watch, std::move(change));

@@ -1,7 +1,7 @@
 // Helpers for the use of a libassent handle by a replica or a client.
 #pragma once
 
-#include <assent/assent.h>
+#include <assent/runtime.h>
 #include <sys/random.h>
 
 #include <assent/detail/handle.hpp>

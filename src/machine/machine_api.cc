@@ -172,7 +172,7 @@ void assent_output_write(assent_output_t* output, const void* data, size_t lengt
     output->write(view_bytes(data, length));
 }
 
-void assent_output_set_error(assent_output_t* output, const char* name, const char* message) {
+void assent_output_error_set(assent_output_t* output, const char* name, const char* message) {
     output->set_error(name, message);
 }
 
@@ -186,7 +186,7 @@ cs_error_t assent_timer_set(const assent_context_t* context, const char* name, s
     });
 }
 
-cs_error_t assent_timer_set_periodic(const assent_context_t* context, const char* name,
+cs_error_t assent_periodic_timer_set(const assent_context_t* context, const char* name,
                                      size_t name_length, uint64_t period_us, const char* method,
                                      const void* arguments, size_t length) {
     return run_api_call([&] {
@@ -248,7 +248,7 @@ cs_error_t assent_replica_open(const assent_replica_options_t* options,
     });
 }
 
-int assent_replica_get_fd(assent_replica_t* replica) { return replica->fd(); }
+int assent_replica_fd_get(assent_replica_t* replica) { return replica->fd(); }
 
 cs_error_t assent_replica_dispatch(assent_replica_t* replica, int timeout_ms) {
     return run_api_call([&] {
@@ -285,7 +285,7 @@ cs_error_t assent_client_open(const assent_client_options_t* options, assent_cli
     });
 }
 
-uint64_t assent_client_get_id(assent_client_t* client) { return client->id(); }
+uint64_t assent_client_id_get(assent_client_t* client) { return client->id(); }
 
 cs_error_t assent_client_call(assent_client_t* client, const assent_call_t* call,
                               assent_result_fn_t done, void* user) {
@@ -305,7 +305,7 @@ cs_error_t assent_client_call_wait(assent_client_t* client, const assent_call_t*
     });
 }
 
-int assent_client_get_fd(assent_client_t* client) {
+int assent_client_fd_get(assent_client_t* client) {
     int fd = -1;
     (void)run_api_call([&] { fd = client->get_fd(); });
     return fd;
@@ -405,7 +405,7 @@ cs_error_t assent_machine_step(assent_machine_t* machine, const assent_step_t* s
     });
 }
 
-cs_error_t assent_machine_get_next_timer(assent_machine_t* machine, uint64_t* due_us,
+cs_error_t assent_machine_next_timer_get(assent_machine_t* machine, uint64_t* due_us,
                                          const char** method) {
     return run_api_call([&] {
         require_pointers(machine, due_us, method);
@@ -417,7 +417,7 @@ cs_error_t assent_machine_get_next_timer(assent_machine_t* machine, uint64_t* du
     });
 }
 
-cs_error_t assent_machine_get_digest(assent_machine_t* machine, uint64_t* digest) {
+cs_error_t assent_machine_digest_get(assent_machine_t* machine, uint64_t* digest) {
     return run_api_call([&] {
         require_pointers(machine, digest);
         *digest = machine->state.compute_digest().value;
@@ -454,7 +454,7 @@ cs_error_t assent_machine_load_backup(assent_machine_t* machine, const char* pat
     });
 }
 
-cs_error_t assent_machine_get_position(assent_machine_t* machine,
+cs_error_t assent_machine_position_get(assent_machine_t* machine,
                                        assent_machine_position_t* position) {
     return run_api_call([&] {
         require_pointers(machine, position);

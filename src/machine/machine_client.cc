@@ -171,7 +171,7 @@ uint64_t MachineClient::begin_join(uint32_t timeout_ms) {
             batcher_.mark_joined(call.index = event.index, state.cluster);
         } else {
             set_failure(call.result, ASSENT_CALL_NOT_DONE, event.reason);
-            call.daemon_code = event.code;
+            call.daemon_code = event.exit_code;
             call.daemon_cause = event.cause;
         }
         call.is_finished = true;

@@ -37,7 +37,7 @@ struct assent_output {
                            const assent::machine::Sink* sink = nullptr)
         : result_(result), sink_(sink) {}
 
-    // These functions implement assent_output_write() and assent_output_set_error().
+    // These functions implement assent_output_write() and assent_output_error_set().
     void write(std::string_view bytes) noexcept;
     void set_error(const char* name, const char* message) noexcept;
 

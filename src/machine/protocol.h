@@ -65,7 +65,7 @@ constexpr int exit_code_of(assent_call_status_t status) {
         case ASSENT_CALL_INVALID: return 65;
         case ASSENT_CALL_UNSUPPORTED: return 78;
         case ASSENT_CALL_NOT_DONE: return 75;
-        case ASSENT_CALL_UNKNOWN: return 112;
+        case ASSENT_CALL_OUTCOME_UNKNOWN: return 112;
         default: return 1;
     }
 }

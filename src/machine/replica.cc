@@ -153,7 +153,7 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     model.query = [](assent_handle_t, uint64_t token, const void* data, size_t length, void* self) {
         invoke<&Replica::handle_query>(self, token, data, length);
     };
-    model.application = [](assent_handle_t, const assent_application_state_t* state, void* self) {
+    model.attached = [](assent_handle_t, const assent_application_state_t* state, void* self) {
         invoke<&Replica::handle_attachment>(self, state);
     };
     model.validity = [](assent_handle_t, int is_valid, const char*, void* self) {
@@ -162,7 +162,7 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     model.role = [](assent_handle_t, int is_master, uint64_t epoch, void* self) {
         static_cast<Replica*>(self)->coordinator_.set_role(is_master != 0, epoch);
     };
-    model.checkpoint = [](assent_handle_t, uint64_t index, void* self) {
+    model.checkpoint_requested = [](assent_handle_t, uint64_t index, void* self) {
         invoke_checkpointer<&Checkpointer::request_checkpoint>(self, index);
     };
     model.digest = [](assent_handle_t, uint64_t index, void* self) {
@@ -591,7 +591,8 @@ void Replica::handle_attachment(const assent_application_state_t* state) {
     next_report_ = {};
     if (state->state == ASSENT_REFUSED) {
         // The daemon uses this code if the state has diverged.
-        if (state->code == kExitConfig && state_loss_.empty()) checkpointer_.save_refused_state();
+        if (state->exit_code == kExitConfig && state_loss_.empty())
+            checkpointer_.save_refused_state();
         throw FatalError(fmt::format("assentd refused the replica of group '{}' in {}: {}", group_,
                                      checkpointer_.directory(), state->reason),
                          CS_ERR_ACCESS);

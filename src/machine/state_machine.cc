@@ -163,9 +163,9 @@ CallContext StateMachine::make_context(uint64_t client, uint32_t node) const {
     context.principal = "";
     context.time_us = time_us_;
     context.index = applied_index_;
-    context.client = client;
-    context.node = node;
-    context.is_member = members_.contains(client);
+    context.sender = client;
+    context.sender_node = node;
+    context.is_sender_member = members_.contains(client);
     context.members = member_views_.data();
     context.member_count = member_views_.size();
     return context;
@@ -405,7 +405,7 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     if (key && !kept_results_.check_room(principal, result)) return;
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
-    context.pid = stamp.pid;
+    context.sender_pid = stamp.pid;
     if (run_command(call, context, result) && key)
         kept_results_.add(principal, *key, clock_.timer_us(), result);
 }
@@ -701,7 +701,7 @@ void StateMachine::report_event(const pb::MachineState::Member& member,
     // The context is created even without a handler, because it consumes a seed. Versions with and
     // without a handler must pass the same seeds to the calls that follow.
     CallContext context = make_command_context(member.client(), member.node());
-    context.pid = member.pid();
+    context.sender_pid = member.pid();
     context.reason = reason;
     if (!type_.handle_event) return;
     pb::MachineResult result;

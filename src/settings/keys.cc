@@ -21,14 +21,15 @@ constexpr Scope kNode = Scope::node, kHost = Scope::host, kCluster = Scope::clus
 constexpr Applies kReload = Applies::on_reload, kRestart = Applies::on_restart;
 
 // The columns are the name, the type, the scope, when a change applies, the default, the minimum,
-// the maximum, the choices, and whether the value is secret.
+// the maximum, the choices, and whether the value is secret. The comment "tuning" marks an unstable
+// key. test_manual.py compares these marks with TUNING KEYS in assent.conf(5).
 constexpr Setting kSettings[] = {
     {"listen", address, kNode, kRestart},
     {"port", number, kHost, kRestart, "5407", 1, 65535},
     {"tls", key_file, kHost, kRestart, "on", 0, 0, "on,off"},
     {"log_level", choice, kHost, kReload, "", 0, 0, "error,warning,notice,info,debug"},
     {"initial_keys", path, kNode, kReload},
-    {"kv_cache_bytes", size, kHost, kRestart, "64M", 0, 64 * kGiB},
+    {"kv_cache_bytes", size, kHost, kRestart, "64M", 0, 64 * kGiB},  // tuning
     {"groups", groups, kCluster, kReload, "kv", 1, 16},
     {"quorum_group", group, kCluster, kReload},
     {"admins", principals, kCluster, kReload},
@@ -38,20 +39,20 @@ constexpr Setting kSettings[] = {
     {"client_tls", choice, kCluster, kReload, "on", 0, 0, "on,off"},
     {"replication", choice, kCluster, kRestart, "auto", 0, 0, "auto,cpg"},
     {"lease_ms", number, kCluster, kRestart, "300", 0, 60'000},
-    {"heartbeat_ms", number, kCluster, kRestart, "100", 10, 10'000},
-    {"master_timeout_ms", number, kCluster, kRestart, "1000", 100, 120'000},
-    {"request_timeout_ms", number, kCluster, kRestart, "5000", 100, 600'000},
+    {"heartbeat_ms", number, kCluster, kRestart, "100", 10, 10'000},           // tuning
+    {"master_timeout_ms", number, kCluster, kRestart, "1000", 100, 120'000},   // tuning
+    {"request_timeout_ms", number, kCluster, kRestart, "5000", 100, 600'000},  // tuning
     {"remove_voter_after_ms", number, kCluster, kRestart, "0", 0, kDayMs},
     {"startup_wait_ms", number, kCluster, kRestart, "30000", 0, kDayMs, "forever"},
     {"max_write_bytes", size, kCluster, kRestart, "1M", kKiB, 2 * kMiB},
-    {"ledger_segment_bytes", size, kCluster, kRestart, "64M", kMiB, kGiB},
-    {"ledger_retain_bytes", size, kCluster, kRestart, "256M", kMiB, 1024 * kGiB},
+    {"ledger_segment_bytes", size, kCluster, kRestart, "64M", kMiB, kGiB},         // tuning
+    {"ledger_retain_bytes", size, kCluster, kRestart, "256M", kMiB, 1024 * kGiB},  // tuning
     {"ledger_quota_bytes", size, kCluster, kRestart, "8G", 16 * kMiB, 8192 * kGiB},
 
     {"*.application", choice, kCluster, kRestart, "kv", 0, 0, "kv,attached,subscribers"},
     {"*.user", text, kCluster, kRestart},
     {"*.priority", number, kNode, kRestart, "0", 0, 1000},
-    {"*.digest_every", number, kCluster, kRestart, "4096", 0, 1'000'000'000},
+    {"*.digest_every", number, kCluster, kRestart, "4096", 0, 1'000'000'000},  // tuning
     {"*.status", principals, kCluster, kReload},
     {"*.read", principals, kCluster, kReload},
     {"*.write", principals, kCluster, kReload},
@@ -74,13 +75,13 @@ constexpr Setting kSettings[] = {
     {"assent-etcd.local_users", words, kCluster, kReload, "root,postgres"},
     {"assent-etcd.tls_client_names", words, kCluster, kReload},
     {"assent-etcd.trusted_networks", networks, kCluster, kReload},
-    {"assent-etcd.timeout_ms", number, kCluster, kRestart, "1200", 1, 65535},
-    {"assent-etcd.grpc_timeout_ms", number, kCluster, kRestart, "7000", 1, 65535},
+    {"assent-etcd.timeout_ms", number, kCluster, kRestart, "1200", 1, 65535},       // tuning
+    {"assent-etcd.grpc_timeout_ms", number, kCluster, kRestart, "7000", 1, 65535},  // tuning
     {"assent-etcd.quota_bytes", size, kCluster, kRestart, "2G", 1, INT64_MAX},
     {"assent-etcd.max_request_bytes", size, kCluster, kRestart, "1536k", kKiB, 32 * kMiB},
     {"assent-etcd.max_txn_ops", number, kCluster, kRestart, "128", 2, 65536},
     {"assent-etcd.history_retention_s", number, kCluster, kRestart, "3600", 0, INT32_MAX},
-    {"assent-etcd.watch_progress_ms", number, kCluster, kRestart, "5000", 1, 3'600'000},
+    {"assent-etcd.watch_progress_ms", number, kCluster, kRestart, "5000", 1, 3'600'000},  // tuning
     {"assent-etcd.leader_keys", words, kCluster, kRestart, "*/leader"},
     {"assent-etcd.fence_delay_ms", number, kCluster, kRestart, "3000", 0, 3'600'000},
     {"assent-etcd.fence.*.addresses", addresses, kCluster, kRestart, "", 1},
@@ -94,7 +95,7 @@ constexpr Setting kSettings[] = {
     {"assent-gateway.private_key", key_file, kHost, kRestart},
     {"assent-gateway.groups", groups, kCluster, kRestart, "", 1, 16},
     {"assent-gateway.port", number, kCluster, kRestart, "5411", 1, 65535},
-    {"assent-gateway.timeout_ms", number, kCluster, kRestart, "5000", 10, 60'000},
+    {"assent-gateway.timeout_ms", number, kCluster, kRestart, "5000", 10, 60'000},  // tuning
     {"assent-gateway.keys", words, kCluster, kReload},
     {"assent-gateway.cors_origins", words, kCluster, kReload},
 };

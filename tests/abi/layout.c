@@ -1,9 +1,10 @@
-/* Prints the sizes, offsets and constants that the C headers compile into programs. check_abi
- * compares the output with layout.txt. This file is compiled as pedantic C99. */
+/* Prints the sizes, offsets and constants that assent.h compiles into programs, or with the
+ * argument "unstable", those of runtime.h and machine.h. This file is pedantic C99. */
 #include <assent/assent.h>
 #include <assent/machine.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <string.h>
 
 #define SIZE(type) printf("%s %u\n", #type, (unsigned)sizeof(type))
 #define FIELD(type, field) printf("%s.%s %u\n", #type, #field, (unsigned)offsetof(type, field))
@@ -17,7 +18,7 @@ static void requests(void) {
     SIZE(assent_reply_t);
     FIELD(assent_reply_t, outcome);
     FIELD(assent_reply_t, error);
-    FIELD(assent_reply_t, code);
+    FIELD(assent_reply_t, exit_code);
     FIELD(assent_reply_t, index);
     FIELD(assent_reply_t, epoch);
     FIELD(assent_reply_t, id);
@@ -34,7 +35,7 @@ static void requests(void) {
     FIELD(assent_watched_t, data);
     FIELD(assent_watched_t, length);
     FIELD(assent_watched_t, error);
-    FIELD(assent_watched_t, code);
+    FIELD(assent_watched_t, exit_code);
     FIELD(assent_watched_t, reason);
     FIELD(assent_watched_t, position);
     SIZE(assent_state_t);
@@ -62,25 +63,9 @@ static void model(void) {
     FIELD(assent_entry_t, member);
     SIZE(assent_caller_t);
     FIELD(assent_caller_t, is_privileged);
-    SIZE(assent_method_counters_t);
-    FIELD(assent_method_counters_t, calls);
-    FIELD(assent_method_counters_t, errors);
-    FIELD(assent_method_counters_t, duration_us);
-    SIZE(assent_report_t);
-    FIELD(assent_report_t, active_version);
-    FIELD(assent_report_t, is_upgrade_held);
-    FIELD(assent_report_t, pending_version);
-    FIELD(assent_report_t, methods);
-    FIELD(assent_report_t, method_count);
-    FIELD(assent_report_t, faults);
-    FIELD(assent_report_t, fault_count);
-    SIZE(assent_fault_t);
-    FIELD(assent_fault_t, message);
-    FIELD(assent_fault_t, index);
-    FIELD(assent_fault_t, count);
     SIZE(assent_application_state_t);
     FIELD(assent_application_state_t, state);
-    FIELD(assent_application_state_t, code);
+    FIELD(assent_application_state_t, exit_code);
     FIELD(assent_application_state_t, reason);
     FIELD(assent_application_state_t, cluster);
     FIELD(assent_application_state_t, next);
@@ -99,22 +84,17 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, digest);
     FIELD(assent_model_v1_data_t, promised);
     FIELD(assent_model_v1_data_t, key_file);
-    FIELD(assent_model_v1_data_t, checkpoint);
+    FIELD(assent_model_v1_data_t, checkpoint_requested);
     FIELD(assent_model_v1_data_t, version);
     FIELD(assent_model_v1_data_t, validity);
     FIELD(assent_model_v1_data_t, snapshot_test);
     FIELD(assent_model_v1_data_t, members);
     NUMBER(ASSENT_FAIL_FAST);
-    NUMBER(ASSENT_LATE_DIGESTS);
     NUMBER(ASSENT_STAMP_WRITES);
-    NUMBER(ASSENT_DELEGATE_LEASE);
     NUMBER(ASSENT_USE_DISK_RESERVE);
     NUMBER(ASSENT_READ_BARRIER);
     NUMBER(ASSENT_READ_NEAREST);
     NUMBER(ASSENT_IDENTIFY_CALLER);
-    NUMBER(ASSENT_TRACK_QUERIES);
-    NUMBER(ASSENT_PREFER_SNAPSHOTS);
-    NUMBER(ASSENT_COMMON_DIGESTS);
     NUMBER(ASSENT_EXISTING_DATA);
 }
 
@@ -125,8 +105,8 @@ static void members(void) {
     FIELD(assent_receipt_t, name);
     FIELD(assent_receipt_t, has_acknowledged);
     FIELD(assent_receipt_t, has_result);
-    FIELD(assent_receipt_t, data);
-    FIELD(assent_receipt_t, length);
+    FIELD(assent_receipt_t, result);
+    FIELD(assent_receipt_t, result_length);
     SIZE(assent_acks_t);
     FIELD(assent_acks_t, nodes);
     FIELD(assent_acks_t, node_count);
@@ -161,13 +141,12 @@ static void members(void) {
     FIELD(assent_member_event_t, gap_from);
     FIELD(assent_member_event_t, max_write_bytes);
     FIELD(assent_member_event_t, error);
-    FIELD(assent_member_event_t, code);
+    FIELD(assent_member_event_t, exit_code);
     FIELD(assent_member_event_t, cause);
     FIELD(assent_member_event_t, reason);
     NUMBER(ASSENT_ACKS_ALL);
     NUMBER(ASSENT_MEMBER_REPLACED);
     NUMBER(ASSENT_JOIN_APPLICATION);
-    NUMBER(ASSENT_JOIN_OWN_FORMAT);
     NUMBER(ASSENT_EVENT_ENDED);
 }
 
@@ -183,7 +162,7 @@ static void claims(void) {
     FIELD(assent_claim_state_t, fencing_number);
     FIELD(assent_claim_state_t, valid_for_ms);
     FIELD(assent_claim_state_t, error);
-    FIELD(assent_claim_state_t, code);
+    FIELD(assent_claim_state_t, exit_code);
     FIELD(assent_claim_state_t, reason);
     SIZE(assent_claimant_t);
     FIELD(assent_claimant_t, ends_with);
@@ -203,6 +182,31 @@ static void claims(void) {
     NUMBER(ASSENT_CLAIM_NO_WAIT);
     NUMBER(ASSENT_CLAIM_ENDED);
     NUMBER(ASSENT_DELETE);
+}
+
+static void hooks(void) {
+    SIZE(assent_method_counters_t);
+    FIELD(assent_method_counters_t, calls);
+    FIELD(assent_method_counters_t, errors);
+    FIELD(assent_method_counters_t, duration_us);
+    SIZE(assent_report_t);
+    FIELD(assent_report_t, active_version);
+    FIELD(assent_report_t, is_upgrade_held);
+    FIELD(assent_report_t, pending_version);
+    FIELD(assent_report_t, methods);
+    FIELD(assent_report_t, method_count);
+    FIELD(assent_report_t, faults);
+    FIELD(assent_report_t, fault_count);
+    SIZE(assent_fault_t);
+    FIELD(assent_fault_t, message);
+    FIELD(assent_fault_t, index);
+    FIELD(assent_fault_t, count);
+    NUMBER(ASSENT_LATE_DIGESTS);
+    NUMBER(ASSENT_DELEGATE_LEASE);
+    NUMBER(ASSENT_TRACK_QUERIES);
+    NUMBER(ASSENT_PREFER_SNAPSHOTS);
+    NUMBER(ASSENT_COMMON_DIGESTS);
+    NUMBER(ASSENT_JOIN_OWN_FORMAT);
 }
 
 static void machines(void) {
@@ -230,13 +234,13 @@ static void machines(void) {
     FIELD(assent_context_t, time_us);
     FIELD(assent_context_t, index);
     FIELD(assent_context_t, seed);
-    FIELD(assent_context_t, client);
-    FIELD(assent_context_t, node);
-    FIELD(assent_context_t, is_member);
+    FIELD(assent_context_t, sender);
+    FIELD(assent_context_t, sender_node);
+    FIELD(assent_context_t, is_sender_member);
     FIELD(assent_context_t, members);
     FIELD(assent_context_t, member_count);
     FIELD(assent_context_t, principal);
-    FIELD(assent_context_t, pid);
+    FIELD(assent_context_t, sender_pid);
     FIELD(assent_context_t, reason);
     SIZE(assent_machine_type_t);
     FIELD(assent_machine_type_t, version);
@@ -309,7 +313,7 @@ static void machines(void) {
     NUMBER(ASSENT_CALL_NO_RESULT);
     NUMBER(ASSENT_CALL_FENCED);
     NUMBER(ASSENT_CALL_NOT_DONE);
-    NUMBER(ASSENT_CALL_UNKNOWN);
+    NUMBER(ASSENT_CALL_OUTCOME_UNKNOWN);
     NUMBER(ASSENT_CALL_FATAL);
     NUMBER(ASSENT_METHOD_UNSPECIFIED);
     NUMBER(ASSENT_METHOD_COMMAND);
@@ -326,7 +330,12 @@ static void machines(void) {
     NUMBER(ASSENT_NODE_LEFT);
 }
 
-int main(void) {
+int main(int argc, char** argv) {
+    if (argc > 1 && strcmp(argv[1], "unstable") == 0) {
+        hooks();
+        machines();
+        return 0;
+    }
     requests();
     model();
     members();
@@ -349,6 +358,5 @@ int main(void) {
     NUMBER(ASSENT_WATCH_DELETED);
     NUMBER(ASSENT_WATCH_DELETED_UNKNOWN);
     NUMBER(ASSENT_WATCH_DELETED_KEYS);
-    machines();
     return 0;
 }

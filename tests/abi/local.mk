@@ -6,4 +6,5 @@ tests_abi_layout_LDADD =
 script_tests += tests/abi/check_abi
 abi_log = tests/abi/check_abi.log
 $(abi_log): tests/abi/layout src/libassent/libassent.la src/cpg/libassent-cpg.la
-EXTRA_DIST += tests/abi/check_abi tests/abi/symbols tests/abi/cpg-symbols tests/abi/layout.txt
+EXTRA_DIST += tests/abi/check_abi tests/abi/symbols tests/abi/cpg-symbols tests/abi/layout.txt \
+	tests/abi/unstable-layout.txt

@@ -82,7 +82,7 @@ template <typename Get> bool finish_record(Json record, const Get& get_result) {
     record["status"] = int(status);
     const std::string line = record.dump() + "\n";
     if (::write(history_fd, line.data(), line.size()) != ssize_t(line.size())) std::abort();
-    return status != ASSENT_CALL_UNKNOWN;
+    return status != ASSENT_CALL_OUTCOME_UNKNOWN;
 }
 
 template <typename T> void serve(const std::string& directory) {

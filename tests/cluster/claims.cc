@@ -37,7 +37,7 @@ void test_claim_passes_to_waiter(assent::Handle& handle, assent::Handle& other_h
 
     MUST(handle.txn_wait({op(ASSENT_IF_CLAIM, "cc", {}, first->fencing_number()),
                           op(ASSENT_PUT, "cc/k", "v", first->get())}));
-    const assent::TxnAnswer failed =
+    const assent::TxnResult failed =
         handle.txn_wait({op(ASSENT_IF_ABSENT, "cc/k"), op(ASSENT_GET_VERSION, "cc/k")});
     MUST(failed.outcome == ASSENT_CONFIRMED && failed.error == CS_ERR_EXIST);
     MUST(failed.found.at(0).value == "v" && failed.found[0].version);
@@ -96,8 +96,8 @@ void test_blocking_work_keeps_claim(assent::Handle& handle, assent::Handle& othe
 
 int main() {
     assent::Handle handle, other_handle;
-    const assent::Answer status = handle.status_wait();
-    MUST(status && status.code == 0 &&
+    const assent::Reply status = handle.status_wait();
+    MUST(status && status.exit_code == 0 &&
          status.data.find(R"("can_write":true)") != std::string::npos);
     test_claim_passes_to_waiter(handle, other_handle);
     test_claim_expires_without_dispatch(handle, other_handle);

@@ -85,7 +85,7 @@ static void change(cpg_handle_t source, const struct cpg_name* group,
 #ifdef WITH_ASSENT
 static void print_receipts(cpg_handle_t source, const assent_reply_t* reply, void* user) {
     (void)source, (void)user;
-    printf("{\"outcome\": %d, \"code\": %d, \"receipts\": [", reply->outcome, reply->code);
+    printf("{\"outcome\": %d, \"code\": %d, \"receipts\": [", reply->outcome, reply->exit_code);
     for (size_t i = 0; i < reply->receipt_count; i++) {
         const assent_receipt_t* receipt = &reply->receipts[i];
         printf("%s[%u, %u, %d]", i ? ", " : "", receipt->node, receipt->pid,

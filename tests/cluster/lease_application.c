@@ -13,7 +13,7 @@
  *   confirmed  The write at INDEX was confirmed before TIME.
  *   frozen     The program has stopped dispatching.
  */
-#include <assent/assent.h>
+#include <assent/runtime.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <signal.h>

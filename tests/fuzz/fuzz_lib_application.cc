@@ -158,8 +158,8 @@ struct FakeApplication {
             of(c).queries.push_back(query);
         };
         m.role = [](assent_handle_t, int, uint64_t, void*) {};
-        m.application = [](assent_handle_t, const assent_application_state_t* s, void*) {
-            ASSENT_ASSERT(s->reason && (s->state == ASSENT_ATTACHED || s->code != pb::DONE));
+        m.attached = [](assent_handle_t, const assent_application_state_t* s, void*) {
+            ASSENT_ASSERT(s->reason && (s->state == ASSENT_ATTACHED || s->exit_code != pb::DONE));
         };
         m.snapshot_save = [](assent_handle_t, uint64_t token, int fd, void* c) {
             ASSENT_ASSERT(of(c).tokens.insert(token).second);

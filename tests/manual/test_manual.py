@@ -17,7 +17,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
-from typing import Dict, List, Tuple
+from typing import Dict, List, Sequence, Tuple
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
@@ -27,6 +27,7 @@ TOP = os.environ.get("ASSENT_SOURCE", "../..")
 CC = os.environ.get("CC", "gcc").split()
 CXX = os.environ.get("CXX", "g++").split()
 LIBRARY = "src/libassent/.libs"
+C_HEADERS = ("assent.h", "runtime.h", "machine.h")
 RETURN_TYPE = r"(?:cs_error_t|const char ?\*|void|int|uint64_t)"
 
 
@@ -71,12 +72,12 @@ def normalize_spacing(code: str) -> str:
     return re.sub(r"\s*([*(),;])\s*", r"\1", " ".join(code.split()))
 
 
-def read_headers() -> str:
-    return read("include/assent/assent.h") + read("include/assent/machine.h")
+def read_headers(names: Sequence[str] = C_HEADERS) -> str:
+    return "".join(read(f"include/assent/{name}") for name in names)
 
 
-def header_functions() -> Dict[str, str]:
-    code = re.sub(r"/\*.*?\*/", "", read_headers(), flags=re.S)
+def header_functions(names: Sequence[str] = C_HEADERS) -> Dict[str, str]:
+    code = re.sub(r"/\*.*?\*/", "", read_headers(names), flags=re.S)
     return {
         m.group(1): normalize_spacing(m.group(0))
         for m in re.finditer(rf"^{RETURN_TYPE} ?(assent_\w+)\([^;]*\);", code, flags=re.M)
@@ -163,6 +164,15 @@ class TestManual(unittest.TestCase):
         symbols = set(re.findall(r"^(assent_\w+)@", read("tests/abi/symbols"), flags=re.M))
         self.assertGreater(len(symbols), 20)
         self.assertEqual(symbols, set(header_functions()))
+
+    def test_only_the_main_header_has_stable_symbols(self) -> None:
+        stable = re.findall(r"^(assent_\w+)@LIBASSENT_\d", read("tests/abi/symbols"), flags=re.M)
+        self.assertEqual(set(stable), set(header_functions(["assent.h"])))
+
+    @requires_api_pages
+    def test_pages_of_unstable_functions_say_so(self) -> None:
+        marked = {name for name in header_functions() if section(api_page(name), "STABILITY")}
+        self.assertEqual(marked, set(header_functions(["runtime.h", "machine.h"])))
 
     @requires_api_pages
     def test_every_function_has_a_well_formed_page(self) -> None:
@@ -330,6 +340,12 @@ class TestManual(unittest.TestCase):
             text = section(read("man/assent.conf.5"), f"SETTINGS OF {program.upper()}")
             items = " ".join(re.findall(r"^\.It Cm .*", text, flags=re.M))
             self.assertIn(re.findall(r"\w+", name)[-1], re.findall(r"\w+", items), name)
+
+    def test_manual_lists_exactly_the_tuning_keys(self) -> None:
+        marked = re.findall(r'\{"([^"]+)"[^{]*// tuning', read("src/settings/keys.cc"))
+        text = section(read("man/assent.conf.5"), "TUNING KEYS").replace("Ar GROUP Ns Cm ", "Cm *")
+        self.assertIn("heartbeat_ms", marked)
+        self.assertCountEqual(re.findall(r"^\.Cm (\S+)$", text, flags=re.M), marked)
 
     def test_every_check_and_finding_is_in_the_manual(self) -> None:
         code = "".join(read(path) for path in glob.glob("src/**/*.h", root_dir=TOP, recursive=True))

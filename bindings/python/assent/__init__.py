@@ -65,17 +65,17 @@ __all__ = [
     "Entry",
     "Error",
     "ErrorCode",
-    "Event",
-    "EventKind",
     "Later",
-    "Level",
     "LibraryError",
+    "MemberEvent",
+    "MemberEventKind",
     "MemberReason",
     "Membership",
     "Outcome",
     "Process",
+    "ReadLevel",
     "Receipt",
-    "Refusal",
+    "Refused",
     "Reply",
     "State",
     "Status",
@@ -93,10 +93,10 @@ _EXISTING_DATA = 512
 _DISPATCH_ALL = 2
 
 _V = TypeVar("_V")
-# The return type of a method that may be either a plain function or a coroutine.
 Later = Union[_V, Awaitable[_V]]
-# The applications for which a write waits: "majority", "local", "all", or the IDs of nodes.
+"""The return type of a method that may be either a plain function or a coroutine."""
 Acks = Union[str, Iterable[int]]
+"""The applications for which a write waits: "majority", "local", "all", or the IDs of nodes."""
 
 
 class ErrorCode(enum.IntEnum):
@@ -129,6 +129,8 @@ def _to_error(error: int) -> int:
 
 
 class Outcome(enum.IntEnum):
+    """The outcome of a request. See "Outcomes" in assent_write(3)."""
+
     ANSWERED = 0
     CONFIRMED = 1
     CANCELLED = 2
@@ -136,7 +138,9 @@ class Outcome(enum.IntEnum):
     NOT_DONE = 4
 
 
-class Level(enum.IntEnum):
+class ReadLevel(enum.IntEnum):
+    """The consistency level of a read. See assent_read(3)."""
+
     MASTER = 0
     LOCAL = 1
     APPLIED_AFTER = 2
@@ -145,12 +149,14 @@ class Level(enum.IntEnum):
 
 
 class Attachment(enum.IntEnum):
+    """Whether a handle is attached as an application. See assent_application_attach(3)."""
+
     DETACHED = 0
     ATTACHED = 1
     REFUSED = 2
 
 
-class EventKind(enum.IntEnum):
+class MemberEventKind(enum.IntEnum):
     """The kinds of events of a member. See assent_join(3)."""
 
     JOINED = 1
@@ -199,10 +205,31 @@ class LibraryError(Error):
         self._cause = cause
 
 
-class Refusal(Exception):
-    """Raise this in Application.prepare to reject a write, or in Application.query to refuse a
-    query. The client receives the message as the reason.
+class CallError(Error):
+    """A call did not return a result."""
+
+
+class Refused(CallError):
+    """The application refuses a request. Raise it before you change the state.
+
+    In a state machine, derive a class for each cause. The caller receives the message in an
+    exception of the class with the same name, or in a Refused if it has no such class. `name` is
+    the name of the class that the method raised. Set `http_status` in the class to choose the
+    status code of assent-gateway(8), from 400 to 499 except 401, 407, 408 and 421.
+
+    An Application raises it in prepare() or query(). Its client receives only the message, as the
+    reason of the reply.
     """
+
+    exit_code = 108
+    name = "Refused"
+    http_status = 409
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        if len(cls.__name__.encode()) > 64:
+            raise TypeError(f"the name of the refusal {cls.__name__} is longer than 64 bytes")
+        cls.name = cls.__name__
 
 
 @dataclass(frozen=True)
@@ -216,6 +243,8 @@ class WriteId:
 
 @dataclass(frozen=True)
 class ClusterId:
+    """Identifies the cluster to which a store belongs. Both fields are 0 while it is unknown."""
+
     high: int = 0
     low: int = 0
 
@@ -229,7 +258,7 @@ class Receipt:
     node: int
     pid: int
     name: str
-    acknowledged: bool
+    has_acknowledged: bool
     result: Optional[bytes]
 
 
@@ -254,10 +283,10 @@ class Membership:
 
 
 @dataclass(frozen=True)
-class Event:
-    """An event of a member. See assent_member_event_t in assent.h."""
+class MemberEvent:
+    """An event of a member. assent_join(3) describes the fields of each kind."""
 
-    kind: EventKind
+    kind: MemberEventKind
     index: int
     fencing_number: int
     may_be_repeated: bool
@@ -270,9 +299,11 @@ class Event:
 
 @dataclass(frozen=True)
 class Reply:
+    """The reply to a request. assent_write(3) and assent_read(3) describe the fields."""
+
     outcome: Outcome
     error: int
-    code: int
+    exit_code: int
     index: int
     epoch: int
     id: WriteId
@@ -283,6 +314,7 @@ class Reply:
 
     @property
     def ok(self) -> bool:
+        """Whether the request has succeeded."""
         return self.error == ErrorCode.OK
 
 
@@ -318,10 +350,10 @@ class Watched:
     epoch: int
     id: Optional[WriteId]
     data: bytes
-    # The keys that this write deleted by ending their leases; None if the daemon cannot tell.
     deleted_keys: Optional[tuple[bytes, ...]] = ()
-    # Pass this to Client.watch() to resume after this event.
+    """The keys that this write deleted by ending their leases; None if the daemon cannot tell."""
     position: str = field(default="", compare=False)
+    """Pass this to Client.watch() to resume after this event."""
 
 
 @dataclass(frozen=True)
@@ -331,7 +363,7 @@ class Status:
     """
 
     can_write: bool
-    code: int
+    exit_code: int
     reason: str
     details: dict[str, Any]
 
@@ -378,8 +410,8 @@ class _Receipt(ctypes.Structure):
         ("name", c_char_p),
         ("has_acknowledged", c_int),
         ("has_result", c_int),
-        ("data", c_void_p),
-        ("length", c_size_t),
+        ("result", c_void_p),
+        ("result_length", c_size_t),
     ]
 
 
@@ -431,7 +463,7 @@ class _MemberEvent(ctypes.Structure):
         ("gap_from", c_uint64),
         ("max_write_bytes", c_uint64),
         ("error", c_int),
-        ("code", c_int32),
+        ("exit_code", c_int32),
         ("cause", c_int),
         ("reason", c_char_p),
     ]
@@ -442,7 +474,7 @@ class _Reply(ctypes.Structure):
         ("size", c_uint32),
         ("outcome", c_int),
         ("error", c_int),
-        ("code", c_int32),
+        ("exit_code", c_int32),
         ("index", c_uint64),
         ("epoch", c_uint64),
         ("id", _WriteId),
@@ -485,7 +517,7 @@ class _State(ctypes.Structure):
     _fields_ = [
         ("size", c_uint32),
         ("state", c_int),
-        ("code", c_int32),
+        ("exit_code", c_int32),
         ("reason", c_char_p),
         ("cluster", _Cluster),
         ("next", c_uint64),
@@ -522,7 +554,7 @@ class _Watched(ctypes.Structure):
         ("data", c_void_p),
         ("length", c_size_t),
         ("error", c_int),
-        ("code", c_int32),
+        ("exit_code", c_int32),
         ("reason", c_char_p),
         ("position", c_char_p),
     ]
@@ -574,13 +606,13 @@ class _Model(ctypes.Structure):
         ("withdraw", _IndexFn),
         ("query", _QueryFn),
         ("role", _RoleFn),
-        ("application", _StateFn),
+        ("attached", _StateFn),
         ("snapshot_save", _SaveFn),
         ("snapshot_load", _LoadFn),
         ("digest", _IndexFn),
         ("promised", _EntryFn),
         ("key_file", c_char_p),
-        ("checkpoint", _IndexFn),
+        ("checkpoint_requested", _IndexFn),
         ("version", c_uint32),
         ("reserved", c_uint32),
         ("validity", _ValidityFn),
@@ -694,7 +726,7 @@ def _acks(acks: Acks) -> _Acks:
 
 
 def _receipt(r: _Receipt) -> Receipt:
-    result = _bytes(r.data, r.length) if r.has_result else None
+    result = _bytes(r.result, r.result_length) if r.has_result else None
     return Receipt(r.node, r.pid, _text(r.name), bool(r.has_acknowledged), result)
 
 
@@ -765,7 +797,7 @@ class _Handle:
         self._callback_error: Optional[BaseException] = None
         self._ended: Optional[asyncio.Future[None]] = None
         # The daemon's window bounds this queue. None or an error marks its end.
-        self._member_events: asyncio.Queue[Union[Event, LibraryError, None]] = asyncio.Queue()
+        self._member_events: asyncio.Queue[Union[MemberEvent, LibraryError, None]] = asyncio.Queue()
         self._member_events.put_nowait(LibraryError(ErrorCode.NOT_EXIST, "call join() first"))
         self._member_callback = _MemberFn(self._guarded(self._on_member_event))
         self._unacknowledged = 0
@@ -793,6 +825,7 @@ class _Handle:
             self.close()
 
     def state(self) -> State:
+        """Returns the local state of the handle."""
         s = _HandleState(size=ctypes.sizeof(_HandleState))
         _check(_library().assent_state_get(self._handle, byref(s)))
         return State(
@@ -830,13 +863,13 @@ class _Handle:
     def _on_member_event(self, _handle: int, event: Any, _user: int) -> None:
         e = event.contents
         if e.kind == _EVENT_ENDED:
-            error = LibraryError(e.error, _text(e.reason), e.code, _name_cause(e.cause))
+            error = LibraryError(e.error, _text(e.reason), e.exit_code, _name_cause(e.cause))
             self._member_events.put_nowait(None if e.error == ErrorCode.OK else error)
             return
         order = e.index, e.fencing_number, bool(e.may_be_repeated)
         contents = _process(e.process), _bytes(e.data, e.length), _membership(e.membership)
         self._member_events.put_nowait(
-            Event(EventKind(e.kind), *order, *contents, e.gap_from, _text(e.reason))
+            MemberEvent(MemberEventKind(e.kind), *order, *contents, e.gap_from, _text(e.reason))
         )
 
     async def join(
@@ -859,15 +892,15 @@ class _Handle:
         self._member_events = asyncio.Queue()
         self._unacknowledged = 0
         first = await self._member_events.get()
-        if isinstance(first, Event):
+        if isinstance(first, MemberEvent):
             return first.process
         raise first or LibraryError(ErrorCode.BAD_HANDLE, "the handle has left or was closed")
 
-    async def events(self) -> AsyncIterator[Event]:
+    async def events(self) -> AsyncIterator[MemberEvent]:
         """Yields the events that follow join(), and ends after leave(). Raises LibraryError if the
         membership ends for another reason. Asking for the next event acknowledges the previous one.
         """
-        while isinstance(event := await self._member_events.get(), Event):
+        while isinstance(event := await self._member_events.get(), MemberEvent):
             self._unacknowledged = event.index
             yield event
             self.acknowledge()
@@ -976,7 +1009,7 @@ class Client(_Handle):
                 Reply(
                     Outcome(r.outcome),
                     _to_error(r.error),
-                    r.code,
+                    r.exit_code,
                     r.index,
                     r.epoch,
                     _id(r.id),
@@ -1035,16 +1068,16 @@ class Client(_Handle):
             lambda n: int(_library().assent_identity(self._handle, timeout_ms, self._done, n))
         )
         if not reply.ok:
-            raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
+            raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
         return reply.id
 
     async def write_as(
-        self, write: WriteId, data: bytes, first_unanswered: int = 0, timeout_ms: int = 0
+        self, id: WriteId, data: bytes, first_unanswered: int = 0, timeout_ms: int = 0
     ) -> Reply:
         """Like write(), but with an ID that you supply. After a crash, you can resubmit the write
         and receive the outcome of the first attempt. See assent_write_as(3) for the rules.
         """
-        write_id = _WriteId(write.creation_index, write.random, write.sequence)
+        write_id = _WriteId(id.creation_index, id.random, id.sequence)
         return await self._request(
             lambda n: int(
                 _library().assent_write_as(
@@ -1061,8 +1094,13 @@ class Client(_Handle):
         )
 
     async def read(
-        self, query: bytes = b"", level: Level = Level.MASTER, index: int = 0, timeout_ms: int = 0
+        self,
+        query: bytes = b"",
+        level: ReadLevel = ReadLevel.MASTER,
+        index: int = 0,
+        timeout_ms: int = 0,
     ) -> Reply:
+        """Sends a query to the application. See assent_read(3)."""
         return await self._request(
             lambda n: int(
                 _library().assent_read(
@@ -1072,16 +1110,17 @@ class Client(_Handle):
         )
 
     async def status(self, timeout_ms: int = 0) -> Status:
-        """Raises LibraryError if the daemon does not answer."""
+        """Returns the group's status. Raises LibraryError if the daemon does not answer."""
         reply = await self._request(
             lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n))
         )
         if not reply.ok:
-            raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
-        return Status(reply.code == 0, reply.code, reply.reason, json.loads(reply.data))
+            raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
+        return Status(reply.exit_code == 0, reply.exit_code, reply.reason, json.loads(reply.data))
 
-    async def outcome(self, write: WriteId, timeout_ms: int = 0) -> Reply:
-        write_id = _WriteId(write.creation_index, write.random, write.sequence)
+    async def outcome(self, id: WriteId, timeout_ms: int = 0) -> Reply:
+        """Returns the outcome of an earlier write. See assent_outcome(3)."""
+        write_id = _WriteId(id.creation_index, id.random, id.sequence)
         return await self._request(
             lambda n: int(
                 _library().assent_outcome(self._handle, byref(write_id), timeout_ms, self._done, n)
@@ -1091,7 +1130,7 @@ class Client(_Handle):
     def _on_watch_event(self, _handle: int, watched: Any, user: int) -> None:
         w = watched.contents
         if w.event == _WATCH_ENDED:
-            self._errors[user] = LibraryError(w.error, _text(w.reason), w.code)
+            self._errors[user] = LibraryError(w.error, _text(w.reason), w.exit_code)
             self._watches[user].put_nowait(None)
         elif w.event in (_WATCH_DELETED, _WATCH_DELETED_UNKNOWN):
             key = _bytes(w.data, w.length) if w.event == _WATCH_DELETED else None
@@ -1219,7 +1258,7 @@ class Application(_Handle):
         m.role = _RoleFn(
             guarded(lambda _h, master, epoch, _c: self._notify(self.role, bool(master), epoch))
         )
-        m.application = _StateFn(guarded(self._state))
+        m.attached = _StateFn(guarded(self._state))
         m.validity = _ValidityFn(
             guarded(lambda _h, ok, why, _c: self._notify(self.validity, bool(ok), _text(why)))
         )
@@ -1233,14 +1272,14 @@ class Application(_Handle):
         if type(self).digest is not Application.digest:
             m.digest = _IndexFn(guarded(self._digest))
         if type(self).checkpoint_requested is not Application.checkpoint_requested:
-            m.checkpoint = _IndexFn(
+            m.checkpoint_requested = _IndexFn(
                 guarded(lambda _h, index, _c: self._notify(self.checkpoint_requested, index))
             )
 
     # ---- Methods to override
 
     def prepare(self, entry: Entry) -> Later[None]:
-        """Return to accept the write permanently, or raise Refusal to reject it. assent_accept(3)
+        """Return to accept the write permanently, or raise Refused to reject it. assent_accept(3)
         explains what the decision may depend on.
         """
         return None
@@ -1257,7 +1296,7 @@ class Application(_Handle):
         raise NotImplementedError
 
     def query(self, data: bytes) -> Later[bytes]:
-        """Returns an answer of at most 1 MiB, or raises Refusal. Any other exception is reported to
+        """Returns an answer of at most 1 MiB, or raises Refused. Any other exception is reported to
         the client and to the event loop's exception handler.
         """
         raise NotImplementedError
@@ -1319,6 +1358,7 @@ class Application(_Handle):
     # ---- Methods to call
 
     def attach(self, applied: int = 0, cluster: ClusterId = ClusterId()) -> None:
+        """Attaches a store that is durable up to `applied`. See assent_application_attach(3)."""
         _check(
             _library().assent_application_attach(
                 self._handle, None, applied, byref(_Cluster(cluster.high, cluster.low))
@@ -1344,12 +1384,12 @@ class Application(_Handle):
         _check(_library().assent_longest_lease_set(self._handle, duration_ms))
 
     def prefer_master(self, weight: int) -> None:
-        """Sets the preference for this node as the master. See assent_prefer_master(3)."""
+        """Unstable: prefers this node as the master. See assent_prefer_master(3)."""
         _check(_library().assent_prefer_master(self._handle, weight))
 
     def read_index(self) -> Optional[int]:
-        """Returns the index that the state must include for a linearizable read, or None if this
-        application does not hold the read lease. See assent_read_index(3).
+        """Unstable: returns the index that the state must include for a linearizable read, or None
+        if this application does not hold the read lease. See assent_read_index(3).
         """
         index = c_uint64(0)
         error = _library().assent_read_index(self._handle, byref(index))
@@ -1359,13 +1399,13 @@ class Application(_Handle):
         return index.value
 
     def lease_clock_us(self) -> int:
-        """Returns the clock for leases in microseconds. See assent_lease_clock_get(3)."""
+        """Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3)."""
         time_us = c_uint64(0)
         _check(_library().assent_lease_clock_get(self._handle, byref(time_us)))
         return time_us.value
 
     def begin_step(self, index: int, step: int, name: str = "") -> None:
-        """Names the part of a write that is applied next. See assent_step_begin(3)."""
+        """Unstable: names the part of a write that is applied next. See assent_step_begin(3)."""
         _check(_library().assent_step_begin(self._handle, index, step, name.encode()))
 
     # ---- Deferred responses
@@ -1425,7 +1465,7 @@ class Application(_Handle):
         def steps(write: Entry, token: int) -> _Steps:
             try:
                 yield self.prepare(write)
-            except Refusal as cause:
+            except Refused as cause:
                 _library().assent_reject(self._handle, token, _reason(cause))
             else:
                 _library().assent_accept(self._handle, token)
@@ -1466,7 +1506,7 @@ class Application(_Handle):
             answer = yield self.query(data)
             if not isinstance(answer, bytes):
                 raise TypeError(f"the answer is {type(answer).__name__}, not bytes")
-        except Refusal as cause:
+        except Refused as cause:
             _library().assent_answer(self._handle, query, _reason(cause), None, 0)
         except Exception as error:  # pylint: disable=broad-except
             # A query changes no state, so report the error to the client and keep running.

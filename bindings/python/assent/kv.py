@@ -67,6 +67,8 @@ _NO_WAIT = 1
 
 
 class EndsWith(enum.IntEnum):
+    """The event that ends an unreleased claim. See assent_claims(7)."""
+
     SESSION = 0
     PROCESS = 1
     HOST = 2
@@ -109,7 +111,7 @@ class _State(ctypes.Structure):
         ("fencing_number", c_uint64),
         ("valid_for_ms", c_uint32),
         ("error", c_int),
-        ("code", c_int32),
+        ("exit_code", c_int32),
         ("reason", c_char_p),
     ]
 
@@ -194,7 +196,8 @@ class Claim:
         wait: bool = True,
     ) -> None:
         self.name = name
-        self.fencing_number = 0  # until the claim is held
+        self.fencing_number = 0
+        """A number above that of every earlier holder, or 0 until the claim is held."""
         self._client = client
         self._options = _Options(
             ctypes.sizeof(_Options),
@@ -236,11 +239,11 @@ class Claim:
             reason = _text(state.reason)
             if state.stage == _Stage.ENDED:
                 if state.error == ErrorCode.EXIST:
-                    raise ClaimTaken(state.error, reason, state.code, "claim_held")
-                raise LibraryError(state.error, reason, state.code)
+                    raise ClaimTaken(state.error, reason, state.exit_code, "claim_held")
+                raise LibraryError(state.error, reason, state.exit_code)
             if (remaining_s := deadline - time.monotonic()) <= 0:
                 reason = reason or "timed out waiting for the claim"
-                raise LibraryError(ErrorCode.TIMEOUT, reason, state.code)
+                raise LibraryError(ErrorCode.TIMEOUT, reason, state.exit_code)
             await self._wait_for_change(remaining_s)
         return state
 
@@ -398,9 +401,12 @@ class _BodySupervisor:
 
 @dataclass(frozen=True)
 class Claimant:
+    """A client that holds a claim or is waiting for it. See assent_claims_each(3)."""
+
     name: str
     holder: str
-    fencing_number: int  # 0 if the client is waiting
+    fencing_number: int
+    """0 if the client is waiting."""
     since_ms: int
     node: int
 
@@ -415,7 +421,7 @@ async def claims(client: Client, prefix: str = "", timeout_ms: int = 0) -> list[
         )
     )
     if not reply.ok:
-        raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
+        raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
     return _each(
         _library().assent_claims_each,
         reply,
@@ -429,6 +435,8 @@ async def claims(client: Client, prefix: str = "", timeout_ms: int = 0) -> list[
 
 @dataclass(frozen=True)
 class Op:
+    """An operation for txn(), as functions such as get() and put() return it."""
+
     kind: int
     key: bytes
     value: bytes = b""
@@ -436,6 +444,7 @@ class Op:
 
 
 def if_value(key: bytes, value: bytes) -> Op:
+    """Requires that the key has this value."""
     return Op(1, key, value)
 
 
@@ -445,6 +454,7 @@ def if_version(key: bytes, version: int) -> Op:
 
 
 def if_absent(key: bytes) -> Op:
+    """Requires that the key does not exist."""
     return Op(3, key)
 
 
@@ -454,6 +464,7 @@ def if_claim(claim: Claim) -> Op:
 
 
 def get(key: bytes, version: bool = False) -> Op:
+    """Reads the key as it was before the transaction, optionally with its version."""
     return Op(6 if version else 5, key)
 
 
@@ -465,20 +476,28 @@ def put(key: bytes, value: bytes, lease: Optional[Claim] = None) -> Op:
 
 
 def delete(key: bytes) -> Op:
+    """Deletes the key."""
     return Op(8, key)
 
 
 @dataclass(frozen=True)
 class Found:
+    """The result of one get()."""
+
     key: bytes
-    value: Optional[bytes]  # None if the key does not exist
+    value: Optional[bytes]
+    """None if the key does not exist."""
     version: int
 
 
 @dataclass(frozen=True)
 class TxnResult:
-    succeeded: bool  # False if a comparison failed, so nothing was changed
-    found: list[Found]  # the results of the gets, from the state before the transaction
+    """The result of txn(). Always check `succeeded`."""
+
+    succeeded: bool
+    """False if a comparison failed, so nothing was changed."""
+    found: list[Found]
+    """The results of the gets, from the state before the transaction."""
     reply: Reply
 
 
@@ -502,7 +521,7 @@ async def txn(client: Client, ops: Sequence[Op], timeout_ms: int = 0) -> TxnResu
         )
     )
     if reply.outcome != Outcome.CONFIRMED or reply.error not in (ErrorCode.OK, ErrorCode.EXIST):
-        raise LibraryError(reply.error, reply.reason, reply.code, reply.cause)
+        raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
     found = _each(
         _library().assent_txn_each,
         reply,

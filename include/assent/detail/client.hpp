@@ -42,7 +42,7 @@ inline std::exception_ptr make_error(const assent_result_t& result,
         case ASSENT_CALL_NO_RESULT: return std::make_exception_ptr(NoResult(message, code, cause));
         case ASSENT_CALL_FENCED: return std::make_exception_ptr(Fenced(message, code, cause));
         case ASSENT_CALL_NOT_DONE: return std::make_exception_ptr(NotDone(message, code, cause));
-        case ASSENT_CALL_UNKNOWN:
+        case ASSENT_CALL_OUTCOME_UNKNOWN:
             return std::make_exception_ptr(OutcomeUnknown(message, code, cause));
         default: return std::make_exception_ptr(Error(result.status, code, message, cause));
     }
@@ -140,8 +140,8 @@ class Connection : public std::enable_shared_from_this<Connection> {
     Connection(assent_replica_t* replica, const std::string& group, const ClientOptions& options,
                const Description* description)
         : description_(description), has_replica_(replica), group_(group), options_(options) {
-        const assent_acks_t acks{options.acks.value_or(ASSENT_ACKS_MAJORITY),
-                                 options.ack_nodes.data(), options.ack_nodes.size()};
+        const Acks wanted = options.acks.value_or(Acks{});
+        const assent_acks_t acks{wanted.scope, wanted.nodes.data(), wanted.nodes.size()};
         const assent_client_options_t converted = {sizeof converted,
                                                    static_cast<uint32_t>(
                                                        clamp_ms(options.timeout, 1)),
@@ -176,8 +176,8 @@ class Connection : public std::enable_shared_from_this<Connection> {
         return (*successor_)->current();
     }
 
-    int fd() const { return simulation_ ? -1 : assent_client_get_fd(handle_); }
-    uint64_t id() const { return simulation_ ? simulation_->id() : assent_client_get_id(handle_); }
+    int fd() const { return simulation_ ? -1 : assent_client_fd_get(handle_); }
+    uint64_t id() const { return simulation_ ? simulation_->id() : assent_client_id_get(handle_); }
 
     template <typename R> R call(const Call& call) {
         const assent_call_t view = call.view();

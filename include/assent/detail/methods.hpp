@@ -27,7 +27,7 @@ inline std::vector<Member> Context::members() const {
     std::vector<Member> members;
     for (size_t i = 0; i < values_.member_count; ++i) {
         const assent_member_t& member = values_.members[i];
-        members.push_back({member.client, member.node, member.is_replica != 0});
+        members.push_back({member.id, member.node, member.is_replica != 0});
     }
     return members;
 }
@@ -60,7 +60,7 @@ void Context::set_timer(std::string_view name, std::chrono::duration<Rep, Period
 template <typename Rep, typename Period, detail::Method M, typename... Arguments>
 void Context::set_periodic_timer(std::string_view name, std::chrono::duration<Rep, Period> period,
                                  M method, const Arguments&... arguments) {
-    schedule(&assent_timer_set_periodic, name, detail::to_microseconds(period), method,
+    schedule(&assent_periodic_timer_set, name, detail::to_microseconds(period), method,
              arguments...);
 }
 
@@ -395,19 +395,19 @@ class Instance {
             work();
             return ASSENT_CALL_OK;
         } catch (const MalformedArguments& error) {
-            assent_output_set_error(output, nullptr, error.message.c_str());
+            assent_output_error_set(output, nullptr, error.message.c_str());
             return ASSENT_CALL_INVALID;
         } catch (const Refused& error) {
-            assent_output_set_error(output, error.name().c_str(), error.what());
+            assent_output_error_set(output, error.name().c_str(), error.what());
             return failure == ASSENT_CALL_FAILED ? ASSENT_CALL_REFUSED : failure;
         } catch (const std::bad_alloc&) {
-            assent_output_set_error(output, nullptr, "the process is out of memory");
+            assent_output_error_set(output, nullptr, "the process is out of memory");
             return changes_state ? ASSENT_CALL_FATAL : failure;
         } catch (const Fatal& error) {
-            assent_output_set_error(output, nullptr, error.what());
+            assent_output_error_set(output, nullptr, error.what());
             return ASSENT_CALL_FATAL;
         } catch (...) {
-            assent_output_set_error(output, nullptr, current_exception_message());
+            assent_output_error_set(output, nullptr, current_exception_message());
             return failure;
         }
     }
@@ -445,7 +445,8 @@ class Instance {
         return guard(output, ASSENT_CALL_FAILED, true, [&instance, &handlers, event, values] {
             Context context(*values, instance.description_, instance.topic_log);
             const bool is_replica = event == ASSENT_NODE_JOINED || event == ASSENT_NODE_LEFT;
-            handlers[event](instance.object(), context, {values->client, values->node, is_replica});
+            handlers[event](instance.object(), context,
+                            {values->sender, values->sender_node, is_replica});
         });
     }
 

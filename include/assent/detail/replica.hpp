@@ -272,7 +272,7 @@ template <typename T> void Replica<T>::run_until_signal() {
 
 template <typename T> void Replica<T>::stop() { server_->stop(); }
 
-template <typename T> int Replica<T>::fd() const { return assent_replica_get_fd(handle()); }
+template <typename T> int Replica<T>::fd() const { return assent_replica_fd_get(handle()); }
 
 template <typename T> bool Replica<T>::dispatch(std::chrono::milliseconds timeout) {
     return server_->dispatch(detail::clamp_ms(timeout, 0));

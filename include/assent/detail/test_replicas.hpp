@@ -114,13 +114,13 @@ class TestMachine {
     assent_machine_position_t load_backup(const std::string& path, const std::string& group) {
         assent_machine_position_t position{};
         check(assent_machine_load_backup(handle_, path.c_str(), null_if_empty(group)));
-        check(assent_machine_get_position(handle_, &position));
+        check(assent_machine_position_get(handle_, &position));
         return position;
     }
 
     uint64_t compute_digest() const {
         uint64_t digest = 0;
-        check(assent_machine_get_digest(handle_, &digest));
+        check(assent_machine_digest_get(handle_, &digest));
         return digest;
     }
     std::string encode_fields() const { return instance_->encode_fields(); }
@@ -217,7 +217,7 @@ class TestReplicas {
     bool advance_towards(uint64_t end_us) {
         uint64_t due_us = 0;
         const char* method = nullptr;
-        if (assent_machine_get_next_timer(machines_[kReference]->handle(), &due_us, &method) ==
+        if (assent_machine_next_timer_get(machines_[kReference]->handle(), &due_us, &method) ==
                 CS_OK &&
             due_us <= end_us) {
             time_us_ = std::max(time_us_, due_us);

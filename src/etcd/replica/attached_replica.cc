@@ -78,7 +78,7 @@ Status to_write_status(const assent_reply_t& reply) {
         return {Code::invalid_argument, fmt::format("assent-etcd: not done: {}", reply.reason)};
     if (reply.error == CS_ERR_ACCESS)
         return {Code::permission_denied, fmt::format("assent-etcd: not done: {}", reply.reason)};
-    if (reply.outcome == ASSENT_NOT_DONE && reply.code == kBusyCode)
+    if (reply.outcome == ASSENT_NOT_DONE && reply.exit_code == kBusyCode)
         return {Code::unavailable, fmt::format("assent-etcd: not done: {}", reply.reason)};
     ASSENT_DEBUG("a write was not confirmed: {}", reply.reason);
     return kTimedOut;
@@ -306,7 +306,7 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
     model.role = [](assent_handle_t, int is_master, uint64_t epoch, void* self) {
         invoke<&LedgerReplica::handle_role>(self, is_master != 0, epoch);
     };
-    model.application = [](assent_handle_t, const assent_application_state_t* state, void* self) {
+    model.attached = [](assent_handle_t, const assent_application_state_t* state, void* self) {
         invoke<&LedgerReplica::handle_attachment>(self, state);
     };
     model.validity = [](assent_handle_t, int is_valid, const char* reason, void* self) {
@@ -315,7 +315,7 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
     model.digest = [](assent_handle_t, uint64_t index, void* self) {
         invoke<&LedgerReplica::handle_digest>(self, index);
     };
-    model.checkpoint = [](assent_handle_t, uint64_t, void* self) {
+    model.checkpoint_requested = [](assent_handle_t, uint64_t, void* self) {
         invoke<&LedgerReplica::request_flush>(self);
     };
     model.snapshot_save = [](assent_handle_t, uint64_t snapshot, int fd, void* self) {

@@ -1,7 +1,7 @@
 // A libassent handle that the event loop dispatches.
 #pragma once
 
-#include <assent/assent.h>
+#include <assent/runtime.h>
 
 #include <algorithm>
 #include <assent/detail/handle.hpp>

@@ -115,7 +115,7 @@ const CommandTable& get_command_table() {
         {"repair skip", "make all replicas omit a command that crashes them", make_repair_skip},
         {"repair replica", "reload this node's application from a backup", make_repair_replica},
         {"repair bootstrap", "create the groups that have no data anywhere", make_repair_bootstrap},
-        {"debug", "inspect the ledger and the sessions, or send raw requests"},
+        {"debug", "inspect the ledger and sessions, or send raw requests (unstable)"},
         {"debug ledger", "inspect this node's ledger"},
         {"debug ledger status", "show its size and why entries are retained", make_ledger_status},
         {"debug ledger verify", "check it for corruption; stop assentd first", make_ledger_verify},

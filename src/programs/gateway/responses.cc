@@ -26,7 +26,7 @@ unsigned select_status_code(const calls::Outcome& outcome) {
             return outcome.code == pb::NOT_PERMITTED ? 403
                    : outcome.code == pb::BAD_REQUEST ? 400
                                                      : 503;
-        case ASSENT_CALL_UNKNOWN: return 504;
+        case ASSENT_CALL_OUTCOME_UNKNOWN: return 504;
         default: return 500;
     }
 }
@@ -58,7 +58,7 @@ http::Response make_response(const calls::Outcome& outcome) {
 
 // After an internal error, the gateway cannot know whether it has sent the command.
 http::Response make_refusal(unsigned status, const std::string& message) {
-    const assent_call_status_t kind = status == 500                    ? ASSENT_CALL_UNKNOWN
+    const assent_call_status_t kind = status == 500                    ? ASSENT_CALL_OUTCOME_UNKNOWN
                                       : status == 401 || status == 503 ? ASSENT_CALL_NOT_DONE
                                                                        : ASSENT_CALL_INVALID;
     calls::Outcome outcome = calls::make_failure(kind, message);

@@ -94,4 +94,4 @@ def print_fencing_number(mastership):
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(levelname)s %(message)s")
-    Replica(Faulty, "kv", sys.argv[1], master_task=print_fencing_number).run()
+    Replica(Faulty, "kv", sys.argv[1], while_master=print_fencing_number).run()

@@ -13,7 +13,7 @@ import signal
 import sys
 from dataclasses import dataclass, field
 
-from assent.machine import Client, Context, Event, Refused, Replica, command, on_event, query
+from assent.machine import Client, Context, Refused, Replica, command, on_client_left, query
 
 
 class Missing(Refused):
@@ -75,7 +75,7 @@ class Store:
     def record_master(self, context: Context, fencing_number: int) -> None:
         self.masters.append((context.sender_node, fencing_number))
 
-    @on_event(Event.CLIENT_LEFT)
+    @on_client_left
     def record_departure(self, context: Context) -> None:
         self.departed.add(context.sender)
         self.last_departure = f"{context.sender_pid} {context.reason.name}"
@@ -124,7 +124,7 @@ def main():
     logging.basicConfig(level=logging.DEBUG, format="%(levelname)s %(message)s")
     node, directory = int(sys.argv[1]), sys.argv[2]
     replica = Replica(
-        Store, "kv", directory, master_task=lead, delegate_lease=True, checkpoint_bytes=100_000
+        Store, "kv", directory, while_master=lead, delegate_lease=True, checkpoint_bytes=100_000
     )
     if node == 1:
         replica.run()

@@ -300,7 +300,7 @@ async def leave_across_a_restart(assent, cluster):
             await other.join()
         restart_daemon(cluster, cluster[1])
         assert (await listener.write(b"after the resumption")).ok
-        assert assent.EventKind.MESSAGE not in [event.kind async for event in events]
+        assert assent.MemberEventKind.MESSAGE not in [event.kind async for event in events]
 
 
 def test_departure_stays_the_last_event_after_a_restart():
@@ -431,7 +431,7 @@ async def exchange_messages(assent, cluster):
         events = []
         async for event in listener.events():
             events.append(event)
-            if event.kind == assent.EventKind.MESSAGE:
+            if event.kind == assent.MemberEventKind.MESSAGE:
                 listener.acknowledge(b"done")
                 assert (await reply).receipts == (
                     assent.Receipt(1, own.pid, "worker", True, b"done"),

@@ -34,7 +34,7 @@ def write(cluster, host, stamp_writes=True):
 def equal_stamps(cluster):
     """Returns the stamps that the applications have received, which must be equal on all nodes."""
     cluster.wait_converged()
-    local = example.python_binding(cluster.build).Level.LOCAL
+    local = example.python_binding(cluster.build).ReadLevel.LOCAL
     first, *others = (
         json.loads(call(cluster, host, lambda client: client.read(b"", local)).data)
         for host in cluster

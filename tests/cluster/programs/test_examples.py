@@ -383,7 +383,7 @@ async def exercise_counter(assent, cluster: Cluster, counters: example.Example) 
             reply
         )
         counters.by_node[2].start()
-        read = await clients[1].read(level=assent.Level.APPLIED_AFTER, index=reply.index)
+        read = await clients[1].read(level=assent.ReadLevel.APPLIED_AFTER, index=reply.index)
         assert read.data == b"0", str(read)
         cluster[1].daemon.kill()
         late = asyncio.ensure_future(clients[0].write(b"+4"))

@@ -22,7 +22,7 @@ struct RecordedReply {
 // A reply callback that appends the reply to the deque that `user` points to.
 inline void record_reply(assent_handle_t, const assent_reply_t* r, void* user) {
     static_cast<std::deque<RecordedReply>*>(user)->push_back(
-        {r->outcome, r->error, r->code, r->index, r->id,
+        {r->outcome, r->error, r->exit_code, r->index, r->id,
          std::string(static_cast<const char*>(r->data ? r->data : ""), r->length), r->reason});
 }
 

@@ -12,7 +12,7 @@
 #include <functional>
 #include <string>
 
-#include "assent/assent.h"
+#include "assent/runtime.h"
 #include "base/fd.h"
 #include "net/frames.h"
 #include "proto/client.pb.h"

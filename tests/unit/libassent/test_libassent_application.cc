@@ -49,7 +49,7 @@ struct App {
         m.role = [](assent_handle_t, int master, uint64_t, void* c) {
             of(c).note(master ? "master" : "follower");
         };
-        m.application = [](assent_handle_t, const assent_application_state_t* s, void* c) {
+        m.attached = [](assent_handle_t, const assent_application_state_t* s, void* c) {
             static const char* names[] = {"detached", "attached", "refused"};
             if (s->state != ASSENT_DETACHED || !of(c).detached)
                 of(c).note(std::string(names[s->state]) + " " + s->reason);

@@ -186,7 +186,7 @@ TEST_F(LibassentClient, DescriptorsContainNoOtherEpollSet) {
     options.address = path.c_str();
     assent_client_t* client = nullptr;
     ASSERT_EQ(assent_client_open(&options, &client), CS_OK);
-    for (const int fd : {handle_fd, assent_client_get_fd(client)}) {
+    for (const int fd : {handle_fd, assent_client_fd_get(client)}) {
         std::ifstream info("/proc/self/fdinfo/" + std::to_string(fd));
         std::string members;
         for (std::string word; info >> word;) {

@@ -105,8 +105,8 @@ TEST(LibassentHpp, AnswerOwnsCopyOfReply) {
     options.address = path.c_str();
     Handle handle({}, options);
     Peer peer = daemon.client(handle.get(), 11);
-    Answer answer;
-    ASSERT_TRUE(handle.write("data", [&](const assent_reply_t& r) { answer = Answer(r); }));
+    Reply answer;
+    ASSERT_TRUE(handle.write("data", [&](const assent_reply_t& r) { answer = Reply(r); }));
     peer.reply(peer.request(handle.get()).id(), pb::DONE, "", 5, "result");
     dispatch_until(handle.get(), [&] { return answer.index != 0; });
     EXPECT_TRUE(answer);

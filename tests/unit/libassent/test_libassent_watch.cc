@@ -66,7 +66,7 @@ TEST_F(LibassentClient, WatchEndsWhenClusterIsBootstrappedAgain) {
     const auto note = [](assent_handle_t, const assent_watched_t* w, void* user) {
         auto& s = *static_cast<Seen*>(user);
         s.upto = w->index;
-        s.code = w->code;
+        s.code = w->exit_code;
     };
     ASSERT_EQ(assent_watch(handle, 3, note, &seen, &watch), CS_OK);
     Peer peer = daemon.client(handle, 11);
@@ -124,7 +124,8 @@ TEST_F(LibassentClient, WatchEndsOnlyWithDocumentedCodes) {
                       handle, 3,
                       [](assent_handle_t, const assent_watched_t* w, void* user) {
                           EXPECT_EQ(w->event, ASSENT_WATCH_ENDED);
-                          static_cast<std::vector<Ended>*>(user)->emplace_back(w->code, w->error);
+                          static_cast<std::vector<Ended>*>(user)->emplace_back(w->exit_code,
+                                                                               w->error);
                       },
                       &seen, &watch),
                   CS_OK);

@@ -12,7 +12,7 @@
     Replica(Counter, group="counter", directory="/var/lib/counter").run()  # on every node
     Client(Counter, "counter").call(Counter.add, 5)                        # in any process
 
-The module assent.machine.testing tests such a class without a daemon. The reference is
+The module assent.machine.testing tests such a class without a daemon. The manual is
 doc/reference/python-state-machine.md.
 """
 
@@ -21,10 +21,20 @@ from assent import Error
 from ._client import AsyncClient, Client
 from ._codec import was
 from ._context import Context, Member
-from ._definition import Event, command, on_event, on_load, on_upgrade, query
+from ._definition import (
+    command,
+    on_client_joined,
+    on_client_left,
+    on_load,
+    on_node_joined,
+    on_node_left,
+    on_upgrade,
+    query,
+)
 from ._errors import (
     CallError,
     Failed,
+    Fatal,
     Fenced,
     Invalid,
     NoResult,
@@ -32,23 +42,21 @@ from ._errors import (
     OutcomeUnknown,
     Refused,
     Rejected,
-    ReplicaError,
     Unsupported,
 )
 from ._replica import Mastership, Replica
 from ._types import register_type
-from ._watch import AsyncWatch, Change, Watch
+from ._watch import AsyncWatch, Result, Watch
 
 __all__ = [
     "AsyncClient",
     "AsyncWatch",
     "CallError",
-    "Change",
     "Client",
     "Context",
     "Error",
-    "Event",
     "Failed",
+    "Fatal",
     "Fenced",
     "Invalid",
     "Mastership",
@@ -59,12 +67,15 @@ __all__ = [
     "Refused",
     "Rejected",
     "Replica",
-    "ReplicaError",
+    "Result",
     "Unsupported",
     "Watch",
     "command",
-    "on_event",
+    "on_client_joined",
+    "on_client_left",
     "on_load",
+    "on_node_joined",
+    "on_node_left",
     "on_upgrade",
     "query",
     "register_type",

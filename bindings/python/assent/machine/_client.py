@@ -63,7 +63,7 @@ class Request:
 
     def make_local(self) -> Request:
         self._require_query(f"call {self.name} locally")
-        self.call.level = assent.Level.LOCAL
+        self.call.level = assent.ReadLevel.LOCAL
         return self
 
     def make_watched(self) -> Request:
@@ -164,7 +164,8 @@ class Caller(Generic[_S]):
 
     def call_local(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
         """Calls a query on the connected node, which needs no master. The result may be stale, but
-        it includes this client's completed commands.
+        it includes this client's completed commands. The call waits while the replica replays its
+        ledger or lacks the group's data.
         """
         return self._perform(Request(method, args, kwargs, self._version).make_local())
 
@@ -315,7 +316,8 @@ class Connection(Generic[_S]):
         limits each call, in seconds. A `replica` in this process provides the group and the
         address, and closes the client when it is closed. With a `fencing_number`, commands run only
         while that number is current. With `acks`, a command also waits until those replicas have
-        run it, and raises an error with the exit code 113 if one is missing at the timeout.
+        run it, and raises NoResult with the exit code 113 if one is missing at the timeout. The
+        client's later commands wait too.
         """
         if not isinstance(machine, type):
             raise TypeError(f"expected the class of a state machine or 'object', got {machine!r}")
@@ -346,7 +348,7 @@ class Connection(Generic[_S]):
     def _open(self, options: _native.ClientOptions) -> None:
         handle = ctypes.c_void_p()
         assent._check(self._library.client_open(options, handle))
-        self._id = int(self._library.client_get_id(handle))
+        self._id = int(self._library.client_id_get(handle))
         self._handle = handle.value
 
     @property
@@ -509,9 +511,8 @@ class Client(Connection[_S], Caller[_S]):
         return reply
 
     def join(self, timeout: float = 3.0) -> None:
-        """Makes the client a member, and returns after the replicas have handled CLIENT_JOINED.
-
-        They handle CLIENT_LEFT when the client is closed, or has been unreachable for `timeout`
+        """Makes the client a member, and returns after the replicas have handled the join. They
+        handle its departure when the client is closed, or has been unreachable for `timeout`
         seconds (0.5 to 3600). Commands then raise Fenced until the client joins again.
         """
         self._join(timeout)
@@ -533,7 +534,7 @@ class AsyncClient(Connection[_S]):
         self._mailboxes: dict[int, Mailbox] = {}
         self._change_callback = _native.ResultFn(self._receive_change)
         super()._open(options)
-        self._fd = self._library.client_get_fd(self._handle)
+        self._fd = self._library.client_fd_get(self._handle)
         self._loop.add_reader(self._fd, self._dispatch)
 
     def _dispatch(self) -> None:

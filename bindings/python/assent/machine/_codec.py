@@ -52,9 +52,8 @@ class Use(enum.Enum):
 
 
 def was(*former_names: str) -> dict[str, Any]:
-    """Returns the metadata for a field that earlier versions saved under another name:
-
-    machines: list[str] = field(default_factory=list, metadata=was("vms"))
+    """Returns the metadata for a field that earlier versions saved under another name, as in
+    `machines: list[str] = field(default_factory=list, metadata=was("vms"))`.
     """
     return {_FORMER_NAMES: former_names}
 

@@ -31,8 +31,8 @@ def _encode_name(name: str, kind: str = "timer") -> bytes:
 class Member:
     """A replica, or a client that has called join()."""
 
-    # The value of Context.sender in the member's commands.
     id: int
+    """The value of Context.sender in the member's commands."""
     node: int
     is_replica: bool
 
@@ -85,17 +85,17 @@ class Context:
     @property
     def sender(self) -> int:
         """The ID of the calling client, or of the subject of an event; 0 in a timer."""
-        return int(self._read_caller(_native.SAME_CLIENT).client)
+        return int(self._read_caller(_native.SAME_CLIENT).sender)
 
     @property
     def sender_node(self) -> int:
         """The node through which the sender is connected; 0 in a timer or a query."""
-        return int(self._get_values().node)
+        return int(self._get_values().sender_node)
 
     @property
     def sender_pid(self) -> int:
         """The process ID that the sender or the subject of an event has reported, or 0."""
-        return int(self._get_values().pid)
+        return int(self._get_values().sender_pid)
 
     @property
     def reason(self) -> assent.MemberReason:
@@ -105,7 +105,7 @@ class Context:
     @property
     def is_sender_member(self) -> bool:
         """Whether the sender has joined, so that an event will report its departure."""
-        return bool(self._read_caller(_native.SAME_CLIENT).is_member)
+        return bool(self._read_caller(_native.SAME_CLIENT).is_sender_member)
 
     @property
     def seed(self) -> int:
@@ -132,7 +132,7 @@ class Context:
         """The current members, sorted by ID."""
         values = self._get_values()
         members = values.members[: values.member_count]
-        return [Member(member.client, member.node, bool(member.is_replica)) for member in members]
+        return [Member(member.id, member.node, bool(member.is_replica)) for member in members]
 
     @overload
     def set_timer(
@@ -220,7 +220,7 @@ class Context:
         delay_us = round(min(max(seconds * 1_000_000, 0), 2**62))
         command = target.name.encode()
         library = _native.library()
-        function = library.timer_set_periodic if repeats else library.timer_set
+        function = library.periodic_timer_set if repeats else library.timer_set
         self._check(
             function(
                 self._get_address(), key, len(key), delay_us, command, arguments, len(arguments)

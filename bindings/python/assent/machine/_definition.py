@@ -210,7 +210,7 @@ def _mark(function: _F, kind: Kind, **options: Any) -> _F:
     ):
         raise TypeError(
             f"cannot mark {function!r}: expected a plain method with one of @command, @query, "
-            "@on_event and @on_upgrade, and without async or yield"
+            "@on_upgrade and the decorators of events, and without async or yield"
         )
     method = Method(function, kind, **options)
     with suppress(NameError):
@@ -265,12 +265,27 @@ def query(function: _F, /) -> _F:
     return _mark(function, Kind.QUERY)
 
 
-def on_event(event: Event, /) -> Callable[[_Handler], _Handler]:
-    """Marks the method that handles `event` on every replica, in order with the commands. Its only
-    parameter is the Context, whose `sender` and `sender_node` identify the member.
+def on_client_joined(function: _Handler, /) -> _Handler:
+    """Marks the method that handles the join of a client. It runs on every replica, in order with
+    the commands. Its only parameter is the Context, whose `sender` and `sender_node` identify the
+    member.
     """
-    event = Event(event)
-    return lambda function: _mark(function, Kind.INTERNAL, event=event)
+    return _mark(function, Kind.INTERNAL, event=Event.CLIENT_JOINED)
+
+
+def on_client_left(function: _Handler, /) -> _Handler:
+    """Like on_client_joined(), but for the departure of a client."""
+    return _mark(function, Kind.INTERNAL, event=Event.CLIENT_LEFT)
+
+
+def on_node_joined(function: _Handler, /) -> _Handler:
+    """Like on_client_joined(), but for the join of a node's replica."""
+    return _mark(function, Kind.INTERNAL, event=Event.NODE_JOINED)
+
+
+def on_node_left(function: _Handler, /) -> _Handler:
+    """Like on_client_joined(), but for the departure of a node's replica."""
+    return _mark(function, Kind.INTERNAL, event=Event.NODE_LEFT)
 
 
 def on_upgrade(version: int, /) -> Callable[[_F], _F]:

@@ -4,34 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Iterator
 
+from assent import CallError as CallError
 from assent import Error, ErrorCode, _name_cause
+from assent import Refused as Refused
 
 from ._codec import describe_doc
 from ._native import Reply, Status
-
-
-class CallError(Error):
-    """A call did not return a result."""
-
-
-class Refused(CallError):
-    """The method refused because of the current state.
-
-    Derive a class for each cause, and raise it before you change the state. The caller receives the
-    message in an exception of the class with the same name, or in a Refused if it has no such
-    class. `name` is the name of the class that the method raised. Set `http_status` in the class to
-    choose the status code of assent-gateway(8), from 400 to 499 except 401, 407, 408 and 421.
-    """
-
-    exit_code = 108
-    name = "Refused"
-    http_status = 409
-
-    def __init_subclass__(cls) -> None:
-        super().__init_subclass__()
-        if len(cls.__name__.encode()) > 64:
-            raise TypeError(f"the name of the refusal {cls.__name__} is longer than 64 bytes")
-        cls.name = cls.__name__
 
 
 class Rejected(CallError):
@@ -76,9 +54,10 @@ class OutcomeUnknown(CallError):
     exit_code = 112
 
 
-class ReplicaError(Error):
+class Fatal(Error):
     """A replica cannot start or continue. `error` is an assent.ErrorCode. `exit_code` is 78 if the
-    program is too old for the group, and 1 otherwise.
+    program is too old for the group, and 1 otherwise. A command may raise this to stop its replica
+    after a failure that the other replicas may not share.
     """
 
     def __init__(self, message: str, error: int = 2) -> None:

@@ -16,15 +16,15 @@ from . import _native
 from ._codec import Mismatch, Tolerance, Use, Writer, parse
 from ._context import Context
 from ._definition import Definition, Method
-from ._errors import Refused, ReplicaError
+from ._errors import Refused, Fatal
 from ._native import Kind, Status, encode_text
 from ._reset import NeedsReload, reset_new_fields
 
 logger = logging.getLogger("assent.machine")
 
-# These exceptions depend on the process's memory and stack, so other replicas may not raise them.
+# These exceptions depend on the condition of this process, so other replicas may not raise them.
 # They stop the replica only in a command, because validation and queries change nothing.
-_LOCAL_ERRORS = (MemoryError, RecursionError)
+_LOCAL_ERRORS = (Fatal, MemoryError, RecursionError)
 # A method raises SystemExit like any other exception, because signal handlers are postponed.
 _METHOD_ERRORS = (Exception, SystemExit)
 # Reading a member of an enumeration takes as long as calling a function.
@@ -121,7 +121,7 @@ class Host:
             raise self.fatal_error
         if error != assent.ErrorCode.OK:
             message = _native.get_error_detail()
-            raise ReplicaError(message, assent._to_error(error)) from self.fatal_error
+            raise Fatal(message, assent._to_error(error)) from self.fatal_error
 
     def _guard(self, callback: Callable[..., None]) -> Callable[..., int]:
         """Converts the exceptions of a callback, whose last argument is the output, to a status.
@@ -137,12 +137,12 @@ class Host:
                     status = _OK
                 except Failure as failure:
                     name, message = encode_text(failure.name), encode_text(failure.message)
-                    self._library.output_set_error(arguments[-1], name, message)
+                    self._library.output_error_set(arguments[-1], name, message)
                     status = failure.status
             except BaseException as error:
                 self.fatal_error, status = error, Status.FATAL
                 message = encode_text(f"it raised {error!r}")
-                self._library.output_set_error(arguments[-1], None, message)
+                self._library.output_error_set(arguments[-1], None, message)
             self._status.value = status
             return status
 
@@ -252,7 +252,7 @@ class Host:
             try:
                 self.write_state(lambda piece: None)
             except Failure as failure:
-                self._library.output_set_error(output, None, encode_text(str(failure.__cause__)))
+                self._library.output_error_set(output, None, encode_text(str(failure.__cause__)))
 
     def _adopt_fields(self, source: Any) -> None:
         """Moves the fields into a new object, which then rebuilds its derived attributes."""

@@ -84,7 +84,7 @@ class Method(ctypes.Structure):
 
 
 class Member(ctypes.Structure):
-    _fields_ = [("client", c_uint64), ("node", c_uint32), ("is_replica", c_uint32)]
+    _fields_ = [("id", c_uint64), ("node", c_uint32), ("is_replica", c_uint32)]
 
 
 class Context(ctypes.Structure):
@@ -94,13 +94,13 @@ class Context(ctypes.Structure):
         ("time_us", c_uint64),
         ("index", c_uint64),
         ("seed", c_uint64),
-        ("client", c_uint64),
-        ("node", c_uint32),
-        ("is_member", c_uint32),
+        ("sender", c_uint64),
+        ("sender_node", c_uint32),
+        ("is_sender_member", c_uint32),
         ("members", POINTER(Member)),
         ("member_count", c_size_t),
         ("principal", c_char_p),
-        ("pid", c_uint32),
+        ("sender_pid", c_uint32),
         ("reason", c_int),
     ]
 
@@ -213,22 +213,22 @@ def library() -> SimpleNamespace:
     prototypes: dict[str, tuple[Any, ...]] = {
         "error_detail": (text,),
         "output_write": (None, pointer, text, size),
-        "output_set_error": (None, pointer, text, text),
+        "output_error_set": (None, pointer, text, text),
         "timer_set": (c_int, pointer, text, size, c_uint64, text, text, size),
-        "timer_set_periodic": (c_int, pointer, text, size, c_uint64, text, text, size),
+        "periodic_timer_set": (c_int, pointer, text, size, c_uint64, text, text, size),
         "timer_cancel": (c_int, pointer, text, size),
         "topic_depend": (None, pointer, text, size),
         "topic_notify": (None, pointer, text, size),
         "caller_depend": (None, pointer, c_int),
         "replica_open": (c_int, POINTER(ReplicaOptions), POINTER(MachineType), pointer, out),
-        "replica_get_fd": (c_int, pointer),
+        "replica_fd_get": (c_int, pointer),
         "replica_dispatch": (c_int, pointer, c_int),
         "replica_stop": (None, pointer),
         "replica_close": (None, pointer),
         "client_open": (c_int, POINTER(ClientOptions), out),
-        "client_get_id": (c_uint64, pointer),
+        "client_id_get": (c_uint64, pointer),
         "client_call": (c_int, pointer, POINTER(Call), *done),
-        "client_get_fd": (c_int, pointer),
+        "client_fd_get": (c_int, pointer),
         "client_dispatch": (c_int, pointer, c_int),
         "client_watch": (c_int, pointer, POINTER(Call), *done, POINTER(c_uint64)),
         "client_watch_wait": (c_int, pointer, c_uint64, c_int, *done),
@@ -240,11 +240,11 @@ def library() -> SimpleNamespace:
         "client_close": (None, pointer),
         "machine_create": (c_int, POINTER(MachineType), pointer, out),
         "machine_step": (c_int, pointer, POINTER(Step), *done),
-        "machine_get_next_timer": (c_int, pointer, POINTER(c_uint64), POINTER(text)),
+        "machine_next_timer_get": (c_int, pointer, POINTER(c_uint64), POINTER(text)),
         "machine_save": (c_int, pointer, *done),
         "machine_load": (c_int, pointer, text, size),
         "machine_load_backup": (c_int, pointer, text, text),
-        "machine_get_position": (c_int, pointer, POINTER(Position)),
+        "machine_position_get": (c_int, pointer, POINTER(Position)),
         "machine_destroy": (None, pointer),
     }
     functions = SimpleNamespace()

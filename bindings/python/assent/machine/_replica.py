@@ -16,7 +16,7 @@ import assent
 
 from . import _native
 from ._client import Client, Connection
-from ._errors import ReplicaError
+from ._errors import Fatal
 from ._host import Host, logger
 
 _S = TypeVar("_S")
@@ -38,12 +38,12 @@ class Mastership(Generic[_S]):
     external resource that the task changes, and make the resource reject lower numbers.
     """
 
-    # Higher than all earlier numbers in the group.
     fencing_number: int
-    # Set when this replica is no longer master, or is closed. The task must then return.
+    """Higher than all earlier numbers in the group."""
     cancelled: threading.Event
-    # A client whose commands raise Fenced once a newer master exists.
+    """Set when this replica is no longer master, or is closed. The task must then return."""
     client: Client[_S]
+    """A client whose commands raise Fenced once a newer master exists."""
 
 
 class _TaskRunner(Generic[_S]):
@@ -102,7 +102,7 @@ class Replica(Generic[_S]):
         directory: str | os.PathLike[str],
         *,
         address: str | None = None,
-        master_task: Callable[[Mastership[_S]], object] | None = None,
+        while_master: Callable[[Mastership[_S]], object] | None = None,
         on_ready: Callable[[_S], object] | None = None,
         on_change: Callable[[_S], object] | None = None,
         signal_readiness: bool = True,
@@ -112,11 +112,11 @@ class Replica(Generic[_S]):
     ) -> None:
         """Locks `directory` and loads its checkpoint, without waiting for the daemon.
 
-        `address` is the path of the local daemon's socket. `master_task` runs in its own thread
+        `address` is the path of the local daemon's socket. `while_master` runs in its own thread
         whenever this replica has become master. With `delegate_lease`, the master answers the
         queries of clients in this process without the daemon, but a failover takes longer. A
-        checkpoint starts after `checkpoint_bytes` of commands. The master reports NODE_LEFT for a
-        replica that is silent for `member_timeout` seconds. Raises ReplicaError.
+        checkpoint starts after `checkpoint_bytes` of commands. The master reports the departure of
+        a replica that is silent for `member_timeout` seconds. Raises Fatal.
 
         `on_ready` receives the object when it may be used: after the replay at startup, and again
         after a snapshot has replaced it. `on_change` receives it after one or more writes, but
@@ -133,7 +133,7 @@ class Replica(Generic[_S]):
         self._process = os.getpid()
         self._clients: set[Connection[_S]] = set()
         self._is_closing = False
-        self._runner = _TaskRunner(self, master_task) if master_task else None
+        self._runner = _TaskRunner(self, while_master) if while_master else None
         self._options = _native.ReplicaOptions(
             size=ctypes.sizeof(_native.ReplicaOptions),
             flags=_native.DELEGATE_LEASE * delegate_lease
@@ -190,15 +190,15 @@ class Replica(Generic[_S]):
     def _get_handle(self) -> ctypes.c_void_p:
         if os.getpid() != self._process:
             message = "a child of fork() cannot use its parent's replica; open it after the fork"
-            raise ReplicaError(message, assent.ErrorCode.BAD_HANDLE)
+            raise Fatal(message, assent.ErrorCode.BAD_HANDLE)
         if not self._handle:
-            raise ReplicaError("the replica is closed", assent.ErrorCode.BAD_HANDLE)
+            raise Fatal("the replica is closed", assent.ErrorCode.BAD_HANDLE)
         return self._handle
 
     def _open_client(self, client: Connection[_S], options: _native.ClientOptions) -> None:
         with self._lock:
             if self._is_closing:
-                raise ReplicaError("the replica is closed", assent.ErrorCode.BAD_HANDLE)
+                raise Fatal("the replica is closed", assent.ErrorCode.BAD_HANDLE)
             options.replica = self._handle
             client._open(options)
             self._clients.add(client)
@@ -212,12 +212,12 @@ class Replica(Generic[_S]):
 
     def fileno(self) -> int:
         """Returns the descriptor that is readable when dispatch() has work to do."""
-        return int(self._library.replica_get_fd(self._get_handle()))
+        return int(self._library.replica_fd_get(self._get_handle()))
 
     def dispatch(self, timeout: float = 0) -> bool:
         """Waits up to `timeout` seconds for work and performs it. Returns False after stop().
 
-        Raises ReplicaError if the replica cannot continue. Signal handlers run only after the work,
+        Raises Fatal if the replica cannot continue. Signal handlers run only after the work,
         so an exception from a handler, such as KeyboardInterrupt, leaves the replica intact.
         """
         timeout_ms = _native.to_milliseconds(timeout) if timeout else 0

@@ -14,21 +14,23 @@ from ._native import Reply
 _R = TypeVar("_R")
 
 
-class Change(Generic[_R]):
+class Result(Generic[_R]):
     """One result of a watch."""
 
     def __init__(self, reply: Reply, decode: Callable[[Reply], _R]) -> None:
-        # The index of the last write that the query saw.
         self.index = reply.write_index
-        # Whether the group was restored since the previous result, so that this one may be older.
+        """The index of the last write that the query saw."""
         self.is_restored = bool(reply.flags & _native.RESULT_RESTORED)
-        # Whether the watch cannot reach a current replica, so that its previous result may be out
-        # of date. `error` is then a NotDone, and the watch continues.
+        """Whether the group was restored since the previous result, so that this one may be older.
+        """
         self.is_contact_lost = bool(reply.flags & _native.RESULT_CONTACT_LOST)
-        # Whether this is the first result after such an outage. The value may be unchanged.
+        """Whether the watch cannot reach a current replica, so that its previous result may be out
+        of date. `error` is then a NotDone, and the watch continues.
+        """
         self.is_contact_regained = bool(reply.flags & _native.RESULT_CONTACT_REGAINED)
-        # The error of the query, or None.
+        """Whether this is the first result after such an outage. The value may be unchanged."""
         self.error: CallError | None = None
+        """The error of the query, or None."""
         try:
             self._value = decode(reply)
         except CallError as error:
@@ -47,12 +49,12 @@ class _BaseWatch(Generic[_R]):
         self._decode, self._cancel = decode, cancel
         self._is_closed = False
 
-    def _make_change(self, reply: Reply) -> Change[_R]:
-        change = Change(reply, self._decode)
-        if reply.flags & _native.RESULT_FINAL and change.error is not None:
+    def _make_result(self, reply: Reply) -> Result[_R]:
+        result = Result(reply, self._decode)
+        if reply.flags & _native.RESULT_FINAL and result.error is not None:
             self.close()
-            raise change.error
-        return change
+            raise result.error
+        return result
 
     def close(self) -> None:
         """Ends the watch and its iteration."""
@@ -86,7 +88,7 @@ class Watch(_BaseWatch[_R]):
         super().__init__(decode, cancel)
         self._fetch, self._clock = fetch, clock
 
-    def get(self, timeout: float = math.inf) -> Change[_R] | None:
+    def get(self, timeout: float = math.inf) -> Result[_R] | None:
         """Returns the next result, or None after `timeout` seconds or at the end of the watch."""
         deadline = self._clock() + timeout
         while not self._is_closed:
@@ -95,7 +97,7 @@ class Watch(_BaseWatch[_R]):
             except EOFError:
                 break
             if reply is not None:
-                return self._make_change(reply)
+                return self._make_result(reply)
             if self._clock() >= deadline:
                 break
         return None
@@ -103,9 +105,9 @@ class Watch(_BaseWatch[_R]):
     def __iter__(self) -> Watch[_R]:
         return self
 
-    def __next__(self) -> Change[_R]:
-        if change := self.get():
-            return change
+    def __next__(self) -> Result[_R]:
+        if result := self.get():
+            return result
         raise StopIteration
 
     def __enter__(self) -> Watch[_R]:
@@ -153,10 +155,10 @@ class AsyncWatch(_BaseWatch[_R]):
     def __aiter__(self) -> AsyncWatch[_R]:
         return self
 
-    async def __anext__(self) -> Change[_R]:
+    async def __anext__(self) -> Result[_R]:
         while not self._mailbox.is_closed:
             if reply := self._mailbox.take():
-                return self._make_change(reply)
+                return self._make_result(reply)
             await self._mailbox.changed.wait()
         raise StopAsyncIteration
 

@@ -270,7 +270,7 @@ class _Replica(Host):
 
     def get_position(self) -> _native.Position:
         position = _native.Position()
-        self.check(self._library.machine_get_position(self.handle, position))
+        self.check(self._library.machine_position_get(self.handle, position))
         return position
 
     def _call(self, function: Any, *arguments: Any) -> Reply:
@@ -281,7 +281,7 @@ class _Replica(Host):
 
     def get_next_timer_us(self) -> int | None:
         due_us, method = ctypes.c_uint64(), ctypes.c_char_p()
-        error = self._library.machine_get_next_timer(self.handle, due_us, method)
+        error = self._library.machine_next_timer_get(self.handle, due_us, method)
         return due_us.value if error == assent.ErrorCode.OK else None
 
 
@@ -401,7 +401,7 @@ class TestCluster(Caller[_S]):
         """Replaces the state and the time with those in a backup, a snapshot file or a replica's
         checkpoint. `group` selects one of several groups in a backup. If the backup is from an
         earlier version, the upgrade handlers run. Only a checkpoint can be read without assentctl
-        in the PATH. Raises ReplicaError.
+        in the PATH. Raises Fatal.
         """
         source = min(self._replicas, key=lambda replica: replica.definition.version)
         source.load_backup(path, group, self.now)
@@ -417,11 +417,11 @@ class TestCluster(Caller[_S]):
         for replica in {replica.cls: replica for replica in self._replicas}.values():
             self._step(node=replica.number, announced=replica)
 
-    def advance(self, seconds: float | timedelta) -> None:
-        """Advances the time, and runs each timer at the time at which it is due. Raises Failed if
-        the command of a timer raises an unexpected exception.
+    def advance(self, duration: float | timedelta) -> None:
+        """Advances the time by `duration` seconds, and runs each timer at the time at which it is
+        due. Raises Failed if the command of a timer raises an unexpected exception.
         """
-        seconds = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
+        seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
         if seconds < 0:
             raise ValueError(f"cannot advance by {seconds} seconds: the time never decreases")
         end_us = self._time_us + round(seconds * 1_000_000)
@@ -442,7 +442,7 @@ class TestCluster(Caller[_S]):
             "Check for a timer that sets itself without a delay, or advance in smaller steps."
         )
 
-    def start_master_task(self, task: Callable[[Mastership[_S]], object]) -> None:
+    def while_master(self, task: Callable[[Mastership[_S]], object]) -> None:
         """Starts `task` as the master's Replica would, in place of any earlier task.
 
         The task and the test take turns. Each method of the cluster returns when the task waits in
@@ -464,8 +464,8 @@ class TestCluster(Caller[_S]):
     def fail_over(self) -> None:
         """Cancels the task, and starts it again with a higher fencing number."""
         if not self._task_run:
-            raise RuntimeError("call start_master_task() before fail_over()")
-        self.start_master_task(self._task_run.task)
+            raise RuntimeError("call while_master() before fail_over()")
+        self.while_master(self._task_run.task)
 
     def fail_over_before(self, command: Callable[..., object]) -> None:
         """Causes one failover when the task next calls `command`. That call raises Fenced, so the
@@ -488,11 +488,11 @@ class TestCluster(Caller[_S]):
         return any(_has_query(replica, name) for replica in self._replicas)
 
     def join_node(self, node: int) -> None:
-        """Delivers NODE_JOINED. Initially, no node is a member."""
+        """Reports that the replica of `node` has joined. Initially, no node is a member."""
         self._step(self._get_node_client(node), node, event=Event.NODE_JOINED)
 
     def leave_node(self, node: int) -> None:
-        """Delivers NODE_LEFT for a node that has joined."""
+        """Reports that the replica of `node` has left."""
         self._step(self._get_node_client(node), node, event=Event.NODE_LEFT)
 
     @staticmethod
@@ -503,7 +503,7 @@ class TestCluster(Caller[_S]):
         """Restarts one replica, or all, from a checkpoint. With `machine`, the replica then runs
         that class, as in a rolling upgrade or a rollback. A new class must have the same initial
         state, and must reproduce all commands of the current version. The group switches to its
-        version when all replicas run it. Raises ReplicaError if the class cannot load the
+        version when all replicas run it. Raises Fatal if the class cannot load the
         checkpoint, for example because it would lose a field. Raises Failed if the migration fails,
         after which the cluster continues with the old version and its state.
         """
@@ -840,7 +840,9 @@ class TestClient(Caller[_S]):
     def __init__(
         self, cluster: TestCluster[_S], client_id: int, node: int, principal: str, version: int = 0
     ) -> None:
-        self.id, self._own_version = client_id, version
+        self.id = client_id
+        """The number that Context.sender has in this client's commands."""
+        self._own_version = version
         self._cluster, self._node, self._principal = cluster, node, principal
         self._is_member = False
         self._is_closed = False
@@ -858,7 +860,7 @@ class TestClient(Caller[_S]):
         return self._cluster._add_watch(request, self)
 
     def join(self) -> None:
-        """Delivers CLIENT_JOINED."""
+        """Reports that this client has joined."""
         if self._is_closed:
             raise NotDone("the client is closed")
         if not self._is_member:
@@ -866,7 +868,7 @@ class TestClient(Caller[_S]):
             self._cluster._step(self.id, self._node, event=Event.CLIENT_JOINED)
 
     def close(self) -> None:
-        """Delivers CLIENT_LEFT if the client has joined. A crash has the same effect."""
+        """Closes the client, and reports its departure if it has joined, as a crash would."""
         was_member, self._is_member, self._is_closed = self._is_member, False, True
         if was_member:
             self._cluster._step(self.id, self._node, event=Event.CLIENT_LEFT)

@@ -132,7 +132,8 @@ struct Call : Command {
         output.is_write = !method.is_query();
         // The message for a write includes the command that finds out whether it was confirmed.
         if (output.is_write && reply.code() != pb::DONE && !outcome.index &&
-            (outcome.status == ASSENT_CALL_UNKNOWN || outcome.status == ASSENT_CALL_NOT_DONE))
+            (outcome.status == ASSENT_CALL_OUTCOME_UNKNOWN ||
+             outcome.status == ASSENT_CALL_NOT_DONE))
             output.error = format_write_reply(reply, context).error;
         return acks.add_receipts(std::move(output));
     }

@@ -48,7 +48,7 @@ pb::GroupMember make_subscriber(const std::string& name, bool keeps_position) {
 }
 
 Output make_member_error(const assent_member_event_t& event) {
-    Output output = make_error(to_exit_code(event.code), event.reason, event.cause);
+    Output output = make_error(to_exit_code(event.exit_code), event.reason, event.cause);
     output.error->has_heading = false;
     return output;
 }

@@ -155,7 +155,7 @@ struct Watch : Command {
             return WatchedEntry{event.index, prints_positions ? event.position : ""};
         };
         if (event.event == ASSENT_WATCH_ENDED) {
-            output_ = make_error(to_exit_code(event.code), event.reason);
+            output_ = make_error(to_exit_code(event.exit_code), event.reason);
         } else if (event.event == ASSENT_WATCH_DELETED_UNKNOWN) {
             pending_text_ += format_unknown_deletions(to_entry(), format);
         } else if (event.event == ASSENT_WATCH_WRITE || event.event == ASSENT_WATCH_DELETED) {

@@ -535,7 +535,7 @@ struct Log : Command {
     void handle_event(const assent_watched_t& event) {
         if (output_) return;
         if (event.event == ASSENT_WATCH_ENDED)
-            output_ = make_error(to_exit_code(event.code), event.reason);
+            output_ = make_error(to_exit_code(event.exit_code), event.reason);
         if (event.event == ASSENT_WATCH_WRITE) {
             const std::string_view data(static_cast<const char*>(event.data), event.length);
             print(event.index, format_machine_write(event.index, data, context_->is_json()));

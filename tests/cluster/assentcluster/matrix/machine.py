@@ -46,4 +46,4 @@ class Store:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
-    Replica(Store, "kv", sys.argv[1], master_task=masterships.append).run()
+    Replica(Store, "kv", sys.argv[1], while_master=masterships.append).run()

@@ -16,9 +16,9 @@ async def record_events(file):
         await client.join("matrix", subscribe=True)
         print("joined", os.getpid(), file=file, flush=True)
         async for event in client.events():
-            if event.kind == assent.EventKind.GAP:
+            if event.kind == assent.MemberEventKind.GAP:
                 print("gap", event.gap_from, event.index, file=file, flush=True)
-            if event.kind == assent.EventKind.MESSAGE:
+            if event.kind == assent.MemberEventKind.MESSAGE:
                 head = event.data.decode().split()[:3]
                 numbers = event.index, event.fencing_number, int(event.may_be_repeated)
                 print("message", *numbers, *head, file=file, flush=True)

@@ -1,0 +1,334 @@
+/**
+ * @file
+ * @brief The unstable hooks of libassent, for assent's own runtimes, bindings and assent-etcd.
+ *
+ * Any release may change or remove any part of this header, so a program that uses it must be built
+ * for the installed release of libassent. The conventions are those of <assent/assent.h>.
+ */
+#ifndef ASSENT_RUNTIME_H
+#define ASSENT_RUNTIME_H
+
+#include <assent/assent.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#ifdef __GNUC__
+#pragma GCC visibility push(default)
+#endif
+
+/* ---- Further flags of assent_model_v1_data_t ---- */
+
+/**
+ * The application queues its callbacks and executes them later, in order. It may therefore call
+ * assent_digest() after later entries have been delivered, with the value for the requested index.
+ */
+#define ASSENT_LATE_DIGESTS 2
+/** The application may answer linearizable reads itself. See assent_read_index(). */
+#define ASSENT_DELEGATE_LEASE 8
+/** The application calls assent_query_begin() around every query. */
+#define ASSENT_TRACK_QUERIES 64
+/**
+ * An empty application receives a snapshot instead of replaying the ledger, provided that another
+ * node has a healthy application.
+ */
+#define ASSENT_PREFER_SNAPSHOTS 128
+/**
+ * The application's digests are comparable with those of its other versions that set this flag.
+ * Newer versions never outvote an older one.
+ */
+#define ASSENT_COMMON_DIGESTS 256
+
+/* ---- Further flags of assent_join_options_t ---- */
+
+/**
+ * The member exchanges messages of its own format. The join fails with CS_ERR_INVALID_PARAM if the
+ * group is a key-value store.
+ */
+#define ASSENT_JOIN_OWN_FORMAT 16
+
+/* ---- Client role ---- */
+
+/**
+ * @brief Choose whether later writes may use the disk reserve.
+ *
+ * When the ledgers' disks are nearly full, the group refuses all writes except those that may use
+ * the disk reserve. Allow that only for small writes that renew leases or free space. The built-in
+ * store ignores the setting, because it recognizes such writes itself.
+ *
+ * The setting applies to the writes that any thread submits through the handle after this call. It
+ * is initially off, unless the handle has the flag `ASSENT_USE_DISK_RESERVE`. The writes of a
+ * handle stay in order, so a refused write delays all later ones until it times out. Use a second
+ * handle for writes that must not wait.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_disk_reserve_set(assent_handle_t handle, int is_allowed);
+
+/**
+ * @brief Hand mastership over to another node.
+ *
+ * Asks the master to hand over to `node`, or to the most suitable voter if `node` is 0, and passes
+ * the result to `done`. This is the request of `assentctl master move`. The client needs the
+ * `admin` permission, unless it runs as the user of the group's application.
+ *
+ * If `reply->outcome` is `ASSENT_ANSWERED`, the node is the master. Otherwise `reply->reason`
+ * explains the failure. The library does not repeat the request after a lost connection, because a
+ * second move could select an unintended master.
+ *
+ * @retval CS_OK The request was queued.
+ * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
+ *   callback is called.
+ * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
+ * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_move_master(assent_handle_t handle, uint32_t node, uint32_t timeout_ms,
+                              assent_reply_fn_t done, void* user);
+
+/* ---- Queries ---- */
+
+/**
+ * @brief Get the sender of a query.
+ *
+ * `caller->principal` remains valid until the query is answered or the `query` callback returns,
+ * whichever is earlier. It is empty unless the client has the flag `ASSENT_IDENTIFY_CALLER`.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_query_caller_get(assent_handle_t handle, uint64_t query, assent_caller_t* caller);
+
+/**
+ * @brief Let a query wait for a change of the state.
+ *
+ * The daemon normally considers an application slow while a query is unanswered. After this call,
+ * the application may take as long as the read's timeout to call assent_answer(3). While a node has
+ * parked queries, it learns of each confirmed write without delay. Answer every parked query
+ * eventually, because the daemon closes a session that has more than 65536 of them.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
+
+/**
+ * @brief Name the query that the application is running.
+ *
+ * An application with the flag `ASSENT_TRACK_QUERIES` calls this function before it runs a query,
+ * and again with 0 afterwards. If the application crashes, only the named query is suspected of
+ * being the cause, and its other queries are sent to another node. The call needs no system call.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The query has already been answered, or the session has ended.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query);
+
+/**
+ * @brief Check whether the application may answer a linearizable read itself.
+ *
+ * If the handle has the flag `ASSENT_DELEGATE_LEASE` and this node holds the master's read lease,
+ * stores in `*index` the index of the last confirmed write. A read that began before this call is
+ * then linearizable if it sees a state that includes that write. The application reaches the index
+ * without further writes, either through the `confirm` callback or because it is the index of the
+ * state that the application attached with or loaded. Call the function again for each read.
+ *
+ * The function reads shared memory and the clock. It does not contact the daemon, does not wait for
+ * assent_dispatch(), and may be called from any thread.
+ *
+ * Delegation slows down failover. The application can outlive its daemon, so if the master's
+ * assentd crashes, the other nodes wait for up to `lease_ms` (300 ms by default) before they elect
+ * a new master. Without the flag, they elect one immediately. A planned handover is not delayed.
+ *
+ * There is no lease if `lease_ms` is 0 in assent.conf(5), or while the application's store is
+ * being replaced.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_TRY_AGAIN The application does not hold the lease. Use assent_read() instead.
+ * @retval CS_ERR_INVALID_PARAM `index` is NULL.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index);
+
+/* ---- Mastership and leases ---- */
+
+/**
+ * @brief Prefer this node as the master.
+ *
+ * Sets the application's preference for its own node to be the group's master. The default `weight`
+ * of 0 means no preference. The weight applies while the handle is attached, and the library sends
+ * it again each time it attaches.
+ *
+ * The master transfers mastership to a node with a higher weight if that node is connected to a
+ * majority, is up to date, and has a disk that is neither full nor slow. The effect of
+ * `assentctl master move` is therefore temporary if the target has a lower weight. However, a new
+ * master keeps its role for at least three seconds before such a transfer. In an election, the
+ * conditions above take precedence over the weight, and the weight takes precedence over the
+ * `priority` setting in assent.conf(5).
+ *
+ * If the link between two nodes fails and both can reach the arbiters, the node with the lower
+ * weight delays contacting them by an additional half of `master_timeout_ms`. The preferred node
+ * therefore remains master. If the preferred node has failed, the election is delayed by the same
+ * amount.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
+
+/**
+ * @brief Read the clock against which the application's leases should expire.
+ *
+ * Stores in `*time_us` the number of microseconds for which the group could accept writes while
+ * this handle was attached. The clock stops within about a second if the group loses its master or
+ * its majority, if the disk reserve is exhausted, or if this host or its daemon stops. Leases that
+ * expire by this clock therefore survive an outage in which their holders cannot renew them.
+ *
+ * The clock never runs faster than `CLOCK_MONOTONIC_RAW`. Readings from different handles are not
+ * comparable, so do not store them in the replicated state. Record the reading when you apply a
+ * renewal, and let the master end an expired lease with a write.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `time_us` is NULL.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us);
+
+/* ---- Faults and reports ---- */
+
+/** The counters of one kind of request, since the application started. */
+typedef struct {
+    /** At most 64 bytes. */
+    const char* name;
+    uint64_t calls;
+    /** The number of those calls that have failed. */
+    uint64_t errors;
+    /** The total duration of the calls. */
+    uint64_t duration_us;
+} assent_method_counters_t;
+
+/** The kinds of faults of an application. The numbers are part of the wire format. */
+typedef enum {
+    /** The switch to a newer version was aborted, and the previous version continues. */
+    ASSENT_FAULT_SWITCH_FAILED = 1,
+    /** The command of a timer has failed. */
+    ASSENT_FAULT_TIMER_FAILED = 2,
+    /** The handler of a join or a departure has failed. */
+    ASSENT_FAULT_HANDLER_FAILED = 3,
+    /** A command has returned different results on different nodes. */
+    ASSENT_FAULT_RESULTS_DIFFER = 4,
+    /** The state contains a value of a wrong type, or cannot be saved. */
+    ASSENT_FAULT_STATE_INVALID = 5,
+    /** The application has called assent_state_discard(), and waits for a snapshot. */
+    ASSENT_FAULT_STATE_DISCARDED = 6
+} assent_fault_kind_t;
+
+/** A fault that the application has survived, and that `assentctl check` reports. */
+typedef struct {
+    assent_fault_kind_t kind;
+    /** A human-readable description of at most 1024 bytes. */
+    const char* message;
+    /** The index of the last occurrence, or 0 if that is unknown. */
+    uint64_t index;
+    /** The number of occurrences. */
+    uint64_t count;
+} assent_fault_t;
+
+/** The information that an application adds to the status of its node. */
+typedef struct {
+    /** Must be sizeof(assent_report_t). */
+    uint32_t size;
+    /** The version whose behaviour is in effect, or 0 if the application has no versions. */
+    uint32_t active_version;
+    /** 1 if an operator has held back the switch to a newer version. */
+    uint32_t is_upgrade_held;
+    /** The version to which the group is switching, or 0. */
+    uint32_t pending_version;
+    /** The daemon uses at most the first 256. */
+    const assent_method_counters_t* methods;
+    size_t method_count;
+    /** The daemon uses at most the first 32. */
+    const assent_fault_t* faults;
+    size_t fault_count;
+} assent_report_t;
+
+/**
+ * @brief Publish the application's counters.
+ *
+ * The daemon adds the report to its status, from which assent-exporter(8) derives metrics. It keeps
+ * the report until the next one or the end of the session. About one call per second is enough.
+ *
+ * @retval CS_OK Success, even if the application is not attached and the report was dropped.
+ * @retval CS_ERR_INVALID_PARAM `report` or one of its names is NULL, or `size` is wrong.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* report);
+
+/**
+ * @brief Name the part of a confirmed write that the application is about to apply.
+ *
+ * If the application crashes or hangs in its `confirm` callback, `assentctl status` names the
+ * write. If every replica fails at that write, you can run `assentctl repair skip`, and all
+ * applications then receive `cancel` for the write instead. That needs no code in the application.
+ *
+ * Call this function if one write contains several independent commands, so that the operator can
+ * skip only the command that fails. Number the steps of the write at `index` from 1, in the same
+ * way on all nodes, and omit those that the entry lists in `skipped_steps`. `name` describes the
+ * step in the status. It may be NULL, and is truncated to 116 bytes.
+ *
+ * During a step that can take longer than the master timeout, repeat the call with a new `name`,
+ * such as the number of processed items. The application then does not count as hung.
+ *
+ * The step lasts until the next call, until assent_applied() reports the write, or until the
+ * `confirm` callback returns. Call the function on the thread that calls assent_dispatch(). It
+ * makes no system call.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `index` or `step` is 0.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_step_begin(assent_handle_t handle, uint64_t index, uint32_t step,
+                             const char* name);
+
+/**
+ * @brief Give up the application's state, and request a snapshot.
+ *
+ * Call this function if the confirmed write at `index` has left the state unusable on this node
+ * alone. The library attaches again, and the daemon then sends neither writes nor queries until the
+ * application has loaded the state of another node. Do not make the unusable state durable: a
+ * process that later attaches with an applied index below `index` receives the writes again.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `index` is 0 or has not been delivered.
+ * @retval CS_ERR_NOT_SUPPORTED The application does not support snapshots.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_state_discard(assent_handle_t handle, uint64_t index);
+
+/**
+ * @brief Find out whether an older state may be sent as a snapshot.
+ *
+ * Another node receives the writes that follow a snapshot, whereas a backup does not. If the
+ * application cannot save its current state, it may therefore send its durable state to a node.
+ * `snapshot` is the token from the `snapshot_save` callback.
+ *
+ * @retval CS_OK The snapshot is for another node.
+ * @retval CS_ERR_NOT_EXIST The snapshot must be current, or is no longer needed.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_snapshot_may_lag(assent_handle_t handle, uint64_t snapshot);
+
+#ifdef __GNUC__
+#pragma GCC visibility pop
+#endif
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
