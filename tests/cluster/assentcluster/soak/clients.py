@@ -63,7 +63,7 @@ class KvClient:
         # This is a KvQuery with a get, which followers answer from their own stores.
         query = bytes([10, len(key) + 2, 10, len(key)]) + key.encode()
         reply = self._run(self._client.read(query))
-        if not reply.ok and reply.code != 105:
+        if not reply.ok and reply.exit_code != 105:
             raise OSError(reply.reason)
         return decode(reply.data)
 
