@@ -228,8 +228,13 @@ bool InSyncTracker::is_caught_up(const Voter& voter) const {
         accepted < outcomes_.confirm_index())
         return false;
     // The voter must also have accepted every inherited entry that an earlier master may have
-    // confirmed.
-    const Index first_unaccepted = next(accepted);
+    // confirmed. A cancelled write is exempt even if that master has decided it, because its CANCEL
+    // cannot take effect again until this master has a set.
+    Index first_unaccepted = next(accepted);
+    while (first_unaccepted < epoch_entry &&
+           (log_.entry(first_unaccepted)->kind == EntryKind::cancel ||
+            outcomes_.find_cancel(first_unaccepted)))
+        first_unaccepted = next(first_unaccepted);
     return first_unaccepted >= epoch_entry || canceller_.is_provably_unconfirmed(first_unaccepted);
 }
 
