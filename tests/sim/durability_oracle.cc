@@ -94,7 +94,7 @@ void DurabilityOracle::on_start(Node& node) {
     host.started_us = node.clock().raw_us;
     host.heard_us.clear();
     host.reporters.clear();
-    host.ballot_at_start = node.view().state.ballot;
+    host.last_unchecked_epoch = node.view().state.ballot;
     host.evidence.clear();
 }
 
@@ -134,8 +134,8 @@ void DurabilityOracle::check_vote_after_rollback(Node& node, const OutgoingMessa
     const auto* vote = std::get_if<Vote>(&out.message);
     if (!vote || !vote->granted || !vote->rolled_back || vote->last != node.replica().last())
         return;
-    // A node may repeat a vote that its previous process has cast.
-    if (vote->epoch <= hosts_[node.id()].ballot_at_start) return;
+    // A node may repeat a vote that it has already cast.
+    if (vote->epoch <= hosts_[node.id()].last_unchecked_epoch) return;
     for (const Voter& voter : node.replica().config().voters) {
         if (voter.node == node.id() || hosts_[node.id()].reporters.contains(voter.node)) continue;
         return world_.fail_divergence(
@@ -145,6 +145,8 @@ void DurabilityOracle::check_vote_after_rollback(Node& node, const OutgoingMessa
 }
 
 void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
+    if (unit.state && unit.state->voted_for && !unit.state->rolled_back)
+        hosts_[node.id()].last_unchecked_epoch = unit.state->ballot;
     const Replica& replica = node.replica();
     for (const EntryPtr& entry : unit.append) {
         const std::optional<Position> previous = replica.position_at(prior(entry->index));

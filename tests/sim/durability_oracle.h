@@ -101,7 +101,8 @@ class DurabilityOracle {
         bool is_voter = false;
         // The nodes from which the current process has received a STATUS.
         std::set<NodeId> reporters;
-        Epoch ballot_at_start;
+        // The last epoch in which the node can have voted before it knew of a rollback.
+        Epoch last_unchecked_epoch;
         // The node's clock at its start, and at the last STATUS of each peer that mentioned it.
         int64_t started_us = 0;
         std::map<NodeId, int64_t> heard_us;
