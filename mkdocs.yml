@@ -46,6 +46,7 @@ nav:
       - how-to/use-the-store.md
       - how-to/install.md
       - how-to/runbook.md
+      - how-to/upgrade-from-0.10.md
       - how-to/pcs.md
       - how-to/patroni.md
       - how-to/postgresql-pacemaker.md
