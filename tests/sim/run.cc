@@ -514,6 +514,16 @@ class Run {
                std::ranges::any_of(world_.all_nodes(), has_copy);
     }
 
+    // The offline nodes were chosen for the newest voters and arbiters. Returns whether all other
+    // nodes were rolled back to a configuration that needs one of them.
+    bool reverted_config_needs_offline_node() {
+        const auto on = [this](const Voter& v) { return is_online(v.node); };
+        return std::ranges::all_of(online_, [&](NodeId n) {
+            return world_.node(n).is_running() && world_.rollbacks().was_ever_rolled_back(n) &&
+                   !can_reach_quorum(world_.node(n).replica().config(), on);
+        });
+    }
+
     // Returns whether the voters have lost entries that a non-voter still has. The group must then
     // wait, and ask for a forced recovery on that node.
     bool is_newest_copy_on_non_voter() {
@@ -664,6 +674,8 @@ class Run {
         if (voter_change_needs_offline_node())
             return world_.end_inconclusively(
                 "the voters began to change after the others were switched off");
+        if (reverted_config_needs_offline_node())
+            return world_.end_inconclusively("a rollback has made an offline node indispensable");
         if (new_arbiters_lost())
             return world_.end_inconclusively(
                 "a node and most arbiters were lost while the arbiters were being added");
