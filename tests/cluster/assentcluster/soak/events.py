@@ -1,6 +1,7 @@
 """The events of the soak test. Each starts with a healthy Site, and follows the runbook."""
 
 import re
+import signal
 from contextlib import ExitStack, closing
 
 from ..matrix.disks import APPLICATION_DISK
@@ -85,6 +86,8 @@ def keep_fault(site):
         try:
             site.wait(lambda: checks.find_objections(site, witness), "a report", 20, 1)
         except TimedOut:
+            # A CPG program is no replica, so the reports do not cover a paused one.
+            faults.signal_processes([node.units["cpg"] for node in site.nodes], signal.SIGCONT)
             checks.check_survival(site, witness, victim)
 
 
