@@ -9,7 +9,7 @@ from .faults import switch_off
 from .load import GROUPS
 
 # This is less than startup_wait_ms, so that a cluster that has to sit out that wait fails.
-FAILOVER_LIMIT_S = 25
+FAILOVER_LIMIT_S = 20
 # The growth that is tolerated, because caches, write buffers and files fill and drain in cycles.
 TOLERANCES = {"MiB of memory": 48, "descriptors": 24, "MiB on disk": 64}
 
@@ -60,6 +60,11 @@ def check_survival(site, witness, victim):
     site.counts["verified reports of redundancy"] += 1
     survivors = site.list_others(victim)
     with switch_off(victim):
+        # assent fails over before corosync does, and must also survive the change of the ring.
+        site.wait(
+            lambda: len(site.read_status(survivors[0])["view"]["members"]) <= len(survivors),
+            f"corosync to lose {victim}",
+        )
         site.load.wait_progress(
             survivors, FAILOVER_LIMIT_S, f"the promised survival of {survivors}"
         )

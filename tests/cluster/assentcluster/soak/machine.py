@@ -46,9 +46,13 @@ class Registers:
         return (overwritten_values if BUG == "stale-read" else self.values).get(key, "")
 
 
+def is_armed():
+    """Returns whether the test has set up the cluster and has taken its first measurement."""
+    return os.path.exists("/run/armed")
+
+
 def leak_resources():
-    """The file `leak` appears after the test has taken its first measurement."""
-    if not os.path.exists("/run/leak") or len(leaked_objects) == 100:
+    if not is_armed() or len(leaked_objects) == 100:
         return
     if BUG == "memory-leak":
         leaked_objects.append(b"x" * (1 << 20))
@@ -64,7 +68,7 @@ def hang_after_loss_of_node():
     while True:
         output = subprocess.run(["assentctl", "-o", "json", "status"], capture_output=True).stdout
         members = len(json.loads(output).get("view", {}).get("members", []))
-        if 0 < members < most_members:
+        if is_armed() and 0 < members < most_members:
             os.kill(os.getpid(), signal.SIGSTOP)
         most_members = max(most_members, members)
         time.sleep(0.2)

@@ -124,8 +124,8 @@ class Soak:
 
         if self.planted_bug == "two-holders":
             site.start_thread(break_locks)
-        for node in site.nodes if self.planted_bug.endswith("leak") else ():
-            node.path("/run/leak").touch()
+        for node in site.nodes:
+            node.path("/run/armed").touch()
 
 
 def check_all_commands_ran(site):
