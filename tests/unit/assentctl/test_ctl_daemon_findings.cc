@@ -86,6 +86,7 @@ TEST(Findings, NamesTheAbsentApplicationThatCostsTheRedundancy) {
     TestFacts observed = healthy_cluster();
     observed.status.tolerated_failures = 0;
     observed.status.critical_nodes = {1, 3};
+    for (status::Member& voter : observed.status.voters) voter.health = status::Health::healthy;
     observed.status.voters[1].health = status::Health::absent;
     ASSERT_EQ(finding_ids(observed), Ids{"no-fault-tolerance"});
     EXPECT_TRUE(find_problems(observed)[0].remedy.starts_with("for node 2, start the application"));
