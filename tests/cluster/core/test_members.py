@@ -41,7 +41,7 @@ def list_members(host):
 def test_both_libraries_have_the_same_ordering_properties(library):
     with subscriber_cluster() as cluster, Members(library) as members:
         cluster.start()
-        first, second, third = members.start_joined(cluster, timeout_ms=2000)
+        first, second, third = members.start_joined(cluster)
         first.send_line("send old")
         third.wait_message("old")
 

@@ -348,10 +348,8 @@ def check_idle_group_does_not_write(service):
     service.call(master, "schedule", "near", 100)
     before = master.indexes()["last"]
     service.wait_line(master, "timer near")
-    last = master.indexes()["last"]
-    assert last <= before + 1
-    # Only the hashes of the last results may still be pending or due.
-    hold_for(1.5 * MEMBER_TIMEOUT_S, lambda: master.indexes()["last"] <= last + 2)
+    # Besides the timer, two hashes of the last results may be written, also before the timer.
+    hold_for(1.5 * MEMBER_TIMEOUT_S, lambda: master.indexes()["last"] <= before + 3)
     assert [line for line in service.read_equal() if line.startswith("timer")] == ["timer near"]
 
 
