@@ -55,7 +55,6 @@ class Episode:
         build=None,
         kinds=None,
         keep=False,
-        print_line=print,
         arbiters=False,
         replication=None,
     ):
@@ -66,7 +65,6 @@ class Episode:
         self.replication = replication or os.environ.get("ASSENT_REPLICATION")
         self.build = build
         self.keep = keep
-        self.print_line = print_line
         self.faults = {}
         self.directory = None
         # Unexpected exits and stuck rings of corosync are counted but do not fail the episode,
@@ -79,7 +77,7 @@ class Episode:
         line = f"{time.strftime('%H:%M:%S')} {time.monotonic() - self._began:7.2f} {text}"
         self._trace.write(line + "\n")
         self._trace.flush()
-        self.print_line(line)
+        print(line)
 
     def run(self):
         """Runs the episode and returns its statistics.
@@ -103,9 +101,7 @@ class Episode:
             except BaseException as error:
                 cluster.keep_directory = True
                 self.log(f"FAILED: {type(error).__name__}: {error}")
-                self.print_line(
-                    f"the files are in {cluster.directory}; to reproduce: {self.command()}"
-                )
+                print(f"the files are in {cluster.directory}; to reproduce: {self.command()}")
                 raise
 
     def command(self):

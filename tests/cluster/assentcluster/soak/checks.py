@@ -8,7 +8,7 @@ import re
 from .faults import switch_off
 from .load import GROUPS
 
-# This is less than startup_wait_ms, so that a cluster that has to sit out that wait fails.
+# This is less than startup_wait_ms, so that the check fails if the cluster needs that wait.
 FAILOVER_LIMIT_S = 20
 # The growth that is tolerated, because caches, write buffers and files fill and drain in cycles.
 TOLERANCES = {"MiB of memory": 48, "descriptors": 24, "MiB on disk": 64}
