@@ -229,6 +229,8 @@ struct Callbacks {
     std::function<void(const assent_entry_t&, const assent_membership_t&)> members;
     // Receives the events of the membership that join() starts.
     std::function<void(const assent_member_event_t&)> member_event;
+    // Asks whether snapshot_load would succeed. Respond with snapshot_loaded().
+    std::function<void(uint64_t snapshot, int fd, uint64_t length)> snapshot_test;
 };
 
 // A client, a member or an application of one group. A method that takes a `Done` callback returns
@@ -556,7 +558,14 @@ class Handle {
         model.withdraw = nullptr, model.query = nullptr, model.role = nullptr,
         model.attached = nullptr, model.digest = nullptr, model.checkpoint_requested = nullptr;
         model.snapshot_save = nullptr, model.snapshot_load = nullptr, model.promised = nullptr;
-        model.validity = nullptr, model.members = nullptr;
+        model.validity = nullptr, model.members = nullptr, model.snapshot_test = nullptr;
+        if (c.snapshot_test)
+            model.snapshot_test = [](assent_handle_t handle, uint64_t snapshot, int fd,
+                                     uint64_t length, void* context) {
+                run_callback(handle, shared_state(context), [&] {
+                    shared_state(context)->callbacks.snapshot_test(snapshot, fd, length);
+                });
+            };
         if (c.members)
             model.members = [](assent_handle_t handle, const assent_entry_t* entry,
                                const assent_membership_t* membership, void* context) {

@@ -131,12 +131,15 @@ def test_overloaded_group_refuses_work_and_keeps_its_master(method):
         await asyncio.gather(*(call_until_overloaded(api, host, deadline) for host in hosts * 30))
 
     with start_tenants(release="Loaded") as tenants:
+        # An application that starts late is unavailable while it loads a snapshot.
+        startup_lines = {host.node: len(host.daemon.log_tail(0)) for host in tenants.cluster}
         asyncio.run(overload(tenants.api, list(tenants.cluster)))
         assert min(outcomes["overloaded"], outcomes["ok"]) >= 60, outcomes
         assert tenants.open_client(1).call("total") <= outcomes["ok"] + outcomes["unknown"]
         # A busy machine can cause an election for another reason.
         for host in tenants.cluster:
-            assert "application is not responding" not in "".join(host.daemon.log_tail(0))
+            log = "".join(host.daemon.log_tail(0)[startup_lines[host.node] :])
+            assert "application is not responding" not in log
 
 
 @pytest.mark.time_limit(180)

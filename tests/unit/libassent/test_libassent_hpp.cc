@@ -26,6 +26,11 @@ struct InCpp {
         callbacks.query = [this](uint64_t query, std::string_view data) {
             handle->answer(query, data);
         };
+        callbacks.snapshot_save = [](auto...) { ADD_FAILURE() << "unexpected save"; };
+        callbacks.snapshot_load = [](auto...) { ADD_FAILURE() << "unexpected load"; };
+        callbacks.snapshot_test = [this](uint64_t snapshot, int, uint64_t length) {
+            handle->snapshot_loaded(snapshot, length < 8 ? "too short" : nullptr);
+        };
         handle.emplace(std::move(callbacks), options);
         handle->attach(0, {});
     }
@@ -63,6 +68,21 @@ TEST(LibassentHpp, CallbackExceptionFinalizesHandleAndIsRethrown) {
         EXPECT_THROW(handle.applied(2, 2), LibraryError);
         handle.finalize();
     }
+}
+
+TEST(LibassentHpp, ApplicationTestsSnapshotBeforeRestore) {
+    ScriptedDaemon daemon;
+    daemon.start();
+    InCpp app(daemon.path());
+    Peer peer = daemon.application(app.handle->get());
+    peer.attached(pb::DONE);
+    peer.send_application([](auto& message) {
+        message.mutable_snapshot_load()->set_id(1);
+        message.mutable_snapshot_load()->set_window_bytes(1024);
+        message.mutable_snapshot_load()->set_is_trial(true);
+    });
+    peer.send_application([](auto& message) { message.mutable_snapshot_end()->set_id(1); });
+    EXPECT_EQ(peer.receive_application(app.handle->get()).snapshot_loaded().reason(), "too short");
 }
 
 TEST(LibassentHpp, HandlesAreMoved) {

@@ -868,7 +868,7 @@ class TestClient(Caller[_S]):
             self._cluster._step(self.id, self._node, event=Event.CLIENT_JOINED)
 
     def close(self) -> None:
-        """Closes the client, and reports its departure if it has joined, as a crash would."""
+        """Closes the client, and reports its departure if it has joined."""
         was_member, self._is_member, self._is_closed = self._is_member, False, True
         if was_member:
             self._cluster._step(self.id, self._node, event=Event.CLIENT_LEFT)
