@@ -29,21 +29,9 @@ DamagedLedger::DamagedLedger(ledger::Env& env, std::string dir, Index applied)
     gap_.emplace(dir_, ledger::replay(dir_, open_segments(env_, dir_, state_,
                                                           ledger::Env::Access::read)));
     views_ = gap_->prefix().views;
-    if (state_.state.rolled_back && !damage().empty()) add_unlisted_segments();
     survey();
     // Records after the end of an undamaged ledger remain from an incomplete write.
     if (damage().empty()) last_ = gap_->prefix().outline.last;
-}
-
-// An interrupted cut has removed these segments from the state files, but they may contain the only
-// compaction point.
-void DamagedLedger::add_unlisted_segments() {
-    const auto names = env_.list(dir_);
-    require(names);
-    for (auto number = uint32_t(state_.last_segment + 1);
-         std::ranges::count(*names, ledger::segment_name(number)); ++number)
-        views_[number] =
-            make_view(open_segment(env_, dir_, number, state_, ledger::Env::Access::read));
 }
 
 // Reads every intact record, skipping the damaged ranges.
@@ -194,9 +182,14 @@ void DamagedLedger::cut(ledger::StateFile& state_file, bool is_covered) {
                                          encode_state(state_)));
     require(ledger::replace_file_durably(env_, aside + "/why",
                                          damage() + ". These segments were cut off the ledger.\n"));
-    state.last_segment = shortened.number;
     require(state_file.save(state));
     replace_segment(shortened);
+    // Until now, the later segments may have held the only compaction point, and the only evidence
+    // of the damage.
+    if (std::exchange(state.last_segment, shortened.number) != shortened.number) {
+        ++state.sequence;
+        require(state_file.save(state));
+    }
     for (auto it = views_.upper_bound(shortened.number); it != views_.end(); ++it)
         require(env_.rename(it->second.path, aside_path(it->first)));
     require(env_.sync_dir(aside));

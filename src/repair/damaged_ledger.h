@@ -38,7 +38,6 @@ class DamagedLedger {
     Outcome repair(std::span<const Response> responses);
 
   private:
-    void add_unlisted_segments();
     void survey();
     void note_record(const ledger::Segment& view, const ledger::ParsedRecord& record);
     bool is_covered_by(const Response& response) const;
