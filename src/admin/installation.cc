@@ -1,7 +1,9 @@
 #include "admin/installation.h"
 
 #include <fmt/ranges.h>
+#include <sys/stat.h>
 
+#include <cstring>
 #include <filesystem>
 
 #include "admin/inspection.h"
@@ -16,6 +18,7 @@ namespace {
 
 constexpr Seconds kSystemctlTimeout(180);
 constexpr char kBackupTimer[] = "assent-backup.timer";
+constexpr char kDataDirectory[] = "/var/lib/assent";
 
 void run_systemctl(std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), "systemctl");
@@ -36,22 +39,74 @@ void set_phase(pb::AgentState::Phase phase) {
     update_agent_state([phase](pb::AgentState& state) { state.set_phase(phase); });
 }
 
-std::vector<std::string> list_local_data() {
+// Returns the entries of a directory that have not been set aside, or none if it is missing.
+std::vector<std::string> list_current_paths(const std::string& directory) {
     std::vector<std::string> paths;
     std::error_code error;
-    for (std::filesystem::directory_iterator entry("/var/lib/assent", error), end;
-         !error && entry != end; entry.increment(error)) {
+    for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
+         entry.increment(error)) {
         const std::string name = entry->path().filename();
         if (name != "lost+found" && name.find(kReplacedSuffix) == std::string::npos)
             paths.push_back(entry->path());
     }
     if (error && error != std::errc::no_such_file_or_directory)
-        fail("cannot read /var/lib/assent: " + error.message());
-    const std::string etcd_data =
-        settings::Values(read_assent_conf(kAssentConfPath)).text("assent-etcd.directory");
-    if (std::filesystem::exists(etcd_data, error)) paths.push_back(etcd_data);
+        fail(fmt::format("cannot read {}: {}", directory, error.message()));
     std::ranges::sort(paths);
     return paths;
+}
+
+// Returns the path without a trailing slash.
+std::string find_etcd_directory() {
+    const std::filesystem::path path =
+        settings::Values(read_assent_conf(kAssentConfPath)).text("assent-etcd.directory");
+    return (path / "").parent_path();
+}
+
+// Subdirectories are not part of the database.
+std::vector<std::string> list_database_files(const std::string& directory) {
+    std::vector<std::string> paths = list_current_paths(directory);
+    std::erase_if(paths, [](const std::string& path) { return bool(open_directory(path)); });
+    return paths;
+}
+
+std::vector<std::string> list_local_data() {
+    std::vector<std::string> paths = list_current_paths(kDataDirectory);
+    if (const std::string etcd = find_etcd_directory(); !list_database_files(etcd).empty())
+        paths.push_back(etcd);
+    return paths;
+}
+
+// Moves the files of assent-etcd to a subdirectory. Their directory stays, because it may be a
+// mount point, and because assent-etcd may lack the permission to create it again.
+void set_database_aside(const std::string& directory) {
+    // The name is fixed, so that a repeated command keeps all files together.
+    constexpr char kTargetName[] = "database";
+    const std::string target = directory + "/" + kTargetName;
+    const std::vector<std::string> files = list_database_files(directory);
+    if (files.empty() && ::access(target.c_str(), F_OK) != 0) return;
+    // Symbolic links are not followed, because assent-etcd could use them to move root's files.
+    if (std::error_code ignored; std::filesystem::is_symlink(directory, ignored))
+        return set_aside(directory);
+    const auto require = [&target](bool has_succeeded) {
+        if (!has_succeeded)
+            fail(fmt::format("cannot move the database to {}: {}", target, std::strerror(errno)));
+    };
+    constexpr int kFlags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+    const Fd from(::open(directory.c_str(), kFlags));
+    require(from && (::mkdirat(from.get(), kTargetName, 0700) == 0 || errno == EEXIST));
+    const Fd to(::openat(from.get(), kTargetName, kFlags));
+    require(bool(to));
+    for (const std::string& path : files) {
+        const std::string name = std::filesystem::path(path).filename();
+        require(::renameat(from.get(), name.c_str(), to.get(), name.c_str()) == 0);
+    }
+    require(::fsync(to.get()) == 0);
+    set_aside(target);
+}
+
+void set_local_data_aside() {
+    set_database_aside(find_etcd_directory());
+    for (const std::string& path : list_current_paths(kDataDirectory)) set_aside(path);
 }
 
 // Replaces another node's address in each item by this host's address on the same link.
@@ -167,6 +222,13 @@ Fd lock_installation(const Session& session) {
 }
 
 void check_installation(const Installation& installation) {
+    for (const HostFile& file : installation.files) {
+        const std::filesystem::path path = file.path;
+        if (!path.is_absolute() || path.lexically_normal().string() != file.path ||
+            file.path.find('\0') != std::string::npos || file.path.starts_with(kAgentDirectory))
+            fail(fmt::format("the cluster's file \"{}\" has an invalid path", file.path),
+                 ExitCode::bad_data);
+    }
     std::vector<std::pair<std::string, std::string>> packages{{"corosync", "corosync"},
                                                               {"assent-agent", "assent"}};
     if (uses_etcd(installation.settings)) packages.emplace_back("assent-etcd", "assent-etcd");
@@ -176,11 +238,6 @@ void check_installation(const Installation& installation) {
                              text.error()));
     }
     for (const HostFile& file : installation.files) {
-        const std::filesystem::path path = file.path;
-        if (!path.is_absolute() || path.lexically_normal().string() != file.path ||
-            file.path.find('\0') != std::string::npos || file.path.starts_with(kAgentDirectory))
-            fail(fmt::format("the cluster's file \"{}\" has an invalid path", file.path),
-                 ExitCode::bad_data);
         if (!uid_of(file.owner) || !gid_of(file.group))
             fail(fmt::format("{} must belong to {}:{}. Create that user and group on this host",
                              file.path, file.owner, file.group));
@@ -217,8 +274,7 @@ void install(const Installation& installation, const std::string& command) {
     if (stops_daemon) stop.emplace_back("assentd");
     if (installation.configures_corosync) stop.emplace_back("corosync");
     run_systemctl(stop);
-    if (installation.starts_empty)
-        for (const std::string& path : list_local_data()) set_aside(path);
+    if (installation.starts_empty) set_local_data_aside();
     // corosync.conf comes last, so that a host that reboots cannot join with incomplete files.
     HostFiles files = installation.files;
     std::stable_partition(files.begin(), files.end(),
@@ -304,8 +360,8 @@ void uninstall() {
     if (is_unit_enabled(kBackupTimer, "timers")) command.emplace_back(kBackupTimer);
     if (owns_corosync) command.emplace_back("corosync");
     run_systemctl(command);
-    std::vector<std::string> paths = list_local_data();
-    paths.emplace_back(kAgentStatePath);
+    set_local_data_aside();
+    std::vector<std::string> paths{kAgentStatePath};
     if (owns_corosync) paths.insert(paths.end(), {kAuthkeyPath, kCorosyncConfPath});
     for (const std::string& path : paths)
         if (::access(path.c_str(), F_OK) == 0) set_aside(path);

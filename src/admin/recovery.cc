@@ -117,16 +117,28 @@ bool plan_group_recovery(const ClusterFacts& cluster,
     return true;
 }
 
+auto count_non_voters(const Section& keys) {
+    return std::ranges::count_if(keys, [](const auto& item) {
+        return item.first.ends_with(".quorum_votes") && item.second == "0";
+    });
+}
+
 // A node whose removal was interrupted has no vote. Its agent must no longer have current settings.
-void return_own_vote(const ClusterFacts& facts) {
-    pb::ClusterSettings document = facts.document;
+// Returns why corosync could not reload its configuration, or an empty string.
+std::string return_own_vote(const ClusterFacts& facts) {
     const std::string conf = read_conf_text(kCorosyncConfPath);
-    if (!settings::cancel_removals(document) || !is_owned_by_assent(conf)) return;
-    const std::string next = apply_intents(conf, document, facts.node);
-    if (next == conf) return;
-    rewrite_file(kCorosyncConfPath, next);
-    if (const auto output = run_program({"corosync-cfgtool", "-R"}, Seconds(5)); !output)
-        fail(output.error());
+    if (!is_owned_by_assent(conf)) return "";
+    // An earlier attempt may have changed the settings and the file without a successful reload.
+    const auto loaded_non_voters = count_non_voters(
+        query_corosync_until(deadline_after(Seconds(5))).value_or(CorosyncInfo()).keys);
+    pb::ClusterSettings document = facts.document;
+    if (!settings::cancel_removals(document) && !loaded_non_voters) return "";
+    if (const std::string next = apply_intents(conf, document, facts.node); next != conf)
+        rewrite_file(kCorosyncConfPath, next);
+    else if (loaded_non_voters <= count_non_voters(parse_corosync_conf(conf)))
+        return "";
+    const auto output = run_program({"corosync-cfgtool", "-R"}, Seconds(5));
+    return output ? "" : output.error();
 }
 
 void lower_corosync_quorum(const Session& session) {
@@ -255,7 +267,8 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
                 call_node(session, facts.cluster, step.node, step.group, request);
             // A reload of corosync interrupts its quorum briefly.
             if (reply.cause() == ASSENT_CAUSE_FIX_NODELIST) {
-                return_own_vote(facts.cluster);
+                if (std::string error = return_own_vote(facts.cluster); !error.empty())
+                    return error;
                 lower_corosync_quorum(session);
                 return reply.reason();
             }

@@ -1,6 +1,7 @@
 #include "admin/restore.h"
 
 #include <fmt/ranges.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include <condition_variable>
@@ -42,19 +43,31 @@ bool lacks_arbiters(const status::Status& status) {
     return !status.arbiters.empty() && 2 * size_t(reachable) <= status.arbiters.size();
 }
 
-// Returns the files in which the restores of the last day have saved the data that they replaced.
-std::set<std::string> list_recent_copies(const std::string& directory) {
+// Returns the files of the last day whose names start with `prefix`.
+std::set<std::string> list_recent_copies(const std::string& directory, const std::string& prefix) {
     namespace fs = std::filesystem;
     const auto oldest = fs::file_time_type::clock::now() - std::chrono::days(1);
     std::set<std::string> paths;
     std::error_code error, ignored_error;
     for (fs::directory_iterator entry(directory, error), end; !error && entry != end;
          entry.increment(error)) {
-        if (entry->path().filename().string().starts_with("replaced-") &&
+        if (entry->path().filename().string().starts_with(prefix) &&
             entry->last_write_time(ignored_error) > oldest)
             paths.insert(entry->path());
     }
     return paths;
+}
+
+// Returns the newest copy that a recent import of `group` on this host has saved, or an empty path.
+std::string find_imported_copy(const std::string& directory, const std::string& group) {
+    utsname system{};
+    ::uname(&system);
+    const std::set<std::string> paths = list_recent_copies(directory, "imported-");
+    const auto newest = std::find_if(paths.rbegin(), paths.rend(), [&](const std::string& path) {
+        const Archive archive = open_archive(path);
+        return archive.manifest.host == system.nodename && archive.groups.contains(group);
+    });
+    return newest == paths.rend() ? "" : *newest;
 }
 
 bool can_create_files_in(std::filesystem::path directory) {
@@ -112,7 +125,8 @@ RestoreResult Restore::run() {
         result_.plan.steps.at(1) = "Check that the saved data is still current.";
     }
     if (!approve_plan(result_.plan, options_.consent)) return result_;
-    const std::set<std::string> earlier_copies = list_recent_copies(options_.directory);
+    const std::set<std::string> earlier_copies =
+        list_recent_copies(options_.directory, "replaced-");
     auto step = result_.plan.steps.begin();
     {
         begin_step(*step++);
@@ -387,12 +401,15 @@ RestoreResult restore_backup(const Session& session, const Archive& archive,
 RestoreResult import_group(const Session& session, const RestoreOptions& options) {
     TransferDeadline time_limit{session.deadline(), session.has_timeout};
     RestoreResult result;
-    result.plan = plan_import(require_group_status(session, session.group, time_limit.end),
-                              options.directory);
+    const status::Status status = require_group_status(session, session.group, time_limit.end);
+    std::string path =
+        is_restore_interrupted(status) ? find_imported_copy(options.directory, session.group) : "";
+    result.plan = plan_import(status, options.directory, path);
     if (!approve_plan(result.plan, options.consent)) return result;
     begin_step(result.plan.steps.front());
-    const std::string path =
-        save_backup(session, {options.directory}, {session.group}, "imported", time_limit).path;
+    if (path.empty())
+        path =
+            save_backup(session, {options.directory}, {session.group}, "imported", time_limit).path;
     result = Restore(session, open_archive(path), options, Restore::Purpose::import).run();
     if (result.groups.at(session.group).code() == pb::DONE)
         result.summary = fmt::format("imported: group {} has the data of this node. {} is a copy\n",

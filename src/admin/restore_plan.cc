@@ -182,7 +182,8 @@ Plan plan_restore(const RestoreFacts& facts) {
     return plan;
 }
 
-Plan plan_import(const status::Status& status, const std::string& directory) {
+Plan plan_import(const status::Status& status, const std::string& directory,
+                 const std::string& copy) {
     Plan plan;
     if (is_built_in(status.application.kind)) {
         plan.refuse(checks::kOtherApplication,
@@ -191,13 +192,25 @@ Plan plan_import(const status::Status& status, const std::string& directory) {
                status.application.state == status::Health::failed) {
         plan.refuse(checks::kNoData, "the application on this node cannot provide its data: " +
                                          status.application.reason);
+    } else if (!copy.empty()) {
+        plan.consequences.push_back(fmt::format("The interrupted import continues from {}.", copy));
+    } else if (is_restore_interrupted(status)) {
+        plan.refuse(checks::kNoData,
+                    "an import or a restore of the group is unfinished. Repeat that command on its "
+                    "node, or pass its file to 'assentctl restore'");
+    } else if (!status.application.awaits_import && status.ancestor && status.application.applied) {
+        plan.refuse(checks::kAlreadyImported,
+                    "the application on this node already has the group's data from an earlier "
+                    "import, restore or recovery. If you have repeated an interrupted import, "
+                    "nothing is left to do");
     } else if (!status.application.awaits_import) {
         plan.refuse(
             checks::kNoData,
             "the application on this node reports no existing data, so the import would "
             "erase the data of the other nodes. Run the command on a node that has the data");
     }
-    plan.steps = {fmt::format("Save this node's data in {}.", directory),
+    plan.steps = {copy.empty() ? fmt::format("Save this node's data in {}.", directory)
+                               : "Read the saved data.",
                   "Start the group from that data, and send it to the other nodes."};
     plan.consequences.emplace_back(
         "This node's data replaces the data of the applications on all other nodes.");

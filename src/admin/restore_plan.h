@@ -20,10 +20,16 @@ inline constexpr Check kAbsentNodes{"absent-nodes"}, kOtherCluster{"other-cluste
 inline constexpr Check kLastingLeases{"lasting-leases"}, kUnknownLeases{"unknown-leases"};
 inline constexpr Check kUnsavedData{"unsaved-data"};
 inline constexpr Check kNoData{"no-data", int(ExitCode::bad_configuration)};
+inline constexpr Check kAlreadyImported{"already-imported", 108};
 }  // namespace restore_check
 
 // The checks that --force can override.
 extern const std::vector<Check> kRestoreChecks;
+
+// Returns whether an earlier restore has quarantined this node's data and has not finished.
+inline bool is_restore_interrupted(const status::Status& status) {
+    return status.is_restoring && !status.can_write;
+}
 
 // The facts about one group of the backup.
 struct RestoreTarget {
@@ -38,8 +44,8 @@ struct RestoreTarget {
     // The names and holders of the claims, by the IDs of their leases.
     std::map<uint64_t, std::pair<std::string, std::string>> claims{};
 
-    // Returns whether an earlier restore has quarantined this node's data and has not finished.
-    bool is_interrupted() const { return status && status->is_restoring && !status->can_write; }
+    // Returns whether the group exists, and an earlier restore of it has not finished.
+    bool is_interrupted() const { return status && is_restore_interrupted(*status); }
     // Returns whether the application on this node has a state that can be saved.
     bool has_state() const;
 };
@@ -56,7 +62,9 @@ struct RestoreFacts {
 
 Plan plan_restore(const RestoreFacts& facts);
 // Returns the plan for an import into the group with this status. A restore performs its last step.
-Plan plan_import(const status::Status& status, const std::string& directory);
+// `copy` is the file that an interrupted import has saved, or empty.
+Plan plan_import(const status::Status& status, const std::string& directory,
+                 const std::string& copy = "");
 // Returns a refusal for each risk in `target.assessment`, except for the bits of `ignored`.
 std::vector<Refusal> list_risks(const RestoreTarget& target, uint32_t ignored);
 // Returns the value for RestoreRequest.accepted_risks.
