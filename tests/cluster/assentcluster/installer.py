@@ -2,8 +2,10 @@
 
 import itertools
 import os
+import pathlib
 import pty
 import select
+import shutil
 import signal
 from contextlib import contextmanager, suppress
 
@@ -43,7 +45,7 @@ class Installer(Operator):
             check()
 
 
-def confirm_after(host, arguments, action):
+def confirm_after(host, arguments, action, answer="yes"):
     """Runs assentctl on a terminal, and calls `action` before it answers the command's question.
 
     Returns the exit code and the output that follows the answer.
@@ -63,7 +65,7 @@ def confirm_after(host, arguments, action):
 
     assert "'yes'" in (question := read_output(b"'yes'")), question
     action()
-    os.write(terminal, b"yes\n")
+    os.write(terminal, f"{answer}\n".encode())
     output = read_output()
     os.close(terminal)
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), output
@@ -78,6 +80,19 @@ def fresh_hosts(count):
             jobs.reinstall_host(operator, host)
         operator.systemctl(arbiters[0], "start", "assent-arbiterd")
         yield operator, arbiters[0], *cluster
+
+
+@contextmanager
+def replace_program(host, name, script):
+    """Makes a program of `host` run a shell script first, which can exit in its place."""
+    path = shutil.which(name, path=host.build.search_path())
+    wrapper = pathlib.Path(host.directory, name)
+    original = shutil.copy(path, f"{wrapper}.original")
+    wrapper.write_text(f'#!/bin/sh\n{script}\nexec {original} "$@"\n', "utf-8")
+    wrapper.chmod(0o755)
+    host.run("mount", "--bind", str(wrapper), path)
+    yield
+    host.run("umount", "--lazy", path)
 
 
 def set_up_pair(operator, arbiter):

@@ -501,8 +501,21 @@ def test_import_gives_all_nodes_the_data_of_one():
             command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
             assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
             assert cluster[3].ctl(*command, "--yes").rc == 78, "node 3 has no data"
+            # This attempt is killed after it has replaced the ledgers, before it loads the data.
+            argv = (cluster[2].build.program("assentctl"), *command, "--yes")
+            killed = cluster[2].run(
+                "env", "ASSENT_STOP_AFTER_STEP=4", *argv, timeout=90, check=False
+            )
+            assert killed.returncode < 0, killed.stderr
+            wait_for(
+                lambda: cluster[2].status()["application"]["state"] != "absent",
+                30,
+                "the application to attach again",
+            )
             imported = cluster[2].ctl(*command, "--yes", timeout=90)
             assert imported.rc == 0 and "warning" not in imported.err, str(imported)
+            repeated = cluster[2].ctl(*command, "--yes")
+            assert repeated.rc == 108 and "already-imported" in repeated.err, str(repeated)
             written = cluster[3].ctl("debug", "write", "--acks", "all", input="bob 3", timeout=20)
             assert written.rc == 0, str(written)
             expected = [["alice", "10"], ["7", "5"], ["bob", "3"]]

@@ -1,5 +1,6 @@
 """Tests `assentctl backup` and `assentctl restore`. The test matrix covers each application."""
 
+import fcntl
 import os
 import pathlib
 import shutil
@@ -14,6 +15,7 @@ from assentcluster import Cluster, jobs, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.process import Process
 from assentcluster.runbook import Operator
+from assentcluster.shim import SYNC_FAILS, Shim
 from assentcluster.writer import Load
 
 pytestmark = pytest.mark.time_limit(180)
@@ -319,6 +321,9 @@ def test_failed_backup_names_the_cause_and_keeps_the_previous_backup():
         host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=1m", "none", "/run/small")
         assert host.ctl("backup", "/run/small", timeout=30).rc == 0
         files = host.run("find", "/run/small").stdout
+        with open(host.namespaces.path("/run/small/.assent-node1.lock"), "wb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            assert "another backup" in fail()
         # The first value leaves no room for the archive, and the second none for the snapshot.
         for key in ("a", "b"):
             assert host.ctl("put", key, "-", input=os.urandom(450_000).hex()).rc == 0
@@ -349,3 +354,49 @@ def test_concurrent_restores_leave_one_cluster():
         assert len(clusters) <= 1
         cluster[1].restore(backup)
         assert cluster[2].get("k") == "saved"
+
+
+def test_node_with_damaged_retirement_record_returns_as_its_message_advises():
+    with Cluster(2) as cluster:
+        host = cluster.start()
+        put(host, "saved")
+        backup = host.back_up()
+        host.restore(backup)
+        voters = cluster.wait_voters()
+        assert host.daemon.stop() == 0
+        record = pathlib.Path(host.state_directory, "kv/retirement")
+        record.write_bytes(record.read_bytes()[:-1])
+        host.daemon.start()
+        assert host.daemon.wait_exit(30) == 1
+        assert "remove the file and restart assentd" in "".join(host.daemon.log_tail(5))
+        record.unlink()
+        host.daemon.start()
+        put(host, "later")
+        wait_for(record.exists, 30, "the other node to send the record")
+        assert cluster.wait_voters() == voters
+        host.restore(backup)
+        assert host.get("k") == "saved"
+
+
+def test_node_without_cluster_is_neither_saved_nor_repaired():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        backup = host.back_up()
+        assert host.daemon.stop() == 0
+        shutil.rmtree(f"{host.state_directory}/kv")
+        host.permit_bootstrap(False)
+        host.daemon.start()
+        wait_for(lambda: host.status()["view"]["members"], 30, "assentd to start")
+        for command in (("backup", "--stale", "/run/backups"), ("repair", "replica", backup)):
+            assert "not part of a cluster" in host.ctl(*command, timeout=20).err
+
+
+def test_backup_that_cannot_be_synced_is_not_kept():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        argv = [host.build.program("assentctl"), "backup", "/run/backups"]
+        command = Process("the backup", host.namespaces, argv, f"{host.directory}/log/backup.log")
+        Shim(host, command, "/run/backups/.assent-node1/backup.tar").sync(SYNC_FAILS)
+        command.start()
+        assert command.wait_exit(60) == 1 and "Input/output" in "".join(command.log_tail(5))
+        assert not host.run("ls", "/run/backups").stdout and not host.status()["last_backup_ms"]

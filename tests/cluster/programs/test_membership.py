@@ -12,9 +12,11 @@ from assentcluster import Load, jobs, wait_for
 from assentcluster.build import PROGRAMS
 from assentcluster.cluster import move_master
 from assentcluster.installer import (
+    KILLED,
     confirm_after,
     fresh_hosts,
     lose_host,
+    replace_program,
     set_up_pair,
     wait_no_findings,
 )
@@ -191,6 +193,11 @@ def test_flipped_bit_in_the_state_of_an_agent_sets_no_data_aside():
         wait_writable(beta)
         for host in (alpha, beta):
             assert not glob.glob(f"{host.state_directory}/*.re*")
+        voters = operator.cluster.wait_voters()
+        assert "Delete it, and run 'assentctl cluster join'" in operator.join(beta, code=78)
+        state.unlink()
+        operator.join(beta)
+        assert operator.cluster.wait_voters() == voters
 
 
 def test_live_member_of_another_cluster_is_refused():
@@ -258,7 +265,14 @@ def test_commands_verify_the_cluster_again_after_the_answer():
             operator.ctl(beta, "group add jobs")
             operator.ctl(beta, "config set groups=kv,jobs,other")
 
+        def remove_other():
+            operator.ctl(beta, "group remove other --yes")
+
+        assert "was not 'yes'" in confirm_after(alpha, "group remove other", lambda: None, "y")[1]
         assert confirm_after(alpha, "group remove other", replace_jobs)[0] != 0
+        assert "has changed while" in confirm_after(alpha, "group remove other", remove_other)[1]
+        _, output = confirm_after(alpha, "cluster rekey", lambda: operator.ctl(beta, "key add web"))
+        assert "the key was not changed, because another command" in output
         code, output = confirm_after(
             alpha, "cluster leave", lambda: operator.ctl(beta, "cluster leave --yes")
         )
@@ -284,7 +298,12 @@ def test_survivor_in_an_unusual_state_recovers(state):
             30,
             "the loss of the quorum",
         )
-        operator.ctl(beta, "-t 30 repair recover --yes")
+        if state == "leaving":
+            kill_command = "! grep -q assentctl /proc/$PPID/comm || kill -9 $PPID; exit 1"
+            with replace_program(beta, "corosync-cfgtool", kill_command):
+                operator.ctl(beta, "-t 30 repair recover --yes", KILLED)
+        with replace_program(beta, "corosync-cfgtool", "mkdir /run/failed-once && exit 1"):
+            operator.ctl(beta, "-t 30 repair recover --yes")
         wait_writable(beta)
         assert list_nodes(beta) == ["node2"]
 
@@ -431,3 +450,36 @@ def test_node_that_misses_a_rekey_follows_when_it_returns():
         wait_no_findings(alpha, beta, gamma)
         assert len(read_authkeys(alpha, beta, gamma)) == 1
         wait_writable(gamma)
+
+
+def test_failing_agent_or_reload_is_named_and_changes_no_key():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        keys = read_authkeys(alpha, beta)
+        with replace_program(alpha, "corosync-cfgtool", "exit 1"):
+            assert "key was not changed" in operator.ctl(alpha, "cluster rekey --yes", 1)
+        closed_port = f"config set arbiters={arbiter.address}:1"
+        assert "on node2, cannot connect" in operator.ctl(alpha, closed_port, 107)
+
+        operator.run(arbiter, "assent-arbiterctl token\n")
+        with replace_program(alpha, "corosync-cfgtool", "exit 0"):
+            with replace_program(beta, "corosync-cfgtool", "exit 0"):
+                output = operator.ctl(alpha, f"-t 8 arbiter add {arbiter.address} TOKEN", 124)
+                assert "has not loaded the new corosync.conf" in output
+        wait_no_findings(alpha, beta)
+
+        second = beta.run(beta.build.program("assent-agent"), check=False)
+        assert second.returncode > 0 and "5406" in second.stderr
+        assert beta.run(beta.build.program("assent-agent"), "-f", check=False).returncode == 64
+        operator.systemctl(beta, "stop", "assent-agent")
+        assert "assent-agent is not running" in operator.ctl(beta, "cluster token", 1)
+        wait_for(
+            lambda: "could not receive the key" in operator.ctl(alpha, "cluster rekey --yes", 69),
+            30,
+            "node 1 to notice the missing agent",
+        )
+        assert read_authkeys(alpha, beta) == keys
+        assert "No group needs a recovery" in operator.ctl(alpha, "repair recover")
+        beta.write_conf(beta.read_conf().replace(beta.address, "192.0.2.1"))
+        assert "none of its nodes" in operator.ctl(beta, "cluster create", 78)
+        assert "not a member" in operator.ctl(beta, "cluster token", 1)

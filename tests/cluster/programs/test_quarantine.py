@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import shutil
 
 import pytest
 
@@ -68,6 +69,18 @@ def test_saves_unflushed_writes_and_leaves_directory_unchanged():
         assert not list(pathlib.Path(host.directory).glob("incomplete*"))
         stale = save(host, "incomplete", "--stale", *options)
         assert stale.rc == 0 and stale.json["stale"] and "may be missing" in stale.err, str(stale)
+
+        assert "cannot create" in save(host, "missing/file", *options).err
+        assert "No such file" in save(host, "unusable", "--dir", "/missing").err
+        (directory / "kv/CURRENT").write_text("?")
+        assert "could not be exported" in save(host, "unusable", "--stale", *options).err
+        (directory / "kv/applied").touch()
+        assert "group of subscribers" in save(host, "unusable", *options).err
+        shutil.rmtree(directory / "kv")
+        assert "start the application" in save(host, "unusable", *options).err
+        (directory / "application.snapshot").write_text("?")
+        assert save(host, "unusable", "--stale", *options).rc == 65
+        assert not list(pathlib.Path(host.directory).glob("unusable*"))
 
 
 @pytest.mark.time_limit(300)

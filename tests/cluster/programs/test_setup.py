@@ -2,6 +2,7 @@
 
 import glob
 import os
+import pathlib
 import select
 import socket
 
@@ -68,14 +69,13 @@ def test_third_node_joins_and_nodes_and_arbiter_are_removed():
 def test_join_through_a_firewall_changes_nothing_and_can_be_repeated():
     with fresh_hosts(2) as (operator, _, alpha, beta):
         operator.ctl(alpha, "cluster create")
-        rule = "udp dport 5405 drop"
-        beta.run(
-            "nft", f"table ip t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}"
-        )
         conf = alpha.read_conf()
-        assert "5405" in operator.join(beta, code=69)
-        assert alpha.put("color", "green").rc == 0 and alpha.read_conf() == conf
-        beta.run("nft", "delete table ip t")
+        for protocol, port in (("udp", 5405), ("tcp", 5407)):
+            chain = f"type filter hook input priority 0; {protocol} dport {port} drop;"
+            beta.run("nft", f"table ip t {{ chain c {{ {chain} }}; }}")
+            assert f"{protocol.upper()} port {port}" in operator.join(beta, code=69)
+            assert alpha.put("color", "green").rc == 0 and alpha.read_conf() == conf
+            beta.run("nft", "delete table ip t")
         operator.ctl(beta, "cluster join --yes TOKEN")
         assert beta.get("color") == "green"
 
@@ -83,6 +83,7 @@ def test_join_through_a_firewall_changes_nothing_and_can_be_repeated():
 def test_mistaken_commands_leave_a_fresh_host_unchanged():
     with fresh_hosts(1) as (operator, _, alpha):
         token = f"join-1:{'0' * 32}"
+        alpha.run("mkfifo", "/run/silent")
         for arguments, code, text in (
             ("create --address 192.0.2.1", 64, "not an address of this host"),
             ("create --keep /missing", 64, "existing file"),
@@ -90,10 +91,82 @@ def test_mistaken_commands_leave_a_fresh_host_unchanged():
             ("token", 78, "was not set up"),
             (f"join {token}", 65, "not a join token"),
             (f"join {token}@{alpha.address}", 64, "has issued the token"),
+            (f"join {token}@192.0.2.1", 1, "Network is unreachable"),
+            ("join -t 0.1 - <>/run/silent", 124, "no token has arrived"),
             ("leave", 64, "--yes"),
         ):
             assert text in operator.ctl(alpha, f"cluster {arguments}", code)
         assert not os.listdir(f"{alpha.directory}/etc")
+
+
+def test_creation_names_what_is_wrong_with_the_host():
+    with fresh_hosts(1) as (operator, _, alpha):
+
+        def systemctl(script):
+            return f"echo '#!/bin/sh\n{script}' >systemctl; chmod +x systemctl; PATH=/run:$PATH"
+
+        def refuse(prefix):
+            return operator.run(alpha, f"({prefix} assentctl cluster create) && exit 1\n")
+
+        conf, data = "/etc/assent/assent.conf", "/var/lib/assent"
+        for prefix, text, remedy in (
+            ("unshare --user", "Run it as root", ":"),
+            ("flock /etc/corosync", "another 'cluster' command", ":"),
+            (
+                "ip a add 192.0.2.1/32 dev eth0;",
+                "several addresses",
+                "ip a del 192.0.2.1/32 dev eth0",
+            ),
+            ("unshare --net", "no network address", ":"),
+            (
+                f"echo 'assent {{\ninitial_keys: /missing\n}}' >{conf};",
+                "initial_keys: ",
+                f"rm {conf}",
+            ),
+            (f"rmdir {data}; touch {data};", f"cannot read {data}", f"rm {data}; mkdir {data}"),
+            ("sed -i.old /^assent:/d /etc/passwd;", "Create that user", "mv /etc/passwd{.old,}"),
+            ("touch /etc/assent/agent;", "/etc/assent/agent", "rm /etc/assent/agent"),
+            (systemctl("false"), "needs systemd", ":"),
+            (systemctl("test $1 = cat"), "repeat the command to continue", ":"),
+        ):
+            assert text in refuse(prefix)
+            assert not os.listdir(f"{alpha.directory}/etc")
+            operator.run(alpha, remedy + "\n")
+        operator.cluster.write_conf()
+        alpha.write_conf(alpha.read_conf().replace("aes256", "none"))
+        assert "does not encrypt" in refuse("")
+        alpha.run("rm", "/etc/corosync/corosync.conf")
+        operator.ctl(alpha, "cluster create")
+        backup = alpha.back_up("--no-settings")
+        assert "contains no settings" in operator.ctl(alpha, f"cluster create --from {backup}", 65)
+
+
+@pytest.mark.parametrize("kind", ["mount_point", "trailing_slash"])
+def test_database_of_etcd_is_set_aside_in_its_directory(kind):
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        path = "/run/db/" if kind == "trailing_slash" else "/run/db"
+        alpha.write_assent_conf(f"assent-etcd {{\ndirectory: {path}\n}}\n")
+        set_up_pair(operator, arbiter)
+        directory = pathlib.Path(beta.namespaces.path(path))
+        directory.mkdir()
+        if kind == "mount_point":
+            beta.run("mount", "-t", "tmpfs", "none", path)
+        (directory / "lost+found").mkdir()
+        (directory / "CURRENT").touch()
+        operator.join(beta, "--replace --yes")
+        (directory / "CURRENT").touch()
+        (directory / "database").symlink_to("lost+found")
+        assert "cannot move the database" in operator.ctl(beta, "cluster leave --yes", 1)
+        (directory / "database").unlink()
+        operator.ctl(beta, "-t 3 cluster leave --yes")
+        assert len(list(directory.glob("database.replaced-*/CURRENT"))) == 2
+        assert [entry.name for entry in directory.glob("[!d]*")] == ["lost+found"]
+
+        (directory / "CURRENT").touch()
+        beta.run("ln", "-s", path, "/run/link")
+        beta.write_assent_conf(beta.read_assent_conf().replace("/run/db", "/run/link"))
+        assert "as /run/link.replaced-" in operator.ctl(beta, "-t 3 cluster leave --yes")
+        assert (directory / "CURRENT").exists()
 
 
 def test_arbiter_on_a_node_does_not_count():

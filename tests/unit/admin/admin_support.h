@@ -4,6 +4,7 @@
 #include <fmt/ranges.h>
 #include <gtest/gtest.h>
 
+#include "../../support/expect_failure.h"
 #include "admin/facts.h"
 #include "settings/document.h"
 
@@ -86,17 +87,5 @@ inline std::string list_refusals(const Plan& plan) {
 inline bool contains(const std::string& text, const std::string& part) {
     return text.find(part) != text.npos;
 }
-
-// Returns the message of the Failure that `action` throws, or an empty string.
-inline std::string catch_failure(const std::function<void()>& action) try {
-    action();
-    return "";
-} catch (const Failure& failure) {
-    return failure.what();
-}
-
-// Expects `statement` to throw a Failure whose message contains `part`.
-#define EXPECT_FAILURE(statement, part) \
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, part, catch_failure([&] { statement; }))
 
 }  // namespace assent::admin

@@ -1,6 +1,8 @@
 // Tests what the commands leave behind and report if assentd fails while they run.
 #include "admin/client_keys.h"
+#include "admin/installation.h"
 #include "admin/removal.h"
+#include "admin/restore.h"
 #include "admin/settings_change.h"
 #include "admin_support.h"
 
@@ -18,6 +20,7 @@ class FailedCommand : public testing::Test {
         } else if (request.has_settings()) {
             pb::LocalSettings local;
             local.set_node(1);
+            local.set_is_current(true);
             local.set_has_secrets(true);
             *local.mutable_settings() = cluster_.document;
             reply.set_result(local.SerializeAsString());
@@ -136,7 +139,63 @@ TEST_F(FailedCommand, InvalidArgumentsChangeNothing) {
         EXPECT_FAILURE(change_arbiters(session_, consent_, address, {}, ""), "arbiters");
     EXPECT_FAILURE(remove_nodes(session_, consent_, {"n2"}), "default socket");
     EXPECT_FAILURE(parse_assignments({"key"}, ""), "KEY=VALUE");
+    Section values;
+    EXPECT_FAILURE(add_group_values(values, "../kv", {}), "invalid group name");
+    EXPECT_FAILURE(add_group_from_backup(session_, "kv", {}), "has just added");
+    EXPECT_FAILURE(restore_backup(session_, {}, {.directory = "/"}), "no group that can be");
     EXPECT_EQ(cluster_.document.version(), initial_.document.version());
+}
+
+TEST_F(FailedCommand, ArbiterThatDoesNotCountIsRemovedAgain) {
+    status::Status& group = cluster_.groups.front();
+    const auto add_arbiter = [this] {
+        change_arbiters(session_, {.is_confirmed = true}, "third", {}, "");
+    };
+    group.arbiters.emplace_back().address = "third";
+    group.arbiters.back().is_reachable = true;
+    EXPECT_FAILURE(add_arbiter(), "does not count yet");
+    group.arbiters.back().duplicate_of = "alias";
+    EXPECT_FAILURE(add_arbiter(), "is the same arbiter as alias");
+    EXPECT_FALSE(get_values().contains("arbiters"));
+    // A group whose application is stopped does not prevent the change.
+    group.can_write = false;
+    group.application.kind = status::ApplicationKind::attached;
+    EXPECT_NO_THROW(add_arbiter());
+}
+
+TEST_F(FailedCommand, UnusableArbiterUndoesNoConcurrentChange) {
+    const Section other{{"arbiters", "fourth"}};
+    after_write_ = [&](pb::Reply&) { settings::set_values(cluster_.document, other); };
+    EXPECT_FAILURE(apply({{"arbiters", "third"}}), "another command has changed");
+    EXPECT_EQ(cluster_.document.version(), initial_.document.version() + 1);
+}
+
+TEST_F(FailedCommand, TimeoutNamesItsObstacle) {
+    cluster_.groups.front().application.state = status::Health::failed;
+    EXPECT_FAILURE(wait_for_groups(session_, true, {}), "the application is failed");
+    remaining_requests_ = 0;
+    EXPECT_FAILURE(wait_for_write_back(session_, 1), "assentd has exited");
+    session_.fake_daemon = [](const pb::Request&) {
+        pb::Reply reply;
+        reply.set_result("\xff");
+        return reply;
+    };
+    EXPECT_FAILURE(wait_for_write_back(session_, 1), "the reply is malformed");
+}
+
+TEST_F(FailedCommand, MissingSettingsAndPermissionsAreNamed) {
+    session_.fake_daemon = [](const pb::Request&) { return pb::Reply(); };
+    EXPECT_FAILURE(read_local_settings(session_), "only administrators");
+    EXPECT_FAILURE(read_settings(session_), "no settings yet");
+}
+
+TEST(Connection, ReportsSilentPeer) {
+    int ends[2];
+    ASSERT_EQ(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends), 0);
+    const Fd peer(ends[1]);
+    Connection connection(Fd{ends[0]},
+                          [](const std::string&) { return std::optional<std::string>(); });
+    EXPECT_FAILURE(connection.receive(Clock::now()), "did not respond in time");
 }
 
 }  // namespace

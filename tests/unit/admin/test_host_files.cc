@@ -17,6 +17,8 @@ TEST(HostFiles, OversizedOrDamagedSettingsAreRefused) {
     const test::TemporaryDirectory root;
     root.write("/etc/assent/large", std::string(kMaxHostFilesBytes - 1, 'x'));
     EXPECT_FAILURE(collect_host_files({}, root.path()), "exceed 8 MiB");
+    root.write("/etc/assent-etcd", "");
+    EXPECT_FAILURE(collect_host_files({}, root.path()), "cannot read /etc/assent-etcd");
     EXPECT_FAILURE(get_document({{.path = kSettingsCopyPath, .contents = "x"}}), "damaged");
 }
 
@@ -28,6 +30,8 @@ TEST(HostFiles, FailedWriteKeepsThePreviousContents) {
     EXPECT_FAILURE(set_aside(path + "2"), "cannot rename");
     root.write(fmt::format("file{}next/obstacle", kReplacedSuffix), "");
     EXPECT_FAILURE(rewrite_file(path, "new"), "cannot create");
+    root.write("directory/file", "");
+    EXPECT_FAILURE(rewrite_file(root.path() + "/directory", "new"), "cannot write");
     EXPECT_EQ(read_conf_text(path), "old");
 }
 

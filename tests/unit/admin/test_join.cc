@@ -179,5 +179,13 @@ TEST(Token, ErrorOmitsTheSecret) {
     }
 }
 
+TEST(Join, RefusesFilesWithInvalidPaths) {
+    for (const std::string path : {"etc/key", "/etc/../key", kAgentStatePath}) {
+        Installation installation;
+        put_file(installation.files, path, 0600, "");
+        EXPECT_FAILURE(check_installation(installation), "invalid path");
+    }
+}
+
 }  // namespace
 }  // namespace assent::admin

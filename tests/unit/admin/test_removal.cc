@@ -180,5 +180,20 @@ TEST(Recovery, RefusesWithoutASuitableReplicaOrWhileALostNodeResponds) {
     }
 }
 
+TEST(Recovery, AdvisesOnWhatItCannotChange) {
+    RecoveryFacts facts = assess(without_node(without_node(make_cluster(4), 4), 3), 1);
+    for (auto& replicas : facts.groups) replicas.erase(2);
+    facts.cluster.corosync_conf.insert(0, "\n");
+    const std::string advice = plan_recovery(facts).advice;
+    EXPECT_PRED2(contains, advice, "n2 has no agent");
+    EXPECT_PRED2(contains, advice, "Remove n3, n4 from corosync.conf");
+}
+
+TEST(Drain, NamesTheFullDiskThatMakesThisNodeNecessary) {
+    ClusterFacts facts = make_cluster(2);
+    facts.groups[0].voters[1].disk = status::DiskState::nearly_full;
+    EXPECT_PRED2(contains, plan_drain(facts).refusals.at(0).message, "node 2 is nearly full");
+}
+
 }  // namespace
 }  // namespace assent::admin

@@ -229,5 +229,23 @@ TEST_F(ClientKeys, RefusesInvalidNamesAndGrantsAndAChangeWithoutQuorum) {
     EXPECT_EQ(change(Kind::add, "web"), "settings-quorum");
 }
 
+TEST(SettingsChange, WarnsOfAccessForEveryoneAndRefusesUnencryptedWrites) {
+    ClusterFacts facts = make_cluster(3);
+    EXPECT_PRED2(contains, plan_settings_change(facts, {{"kv.read", "*"}}).advice, "every key");
+    facts.host_settings = {{"tls", "/keys"}};
+    facts.corosync_conf.replace(facts.corosync_conf.find("aes256"), 6, "none");
+    EXPECT_FAILURE(plan_settings_change(facts, {{"replication", "cpg"}}), "unencrypted");
+}
+
+TEST(SettingsChange, ExplainsAnUnfinishedRemovalAndAMissingSection) {
+    ClusterFacts facts = make_cluster(2);
+    facts.corosync_conf.replace(facts.corosync_conf.find("quorum {"), 6, "other");
+    EXPECT_FAILURE(plan_settings_change(facts, {{"arbiters", "third"}}), "lacks the section");
+    facts = without_node(facts, 2);
+    settings::put_intent(facts.document, make_node(1, Intent::LEAVING));
+    EXPECT_PRED2(contains, plan_settings_change(facts, {}).refusals.at(0).message,
+                 "may have continued without it");
+}
+
 }  // namespace
 }  // namespace assent::admin

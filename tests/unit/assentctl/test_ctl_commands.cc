@@ -3,6 +3,7 @@
 #include <nlohmann/json.hpp>
 #include <unistd.h>
 
+#include "admin/facts.h"
 #include "kv/requests.h"
 #include "base/fd.h"
 #include "programs/assentctl/lock/once_per.h"
@@ -72,6 +73,48 @@ TEST_F(CtlCommands, DryRunDoesNotAcceptLoss) {
     ASSERT_EQ(daemon.requests.size(), 2u);
     for (const pb::Request& request : daemon.requests)
         EXPECT_FALSE(request.accept_loss().is_confirmed());
+}
+
+TEST_F(CtlCommands, AcceptLossReportsSettingsThatCannotBeExamined) {
+    for (const pb::Code code : {pb::NEEDS_FORCE, pb::BUSY, pb::DONE}) daemon.queue_reply(code);
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "Repeat the command for the settings",
+                        run({"repair", "accept-loss", "--yes"}).out);
+}
+
+TEST_F(CtlCommands, AdministrativeCommandsExplainMistakesWithoutWriting) {
+    // The settings have no quorum, and node 2 has a newer copy.
+    daemon.repeat_last = true;
+    daemon.handlers.push_back([](const pb::Request& request) {
+        EXPECT_FALSE(request.has_write());
+        pb::LocalSettings local;
+        local.set_has_secrets(true);
+        pb::HostState state;
+        state.set_settings_version(9);
+        pb::Hosts hosts;
+        hosts.add_hosts()->set_node(2);
+        hosts.mutable_hosts(0)->set_state(state.SerializeAsString());
+        pb::Reply reply;
+        if (request.has_read()) reply.set_code(pb::TIMED_OUT);
+        if (request.has_accept_loss()) reply.set_code(pb::NEEDS_FORCE);
+        reply.set_result(request.has_settings() ? local.SerializeAsString()
+                                                : hosts.SerializeAsString());
+        return reply;
+    });
+    const std::pair<const char*, std::vector<std::string>> cases[] = {
+        {"may be outdated", {"config", "get"}},
+        {"belongs to a single host", {"config", "get", "port"}},
+        {"expected KEY=VALUE", {"-s", "/socket", "config", "set"}},
+        {"typo", {"-s", "/socket", "config", "set", "--unset", "typo"}},
+        {"/missing", {"key", "add", "web", "--from", "/missing"}},
+        {"Node 2 has newer settings", {"repair", "accept-loss", "--dry-run"}},
+        {"no group with data", {"-g", "_settings", "backup", "/missing"}},
+        {"add --no-settings", {"-s", "alpha:1", "backup", "/missing"}},
+        {"on that node", {"-s", "alpha:1", "backup", "--quarantined", "/missing"}},
+        {"a single address", {"-s", "alpha:1,beta:1", "restore", "/missing"}}};
+    for (const auto& [expected, words] : cases) {
+        const Printout output = run(words);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, expected, output.out + output.err);
+    }
 }
 
 TEST_F(CtlCommands, OncePerSelectsOneCallerForEachInterval) {

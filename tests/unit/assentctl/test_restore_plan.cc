@@ -143,8 +143,15 @@ TEST_F(PlanRestore, ImportNeedsAnAttachedApplicationWithExistingData) {
         return plan.refusals.empty() ? "" : plan.refusals.front().check.name;
     };
     EXPECT_STREQ(refuse(), "no-data");
+    status_.ancestor = {"old", 1};
+    EXPECT_STREQ(refuse(), "already-imported");
     status_.application.awaits_import = true;
     EXPECT_STREQ(refuse(), "");
+    status_.is_restoring = true;
+    status_.can_write = false;
+    EXPECT_STREQ(refuse(), "no-data");
+    EXPECT_TRUE(plan_import(status_, "/backups", "/backups/copy").refusals.empty());
+    status_.is_restoring = false;
     status_.application.state = status::Health::failed;
     EXPECT_STREQ(refuse(), "no-data");
     status_.application.kind = ApplicationKind::kv;

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "../../support/expect_failure.h"
 #include "../../support/memory_env.h"
 #include "ledger/store.h"
 #include "wire/entry_codec.h"
@@ -108,12 +109,7 @@ inline void expect_entries(const Store& store, uint64_t from, uint64_t count, ui
 
 inline std::string open_error_message(FaultEnv& env, const LedgerOptions& options) {
     RecoveryInfo recovery;
-    try {
-        Store::open(env, options, recovery);
-    } catch (const Failure& failure) {
-        return failure.what();
-    }
-    return "";
+    return catch_failure([&] { Store::open(env, options, recovery); });
 }
 
 }  // namespace assent::ledger

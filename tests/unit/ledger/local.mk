@@ -2,6 +2,7 @@ check_PROGRAMS += tests/unit/ledger/test_ledger tests/unit/ledger/test_ledger_th
 
 nodist_tests_unit_ledger_test_ledger_SOURCES = tests/unit/ledger/test_ledger.parts.cc
 EXTRA_tests_unit_ledger_test_ledger_SOURCES = \
+	tests/support/expect_failure.h \
 	tests/unit/ledger/ledger_helpers.h \
 	tests/unit/ledger/test_ledger_crash.cc \
 	tests/unit/ledger/test_ledger_recovery.cc \

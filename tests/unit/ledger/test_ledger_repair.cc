@@ -1,8 +1,10 @@
 // Tests the repair of damaged ledgers, both from local copies and from a peer (rule R25).
 #include "core/digest.h"
+#include "ledger/offline_ledger.h"
 #include "ledger_helpers.h"
 #include "repair/damaged_ledger.h"
 #include "repair/scrubber.h"
+#include "wire/compaction_point_codec.h"
 
 namespace assent::ledger {
 namespace {
@@ -78,6 +80,11 @@ class LedgerRepairs : public ::testing::Test {
         for (size_t i = 0; i < found.size(); ++i)
             ASSERT_EQ(bytes_of(*found[i]), bytes_of(*entries_[i]));
         EXPECT_FALSE(recovery_.state.rolled_back);
+    }
+    void expect_no_unnoticed_loss() {
+        for (const EntryPtr& entry : read_all_entries(*store_))
+            ASSERT_EQ(bytes_of(*entry), bytes_of(*entries_.at(entry->index.value - 1)));
+        EXPECT_TRUE(recovery_.state.rolled_back || recovery_.last.index == Index(entries_.size()));
     }
     // Calls `check` on a new ledger for each block of each file, after destroying that block.
     void for_each_destroyed_block(const std::function<void()>& check) {
@@ -213,7 +220,7 @@ TEST_F(LedgerRepairs, IsCutIfRecentPeerHasCompactedTheEntries) {
     EXPECT_EQ(repair_closed(150), Outcome::cut);
     ASSERT_TRUE(open());
     EXPECT_TRUE(recovery_.state.rolled_back);
-    EXPECT_TRUE(env_->exists("/ledger/aside-damaged-" + std::to_string(recovery_.start_number - 1) +
+    EXPECT_TRUE(env_->exists("/ledger/aside-damaged-" + std::to_string(recovery_.start_number - 2) +
                              "/" + segment_name(2)));
     entries_.resize(recovery_.last.index.value);
     append(100, 3);
@@ -257,15 +264,18 @@ TEST_F(LedgerRepairs, FailedRepairLosesNothing) {
 // Without the compaction point, the node would not know the voters.
 TEST_F(LedgerRepairs, FailedCutKeepsTheCompactionPointAndAllSegments) {
     Segments segments;
+    bool destroys_segment = false;
     const auto prepare = [&] {
         append(60, 2);
         write_and_sync(*store_, make_compaction_unit(entries_[89]->position()));
         ASSERT_TRUE(compact(*store_, Index(90), true));
         segments = store_->image().files;
-        env_->destroy_block(segments.begin()->second.path, kFirstRecordOffset + kPageBytes, true);
+        const Segment& first = segments.begin()->second;
+        env_->destroy_block(first.path, kFirstRecordOffset + kPageBytes, true);
+        if (destroys_segment) env_->set_contents(first.path, std::string(first.bytes, '\0'));
     };
     const auto cut = [this] { open_with_repairs(entries_.size()); };
-    fail_each_operation(prepare, cut, [&] {
+    const auto check = [&] {
         env_->crash();
         cut();
         EXPECT_TRUE(recovery_.state.rolled_back);
@@ -275,7 +285,18 @@ TEST_F(LedgerRepairs, FailedCutKeepsTheCompactionPointAndAllSegments) {
                 segments.erase(uint32_t(segment_number(path.substr(path.rfind('/') + 1))));
         }
         EXPECT_TRUE(segments.empty());
-    });
+    };
+    fail_each_operation(prepare, cut, check);
+    destroys_segment = true;
+    fail_each_operation(prepare, cut, check, {Op::rename, Op::sync_dir});
+    // A peer that has all entries can still close the gap after the interruption.
+    const auto check_with_other_peer = [this] {
+        env_->crash();
+        open_with_repairs();
+        EXPECT_TRUE(recovery_.compaction_point);
+        expect_no_unnoticed_loss();
+    };
+    fail_each_operation(prepare, cut, check_with_other_peer, {Op::sync});
 }
 
 TEST_F(LedgerRepairs, LackOfSpaceNeitherFailsTheStoreNorLeaksAFile) {
@@ -341,6 +362,94 @@ TEST_F(LedgerRepairs, IntactRecordThatContradictsTheLedgerIsRefused) {
                             open_error_message(*env_, options_));
         EXPECT_TRUE(env_->durable() == before);
     }
+}
+
+TEST_F(LedgerRepairs, TwoDestroyedBlocksCauseNoUnnoticedLoss) {
+    run_length_ = 7;
+    write_ledger();
+    std::vector<std::pair<std::string, uint64_t>> blocks;
+    for (const LedgerImage image = store_->image(); const auto& [number, segment] : image.files)
+        for (uint64_t offset = kFirstRecordOffset; offset < segment.bytes; offset += kPageBytes)
+            blocks.emplace_back(segment.path, offset);
+    for (size_t second = 0; second < blocks.size(); ++second) {
+        for (size_t first = 0; first < second; ++first) {
+            SCOPED_TRACE(testing::Message() << first << " and " << second);
+            write_ledger(first + second);
+            for (const auto& [path, offset] : {blocks[first], blocks[second]})
+                env_->destroy_block(path, offset, true);
+            open_with_repairs();
+            expect_no_unnoticed_loss();
+        }
+    }
+}
+
+TEST_F(LedgerRepairs, GapWithoutLaterEntryIsCut) {
+    // The later records either stay in the damaged segment or continue in the next one.
+    for (const int count : {200, 450}) {
+        write_ledger();
+        const auto [segment, offset] = store_->write_position();
+        for (int i = 0; i < count; ++i)
+            write_and_sync(*store_, make_accepted_index_unit(1 + i % 2));
+        env_->destroy_block(segment.path, offset, true);
+        open_with_repairs();
+        EXPECT_TRUE(recovery_.state.rolled_back);
+    }
+}
+
+TEST_F(LedgerRepairs, RepairThatLosesTheAcceptedIndexCountsAsARollback) {
+    write_ledger();
+    const auto [segment, offset] = store_->write_position();
+    for (int i = 0; i < 60; ++i) {
+        auto entry = std::make_shared<Entry>(*test_entry(entries_.size() + 1, 2, 10));
+        entry->digest = compute_digest(entries_.back()->digest, *entry);
+        Persist unit;
+        unit.append = {entries_.emplace_back(entry)};
+        write_and_sync(*store_, unit);
+    }
+    env_->destroy_block(segment.path, offset, true);
+    open_with_repairs();
+    EXPECT_EQ(read_all_entries(*store_).size(), entries_.size());
+    EXPECT_TRUE(recovery_.state.rolled_back);
+}
+
+TEST_F(LedgerRepairs, FailureToCreateASegmentDuringARepairLosesNothing) {
+    for (const bool has_compaction_point : {false, true}) {
+        write_ledger();
+        if (has_compaction_point)
+            write_and_sync(*store_, make_compaction_unit(entries_[9]->position(), 200));
+        LedgerRepair repair;
+        repair.patch.emplace().segment = 1;
+        // Each attempt appends records, and then fails to copy the segment.
+        for (int attempts = 0; env_->fail(Op::open), store_->repair(repair);)
+            ASSERT_LT(++attempts, 1000);
+        ASSERT_TRUE(open());
+        expect_complete();
+    }
+}
+
+TEST_F(LedgerRepairs, IntactRecordWithInvalidContentsIsRefused) {
+    using enum RecordKind;
+    std::string run, point;
+    wire::encode_run(make_append_unit(5, 1).append, run);
+    wire::encode_compaction_point(*make_compaction_unit({Epoch(1), Index(5)}).compaction_point,
+                                  point);
+    const std::tuple<RecordKind, uint64_t, std::string, const char*> cases[] = {
+        {entry, 5, run, "lacks the entries before 5"},
+        {entry, 1, run, "contains a different entry"},
+        {begin, 4, point, "does not match the record header"}};
+    for (const auto& [kind, index, payload, expected] : cases) {
+        store_.reset();
+        env_ = std::make_unique<FaultEnv>();
+        ASSERT_TRUE(open() && open());
+        repair::RecordWriter writer(store_->write_position().first, {}, 0);
+        writer.append(start, {}, encode_start(Index()));
+        writer.append(kind, {Epoch(1), Index(index)}, payload);
+        env_->damage(segment_path(1), kFirstRecordOffset, writer.bytes(), true);
+        store_.reset();
+        EXPECT_FAILURE(OfflineLedger(*env_, kDir), expected);
+        EXPECT_FAILURE(read_all_entries(*Store::open(*env_, options_, recovery_)), expected);
+    }
+    EXPECT_FAILURE(OfflineLedger(*env_, "/empty"), "there is no ledger");
 }
 
 }  // namespace

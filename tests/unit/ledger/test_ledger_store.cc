@@ -522,5 +522,156 @@ TEST_F(LedgerStore, DoesNotRetryFailedSync) {
     EXPECT_FALSE(store_->sync());
 }
 
+TEST_F(LedgerStore, RejectsInvalidRequestsWithoutDamage) {
+    write_and_sync(open(), make_append_unit(1, 3));
+    const Segment view = make_view(store_->write_position().first);
+    EXPECT_FALSE(view.file->write_at(0, "x") || view.file->sync());
+    Persist unit;
+    unit.state = recovery_.state;
+    unit.state->node = NodeId(8);
+    EXPECT_FALSE(store_->write(std::span(&unit, 1)));
+    EXPECT_FALSE(open().write(std::vector{make_append_unit(4, 1, 1, kMaxPayloadBytes)}));
+    expect_entries(open(), 1, 3);
+    options_.segment_bytes = kMinSegmentBytes - 1;
+    EXPECT_FAILURE(open(), "invalid ledger segment size");
+}
+
+// Takes a ledger through every kind of write, compaction and restart.
+class LedgerLifecycle {
+  public:
+    explicit LedgerLifecycle(FaultEnv& env) : env_(env) {}
+
+    // Stops at the first error, and returns its message after checking what survives a crash.
+    std::string run() {
+        const std::string error = catch_failure([this] {
+            write_every_kind_of_record();
+            compact_and_restart();
+        });
+        env_.set_free_bytes(UINT64_MAX);
+        env_.cancel_failures();
+        if (error.empty()) return error;
+        env_.crash();
+        open();
+        // If the error has prevented a new segment, the next attempt fails too.
+        env_.fail(FaultEnv::Op::rename);
+        catch_failure([this] { append(1); });
+        env_.cancel_failures();
+        open();
+        append(1);
+        return error;
+    }
+
+  private:
+    static void require(const Result<void>& result) {
+        if (!result) throw Failure(result.error());
+    }
+    void open() {
+        store_.reset();
+        RecoveryInfo recovery;
+        store_ = Store::open(env_, options_, recovery);
+        EXPECT_GE(recovery.last.index.value, last_);
+        EXPECT_FALSE(recovery.state.rolled_back);
+        last_ = recovery.last.index.value;
+    }
+    void write(const Persist& unit) { require(store_->write(std::span(&unit, 1))); }
+    void append(int count) {
+        for (; count > 0; --count, ++last_) {
+            write(make_append_unit(last_ + 1, 1, 1, 400 + last_ % 5 * 300));
+            require(store_->sync());
+        }
+    }
+    void release_entries() {
+        write(make_compaction_unit({Epoch(1), Index(last_)}));
+        require(store_->seal());
+        store_->release(Index(last_));
+    }
+    void write_every_kind_of_record() {
+        open();
+        append(10);
+        LedgerRepair repair;
+        repair.tail_copies = {kShadowOffset};
+        require(store_->repair(repair));
+        // Each of these batches is larger than a segment.
+        std::vector<Persist> accepts, truncations;
+        for (uint64_t i = 0; i < (options_.segment_bytes - kFirstRecordOffset) / kRecordHeaderBytes;
+             ++i) {
+            accepts.push_back(make_accepted_index_unit(1000 + i));
+            truncations.push_back(make_truncate_unit(1000 - i));
+        }
+        require(store_->write(accepts));
+        require(store_->write(truncations));
+    }
+    void compact_and_restart() {
+        release_entries();
+        require(store_->compact(false));
+        require(remove_file_durably(env_, std::string(kDir) + "/" + StateFile::kNames[1]));
+        // An interrupted preallocation leaves a segment that the state files do not list.
+        env_.set_contents(segment_path(99), "");
+        open();
+        require(store_->compact(true));
+        append(8);
+        release_entries();
+        env_.set_free_bytes(0);
+        store_->set_space_waiter([this](const std::string&) {
+            env_.set_free_bytes(UINT64_MAX);
+            return true;
+        });
+        require(store_->prepare_next_segment());
+        append(9);
+        release_entries();
+        require(store_->compact(false));
+        // The spare segments no longer have the right size.
+        options_.segment_bytes += kPageBytes;
+        open();
+        require(store_->close());
+        inspect_ledger(env_, kDir, {});
+    }
+
+    FaultEnv& env_;
+    LedgerOptions options_ = test_options(kFirstRecordOffset + 2 * kPageBytes);
+    std::unique_ptr<Store> store_;
+    // The index of the last durable entry.
+    uint64_t last_ = 0;
+};
+
+TEST(LedgerErrors, EachFailedChangeIsReportedAndLosesNothing) {
+    using enum FaultEnv::Op;
+    FaultEnv healthy;
+    ASSERT_EQ(LedgerLifecycle(healthy).run(), "");
+    for (const FaultEnv::Op kind : {open, write, sync, rename, unlink, sync_dir}) {
+        for (uint64_t nth = 1; nth <= healthy.operations(kind); ++nth) {
+            SCOPED_TRACE(testing::Message() << "operation " << nth << " of kind " << int(kind));
+            FaultEnv env(nth);
+            env.fail(kind, nth);
+            const std::string error = LedgerLifecycle(env).run();
+            // A store that can wait retries the creation of a file.
+            if (kind == open && error.empty()) continue;
+            EXPECT_PRED_FORMAT2(testing::IsSubstring, "made to fail", error);
+        }
+    }
+}
+
+TEST(LedgerErrors, EachFailedQueryIsReportedAndLosesNothing) {
+    // When the countdown ends, a listing fails, or a file is unusable as soon as it is open.
+    struct UnreadableEnv : FaultEnv {
+        Result<std::vector<std::string>> list(const std::string& dir) override {
+            if (--countdown == 0) return Error{"cannot list " + dir};
+            return FaultEnv::list(dir);
+        }
+        Result<std::unique_ptr<File>> open(const std::string& path, Access access) override {
+            auto file = FaultEnv::open(path, access);
+            if (--countdown == 0) crash(Loss::nothing);
+            return file;
+        }
+        int countdown = 0;
+    } healthy;
+    ASSERT_EQ(LedgerLifecycle(healthy).run(), "");
+    for (int nth = 1; nth <= -healthy.countdown; ++nth) {
+        UnreadableEnv env;
+        env.countdown = nth;
+        EXPECT_NE(LedgerLifecycle(env).run(), "") << nth;
+    }
+}
+
 }  // namespace
 }  // namespace assent::ledger

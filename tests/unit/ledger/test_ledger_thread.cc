@@ -11,6 +11,7 @@
 #include <random>
 
 #include "base/fd.h"
+#include "ledger/directory.h"
 #include "ledger_helpers.h"
 
 namespace assent::ledger {
@@ -105,6 +106,11 @@ TEST(PosixFile, ReportsErrorsAndRecognizesALackOfSpace) {
         EXPECT_FALSE(result.failure().is_shortage) << result.error();
     EXPECT_FALSE(env.open(missing, Env::Access::create));
     EXPECT_FALSE(map_watermark(missing));
+    EXPECT_FALSE(map_watermark("/dev/full"));
+    EXPECT_FALSE(make_durable_directory(env, missing, 0700));
+    const std::string fifo = directory.path() + "/fifo";
+    ASSERT_EQ(::mkfifo(fifo.c_str(), 0600), 0);
+    EXPECT_FALSE((*env.open(fifo, Env::Access::write))->drop_cache());
     EXPECT_FALSE(read_page(**env.open(directory.path(), Env::Access::read), 0));
 }
 
@@ -204,6 +210,25 @@ TEST_P(LedgerFailure, IsReportedOnceAndStopsCompletions) {
     ledger.reset();
     EXPECT_EQ(messages.size(), 1u);
     EXPECT_NE(messages[0].find("made to fail"), std::string::npos);
+}
+
+TEST(LedgerMaintenance, FailedPreallocationOrCompactionIsReported) {
+    for (const bool compacts : {false, true}) {
+        FaultEnv env;
+        RecoveryInfo recovery;
+        std::promise<std::string> message;
+        auto failure = message.get_future();
+        auto ledger = Ledger::open(env, test_options(), recovery);
+        ledger->on_failure([&](const std::string& text) { message.set_value(text); });
+        // The ledger keeps two dropped segments as spares, and deletes the others.
+        env.fail(compacts ? FaultEnv::Op::unlink : FaultEnv::Op::rename);
+        ledger->release(Index(30));
+        ledger->submit(with_sequence(1, make_append_unit(1, 30, 1, compacts ? 10'000 : 1000)));
+        ledger->submit(with_sequence(2, make_compaction_unit({Epoch(1), Index(30)})));
+        ASSERT_EQ(failure.wait_for(std::chrono::milliseconds(kDeadlineMs)),
+                  std::future_status::ready);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, "made to fail", failure.get());
+    }
 }
 
 // The ledger reports low space while writes still fit, and recovers when the application releases

@@ -12,7 +12,7 @@ from .load import GROUPS
 from .servers import APPLICATIONS
 
 # These are exit codes of assentctl.
-NO_DATA, NOT_FOUND, ALREADY_EXISTS = 78, 105, 108
+NOT_FOUND, ALREADY_EXISTS = 105, 108
 # The ledgers are small so that they are compacted often.
 ASSENT_CONF = f"""\
 assent {{
@@ -185,7 +185,7 @@ def import_group(site):
     site.complete(source, "group add imported application=attached")
     for node in site.nodes:
         node.systemctl("enable", "imported")
-    site.administer(source, "group import --yes imported", [NO_DATA])
+    site.administer(source, "group import --yes imported", [ALREADY_EXISTS])
     for node in site.nodes:
         site.wait(lambda: "alice 10" in node.path(store).read_text("ascii"), "the imported data")
     site.administer(site.choose_node(), "group remove --yes imported")
