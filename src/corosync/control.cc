@@ -25,6 +25,8 @@ constexpr int64_t kMinRetryDelayUs = 50'000;
 constexpr int64_t kMaxRetryDelayUs = 1'000'000;
 // The interval at which the quorum device's vote is polled.
 constexpr int64_t kDevicePollIntervalUs = 5'000'000;
+// The interval at which the nodes' votes are polled while they differ from the nodelist.
+constexpr int64_t kVotePollIntervalUs = 250'000;
 constexpr int64_t kNeverUs = std::numeric_limits<int64_t>::max();
 // Returned in place of a cs_error_t if corosync has restarted with a different local node ID.
 constexpr int kNodeIdChanged = -1;
@@ -236,8 +238,7 @@ void Control::join_groups(int64_t now_us) {
 void Control::refresh_cluster(int64_t now_us) {
     if (cmap_.take_change_flag()) needs_refresh_ = config_changed_ = true;
     if (votequorum_.take_change_flag()) needs_refresh_ = true;
-    if (!needs_refresh_ && device_poll_at_us_ && now_us >= *device_poll_at_us_)
-        return poll_device_votes();
+    if (!needs_refresh_ && vote_poll_at_us_ && now_us >= *vote_poll_at_us_) return poll_votes();
     if (!needs_refresh_ || now_us < refresh_at_us_) return;
     Cluster cluster;
     DeviceSettings device;
@@ -265,38 +266,42 @@ void Control::update_cluster(Cluster cluster, bool force_notify) {
     cluster_ = std::move(cluster);
 }
 
-// The device must be polled, because corosync sends no notification when it stops voting.
-void Control::poll_device_votes() {
+// Corosync sends no notification when the device stops voting, or when another node announces new
+// votes after this node has finished the same reload.
+void Control::poll_votes() {
     Cluster cluster = cluster_;
-    if (const int error = read_device_votes(cluster);
-        classify_cs_error(error) == CsStatus::disconnected)
+    if (const int error = read_votes(cluster); classify_cs_error(error) == CsStatus::disconnected)
         return handle_connection_loss(error);
     update_cluster(std::move(cluster), false);
 }
 
 int Control::read_cluster(Cluster& cluster) {
-    device_poll_at_us_.reset();
+    vote_poll_at_us_.reset();
     int error = cmap_.read_cluster(cluster);
     if (error == CS_OK) error = cfg_.read_local_node_id(cluster.local);
     if (error == CS_OK) error = read_addresses(cmap_, cfg_, cluster_, cluster);
     if (error != CS_OK || !has_votequorum_) return error;
     votequorum_.take_change_flag();
-    for (Node& node : cluster.nodes) {
-        error = votequorum_.read_votes(node.id, node.votes);
-        if (error != CS_OK) return error;
-    }
-    return read_device_votes(cluster);
+    configured_votes_.clear();
+    for (const Node& node : cluster.nodes) configured_votes_[node.id] = node.votes;
+    return read_votes(cluster);
 }
 
-int Control::read_device_votes(Cluster& cluster) {
-    device_poll_at_us_.reset();
+int Control::read_votes(Cluster& cluster) {
+    vote_poll_at_us_ = raw_now_us() + kVotePollIntervalUs;
+    bool is_change_pending = false;
+    for (Node& node : cluster.nodes) {
+        if (const int error = votequorum_.read_votes(node.id, node.votes); error != CS_OK)
+            return error;
+        is_change_pending |= node.votes != configured_votes_[node.id];
+    }
     VoteCounts counts;
-    const int error = votequorum_.read_counts(counts);
-    if (counts.device_votes || error != CS_OK)
-        device_poll_at_us_ = raw_now_us() + kDevicePollIntervalUs;
-    if (error == CS_OK)
-        cluster.uncast_device_votes = counts.is_device_voting ? 0 : counts.device_votes;
-    return error;
+    if (const int error = votequorum_.read_counts(counts); error != CS_OK) return error;
+    cluster.uncast_device_votes = counts.is_device_voting ? 0 : counts.device_votes;
+    if (is_change_pending) return CS_OK;
+    vote_poll_at_us_.reset();
+    if (counts.device_votes) vote_poll_at_us_ = raw_now_us() + kDevicePollIntervalUs;
+    return CS_OK;
 }
 
 // Reads the settings of the quorum device, and opens a connection for it if its model is "assent".
@@ -391,7 +396,7 @@ void Control::wait_for_events(int64_t now_us) {
         for (const Group& group : groups_)
             if (!group.handle) deadline_us = std::min(deadline_us, group.retry_at_us);
         deadline_us = std::min(deadline_us, needs_refresh_ ? refresh_at_us_
-                                                           : device_poll_at_us_.value_or(kNeverUs));
+                                                           : vote_poll_at_us_.value_or(kNeverUs));
         if (allow_shutdown_at_us_) deadline_us = std::min(deadline_us, *allow_shutdown_at_us_);
         deadline_us = std::min(deadline_us, publisher_.due_us().value_or(kNeverUs));
     }

@@ -11,6 +11,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -93,8 +94,8 @@ class Control : public std::enable_shared_from_this<Control> {
     void join_groups(int64_t now_us);
     void refresh_cluster(int64_t now_us);
     int read_cluster(Cluster& cluster);
-    int read_device_votes(Cluster& cluster);
-    void poll_device_votes();
+    int read_votes(Cluster& cluster);
+    void poll_votes();
     // Stores `cluster`, and notifies the loop if it has changed or if `force_notify` is true.
     void update_cluster(Cluster cluster, bool force_notify);
     int prepare_device(const Cluster& cluster, DeviceSettings& device);
@@ -143,8 +144,10 @@ class Control : public std::enable_shared_from_this<Control> {
     // True if the configuration has changed and the loop has not been notified yet.
     bool config_changed_ = false;
     int64_t refresh_at_us_ = 0;
-    // The time of the next poll of the quorum device. Not set if there is no device.
-    std::optional<int64_t> device_poll_at_us_;
+    // The votes in this host's nodelist, which differ from the effective ones during a reload.
+    std::map<NodeId, uint32_t> configured_votes_;
+    // The time of the next poll of the votes. Not set if they cannot change without a notification.
+    std::optional<int64_t> vote_poll_at_us_;
     Cluster cluster_;
     Publisher publisher_;
     // The time at which a pending shutdown request will be allowed.

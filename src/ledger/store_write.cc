@@ -382,8 +382,10 @@ Result<void> Store::seal() {
     const bool has_room = !segment_ended_ && end_offset() > kFirstRecordOffset &&
                           end_offset() + 2 * kRecordHeaderBytes <= current_.capacity;
     if (has_room) {
-        // Only a switch to the next segment could fail.
-        (void)append_empty_record(RecordKind::close, outline_.last.index, outline_.last.epoch);
+        if (Result<void> result =
+                append_empty_record(RecordKind::close, outline_.last.index, outline_.last.epoch);
+            !result)
+            return fail(result.failure());
         if (Result<void> result = flush(); !result) return result;
     }
     if (Result<void> result = sync_segment(); !result) return result;

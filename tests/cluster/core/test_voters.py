@@ -141,6 +141,21 @@ def test_cluster_shrinks_from_two_nodes_to_one():
         load.check([1])
 
 
+def test_vote_that_arrives_after_the_reload_counts():
+    """Corosync sends no notification when node 3 announces its vote later than the others."""
+    with Cluster() as cluster:
+        cluster.start()
+        reload(cluster, [1, 2, 3], votes={3: 0})
+        cluster.wait_voters([1, 2])
+        without_vote = cluster[3].read_conf()
+        cluster.write_conf(votes={1: 2})
+        cluster[3].write_conf(without_vote)
+        cluster[1].reload_corosync()
+        wait_for(lambda: cluster[1].status()["voters"][0]["votes"] == 2, 20, "the reload")
+        cluster[3].run("corosync-quorumtool", "-v", "1")
+        cluster.wait_voters([1, 2, 3])
+
+
 LAST_MAN_STANDING = """\
 wait_for_all: 1
 last_man_standing: 1
