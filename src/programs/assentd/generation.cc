@@ -35,12 +35,16 @@ void advance_generation(ledger::Env& env, const std::string& group_directory,
     };
     constexpr int64_t kUnknown = -1;
     if (!generation) return may_exist(group_directory) ? void() : record(kUnknown);
-    int64_t recorded = 0, repeated = 0;
-    if (may_exist(path) && !(std::ifstream(path) >> recorded >> repeated && recorded == repeated))
+    int64_t recorded = kUnknown, repeated = 0;
+    const bool is_intact = std::ifstream(path) >> recorded >> repeated && recorded == repeated;
+    if (!is_intact) {
+        if (*generation == 0 || !may_exist(group_directory)) return record(*generation);
         throw Failure(
-            fmt::format("{0} is unreadable or damaged. Check the disk, and run: echo {1} "
-                        "{1} >{0}",
-                        path, *generation));
+            fmt::format("{0} is missing or damaged, so {1} may belong to a removed group of the "
+                        "same name. If it "
+                        "does, rename that directory. Then run: echo {2} {2} >{0}",
+                        path, group_directory, *generation));
+    }
     if (recorded >= *generation) return;
     if (recorded != kUnknown && may_exist(group_directory)) {
         const std::string target = fmt::format("{}.removed-{}", group_directory, wall_now_ms());

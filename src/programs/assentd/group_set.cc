@@ -115,9 +115,14 @@ void GroupSet::open_all(NodeId node, const NodeSettings& settings) {
     has_bootstrap_file_ = ::access(make_path(kBootstrapFileName).c_str(), F_OK) == 0;
     wanted_ = list_wanted_groups(settings);
     for (const auto& [name, group] : wanted_) refuse_older_ledger(make_path(name));
-    // Complete the removals that were interrupted.
-    for (const pb::GroupGeneration& item : settings.document.generations())
-        advance_generation(env_, make_path(item.group()), item.generation());
+    // Complete the removals that were interrupted. A failure must not affect the other groups.
+    for (const pb::GroupGeneration& item : settings.document.generations()) {
+        try {
+            advance_generation(env_, make_path(item.group()), item.generation());
+        } catch (const Failure& failure) {
+            log_long_error(failure.what());
+        }
+    }
     std::optional<Failure> first_failure;
     bool is_useful = false;
     for (const auto& [name, group] : wanted_) {

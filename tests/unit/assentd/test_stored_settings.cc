@@ -147,6 +147,10 @@ TEST_F(StoredSettings, OnlyALaterGenerationSetsDataAside) {
     EXPECT_FALSE(keeps_data(14));
     directory.write("jobs/ledger", "");
     EXPECT_TRUE(keeps_data(14));
+    std::filesystem::remove(group + ".generation");
+    EXPECT_THROW(keeps_data(14), Failure);
+    EXPECT_TRUE(keeps_data(0));
+    EXPECT_FALSE(keeps_data(1));
 }
 
 }  // namespace
