@@ -31,8 +31,7 @@ std::string describe_startup_wait(const Reason& reason) {
         join_node_ids(reason.nodes, ", node "), limit,
         reason.number ? ""
                       : ". If those nodes are permanently lost, run 'assentctl repair recover "
-                        "--dry-run'. To trust this disk instead, set startup_wait_ms to a number "
-                        "and restart assentd");
+                        "--dry-run'");
 }
 
 std::string describe_missing_entries(const Reason& reason) {
