@@ -171,7 +171,7 @@ SavedBackup back_up(const Session& session, const BackupOptions& options) {
     if (groups.empty())
         throw Failure("no group with data is selected. A backup without -g includes the settings",
                       int(ExitCode::usage));
-    const SavedBackup backup =
+    SavedBackup backup =
         save_backup(session, options, groups,
                     session.has_group ? "assent." + session.group : "assent", time_limit);
     if (!backup.missing_groups.empty()) {

@@ -228,7 +228,7 @@ pb::Reply Restore::send_backup(const std::string& group, bool is_trial) {
     lib::Reactor reactor;
     lib::Client client(reactor, session_.make_client_options(group));
     time_limit_.record_progress();
-    const pb::Reply connected = client.connect(time_limit_.end);
+    pb::Reply connected = client.connect(time_limit_.end);
     if (connected.code() != pb::DONE) return connected;
     return load_snapshot(client, time_limit_, saved.reader, saved.header, is_trial);
 }

@@ -114,7 +114,7 @@ Participation::Participation(const Settings& settings, const Receiver& receiver,
 void Participation::wait_until_joined() {
     Lock lock(mutex_);
     changed_.wait(lock, [this] { return stage_ != Stage::joining; });
-    if (join_error_) throw *join_error_;
+    if (join_error_) throw CpgError(*join_error_);
     changed_.wait_for(lock, settings_.subscriber.empty() ? kDrainTimeout : kRejoinDelay,
                       [this] { return !translator_.members().empty(); });
 }
@@ -212,9 +212,9 @@ void Participation::open_handle() {
     cs_error_t error = assent_initialize(&handle_, settings_.address.c_str(), group_.c_str());
     if (error == CS_OK) error = assent_join(handle_, &options, on_event, this);
     if (error == CS_OK) return;
-    const CpgError failure(error, assent_error_detail(), Audience::administrator);
+    const std::string detail = assent_error_detail();
     close_handle();
-    throw failure;
+    throw CpgError(error, detail, Audience::administrator);
 }
 
 void Participation::close_handle() {

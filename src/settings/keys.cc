@@ -179,7 +179,7 @@ std::string check_value(const Setting& setting, const std::string& value) {
         return "one line without surrounding spaces";
     const std::vector<std::string> choices = split_list(setting.choices);
     if (std::ranges::count(choices, value)) return "";
-    const std::string alternatives = fmt::format("{}", fmt::join(choices, " or "));
+    std::string alternatives = fmt::format("{}", fmt::join(choices, " or "));
     if (setting.type == choice) return alternatives;
     const std::string suffix = choices.empty() ? "" : ", or " + alternatives;
     if (setting.type == number || setting.type == size) {

@@ -4,7 +4,7 @@
 
 namespace assent {
 
-MemberService::MemberService(Options options, const EntryPtr& last_entry,
+MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
                              const DecidedEntryCache& cache, Host& host, Core& core,
                              const Ports& ports)
     : group_(options.group), node_(options.members.node), core_(core), ports_(ports),

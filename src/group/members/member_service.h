@@ -21,8 +21,8 @@ class MemberService {
 
     // `last_entry` is the last decided MEMBERS entry, or null. The objects that the references and
     // `ports` refer to must outlive this object.
-    MemberService(Options options, const EntryPtr& last_entry, const DecidedEntryCache& cache,
-                  Host& host, Core& core, const Ports& ports);
+    MemberService(const Options& options, const EntryPtr& last_entry,
+                  const DecidedEntryCache& cache, Host& host, Core& core, const Ports& ports);
 
     // These functions return false if the input is meant for another part of the group.
     bool handle_request(uint64_t session, const pb::Request& request);

@@ -49,7 +49,7 @@ lib::Time GroupService::tick(lib::Time now) {
     return std::min(calls_.next_tick(), watches_.next_tick());
 }
 
-void GroupService::serve(Visit visit) {
+void GroupService::serve(const Visit& visit) {
     await_description({visit.deadline, [this, visit](const calls::Outcome* failure) {
                            failure ? visit.exchange->respond(make_response(*failure))
                                    : dispatch(visit);

@@ -31,7 +31,7 @@ class GroupService {
     GroupService(lib::Reactor& reactor, const std::string& socket, std::string group);
 
     // Responds to the request by its deadline, or starts a watch.
-    void serve(Visit visit);
+    void serve(const Visit& visit);
     // Calls the waiter as soon as the master's replica has described its methods, or at once if it
     // has done so within the last second.
     void await_description(Waiter waiter);

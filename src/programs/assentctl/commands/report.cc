@@ -143,7 +143,7 @@ void start_node_queries(const admin::Session& session, const ConfOptions& conf,
     const auto start_query = [&](const std::string& name, const Words& arguments) {
         Words command = assentctl;
         command.insert(command.end(), arguments.begin(), arguments.end());
-        collector.start(name + ".txt", std::move(command));
+        collector.start(name + ".txt", command);
     };
     start_query("version", {"--version"});
     start_query("sessions", {"debug", "sessions"});

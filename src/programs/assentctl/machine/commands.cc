@@ -90,7 +90,7 @@ class ReplicaAccess {
                 client_.call(calls::make_describe_request(pb::LEVEL_MASTER),
                              std::min(time_limit_.end, Clock::now() + std::chrono::seconds(2)));
             if (!machine::is_temporary_failure(reply.code())) {
-                const pb::MachineReplicaInfo info =
+                pb::MachineReplicaInfo info =
                     require_replica(calls::decode_description(reply, context_.session.group));
                 if (!info.pending_version()) return info;
                 end = Clock::now() + kMaxSilence;
