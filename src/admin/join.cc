@@ -249,7 +249,9 @@ JoinFacts collect_join_facts(const Issuer& issuer, const JoinOptions& options) {
         parse_assent_conf(find_contents(facts.files, kAssentConfPath), kAssentConfPath);
     if (cluster.nodes.empty() || cluster.groups.empty())
         fail(issuer.token.host + " has no nodelist or no group");
-    for (const uint32_t node : cluster.groups.back().view.members) cluster.hosts[node];
+    for (const uint32_t node : cluster.groups.back().view.members)
+        cluster.hosts[node].set_run(offer.runs().contains(node) ? offer.runs().at(node) : 0);
+    cluster.now_ms = wall_now_ms();
     facts.has_backup_timer = offer.has_backup_timer();
     const auto listed = std::ranges::find_if(cluster.nodes, is_local_node);
     const bool is_member =
@@ -532,9 +534,12 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
                                                             : nullptr;
             require_working_groups(cluster, leaving ? Nodelist{*leaving} : Nodelist(), !is_listed,
                                    plan);
-            if (is_in_cluster && cluster.hosts.contains(plan.node.id()))
+            if (is_in_cluster && cluster.hosts.contains(plan.node.id())) {
                 plan.consequences.emplace_back(
                     "This host is currently a running node, and will stop serving.");
+                if (cluster.document.reservation().node() != plan.node.id())
+                    require_no_reservation(cluster, plan);
+            }
             if (!host.data.empty() && !(is_resuming && has_cluster_key))
                 plan.consequences.push_back(fmt::format(
                     "This host receives the cluster's data. Its own data will no longer be "

@@ -14,7 +14,7 @@ inline constexpr Check kNameInUse{"name-in-use", 108};
 inline constexpr Check kNothingToReplace{"nothing-to-replace", 108};
 inline constexpr Check kOtherTool{"other-tool", 78};
 inline constexpr Check kUnreachable{"unreachable", 69};
-inline const std::vector<Check> kJoinChecks{kOfflineNodes, kGroupUnavailable, kOnlyCopy};
+inline const std::vector<Check> kJoinChecks{kOfflineNodes, kGroupUnavailable, kOnlyCopy, kReserved};
 
 struct CreateOptions : NodeOptions {
     std::string cluster_name;

@@ -183,11 +183,13 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
                         "this node");
     } else {
         const pb::NodeIntent* self = find_node(facts.nodes, std::to_string(facts.node));
-        const pb::NodeIntent* intent = settings::find_intent(facts.document, facts.node);
+        const auto is_remaining = [&facts](const pb::NodeIntent& node) {
+            return !settings::has_left(facts.document, node.id());
+        };
         const bool has_left =
-            !self || (intent ? intent->state() >= pb::NodeIntent::DEMOTED : false) ||
+            !self || !is_remaining(*self) ||
             (self->state() != pb::NodeIntent::MEMBER && !facts.settings_error.empty());
-        if (!has_left && facts.nodes.size() == 1)
+        if (!has_left && std::ranges::count_if(facts.nodes, is_remaining) == 1)
             plan.refuse(
                 kLastNode,
                 "this is the only node, so the cluster would cease to exist. Make a backup first");

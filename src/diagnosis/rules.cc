@@ -88,6 +88,7 @@ class RuleRunner {
         check_arbiter_conflicts();
         check_missing_arbiter();
         check_unreachable_arbiters();
+        check_retired_group();
         check_arbiter_disks();
         check_split_groups();
         check_refused_writes();
@@ -490,12 +491,24 @@ class RuleRunner {
              "it has the key printed by 'assentctl arbiter key'"});
     }
 
+    void check_retired_group() {
+        const Names addresses = select_arbiters(
+            [](const status::Arbiter& arbiter) { return arbiter.has_retired_group; });
+        if (addresses.empty()) return;
+        add({"arbiter-retired", Severity::outage,
+             "A restore or a forced recovery on another host has replaced this group",
+             kNextFailureStopsWrites,
+             "these arbiters no longer vote for the group: " + join_list(addresses),
+             "if that was intended, stop the clients of this node. Otherwise stop that host, run "
+             "'assentctl backup DIRECTORY' here, and pass the file to 'assentctl restore'"});
+    }
+
     void check_arbiter_disks() {
         Names failures;
         size_t working_count = 0;
         for (const status::Arbiter& arbiter : arbiters_) {
             if (arbiter.can_store) ++working_count;
-            if (!arbiter.problem.empty())
+            if (!arbiter.problem.empty() && !arbiter.has_retired_group)
                 failures.push_back(fmt::format("{} ({})", arbiter.address, arbiter.problem));
         }
         if (failures.empty() || has_problem("arbiter-on-node")) return;

@@ -206,6 +206,8 @@ struct ArbiterConflict {
     // The IP addresses of the clones that the arbiter refuses in favor of this cluster, or empty if
     // there are none.
     std::string refused_clones;
+    // True if a restore or a forced recovery has replaced this group's cluster at the arbiter.
+    bool has_retired_group = false;
 };
 
 // The connections to the arbiters of one group (rule R13). Connection changes and responses reach

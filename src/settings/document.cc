@@ -60,6 +60,11 @@ bool cancel_removals(pb::ClusterSettings& document) {
     return has_changed;
 }
 
+bool has_left(const pb::ClusterSettings& document, uint32_t node) {
+    const pb::NodeIntent* intent = find_intent(document, node);
+    return intent && intent->state() >= pb::NodeIntent::DEMOTED;
+}
+
 void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent) {
     for (pb::NodeIntent& known : *document.mutable_nodes())
         if (known.id() == intent.id()) return known.CopyFrom(intent);

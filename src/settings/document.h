@@ -22,6 +22,8 @@ void set_values(pb::ClusterSettings& document, const Section& values);
 uint32_t get_generation(const pb::ClusterSettings& document, const std::string& group);
 // Returns null if no command has changed this node.
 const pb::NodeIntent* find_intent(const pb::ClusterSettings& document, uint32_t node);
+// Returns whether the removal of the node is final, although the nodelist may still contain it.
+bool has_left(const pb::ClusterSettings& document, uint32_t node);
 // Adds the intent, or replaces the one for the same node.
 void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent);
 // Makes every leaving node a member again, as a recovery requires. Returns whether there was one.

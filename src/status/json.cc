@@ -101,6 +101,7 @@ void visit(auto& field, Arbiter& value) {
     field("can_store", value.can_store)("problem", value.problem);
     field("up_to_date", value.is_up_to_date)("refused_as_clone", value.refuses_this_node_as_clone);
     field("refused_clones", value.refused_clones, kNullIfEmpty);
+    field("group_retired", value.has_retired_group);
     field("duplicate_of", value.duplicate_of, kNullIfEmpty);
 }
 void visit(auto& field, Link& value) {

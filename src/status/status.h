@@ -94,7 +94,7 @@ struct Member {
 struct Arbiter {
     std::string address, id;
     bool is_reachable = false, can_store = false, is_up_to_date = false;
-    bool refuses_this_node_as_clone = false;
+    bool refuses_this_node_as_clone = false, has_retired_group = false;
     std::string problem, refused_clones, duplicate_of;
 };
 

@@ -144,6 +144,11 @@ std::string encode(const ArbiterResponseFrame& frame) {
     encoded.set_yes(frame.granted);
     encoded.set_refused(frame.refused);
     encoded.set_disk_problem(frame.disk_problem.substr(0, kMaxRefusalBytes));
+    for (const ClusterId& cluster : frame.retired) {
+        pb::ArbiterAnswer::Group& group = *encoded.add_retired();
+        group.set_cluster_high(cluster.high);
+        group.set_cluster_low(cluster.low);
+    }
     if (frame.notice) {
         encoded.mutable_notice()->set_probe(frame.notice->probe);
         encoded.mutable_notice()->set_refused_clones(frame.notice->refused_clones);
@@ -227,6 +232,10 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
         return malformed_arbiter_message("the description of the disk problem is too long");
     frame.disk_problem = encoded.disk_problem();
     frame.is_waiting = encoded.is_waiting();
+    if (size_t(encoded.retired_size()) > kMaxReportedGroups)
+        return malformed_arbiter_message("the list of retired groups is too long");
+    for (const pb::ArbiterAnswer::Group& group : encoded.retired())
+        frame.retired.push_back({group.cluster_high(), group.cluster_low()});
     if (encoded.has_notice()) {
         if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)
             return malformed_arbiter_message("the list of rejected cluster clones is too long");

@@ -63,6 +63,8 @@ struct ArbiterResponseFrame {
     std::string disk_problem{};
     // See event::ArbiterResponse::is_waiting.
     bool is_waiting = false;
+    // In the response to a report: the reported groups whose records are retired.
+    std::vector<ClusterId> retired{};
 };
 
 void fill(const Member& from, pb::Member* to);

@@ -70,6 +70,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
             const auto reencoded = wire::decode_arbiter_response(wire::encode(*response));
             ASSENT_ASSERT(reencoded && reencoded->refused == response->refused &&
                           reencoded->notice == response->notice &&
+                          reencoded->retired == response->retired &&
                           reencoded->disk_problem == response->disk_problem);
             ASSENT_ASSERT(!response->refused.empty() || reencoded->record == response->record);
         }

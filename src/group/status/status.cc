@@ -106,6 +106,7 @@ status::Arbiter report_arbiter(const GroupStatus& status, const ArbiterStatus& s
         found != status.arbiter_conflicts.end()) {
         arbiter.refuses_this_node_as_clone = found->second.is_refused_as_clone;
         arbiter.refused_clones = found->second.refused_clones;
+        arbiter.has_retired_group = found->second.has_retired_group;
     }
     arbiter.is_up_to_date = source.up_to_date && !arbiter.refuses_this_node_as_clone;
     for (const ArbiterStatus& other : status.view.arbiters) {

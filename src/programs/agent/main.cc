@@ -81,6 +81,7 @@ void serve_new_node(const pb::AgentRequest& request, Applier& applier, pb::Agent
     for (const status::Status& group : facts.groups) reply.add_statuses(to_json(group));
     reply.set_has_backup_timer(is_unit_enabled("assent-backup.timer", "timers"));
     reply.set_settings_error(facts.settings_error);
+    for (const auto& [node, host] : facts.hosts) (*reply.mutable_runs())[node] = host.run();
 }
 
 void serve_node(const pb::AgentRequest& request, Applier& applier, pb::AgentReply& reply) {

@@ -421,6 +421,12 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         store_.record_report(*connection.cluster, *request->report);
         result.response.id = request->id;
         result.response.disk_problem = store_.describe_disk_problem();
+        const auto& groups = connection.cluster->groups;
+        for (const GroupReadiness& reported : *request->report) {
+            if (groups.contains(reported.cluster) &&
+                groups.at(reported.cluster).record.is_retired())
+                result.response.retired.push_back(reported.cluster);
+        }
     } else {
         result = store_.handle_request(*connection.cluster, *request);
     }

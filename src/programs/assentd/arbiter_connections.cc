@@ -29,9 +29,11 @@ std::string arbiter_key_line(const std::string& key) {
 }
 
 ArbiterConnections::ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name,
-                                       MakeReportFn make_report, DeliverEventFn deliver_event)
+                                       MakeReportFn make_report, GetClusterFn get_cluster,
+                                       DeliverEventFn deliver_event)
     : loop_(loop), self_(self), cluster_name_(std::move(cluster_name)),
-      make_report_(std::move(make_report)), deliver_event_(std::move(deliver_event)) {
+      make_report_(std::move(make_report)), get_cluster_(std::move(get_cluster)),
+      deliver_event_(std::move(deliver_event)) {
     send_reports_periodically();
 }
 
@@ -72,7 +74,7 @@ void ArbiterConnections::set_group_addresses(const std::string& group,
         for (const std::string& address : addresses_by_group_[group]) {
             const auto arbiter = arbiters_.find(address);
             if (arbiter != arbiters_.end() && arbiter->second.id)
-                deliver_event_(group, describe_connection(address));
+                deliver_event_(group, describe_connection(group, address));
         }
     }));
 }
@@ -121,6 +123,7 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     arbiter.id = id;
     arbiter.pending_requests.clear();
     arbiter.report.reset();
+    arbiter.retired.clear();
     arbiter.problem = id ? "it has not reported the state of its disk yet" : "";
     announce_to_groups(address);
     // Whether a group is ready depends on the connections, so the other arbiters are affected too.
@@ -133,8 +136,15 @@ void ArbiterConnections::set_placement_problems(
     for (const auto& [address, arbiter] : arbiters_) announce_to_groups(address);
 }
 
-event::ArbiterConnection ArbiterConnections::describe_connection(const std::string& address) const {
+bool ArbiterConnections::has_retired(const Arbiter& arbiter, const std::string& group) const {
+    return std::ranges::count(arbiter.retired, get_cluster_(group)) > 0;
+}
+
+event::ArbiterConnection ArbiterConnections::describe_connection(const std::string& group,
+                                                                 const std::string& address) const {
     const Arbiter& arbiter = arbiters_.at(address);
+    if (has_retired(arbiter, group))
+        return {address, arbiter.id, "a restore or a recovery elsewhere has replaced this group"};
     const auto misplaced = placement_problems_.find(address);
     const bool is_misplaced = arbiter.id && misplaced != placement_problems_.end();
     return {address, arbiter.id, is_misplaced ? misplaced->second : arbiter.problem};
@@ -142,7 +152,7 @@ event::ArbiterConnection ArbiterConnections::describe_connection(const std::stri
 
 void ArbiterConnections::announce_to_groups(const std::string& address) {
     for (const auto& [group, addresses] : addresses_by_group_) {
-        if (addresses.count(address)) deliver_event_(group, describe_connection(address));
+        if (addresses.count(address)) deliver_event_(group, describe_connection(group, address));
     }
 }
 
@@ -201,9 +211,12 @@ void ArbiterConnections::send_report_if_due(const std::string& address) {
 }
 
 void ArbiterConnections::handle_report_response(const std::string& address,
-                                                const std::string& problem) {
-    if (std::exchange(arbiters_.at(address).problem, problem) == problem) return;
-    if (!problem.empty()) {
+                                                const wire::ArbiterResponseFrame& response) {
+    Arbiter& arbiter = arbiters_.at(address);
+    const std::string& problem = response.disk_problem;
+    if (arbiter.problem == problem && arbiter.retired == response.retired) return;
+    arbiter.retired = response.retired;
+    if (std::exchange(arbiter.problem, problem) != problem && !problem.empty()) {
         ASSENT_WARNING("arbiter {} may be unable to vote: {}. Check the disk of that host", address,
                        problem);
     }
@@ -224,19 +237,20 @@ void ArbiterConnections::send_request(const std::string& group, const ClusterId&
         found->second.pending_requests[id] = {group, request.id};
 }
 
-ports::ArbiterConflict ArbiterConnections::conflict(const std::string& address) const {
+ports::ArbiterConflict ArbiterConnections::conflict(const std::string& group,
+                                                    const std::string& address) const {
     const auto found = arbiters_.find(address);
     if (found == arbiters_.end()) return {};
     const net::ArbiterClient& client = *found->second.connection;
-    return {client.is_refused_as_clone(), client.refused_clones()};
+    return {client.is_refused_as_clone(), client.refused_clones(),
+            has_retired(found->second, group)};
 }
 
 void ArbiterConnections::on_response(const std::string& address,
                                      const wire::ArbiterResponseFrame& response) {
     collect_exchange_results();
     if (loss_meter_.needs_exchange(address)) send_report_if_due(address);
-    if (response.id == kReportRequestId)
-        return handle_report_response(address, response.disk_problem);
+    if (response.id == kReportRequestId) return handle_report_response(address, response);
     auto& pending = arbiters_.at(address).pending_requests;
     const auto found = pending.find(response.id);
     if (found == pending.end()) return;

@@ -32,8 +32,10 @@ class ArbiterConnections {
     using DeliverEventFn = std::function<void(const std::string& group, Event)>;
     // Returns the current state of all open groups (rule R21).
     using MakeReportFn = std::function<NodeReport()>;
+    // Returns the cluster ID of the named group, or an empty ID if the group is closed.
+    using GetClusterFn = std::function<ClusterId(const std::string& group)>;
     ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name, MakeReportFn make_report,
-                       DeliverEventFn deliver_event);
+                       GetClusterFn get_cluster, DeliverEventFn deliver_event);
     ~ArbiterConnections();
     ArbiterConnections(const ArbiterConnections&) = delete;
     ArbiterConnections& operator=(const ArbiterConnections&) = delete;
@@ -68,6 +70,8 @@ class ArbiterConnections {
         int64_t report_sent_us = 0;
         // If not empty, the reason why the connected arbiter may be unable to store a record.
         std::string problem;
+        // The groups of the last report for which the arbiter no longer votes.
+        std::vector<ClusterId> retired;
     };
     class Port : public ports::Arbiters {
       public:
@@ -82,7 +86,7 @@ class ArbiterConnections {
         }
         void measure_loss() override { connections_.measure_loss(); }
         ports::ArbiterConflict conflict(const std::string& address) const override {
-            return connections_.conflict(address);
+            return connections_.conflict(group_, address);
         }
 
       private:
@@ -93,7 +97,8 @@ class ArbiterConnections {
     void set_group_addresses(const std::string& group, const std::vector<std::string>& addresses);
     void send_request(const std::string& group, const ClusterId& cluster,
                       const OutgoingArbiterRequest& request);
-    ports::ArbiterConflict conflict(const std::string& address) const;
+    ports::ArbiterConflict conflict(const std::string& group, const std::string& address) const;
+    bool has_retired(const Arbiter& arbiter, const std::string& group) const;
     void update_connections();
     void send_reports_periodically();
     void send_report_if_due(const std::string& address);
@@ -102,8 +107,10 @@ class ArbiterConnections {
     // Passes the results of the latest exchanges to the loss meter.
     void collect_exchange_results();
     void announce_loss_if_changed();
-    void handle_report_response(const std::string& address, const std::string& problem);
-    event::ArbiterConnection describe_connection(const std::string& address) const;
+    void handle_report_response(const std::string& address,
+                                const wire::ArbiterResponseFrame& response);
+    event::ArbiterConnection describe_connection(const std::string& group,
+                                                 const std::string& address) const;
     void announce_to_groups(const std::string& address);
     void on_connection_changed(const std::string& address, ArbiterId id, const std::string& error);
     void on_response(const std::string& address, const wire::ArbiterResponseFrame& response);
@@ -113,6 +120,7 @@ class ArbiterConnections {
     const uint64_t process_id_ = net::new_process_id();
     const std::string cluster_name_;
     const MakeReportFn make_report_;
+    const GetClusterFn get_cluster_;
     const DeliverEventFn deliver_event_;
     Loop::TimerId report_timer_ = 0;
     std::string key_;

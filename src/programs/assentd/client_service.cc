@@ -298,6 +298,12 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
             make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
                          "the settings can be restored only into a new cluster, because revoked "
                          "keys would return. See 'assentctl cluster create --from'");
+    } else if (request.has_restore() &&
+               settings::has_left(keeper_.settings().document, hooks_.get_node().value)) {
+        reply = make_refusal(pb::NOT_PERMITTED, ASSENT_CAUSE_REMOVED_FROM_NODELIST,
+                             "this host was removed from the cluster, whose arbiters a restore "
+                             "would disable. Run the command on a node, or first run 'assentctl "
+                             "cluster leave' and 'assentctl cluster create' here");
     } else if (const pb::GroupMember& member = request.join().member();
                request.has_join() && !session.local &&
                (member.is_subscriber() || !member.needs_keepalives())) {

@@ -213,13 +213,15 @@ void Daemon::open_groups() {
         for (const auto& [name, group] : groups_) report.push_back((*group)->replica().readiness());
         return report;
     };
-    arbiters_ =
-        std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
-                                             report_readiness,
-                                             [this](const std::string& group, Event event) {
-                                                 if (HostedGroup* hosted = groups_.find(group))
-                                                     (*hosted)->on_event(std::move(event));
-                                             });
+    const auto get_cluster = [this](const std::string& group) {
+        HostedGroup* hosted = groups_.find(group);
+        return hosted ? (*hosted)->cluster() : ClusterId();
+    };
+    const auto deliver_event = [this](const std::string& group, Event event) {
+        if (HostedGroup* hosted = groups_.find(group)) (*hosted)->on_event(std::move(event));
+    };
+    arbiters_ = std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
+                                                     report_readiness, get_cluster, deliver_event);
     groups_.open_all(cluster_->local, keeper_.settings());
     guard_.send_heartbeat();
 }

@@ -483,3 +483,66 @@ def test_failing_agent_or_reload_is_named_and_changes_no_key():
         beta.write_conf(beta.read_conf().replace(beta.address, "192.0.2.1"))
         assert "none of its nodes" in operator.ctl(beta, "cluster create", 78)
         assert "not a member" in operator.ctl(beta, "cluster token", 1)
+
+
+def make_backup(operator, host):
+    operator.run(host, "rm -rf /var/backups/test\nassentctl backup /var/backups/test\n")
+    return "/var/backups/test/assent*.tar"
+
+
+def test_removed_host_refuses_to_restore():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
+        set_up_pair(operator, arbiter)
+        operator.join(gamma)
+        backup = make_backup(operator, gamma)
+        operator.ctl(alpha, "cluster remove --yes node3")
+        output = operator.ctl(gamma, f"restore {backup} --yes --force=absent-nodes", 77)
+        assert "was removed" in output, output
+        lose_host(beta, alpha)
+
+
+@pytest.mark.parametrize("command", ["restore", "recover"])
+def test_cluster_reports_that_a_former_node_has_disabled_the_arbiter(command):
+    """The former node is cut off, so it knows nothing of its removal."""
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
+        set_up_pair(operator, arbiter)
+        operator.join(gamma)
+        backup = make_backup(operator, gamma)
+        for host in (alpha, beta):
+            gamma.run("ip", "route", "add", "blackhole", host.address)
+        operator.cluster.wait_corosync([1, 2])
+        operator.ctl(alpha, "-t 30 wait writable")
+        operator.ctl(alpha, "cluster remove --yes node3")
+        operator.ctl(alpha, "-t 30 wait redundant")
+        if command == "restore":
+            checks = "absent-nodes,unknown-leases,unsaved-data"
+            operator.ctl(gamma, f"restore {backup} --yes --force={checks}")
+        else:
+            operator.ctl(gamma, "repair recover --yes --force=node-alive")
+        for host in (alpha, beta):
+            wait_for(lambda: "arbiter-retired" in host.ctl("check").out, 20, "the finding")
+            assert host.status()["tolerated_failures"] == 0
+        wait_writable(alpha)
+
+        for process in gamma.processes():
+            process.kill()
+        operator.ctl(alpha, f"restore --yes {make_backup(operator, alpha)}")
+        wait_no_findings(alpha, beta)
+        lose_host(beta, alpha)
+
+
+def test_running_node_is_not_replaced_while_another_node_is_drained():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(alpha, "-t 30 node drain")
+        assert "--force=reserved" in operator.join(beta, "--replace --yes", 107)
+
+
+def test_removed_group_that_cannot_be_renamed_does_not_stop_the_others():
+    with fresh_hosts(1) as (operator, _, alpha):
+        set_up_nodes(operator, alpha)
+        operator.ctl(alpha, "group add jobs")
+        alpha.run("mount", "--bind", "/var/lib/assent/jobs", "/var/lib/assent/jobs")
+        operator.ctl(alpha, "group remove jobs --yes")
+        operator.systemctl(alpha, "restart", "assentd")
+        wait_writable(alpha)

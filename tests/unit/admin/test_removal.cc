@@ -66,6 +66,12 @@ TEST(Removal, RefusesToRemoveTheOnlyCurrentCopy) {
         << "node 1 has lost its ledger";
 }
 
+TEST(Removal, NodeIsTheLastOneBeforeTheNodelistHasFollowed) {
+    ClusterFacts facts = make_cluster(2);
+    settings::put_intent(facts.document, make_node(2, Intent::REMOVED));
+    EXPECT_EQ(refuse_removal(facts, {}), "last-node");
+}
+
 TEST(Removal, RemovedHostCanOnlyLeave) {
     EXPECT_EQ(refuse_removal(make_cluster(1), {}), "last-node");
     ClusterFacts facts = make_cluster(3);
