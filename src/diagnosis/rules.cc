@@ -499,8 +499,7 @@ class RuleRunner {
              "A restore or a forced recovery on another host has replaced this group",
              kNextFailureStopsWrites,
              "these arbiters no longer vote for the group: " + join_list(addresses),
-             "if that was intended, stop the clients of this node. Otherwise stop that host, run "
-             "'assentctl backup DIRECTORY' here, and pass the file to 'assentctl restore'"});
+             "see 'Another host has replaced a group' in the runbook"});
     }
 
     void check_arbiter_disks() {

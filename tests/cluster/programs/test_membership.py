@@ -526,9 +526,20 @@ def test_cluster_reports_that_a_former_node_has_disabled_the_arbiter(command):
 
         for process in gamma.processes():
             process.kill()
-        operator.ctl(alpha, f"restore --yes {make_backup(operator, alpha)}")
+        backup = make_backup(operator, alpha)
+        if command == "restore":
+            operator.ctl(alpha, f"restore --yes {backup}")
+        else:
+            operator.ctl(beta, "cluster leave --yes")
+            operator.ctl(alpha, "cluster leave --yes --force=last-node")
+            operator.ctl(alpha, f"cluster create --yes --from {backup}")
+            checks = "other-cluster,unknown-leases,unsaved-data"
+            operator.ctl(alpha, f"restore {backup} --yes --force={checks}")
+            operator.join(beta, "--yes")
+            jobs.add_arbiter(operator, arbiter)
         wait_no_findings(alpha, beta)
         lose_host(beta, alpha)
+        wait_writable(alpha)
 
 
 def test_running_node_is_not_replaced_while_another_node_is_drained():

@@ -56,9 +56,17 @@ def join(site, node, member, options=""):
 
 def add_arbiter(site, node):
     arbiter = site.arbiter.host
-    token = site.wait(lambda: arbiter.ctl("token", check=False).stdout, "the arbiter's token")
-    site.clipboard.copy_from(token)
-    site.administer(node, f"arbiter add --yes {arbiter.address} TOKEN")
+    command = f"arbiter add --yes {arbiter.address} TOKEN"
+
+    def copy_token():
+        token = site.wait(lambda: arbiter.ctl("token", check=False).stdout, "the arbiter's token")
+        site.clipboard.copy_from(token)
+
+    copy_token()
+    site.administer(node, command, done_codes=[77])
+    # The first token has expired if the fault has restarted the arbiter.
+    copy_token()
+    site.complete(node, command)
 
 
 # ---- Faults without commands
