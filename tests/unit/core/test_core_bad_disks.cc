@@ -406,8 +406,8 @@ TEST(ArbiterRulesTest, ConfirmedEntryDisqualifiesButNeverQualifies) {
 
 TEST(ArbiterRulesTest, WaitingArbiterTrustsOnlyMasterWithProvedQuorum) {
     const InSyncSet set{Epoch(3), 1, {kMember1, kMember2}};
-    EXPECT_TRUE(is_disqualified({}, set, {.has_proved_quorum = false}, true));
-    EXPECT_FALSE(is_disqualified({}, set, {.has_proved_quorum = true}, true));
+    EXPECT_TRUE(is_disqualified({}, set, {.outline = {}, .has_proved_quorum = false}, true));
+    EXPECT_FALSE(is_disqualified({}, set, {.outline = {}, .has_proved_quorum = true}, true));
     EXPECT_FALSE(is_disqualified({}, ArbiterQuery{}, {}, true));
 }
 

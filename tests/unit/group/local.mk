@@ -47,6 +47,7 @@ EXTRA_tests_unit_group_test_verdicts_SOURCES = \
 	tests/unit/group/test_ledger_holds.cc \
 	tests/unit/group/test_peer_snapshots.cc \
 	tests/unit/group/test_restore_assessment.cc \
+	tests/unit/group/test_restore_coordinator.cc \
 	tests/unit/group/test_snapshot_window.cc \
 	tests/unit/group/test_status.cc \
 	tests/unit/group/test_timings.cc \

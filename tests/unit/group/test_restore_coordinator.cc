@@ -1,0 +1,57 @@
+// Tests the requests that the coordinator of a restore refuses or postpones.
+#include <gtest/gtest.h>
+
+#include "fake_environment.h"
+#include "group/restore/coordinator.h"
+
+namespace assent::restore {
+namespace {
+
+class RestoreCoordinator : public testing::Test {
+  protected:
+    static constexpr uint64_t kOrigin = 5;
+
+    RestoreCoordinator() {
+        environment.member_nodes = {NodeId(1), NodeId(2)};
+        event::NodeList list;
+        list.nodes = {{NodeId(1)}, {NodeId(2)}};
+        coordinator.intercept_event(list);
+    }
+    pb::Reply request_restore(uint64_t successor, uint64_t index = 9) {
+        pb::RestoreRequest request;
+        request.set_new_cluster_low(successor);
+        request.mutable_snapshot()->set_cluster_low(kOrigin);
+        request.mutable_snapshot()->set_index(index);
+        return coordinator.handle_request(request, {});
+    }
+
+    test::FakeEnvironment environment;
+    const Ports ports = environment.ports();
+    Replica replica{{}, {}};
+    Participant participant{{"kv", NodeId(1), {}, {}}, replica, ports};
+    Coordinator coordinator{participant, environment, ports, Incarnation(1)};
+};
+
+TEST_F(RestoreCoordinator, RefusesInvalidHeader) {
+    for (const pb::Reply& reply : {request_restore(0), request_restore(kOrigin),
+                                   request_restore(6, 0), request_restore(6, UINT64_MAX)})
+        EXPECT_EQ(reply.code(), pb::BAD_REQUEST);
+}
+
+TEST_F(RestoreCoordinator, SecondRestoreWaitsUntilTheFirstIsAbandoned) {
+    EXPECT_EQ(request_restore(6).reason(), "waiting for node 2");
+    EXPECT_EQ(request_restore(7).reason(), "waiting for another restore on this node");
+    environment.now_us += 2'000'000;
+    EXPECT_EQ(request_restore(7).reason(), "waiting for node 2");
+}
+
+TEST_F(RestoreCoordinator, IsCancelledByALaterRestoreOnAnotherNode) {
+    EXPECT_EQ(request_restore(6).code(), pb::BUSY);
+    pb::RestoreReport report;
+    *report.mutable_survey() = *report.mutable_record()->add_retired() = to_key({0, 6});
+    coordinator.handle_report(NodeId(2), report);
+    EXPECT_EQ(request_restore(6).code(), pb::CANCELLED);
+}
+
+}  // namespace
+}  // namespace assent::restore
