@@ -119,6 +119,26 @@ def test_node_with_outdated_or_lost_settings_does_not_deny_that_a_group_exists()
             node.run("find", "/var/lib/assent", "-mindepth", "1", "-delete")
 
 
+def test_backup_is_partial_while_its_node_may_not_know_all_groups():
+    with Cluster() as cluster:
+        cluster.start()
+        node, directory = cluster[3], pathlib.Path(cluster.directory, "backups")
+        node.daemon.stop()
+        run_ctl(cluster[1], "group", "add", "jobs", "--force=absent-nodes")
+        settings = pathlib.Path(node.state_directory, "_settings")
+        hidden = settings.rename(settings.with_name("hidden"))
+        settings.touch()
+        node.daemon.start()
+        wait_for(lambda: node.put("k", "v").rc == 0, 30, "the start")
+        result = node.ctl("backup", str(directory), timeout=20)
+        assert result.rc != 0 and list(directory.glob("assent.partial-*")), result
+
+        settings.unlink()
+        hidden.rename(settings)
+        wait_for(lambda: node.ctl("get", "k", group="jobs").rc == 105, 30, "the new group")
+        assert node.ctl("backup", str(directory), timeout=20).json["groups"] == ["jobs", "kv"]
+
+
 def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
     with Cluster(assent="groups: jobs") as cluster:
         cluster.start()
