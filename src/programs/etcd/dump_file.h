@@ -1,6 +1,7 @@
 // The snapshot files that a migration reads and writes.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
