@@ -142,14 +142,16 @@ TEST_F(FailedCommand, InvalidArgumentsChangeNothing) {
     Section values;
     EXPECT_FAILURE(add_group_values(values, "../kv", {}), "invalid group name");
     EXPECT_FAILURE(add_group_from_backup(session_, "kv", {}), "has just added");
-    EXPECT_FAILURE(restore_backup(session_, {}, {.directory = "/"}), "no group that can be");
+    RestoreOptions options;
+    options.directory = "/";
+    EXPECT_FAILURE(restore_backup(session_, {}, options), "no group that can be");
     EXPECT_EQ(cluster_.document.version(), initial_.document.version());
 }
 
 TEST_F(FailedCommand, ArbiterThatDoesNotCountIsRemovedAgain) {
     status::Status& group = cluster_.groups.front();
     const auto add_arbiter = [this] {
-        change_arbiters(session_, {.is_confirmed = true}, "third", {}, "");
+        change_arbiters(session_, {.is_confirmed = true, .forced = {}}, "third", {}, "");
     };
     group.arbiters.emplace_back().address = "third";
     group.arbiters.back().is_reachable = true;

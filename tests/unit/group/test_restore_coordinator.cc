@@ -27,7 +27,7 @@ class RestoreCoordinator : public testing::Test {
 
     test::FakeEnvironment environment;
     const Ports ports = environment.ports();
-    Replica replica{{}, {}};
+    Replica replica{{}, RecoveredLedger({}, {}, Index())};
     Participant participant{{"kv", NodeId(1), {}, {}}, replica, ports};
     Coordinator coordinator{participant, environment, ports, Incarnation(1)};
 };
