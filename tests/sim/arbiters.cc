@@ -293,8 +293,8 @@ void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pendin
 
 void Arbiters::send_response(size_t arbiter_index, NodeId node,
                              const event::ArbiterResponse& response, uint64_t generation) {
-    schedule_.after(draw_retransmission_delay_us(random_, paths_[node].loss_percent) +
-                        random_.pick(times_.deliver),
+    const int64_t delay_us = draw_retransmission_delay_us(random_, paths_[node].loss_percent);
+    schedule_.after(delay_us + random_.pick(times_.deliver),
                     [this, arbiter_index, node, response, generation] {
                         const Connection& connection = arbiters_[arbiter_index].connections[node];
                         if (connection.generation == generation && connection.connected &&

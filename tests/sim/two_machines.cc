@@ -67,7 +67,8 @@ class TwoMachines {
     }
 
     void run_lossy_node() {
-        start(/*group_count=*/random_.one_in(2) ? 1 : 2, random_.one_in(3) ? 3 : 1);
+        const size_t group_count = random_.one_in(2) ? 1 : 2;
+        start(group_count, random_.one_in(3) ? 3 : 1);
         for (SimulatedGroup& group : groups_) move_master(group.world, pick_node());
         const NodeId sick = pick_node();
         for (SimulatedGroup& group : groups_) set_packet_loss(group.world, sick, 30);
