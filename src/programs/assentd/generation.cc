@@ -41,8 +41,7 @@ void advance_generation(ledger::Env& env, const std::string& group_directory,
         if (*generation == 0 || !may_exist(group_directory)) return record(*generation);
         throw Failure(
             fmt::format("{0} is missing or damaged, so {1} may belong to a removed group of the "
-                        "same name. If it "
-                        "does, rename that directory. Then run: echo {2} {2} >{0}",
+                        "same name. If it does, rename that directory. Then run: echo {2} {2} >{0}",
                         path, group_directory, *generation));
     }
     if (recorded >= *generation) return;
