@@ -54,8 +54,9 @@ class QueryTable {
         if (parked_.contains(token)) return parked_.at(token).id == stalled_id;
         if (!active_.contains(token)) return std::ranges::count(interrupted_, token) != 0;
         const PendingQuery& query = active_.at(token);
+        if (query.is_suspect) return true;
         if (query.is_sent && query.is_watch && stalled_id) return query.id == stalled_id;
-        return query.is_sent || query.is_suspect;
+        return query.is_sent;
     }
 
   private:

@@ -432,6 +432,22 @@ TEST_F(AttachedTest, QueryThatWasRunningDuringACrashIsNotRepeated) {
     EXPECT_EQ(attach(0, 101).take_messages(), Strings{"query 1 waiting"});
 }
 
+// A restarted application can receive the watch before assentd considers it healthy.
+TEST(QueryTable, WatchThatWasRunningDuringACrashStaysOnThisNode) {
+    attached::QueryTable queries;
+    const Token token(7);
+    queries.add(token, Index(), "watch");
+    attached::QueryTable::PendingQuery& watch = queries.active().at(token);
+    watch.is_watch = watch.is_sent = true;
+    watch.id = 1;
+    EXPECT_FALSE(queries.is_running(token, 0));
+    queries.interrupt_running(watch.id);
+    queries.requeue_sent(nullptr);
+    EXPECT_TRUE(queries.is_running(token, std::nullopt));
+    watch.is_sent = true;
+    EXPECT_TRUE(queries.is_running(token, 0)) << "the application has not started the watch yet";
+}
+
 TEST_F(AttachedTest, StateIsValidAndQueriedOnlyAfterTheReplay) {
     for (uint64_t index = 1; index <= 3; ++index) append(write_at(index));
     decide(2);
