@@ -162,6 +162,10 @@ void Handover::maybe_hand_over_for_cpu_starvation() {
     const NodeId successor = suitability_.best_successor();
     if (!successor || !suitability_.has_much_longer_cpu_wait(options_.node, successor)) return;
     if (!is_ready_successor(successor, options_.master_timeout_us)) return;
+    start_for_cpu_starvation(successor);
+}
+
+void Handover::start_for_cpu_starvation(NodeId successor) {
     suitability_.hold_cpu_wait();
     start(successor, {LogCause::cpu_starved,
                       {.number = to_milliseconds(suitability_.cpu_wait_us(options_.node)),
@@ -234,6 +238,10 @@ void Handover::maybe_hand_over_for_local_problem() {
                            : is_disconnected             ? LogCause::disconnected_from_majority
                            : is_disk_space_low           ? LogCause::disk_full
                                                          : LogCause::slower_disk;
+    // The duration of a sync includes the wait for the CPU.
+    if (cause == LogCause::slower_disk &&
+        suitability_.has_much_longer_cpu_wait(options_.node, successor))
+        return start_for_cpu_starvation(successor);
     start(successor, {cause,
                       {.number = to_milliseconds(suitability_.sync_us(options_.node)),
                        .other_number = to_milliseconds(suitability_.sync_us(successor))}});

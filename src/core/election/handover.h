@@ -67,6 +67,8 @@ class Handover {
 
     // Starts a handover to `successor` and logs `cause`.
     void start(NodeId successor, const Cause& cause, Token token = Token());
+    // Starts a handover to `successor`, and keeps mastership from returning to this node soon.
+    void start_for_cpu_starvation(NodeId successor);
     // Ends `attempt`, if it exists, and responds to its client with `result`.
     void finish(std::optional<Attempt>& attempt, ResponseKind result);
     // Ends the current handover, or continues it with another successor.

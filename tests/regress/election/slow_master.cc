@@ -118,6 +118,14 @@ TEST_F(StarvedMaster, HandsOverToHealthyNode) {
     EXPECT_EQ(run_with_waits(12'000'000, 100'000, 90'000, 200), NodeId(3));
 }
 
+TEST_F(StarvedMaster, DoesNotAttributeItsSlowSyncsToTheDisk) {
+    EXPECT_EQ(run_with_waits(10'000'000, 200, 90'000, 200), NodeId());
+    bench_.deliver(event::CpuWait{100'000});
+    EXPECT_EQ(write_for(9'000'000, 200'000), NodeId(3));
+    bench_.deliver(event::CpuWait{200});
+    EXPECT_EQ(reported_wait_us(), 100'000) << "mastership could return to the starved node";
+}
+
 TEST_F(StarvedMaster, IgnoresShortShortages) {
     for (int i = 0; i < 3; ++i) {
         EXPECT_EQ(run_with_waits(8'000'000, 100'000, 200, 200), NodeId());
