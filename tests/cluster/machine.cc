@@ -29,7 +29,7 @@ namespace {
 using namespace std::chrono_literals;
 using std::to_string;
 
-constexpr auto kMemberTimeout = 1500ms;
+constexpr auto kMemberTimeout = 2500ms;
 
 struct Stamp {
     int64_t time_us = 0;

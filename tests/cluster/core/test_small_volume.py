@@ -87,6 +87,7 @@ def start_store(kind):
             small_disk.mount(host, megabytes=512)
         store = kind(cluster, stack)
         arbiters.start(cluster.start())
+        arbiters.wait_agreed(60)
         wait_until_writable(cluster, store)
         yield cluster, store
         assert all(process.alive for process in store.processes)

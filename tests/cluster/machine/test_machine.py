@@ -23,8 +23,9 @@ SMALL_LEDGER = """\
 max_write_bytes: 65536
 ledger_segment_bytes: 1048576
 ledger_retain_bytes: 1048576"""
-# This is the timeout of the replicas in machine.cc, and the default for joined clients.
-MEMBER_TIMEOUT_S = 1.5
+# This is the timeout of the replicas in machine.cc and of joined clients. It must be well above
+# the time that assentd needs to detect a hung application.
+MEMBER_TIMEOUT_S = 2.5
 DEADLINE_S = 30
 
 
@@ -70,9 +71,9 @@ class Service:
         process.start()
         return process
 
-    def start_member(self, host, name, timeout_s=MEMBER_TIMEOUT_S):
+    def start_member(self, host, name):
         """Returns a joined client's process, and the client's description in the journal."""
-        process = self.start_program(host, name, "member", GROUP, str(int(timeout_s * 1000)))
+        process = self.start_program(host, name, "member", GROUP, str(int(MEMBER_TIMEOUT_S * 1000)))
         client_id = wait_output(process, "joined ")[0].split()[1]
         return process, f"client {client_id} node {host.node}"
 
@@ -355,13 +356,13 @@ def check_idle_group_does_not_write(service):
 
 def check_members_survive_outage(service, processes):
     """Pauses `processes` for longer than the timeout of any member."""
-    master, timeout_s = service.wait_settled(), 2.5
-    member, _ = service.start_member(master, "member", timeout_s)
+    master = service.wait_settled()
+    member, _ = service.start_member(master, "member")
     start = len(service.read_equal())
     # The member resumes last, so that the master cannot find one of its keepalives waiting.
     for process in (member, *processes):
         process.pause()
-    hold_for(timeout_s, lambda: member.alive)
+    hold_for(MEMBER_TIMEOUT_S, lambda: member.alive)
     for process in processes:
         process.resume()
     service.call(master, "ignore", "")
@@ -381,7 +382,7 @@ def find_departures(lines):
 def test_restore_ends_memberships_and_waits_for_a_majority():
     with start_service() as service:
         host, others = service.cluster[1], service.cluster.others(1)
-        _, member = service.start_member(host, "member", 2.5)
+        _, member = service.start_member(host, "member")
         backup = host.back_up()
         host.restore(backup)
         service.wait_line(host, f"left {member}")

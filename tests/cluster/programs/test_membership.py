@@ -521,7 +521,8 @@ def test_cluster_reports_that_a_former_node_has_disabled_the_arbiter(command):
             operator.ctl(gamma, "repair recover --yes --force=node-alive")
         for host in (alpha, beta):
             wait_for(lambda: "arbiter-retired" in host.ctl("check").out, 20, "the finding")
-            assert host.status()["tolerated_failures"] == 0
+            # The finding may concern another group, and a follower reports the master's number.
+            wait_for(lambda: host.status()["tolerated_failures"] == 0, 10, "the lost redundancy")
         wait_writable(alpha)
 
         for process in gamma.processes():
