@@ -25,7 +25,8 @@ def report(*fields):
 def follow(client, *query):
     for change in client.watch(*query):
         if not change.is_contact_lost:
-            report("restored" if change.is_restored else "watched", query[-1], change.value)
+            kind = "regained" if change.is_contact_regained else "watched"
+            report("restored" if change.is_restored else kind, query[-1], change.value)
 
 
 def add_once(rng, key, counter):

@@ -38,9 +38,12 @@ def check_watches(records):
     latest = {}
     for record in records:
         assert record[0] not in ("stale", "restored", "failed"), record
-        if record[0] == "watched":
-            assert record[2] > latest.get(record[1], -1), f"{record} follows {latest}"
-            latest[record[1]] = record[2]
+        if record[0] in ("watched", "regained"):
+            kind, query, value = record
+            # A watch that regains contact reports its value even if the value is unchanged.
+            minimum = latest.get(query, -1) + (1 if kind == "watched" else 0)
+            assert value >= minimum, f"{record} follows {latest}"
+            latest[query] = value
     return latest
 
 
