@@ -102,19 +102,31 @@ class Process:
     def resume(self):
         self.signal(signal.SIGCONT)
 
+    def _read_stat(self, path="stat"):
+        """Returns the fields of a stat file from the state onwards; see proc(5)."""
+        with open(f"/proc/{self.pid}/{path}") as stat:
+            return stat.read().rsplit(")", 1)[1].split()
+
     def _states(self):
         for task in os.listdir(f"/proc/{self.pid}/task"):
             try:
-                with open(f"/proc/{self.pid}/task/{task}/stat") as stat:
-                    yield stat.read().rsplit(")", 1)[1].split()[0]
+                yield self._read_stat(f"task/{task}/stat")[0]
             except (FileNotFoundError, ProcessLookupError):
                 pass  # An idle thread has exited.
 
     def cpu_s(self):
         """Returns the CPU time of the running process in seconds."""
-        with open(f"/proc/{self.pid}/stat") as stat:
-            fields = stat.read().rsplit(")", 1)[1].split()
+        fields = self._read_stat()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def main_thread_cpu_ns(self):
+        """Returns the CPU time of the main thread in nanoseconds."""
+        with open(f"/proc/{self.pid}/schedstat") as schedstat:
+            return int(schedstat.read().split()[0])
+
+    def is_main_thread_runnable(self):
+        """Returns whether the main thread is running or waiting for a core."""
+        return self._read_stat()[0] == "R"
 
     def log_tail(self, lines=40):
         """Returns the last lines of the log, without corosync's KNET messages."""

@@ -237,19 +237,15 @@ def starved(process):
     """Simulates CPU starvation by letting the process run for only 5 ms in every 200 ms."""
     stop = threading.Event()
 
-    def read_fields(name):
-        with open(f"/proc/{process.pid}/{name}", encoding="ascii") as file:
-            return file.read().split()
-
     def starve():
         end_ns = 0
         while not stop.wait(0.005):
             # On a busy machine, the process may have spent its turn waiting for a core.
-            if read_fields("stat")[2] == "R" and int(read_fields("schedstat")[0]) < end_ns:
+            if process.is_main_thread_runnable() and process.main_thread_cpu_ns() < end_ns:
                 continue
             process.signal(signal.SIGSTOP)
             stop.wait(0.195)
-            end_ns = int(read_fields("schedstat")[0]) + 5_000_000
+            end_ns = process.main_thread_cpu_ns() + 5_000_000
             process.resume()
 
     thread = threading.Thread(target=starve)
