@@ -12,6 +12,7 @@
 #include "core/election/handover.h"
 #include "core/election/master_state.h"
 #include "core/election/mastership.h"
+#include "core/membership/voter_sets.h"
 #include "core/options.h"
 #include "core/quorum.h"
 #include "core/replication/outcome_tracker.h"

@@ -10,6 +10,7 @@
 #include "core/fencing_number.h"
 #include "core/membership/cluster_view.h"
 #include "core/membership/peer_table.h"
+#include "core/membership/voter_sets.h"
 #include "core/options.h"
 #include "core/quorum.h"
 #include "core/replication/outcome_tracker.h"

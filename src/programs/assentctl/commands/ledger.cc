@@ -10,6 +10,7 @@
 #include "ledger/replay.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/table.h"
+#include "settings/config.h"
 
 namespace assent::ctl {
 namespace {

@@ -8,14 +8,15 @@
 #include <filesystem>
 #include <fstream>
 
+#include "admin/archive.h"
+#include "admin/backup_transfer.h"
 #include "calls/json.h"
 #include "diagnosis/rules.h"
 #include "machine/framing.h"
 #include "machine/protocol.h"
-#include "admin/archive.h"
 #include "programs/assentctl/commands/call.h"
-#include "admin/backup_transfer.h"
 #include "programs/assentctl/machine/document.h"
+#include "programs/assentctl/output/output.h"
 #include "programs/assentctl/table.h"
 
 namespace assent::ctl::inspection {
