@@ -178,7 +178,7 @@ bool LossDetector::is_given_up(const Evidence& evidence) const {
     if (evidence.outranks_this_node) return false;
     // If this ledger's last confirmed write preceded the missing entry in one history, it would
     // have a lower index and no higher epoch. Otherwise both histories have confirmed writes, and
-    // stopping this one would save nothing.
+    // stopping this node's history would not prevent a loss.
     const EntryId own = confirmed();
     const bool precedes_entry = own.position.epoch < evidence.entry.position.epoch
                                     ? own.position.index < evidence.entry.position.index
@@ -246,7 +246,7 @@ void LossDetector::act_on_missing_entry(const Evidence& evidence) {
     // No master of an earlier epoch has the entry, so this node must not support one.
     if (evidence.entry.position.epoch > hard_state_.ballot())
         election_.raise_ballot(evidence.entry.position.epoch, NodeId(), cause);
-    // A follower is behind whenever an entry is still on its way.
+    // A follower normally lacks the entries that the master is still sending.
     if (master_state_.has_live_master()) return;
     if (const EntryId logged = std::exchange(logged_missing_, evidence.entry);
         logged != evidence.entry) {
@@ -280,8 +280,8 @@ bool LossDetector::is_obstructing_holder(const Evidence& evidence) const {
 }
 
 // The node stays the same voter. That is safe because it votes only for a ledger that contains the
-// missing entry, and thus everything that it has acknowledged. The higher ballot tells the peers
-// that the shorter ledger is no further rollback (rule R15).
+// missing entry, and thus everything that it has acknowledged. The ballot is raised so that the
+// peers do not treat the shorter ledger as another rollback (rule R15).
 NodeState LossDetector::make_rejoin_state() const {
     NodeState state = hard_state_.state();
     state.ballot = next(election_.highest_known_epoch());
@@ -313,7 +313,7 @@ void LossDetector::record_losses() {
 }
 
 // The ledger proves a confirmation only with the next batch, so the last write of an idle group
-// would look undecided after a restart.
+// would appear unconfirmed after a restart.
 void LossDetector::save_confirmed_entry() {
     // A save takes two syncs, so the time between writes on a slow disk must not count as idle.
     constexpr int64_t kMinSampleIntervalUs = 500'000;
