@@ -577,12 +577,14 @@ class RuleRunner {
         if (status_.is_quorate)
             return fmt::format("run '{0} status' to see which nodes or applications are missing",
                                ctl_);
-        if (has_problem("arbiter-missing"))
-            return "start the arbiters or the other nodes. If they are permanently lost, run: "
-                   "assentctl repair recover --dry-run";
-        return "start corosync on the other nodes. If it is running, check that its UDP port "
-               "(5405) is open and that /etc/corosync/authkey is the same on all nodes. If the "
-               "nodes are permanently lost, run: assentctl repair recover --dry-run";
+        // The remedy always mentions removal, because a host may never learn that it was removed.
+        return fmt::format(
+            "{}. If this host was removed from the cluster, run 'assentctl cluster leave' instead. "
+            "If the other hosts are permanently lost, run: assentctl repair recover --dry-run",
+            has_problem("arbiter-missing")
+                ? "start the arbiters or the other nodes"
+                : "start corosync on the other nodes. If it is running, check that its UDP port "
+                  "(5405) is open and that /etc/corosync/authkey is the same on all nodes");
     }
 
     void check_refused_writes() {

@@ -11,6 +11,7 @@ import pytest
 from assentcluster import Load, jobs, wait_for
 from assentcluster.build import PROGRAMS
 from assentcluster.cluster import move_master
+from assentcluster.diagnostics import find_outage_risks
 from assentcluster.installer import (
     KILLED,
     confirm_after,
@@ -144,6 +145,8 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
             operator.ctl(alpha, "cluster remove node2 --yes")
             load.wait_confirmed(time.monotonic())
         assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
+        wait_for(lambda: not beta.status()["quorate"], 20, "the removed host to lose its quorum")
+        assert "assentctl cluster leave" in find_outage_risks(beta)["no-writes"]["remedy"]
         operator.ctl(beta, "cluster leave --yes")
         wait_writable(alpha)
         assert alpha.ctl("put", "k", "v", group="jobs").rc == 0 and list_nodes(alpha) == ["node1"]
