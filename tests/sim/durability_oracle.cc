@@ -330,9 +330,11 @@ void DurabilityOracle::on_disk_loss(NodeId n, uint64_t end, bool is_new_voter) {
         host.shortened_to = end;
         host.forgotten_ballot = std::max(host.forgotten_ballot, ballot);
     }
-    // An epoch can be used twice if no disk remembers it.
-    has_lost_only_ballot_ |= std::ranges::none_of(world_.all_nodes(), [&](NodeId other) {
-        return other != n && world_.node(other).disk().synced().state.ballot >= ballot;
+    // An epoch can be used twice if no voter's disk remembers it, because an election waits for no
+    // other node (rule R23).
+    has_lost_only_ballot_ |= std::ranges::none_of(hosts_, [&](const auto& other) {
+        return other.first != n && (other.second.is_voter || !host.is_voter) &&
+               world_.node(other.first).disk().synced().state.ballot >= ballot;
     });
 }
 

@@ -165,7 +165,7 @@ class DurabilityOracle {
     std::multimap<uint64_t, BlindAction> blind_actions_;
     // A fault has erased data since all nodes last agreed, and when the last such fault occurred.
     std::optional<int64_t> disk_loss_us_;
-    // A fault has erased a ballot that no other node had reached.
+    // A fault has erased a ballot that no other voter had reached.
     bool has_lost_only_ballot_ = false;
     // The confirmed writes that some node has removed from its ledger without a fault.
     std::set<Digest> discarded_;
