@@ -58,7 +58,7 @@ check-tsan:
 
 # Each kind of simulated cluster: the number of seeds, and the variables for "make check-sim".
 simulations = 400 450,ARBITERS=1 350,ATTACHED=1 50,STAMPS=1 200,CLAIMS=1 \
-	100,CLAIMS=1,ARBITERS=1 100,REPLICATION=cpg 100,REPLICATION=mixed,ARBITERS=1 \
+	100,CLAIMS=1,ARBITERS=1 50,REPLICATION=cpg 50,REPLICATION=tcp 100,REPLICATION=mixed,ARBITERS=1 \
 	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1 60,INCIDENTS=1 40,INCIDENTS=1,ARBITERS=1 \
 	30,BACKUPS=1 30,BACKUPS=1,CLAIMS=1,ARBITERS=1 100,DISKS=1 100,DISKS=1,ARBITERS=1 \
 	100,SUBSCRIBERS=1 50,SUBSCRIBERS=1,ATTACHED=1,ARBITERS=1
@@ -89,8 +89,11 @@ check-cluster-quick: all
 	$(parallel_pytest) -m quick
 
 check-cluster-ci: all
-	ASSENT_REPLICATION=cpg $(parallel_pytest) -m cpg
 	$(parallel_pytest) -m 'ci and not nemesis'
+
+check-cluster-modes: all
+	ASSENT_REPLICATION=cpg $(parallel_pytest) -m quick
+	ASSENT_REPLICATION=tcp $(parallel_pytest) -m quick
 
 check-cluster-long: all
 	$(parallel_pytest) -m 'not nemesis and not manual and not matrix'
@@ -136,4 +139,4 @@ check-package:
 .PHONY: check-allocator check-asan check-cluster check-cluster-ci check-cluster-long \
 	check-cluster-quick check-dist check-format check-man check-nemesis-ci check-nemesis-long \
 	check-package check-parallel-make check-scripts check-simulations check-tsan \
-	check-matrix check-pip check-python check-unit
+	check-cluster-modes check-matrix check-pip check-python check-unit

@@ -152,6 +152,24 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
                   "tool, such as 'pcs quorum device remove'.";
 }
 
+// A node that does not understand the settings cannot apply any later change, such as a revocation.
+void require_support_for_tcp_mode(const ClusterFacts& facts, SettingsPlan& plan) {
+    std::set<uint32_t> nodes;
+    for (const pb::NodeIntent& node : facts.nodes) nodes.insert(node.id());
+    for (const auto& member : status::list_members(facts.groups.back())) nodes.insert(member.node);
+    for (const uint32_t node : nodes) {
+        const auto host = facts.hosts.find(node);
+        const bool is_offline = host == facts.hosts.end();
+        if (!is_offline && host->second.settings_level() >= settings::kTcpModeLevel) continue;
+        plan.refuse(kNotUpgraded,
+                    fmt::format("replication=tcp needs version 0.12.0 on all nodes, but {} {}",
+                                describe_node(facts.nodes, node),
+                                is_offline ? "is offline, so its version is unknown. Start or "
+                                             "remove that node first"
+                                           : "runs an older version. Upgrade that node first"));
+    }
+}
+
 // Describes the effects that the operator may not expect from each changed key.
 void plan_effects(const Section& before, const Section& after, const Names& keys,
                   SettingsPlan& plan) {
@@ -417,6 +435,9 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
             !problem.empty())
             throw Failure(problem, kExitConfig);
     }
+    if (next.replication != facts.config().replication &&
+        next.replication == status::ReplicationMode::tcp)
+        require_support_for_tcp_mode(facts, plan);
     plan.document = facts.document;
     settings::set_values(plan.document, values);
     const Section before = settings::get_values(facts.document);

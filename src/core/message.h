@@ -1,5 +1,4 @@
-// The messages that nodes exchange. src/transport chooses the path: STATUS, VOTE_REQUEST, VOTE,
-// STEP_DOWN and TRANSFER normally use CPG, and the other messages use peer connections.
+// The messages that nodes exchange. src/transport chooses between CPG and the peer connections.
 //
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once

@@ -424,13 +424,20 @@ void Replica::Impl::handle_connections(const event::Connections& connections) {
 
 void Replica::Impl::handle_transport_report(const event::TransportReport& report) {
     const bool cpg_just_stalled = report.cpg_stalled && !view.transport().cpg_stalled;
+    const bool has_left_cpg = report.direct && !view.transport().direct;
     view.set_transport(report);
-    if (!cpg_just_stalled) return;
-    // The latest messages are stuck in CPG, so send them again. The transport now routes them over
-    // the peer connections.
-    status_sender.probe_cpg();
-    election.resend_vote_request();
-    if (master_state.is_master()) proposer.announce_last_entry();
+    if (!cpg_just_stalled && !has_left_cpg) return;
+    // The latest messages may be stuck in CPG, so send them again. The transport now routes them
+    // over the peer connections.
+    if (cpg_just_stalled) {
+        status_sender.probe_cpg();
+        election.resend_vote_request();
+    }
+    if (master_state.is_master()) {
+        proposer.resend_unstored_entries();
+    } else {
+        follower.repeat_ack();
+    }
 }
 
 void Replica::Impl::handle_process_left(NodeId node) {

@@ -187,7 +187,7 @@ void Group::execute_update(Update&& update) {
     } else if (update.persist) {
         submit_to_ledger(std::move(*update.persist));
     }
-    for (OutgoingMessage& out : update.messages) send(std::move(out));
+    for (OutgoingMessage& out : update.messages) send(std::move(out), last_step_time_us_);
     if (update.arbiters && ports_.arbiters) ports_.arbiters->set_addresses(*update.arbiters);
     for (const OutgoingArbiterRequest& arbiter_request : update.arbiter_requests) {
         if (ports_.arbiters)
@@ -278,8 +278,8 @@ void Group::track_master_change(Epoch ballot) {
     requests_->retry_unrouted();
 }
 
-void Group::send(OutgoingMessage&& outgoing) {
-    const Route route = transport_.route(outgoing, replica_->quorum_rule(), last_step_time_us_);
+void Group::send(OutgoingMessage&& outgoing, int64_t now_us) {
+    const Route route = transport_.route(outgoing, replica_->quorum_rule(), now_us);
     if (!route.cpg && route.connections.empty()) return;
     std::string bytes = wire::encode_message(name(), outgoing.header, outgoing.message);
     if (!route.cpg) return ports_.peers.send(route.connections, std::move(bytes));
@@ -288,8 +288,10 @@ void Group::send(OutgoingMessage&& outgoing) {
 }
 
 void Group::report_transport_state() {
-    if (const auto report = transport_.report(replica_->quorum_rule(), ports_.clock.raw_us()))
-        run(*report);
+    const int64_t now_us = ports_.clock.raw_us();
+    if (const auto report = transport_.report(replica_->quorum_rule(), now_us)) run(*report);
+    if (auto probe = transport_.take_probe(now_us); probe && !is_stopped_)
+        send(std::move(*probe), now_us);
 }
 
 // Reads entries for a peer. Only a peer's newest request matters, because the peer repeats a
@@ -772,7 +774,7 @@ GroupStatus Group::status() const {
     snapshot.view = replica_->status();
     apply_stopped_writes(snapshot.view.availability);
     snapshot.requests = requests_->counters();
-    snapshot.replication = transport_.replication();
+    snapshot.replication = transport_.report_replication(master(), ports_.clock.raw_us());
     snapshot.connections = ports_.peers.connections();
     for (const ArbiterStatus& arbiter : snapshot.view.arbiters) {
         if (ports_.arbiters)

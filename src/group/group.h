@@ -238,7 +238,7 @@ class Group : private Core, private HostListener {
     void invalidate_outdated_store(const Update& update);
     void submit_client_request(uint64_t session, pb::Request&& request);
     void submit_to_ledger(Persist&& request);
-    void send(OutgoingMessage&& outgoing);
+    void send(OutgoingMessage&& outgoing, int64_t now_us);
     void report_transport_state();
     void serve_entries(const ReadEntriesRequest& request);
     void release_ledger_entries(int64_t now_us);

@@ -149,7 +149,8 @@ DaemonConfig parse_config(const Section& section, const std::string& source) {
     config.tls = values.text("tls") != "off";
     if (values.text("tls").starts_with('/')) config.tls_keys = values.text("tls");
     config.log_level = log_level_by_name(values.text("log_level"));
-    if (values.text("replication") == "cpg") config.replication = ReplicationMode::cpg;
+    if (values.text("replication") == "cpg") config.replication = status::ReplicationMode::cpg;
+    if (values.text("replication") == "tcp") config.replication = status::ReplicationMode::tcp;
     read_timers(values, config, problems);
     read_sizes(values, config, problems);
     check_sections(section, config, problems);
@@ -158,7 +159,8 @@ DaemonConfig parse_config(const Section& section, const std::string& source) {
 }
 
 std::string describe_encryption_problem(const DaemonConfig& config, bool encrypted) {
-    if (config.replication == ReplicationMode::cpg && !config.tls_keys.empty() && !encrypted) {
+    if (config.replication == status::ReplicationMode::cpg && !config.tls_keys.empty() &&
+        !encrypted) {
         return "'replication: cpg' would send writes unencrypted, because corosync does not "
                "encrypt its traffic and 'tls: FILE' protects only the TCP connections. Either set "
                "crypto_cipher and crypto_hash in the 'totem' section of corosync.conf and restart "

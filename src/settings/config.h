@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "settings/syntax.h"
+#include "status/replication.h"
 
 namespace assent {
 
@@ -17,9 +18,6 @@ inline constexpr uint16_t kAgentPort = 5406;
 
 // A group's application is built into assentd, or is a separate process that attaches to it.
 enum class ApplicationKind : uint8_t { kv, attached, subscribers, settings };
-
-// The preferred path of proposals and acks: peer connections, or CPG.
-enum class ReplicationMode : uint8_t { automatic, cpg };
 
 struct GroupConfig {
     std::string name;
@@ -56,7 +54,7 @@ struct DaemonConfig {
     std::string tls_keys;
     // A syslog level, or -1 to use the level from the command line.
     int log_level = -1;
-    ReplicationMode replication = ReplicationMode::automatic;
+    status::ReplicationMode replication = status::ReplicationMode::automatic;
     int64_t lease_ms = 0, heartbeat_ms = 0, master_timeout_ms = 0, request_timeout_ms = 0;
     int64_t remove_voter_after_ms = 0;
     // Nothing stands for "forever".

@@ -24,7 +24,11 @@ constexpr std::array kNames<FaultKind>{"unknown",        "switch-failed",  "time
                                        "handler-failed", "results-differ", "state-invalid",
                                        "state-discarded"};
 template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "file", "none"};
-template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg"};
+template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg", "tcp"};
+template <> constexpr std::array kNames<ReplicationPath>{"unknown", "cpg", "tcp"};
+template <>
+constexpr std::array kNames<TcpReason>{"unknown", "",           "configured",  "unencrypted",
+                                       "silent",  "backlogged", "over_budget", "follows_master"};
 template <>
 constexpr std::array kNames<Health>{"unknown",
                                     "healthy",
@@ -171,15 +175,16 @@ void visit(auto& field, Status::Claims& value) {
     field("held", value.held)("waiting", value.waiting)("bytes", value.bytes);
     field("quota_bytes", value.quota_bytes);
 }
-void visit(auto& field, Status::Replication::Paths& value) {
+void visit(auto& field, Replication::Paths& value) {
     field("cpg", value.cpg)("tcp", value.tcp);
 }
-void visit(auto& field, Status::Replication::Fallbacks& value) {
+void visit(auto& field, Replication::Fallbacks& value) {
     field("too_large", value.too_large)("silent", value.silent)("backlogged", value.backlogged);
-    field("follows_master", value.follows_master);
+    field("over_budget", value.over_budget)("follows_master", value.follows_master);
 }
-void visit(auto& field, Status::Replication& value) {
-    field("mode", value.mode)("proposals", value.proposals)("acks", value.acks);
+void visit(auto& field, Replication& value) {
+    field("mode", value.mode)("path", value.path)("reason", value.reason);
+    field("path_changes", value.path_changes)("proposals", value.proposals)("acks", value.acks);
     field("fallbacks", value.fallbacks);
 }
 void visit(auto& field, Status::Writes& value) {
@@ -342,6 +347,8 @@ const char* to_string(NodeState state) { return get_name(state); }
 const char* to_string(DiskState state) { return get_name(state); }
 const char* to_string(ApplicationKind kind) { return get_name(kind); }
 const char* to_string(ReplicationMode mode) { return get_name(mode); }
+const char* to_string(ReplicationPath path) { return get_name(path); }
+const char* to_string(TcpReason reason) { return get_name(reason); }
 const char* to_string(Health health) { return get_name(health); }
 Health parse_health(std::string_view name) { return parse_name<Health>(name); }
 ApplicationKind parse_application_kind(std::string_view name) {

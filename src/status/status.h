@@ -14,6 +14,8 @@
 #include <string_view>
 #include <vector>
 
+#include "status/replication.h"
+
 namespace assent::status {
 
 using Nodes = std::vector<uint32_t>;
@@ -23,7 +25,6 @@ enum class NodeState : uint8_t { unknown, master, follower, candidate, observer,
 enum class DiskState : uint8_t { unknown, healthy, slow, nearly_full };
 enum class ApplicationKind : uint8_t { unknown, kv, attached, subscribers, settings };
 enum class KeySource : uint8_t { unknown, corosync, file, none };
-enum class ReplicationMode : uint8_t { unknown, automatic, cpg };
 // The values equal those of assent_fault_kind_t.
 enum class FaultKind : uint8_t {
     unknown,
@@ -218,15 +219,7 @@ struct Status : Membership {
     // Only the built-in store has leases and claims.
     std::optional<Leases> leases;
     std::optional<Claims> claims;
-    struct Replication {
-        ReplicationMode mode = ReplicationMode::unknown;
-        struct Paths {
-            uint64_t cpg = 0, tcp = 0;
-        } proposals, acks;
-        struct Fallbacks {
-            uint64_t too_large = 0, silent = 0, backlogged = 0, follows_master = 0;
-        } fallbacks;
-    } replication;
+    Replication replication;
     struct Writes {
         uint64_t confirmed = 0, cancelled = 0, unknown = 0;
     } writes;
@@ -280,6 +273,8 @@ const char* to_string(NodeState state);
 const char* to_string(DiskState state);
 const char* to_string(ApplicationKind kind);
 const char* to_string(ReplicationMode mode);
+const char* to_string(ReplicationPath path);
+const char* to_string(TcpReason reason);
 const char* to_string(Health health);
 // These functions return the value that has `name` in JSON, or `unknown`.
 Health parse_health(std::string_view name);

@@ -13,13 +13,15 @@
 #include "core/event.h"
 #include "core/quorum.h"
 #include "core/update.h"
+#include "status/replication.h"
+#include "transport/shared_ring.h"
 
 namespace assent {
 
 struct TransportOptions {
     NodeId node;
     Incarnation incarnation;
-    bool replicate_by_cpg = false;  // replication: cpg
+    status::ReplicationMode mode = status::ReplicationMode::automatic;
     // The maximum size of the entries in one message on a peer connection.
     uint64_t max_tcp_batch_bytes = 1 << 20;
     // The maximum size of a batch of entries in one CPG message.
@@ -43,53 +45,21 @@ struct Route {
     std::vector<NodeId> connections{};
 };
 
-// The reason why a node with `replication: cpg` sends over peer connections instead of CPG.
-enum class CpgFallback : uint8_t {
-    none,
-    // CPG is not delivering messages, or this node or the recipient is not in the CPG group.
-    silent,
-    // CPG is delivering too slowly, or corosync has queued too much data for a member that has
-    // stopped reading.
-    backlogged,
-    // The master's latest proposal arrived over a peer connection. Applies only to acks.
-    follows_master,
-};
-
-// Counts this node's proposals and acks by path, since the daemon started. Proposals without
-// entries and acks that accompany heartbeat responses are not counted. A message that is sent on
-// both paths counts as TCP.
-struct ReplicationStatus {
-    struct PathCounts {
-        uint64_t cpg = 0;
-        uint64_t tcp = 0;
-    };
-    // The number of messages that used TCP despite `replication: cpg`, by reason.
-    struct FallbackCounts {
-        uint64_t too_large = 0;
-        uint64_t silent = 0;
-        uint64_t backlogged = 0;
-        uint64_t follows_master = 0;
-    };
-    bool is_cpg_mode = false;
-    PathCounts proposals;
-    PathCounts acks;
-    FallbackCounts fallbacks;
-};
-
 class Transport {
   public:
     // CPG is considered stalled if none of this node's pending messages is delivered within this
     // time. With default timeouts, corosync takes 8 seconds to detect a failed host and delivers
     // nothing during that time.
     static constexpr int64_t kCpgStallTimeoutUs = 150'000;
-    // With `replication: cpg`, CPG is considered backlogged if it takes longer than
-    // kCpgStallTimeoutUs to deliver one of this node's messages. It remains backlogged for this
-    // long after the delivery, so that the path does not flap.
-    static constexpr int64_t kBacklogHoldUs = 1'000'000;
+    // Once this many messages are stuck in a stalled CPG, only the messages of elections are added.
+    static constexpr uint64_t kMaxStalledMessages = 8;
+    // After a proposal has arrived over a peer connection, the acks avoid CPG for this long, or
+    // until a proposal arrives over CPG.
+    static constexpr int64_t kFollowMasterUs = 3'000'000;
 
-    explicit Transport(const TransportOptions& options) : options_(options) {
-        replication_.is_cpg_mode = options.replicate_by_cpg;
-    }
+    // `ring` must outlive the transport and its copies.
+    Transport(const TransportOptions& options, SharedRing& ring)
+        : options_(options), ring_(&ring) {}
 
     // Must be called for each event before the core handles it. Returns false if the event must not
     // be passed to the core, which is the case for this node's own messages.
@@ -104,9 +74,13 @@ class Transport {
     // Returns the report to pass to the core, or nothing if it has not changed. Call it at the end
     // of each batch of events and at deadline_us().
     std::optional<event::TransportReport> report(const QuorumRule& rule, int64_t now_us);
+    // Returns a message that measures the ring, if one is due. Call it after report(), and send the
+    // message like those of the core.
+    std::optional<OutgoingMessage> take_probe(int64_t now_us);
     int64_t deadline_us() const;
 
-    const ReplicationStatus& replication() const { return replication_; }
+    // Returns the counters and the current path. `master` is the group's master, or 0.
+    status::Replication report_replication(NodeId master, int64_t now_us) const;
 
   private:
     // The state that a master keeps for each member of the view.
@@ -120,28 +94,34 @@ class Transport {
     };
 
     // The message on CPG whose delivery time is being measured.
-    struct LatencyProbe {
+    struct TimedMessage {
         uint64_t sequence;
         int64_t sent_us;
     };
 
     bool receive(const event::MessageReceived& received, int64_t now_us);
     void set_members(const std::vector<NodeId>& members, int64_t now_us);
-    Route route_unicast(const OutgoingMessage& out) const;
+    Route route_unicast(const OutgoingMessage& out, int64_t now_us) const;
     Route route_multicast() const;
     Route route_proposal(Propose& propose, const QuorumRule& rule, int64_t now_us);
+    bool has_large_entry(const Propose& propose) const;
     bool is_connected(NodeId node) const;
     bool is_unresponsive(NodeId node, int64_t now_us) const;
     bool should_propose_directly(const QuorumRule& rule, int64_t now_us) const;
     bool has_connected_quorum(const QuorumRule& rule) const;
-    void update_backlog_deadline(int64_t now_us);
-    bool prefers_cpg_for_ack(NodeId master) const;
-    CpgFallback ack_fallback(NodeId master) const;
-    void count_proposal(const Route& route, bool is_only_announced);
-    void count_ack(const Route& route, NodeId master);
-    void count_fallback(CpgFallback reason);
+    bool can_use_cpg(const Message& message) const;
+    void record_own_delivery(uint64_t sequence, int64_t now_us);
+    void check_timed_message(int64_t now_us);
+    int64_t stall_deadline_us() const;
+    int64_t probe_deadline_us() const;
+    status::TcpReason choose_tcp_reason(int64_t now_us) const;
+    status::TcpReason explain_direct_proposal() const;
+    status::TcpReason explain_direct_ack(NodeId master, int64_t now_us) const;
+    void count_message(status::Replication::Paths& counts, const Route& route,
+                       status::TcpReason reason);
 
     TransportOptions options_;
+    SharedRing* ring_;
     std::map<NodeId, MemberState> members_;
     std::vector<NodeId> connections_;  // sorted
     // For each node, whether its last STATUS message listed a connection to this node.
@@ -160,15 +140,18 @@ class Transport {
     bool cpg_stalled_ = false;
     std::optional<event::TransportReport> last_report_;
 
-    std::optional<LatencyProbe> latency_probe_;
-    int64_t backlogged_until_us_ = 0;
-    // Whether CPG is backlogged. Only report() updates this flag, so that the core always sizes its
-    // batches for the path that they will take.
-    bool backlogged_ = false;
-    bool last_proposal_used_tcp_ = false;
+    std::optional<TimedMessage> timed_message_;
+    // The header of the last message on CPG, from which a probe takes this node's identity.
+    Header last_header_;
+
+    // The reason to avoid CPG. Only report() updates it, so that the core always sizes its batches
+    // for the path that they will take.
+    status::TcpReason tcp_reason_ = choose_tcp_reason(0);
+    int64_t follows_master_until_us_ = 0;
     // Whether the core is currently handling a heartbeat.
     bool is_handling_heartbeat_ = false;
-    ReplicationStatus replication_;
+    // `path` is the path of the last message that was counted.
+    status::Replication counters_;
 };
 
 }  // namespace assent

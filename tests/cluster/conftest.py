@@ -8,7 +8,7 @@ create network namespaces, and are skipped otherwise. These environment variable
 
   ASSENT_BUILD        the build directory (default: build/ in the checkout)
   ASSENT_TEST_DIR     the directory for the clusters' data (default: /var/tmp); choose a real disk
-  ASSENT_REPLICATION  "cpg" runs the clusters with "replication: cpg"
+  ASSENT_REPLICATION  "cpg" or "tcp" runs the clusters in that replication mode
   ASSENT_TEST_SEED    any text, which replaces the fixed seeds of random faults and requests
   CI                  if not empty, a skipped test counts as a failure
 """

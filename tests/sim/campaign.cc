@@ -44,10 +44,19 @@ class Campaign {
         workers_.clear();
         if (printed_progress_ && terminal_) fmt::print(stderr, "\r\033[K");
         print_totals();
-        return exit_code(worst_);
+        if (worst_ != Outcome::passed || !has_missed_path()) return exit_code(worst_);
+        fmt::print("FAIL: these runs never took one of the paths above, so they do not test it\n");
+        return exit_code(Outcome::liveness);
     }
 
   private:
+    bool has_missed_path() const {
+        constexpr uint64_t kMinRuns = 200;
+        return command_.run.replication == "auto" && command_.mutant.empty() &&
+               command_.run.aim.empty() && command_.run.all_faults && !command_.run.nodes &&
+               counts_.runs >= kMinRuns && !counts_.paths.has_every_path();
+    }
+
     // Returns a worker's next seed. Seeds are assigned round-robin.
     std::optional<uint64_t> next_seed(uint64_t seed) const {
         uint64_t n = seed + command_.jobs;
@@ -163,6 +172,11 @@ class Campaign {
             c.runs, failures_, double(c.simulated_us) / 1e6, c.steps, c.decided, c.operations(),
             c.confirmed, c.cancelled, c.unknown, c.reads, double(c.operations()) / cpu,
             days / (cpu / 3'600));
+        fmt::print(
+            "proposals and acks: {} over CPG; over TCP: {} silent, {} backlogged, {} over budget, "
+            "{} following the master; {} changes of path\n",
+            c.paths.cpg, c.paths.silent, c.paths.backlogged, c.paths.over_budget,
+            c.paths.follows_master, c.paths.changes);
         if (c.claims) fmt::print("{} claims were granted\n", c.claims);
     }
 

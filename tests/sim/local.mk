@@ -18,7 +18,7 @@ INCIDENTS =
 BACKUPS =
 # If set, most faults revert, wipe or damage disks during power cuts.
 DISKS =
-# The replication mode: auto, cpg or mixed.
+# The replication mode: auto, cpg, tcp or mixed.
 REPLICATION = auto
 # If set, add claimants, clock drift of up to 30 % and changing master preferences.
 CLAIMS =
@@ -130,7 +130,7 @@ sim_world = \
 	tests/sim/rollback_tracker.cc tests/sim/rollback_tracker.h \
 	tests/sim/attached_app.cc tests/sim/attached_app.h \
 	tests/sim/random.h tests/sim/schedule.h \
-	tests/sim/lossy_host.h tests/sim/packet_loss.h \
+	tests/sim/lossy_host.h tests/sim/packet_loss.h tests/sim/path_counts.h \
 	tests/sim/peer_network.cc tests/sim/peer_network.h \
 	tests/sim/world.cc tests/sim/world.h tests/sim/failure_kind.h
 check_LIBRARIES += tests/sim/libworld.a

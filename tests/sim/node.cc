@@ -49,6 +49,7 @@ struct Node::MachineSnapshot {
     Now clock;
     // The transport at the time of the snapshot.
     std::optional<Transport> transport{};
+    SharedRing ring{};
 };
 
 Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
@@ -208,10 +209,14 @@ void Node::open_group(const Disk::OpenResult& opened) {
                                     MachineSnapshot{{}, options_, opened, applied, {}, {}})
                               : nullptr;
     accepts_.record_restart(accepted_index);
-    if (world_.setup().mixes_replication) transport_.replicate_by_cpg = world_.random().one_in(2);
+    if (world_.setup().mixes_replication) {
+        using enum status::ReplicationMode;
+        transport_.mode = std::array{automatic, cpg, tcp}[world_.random().below(3)];
+    }
+    ring_ = {RingBudget(world_.setup().budget)};
     transport_.node = id_;
     transport_.incarnation = options_.incarnation;
-    run(recover_replica(opened, applied), Transport(transport_));
+    run(recover_replica(opened, applied), Transport(transport_, ring_));
     world_.durability().on_start(*this);
     was_resumed_ = false;
     group_->start();
@@ -272,6 +277,7 @@ std::shared_ptr<const Node::MachineSnapshot> Node::memory() const {
     saved->copy = copy();
     saved->clock = clock();
     saved->transport = group_->transport();
+    saved->ring = ring_;
     return saved;
 }
 
@@ -305,6 +311,7 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
         replica->step(now, std::move(replayed), wall_ms);
     }
     memory_ = std::make_shared<MachineSnapshot>(snapshot);
+    ring_ = snapshot.ring;
     run(std::move(replica), *snapshot.transport);
     world_.durability().on_start(*this);
     world_.durability().on_memory_rollback(id_);
@@ -345,9 +352,20 @@ void Node::power_loss() {
     lease_pages_.clear();
 }
 
+PathCounts Node::count_paths() const {
+    PathCounts counts = earlier_paths_;
+    if (!group_) return counts;
+    const status::Replication sent = group_->transport().report_replication({}, 0);
+    counts.add({sent.proposals.cpg + sent.acks.cpg, sent.fallbacks.silent,
+                sent.fallbacks.backlogged, sent.fallbacks.over_budget,
+                sent.fallbacks.follows_master, sent.path_changes});
+    return counts;
+}
+
 bool Node::terminate_daemon() {
     ++incarnation_;
     if (!is_running()) return false;
+    earlier_paths_ = count_paths();
     group_.reset();
     inbox_.clear();
     batch_.clear();

@@ -15,6 +15,7 @@
 #include "disk.h"
 #include "group/group.h"
 #include "attached_app.h"
+#include "path_counts.h"
 
 namespace assent::sim {
 
@@ -92,6 +93,8 @@ class Node : private ports::Clients,
     std::shared_ptr<const MachineSnapshot> memory() const;
     // Resumes the powered-off machine from a snapshot. Its sessions and connections are lost.
     void resume_from_snapshot(const MachineSnapshot& memory);
+    // Returns the totals of all daemons that have run on this node.
+    PathCounts count_paths() const;
     // Pauses the daemon as SIGSTOP would. Its input is queued in the meantime.
     void pause(int64_t for_us);
     // Pauses the daemon in the middle of a step, after it has read the clock but before it acts.
@@ -250,6 +253,9 @@ class Node : private ports::Clients,
     NodeId id_;
     Options options_;
     TransportOptions transport_;
+    SharedRing ring_;
+    // The counts of the daemons that have exited.
+    PathCounts earlier_paths_;
     ClockRates rates_;
     int64_t slow_ = 1;
     uint32_t boots_ = 0;

@@ -89,7 +89,7 @@ bool apply_option(Command& command, const std::string& arg, const std::string& t
     if (arg == "--mutant") return command.mutant = text, !text.empty();
     if (arg == "--replication") {
         command.run.replication = text;
-        return text == "auto" || text == "cpg" || text == "mixed";
+        return text == "auto" || text == "cpg" || text == "tcp" || text == "mixed";
     }
     if (arg == "--faults")
         return command.run.all_faults = false, parse_number_list(text, command.run.faults);
@@ -138,7 +138,7 @@ Configuring the cluster (the seed chooses anything that you omit):
   --arbiters          use a small cluster with arbiters
   --claims            add processes that compete for claims
   --subscribers       add processes that join the group and subscribe
-  --replication MODE  auto (default), cpg or mixed
+  --replication MODE  auto (default), cpg, tcp or mixed
 
 Selecting faults:
   --seconds N         inject faults for N simulated seconds

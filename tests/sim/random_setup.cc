@@ -44,7 +44,10 @@ Setup random_setup(const RunOptions& options, Random& random) {
     }
     setup.always_quorate = random.one_in(4);
     choose_options(setup.options, setup.transport, random);
-    setup.transport.replicate_by_cpg = options.replication == "cpg";
+    if (options.replication == "cpg") setup.transport.mode = status::ReplicationMode::cpg;
+    if (options.replication == "tcp") setup.transport.mode = status::ReplicationMode::tcp;
+    // With such short bursts, the path changes many times in one run.
+    if (options.seed % 3 == 0) setup.budget.burst_proposals = 5;
     setup.mixes_replication = options.replication == "mixed";
     setup.options.auto_accept =
         options.claims || (!options.attached && !options.stamps && !random.one_in(3));

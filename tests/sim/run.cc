@@ -103,6 +103,8 @@ class Run {
             result.counts.forks[size_t(*exception)] = 1;
         result.counts.lost_writes = world_.durability().count_lost_writes();
         result.counts.faults = nemesis_.counts();
+        for (uint32_t n = 1; n <= setup_.nodes; ++n)
+            result.counts.paths.add(world_.node(NodeId(n)).count_paths());
         result.counts.forced_recoveries = had_forced_recovery_;
         result.counts.cpu_us = cpu_us() - cpu;
         result.faults_us = std::min(faults_us_, world_.schedule().now() - faults_from_ + 1);
@@ -822,6 +824,7 @@ class Run {
 }  // namespace
 
 void Counts::add(const Counts& other) {
+    paths.add(other.paths);
     runs += other.runs;
     steps += other.steps;
     decided += other.decided;

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "path_counts.h"
 #include "rare_branches.h"
 #include "durability_oracle.h"
 #include "failure_kind.h"
@@ -73,6 +74,7 @@ struct Counts {
     uint64_t simulated_us = 0;
     uint64_t cpu_us = 0;
     FaultCounts faults{};
+    PathCounts paths;
 
     uint64_t operations() const { return confirmed + cancelled + unknown + reads; }
     void add(const Counts& other);

@@ -30,6 +30,7 @@ struct Setup {
     bool always_quorate = false;
     Options options;
     TransportOptions transport;
+    RingBudget::Limits budget;
     // Each node chooses its replication mode at each start.
     bool mixes_replication = false;
     // If not empty, each start of a daemon picks its read lease from these values.

@@ -63,6 +63,8 @@ bool Follower::is_master_established_in_ring() const {
 
 void Follower::handle_propose(const Header& header, Propose& proposal) {
     if (!election_.follow_master(header, proposal.epoch)) return;
+    // A master repeats a proposal when it leaves CPG, in which this node's ACK may be stuck too.
+    if (proposal.last <= epoch_state_.matched_index) repeat_ack();
     const DecidedIndexes announced = proposal.announced;
     // Append only if this ledger has the entry that precedes the proposal, because that implies
     // that all earlier entries match too (rule R3; Raft paper, section 5.3).

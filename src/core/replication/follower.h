@@ -60,6 +60,8 @@ class Follower {
     void expect_missing_entries();
     // Sends an ACK to the master if its contents differ from those of the previous one.
     void send_ack_if_changed() { send_ack(/*even_if_unchanged=*/false); }
+    // Makes the next call of send_ack_if_changed() send an ACK even if nothing has changed.
+    void repeat_ack() { last_ack_ = {}; }
     // Forgets everything that was learned from the previous master.
     void begin_epoch();
 

@@ -322,12 +322,20 @@ void Proposer::retire_stored_proposals() {
         in_flight_.pop_front();
 }
 
-void Proposer::announce_last_entry() {
-    outbox_.broadcast(Propose{hard_state_.ballot(),
-                              log_.last(),
-                              {},
-                              log_.last_index(),
-                              master_state_.announced_indexes()});
+void Proposer::resend_unstored_entries() {
+    const Index last_inherited(master_state_.epoch_entry_index().value - 1);
+    Propose proposal{hard_state_.ballot(),
+                     log_.position_at(std::max(outcomes_.stored_index(), last_inherited)),
+                     {},
+                     log_.last_index(),
+                     master_state_.announced_indexes()};
+    uint64_t bytes = 0;
+    for (Index index = next(proposal.previous.index); index <= proposal.last; index = next(index)) {
+        bytes += accounted_bytes(*log_.entry(index));
+        if (bytes > view_.transport().batch_bytes) break;
+        proposal.entries.push_back(log_.entry(index));
+    }
+    outbox_.broadcast(std::move(proposal));
 }
 
 void Proposer::handle_outcome_query(const event::QueryOutcome& query) {

@@ -57,8 +57,9 @@ class Proposer {
     void propose_queued_writes();
     // Appends `batch` to the ledger and broadcasts it. The entries must come from make_entry().
     void propose(const std::vector<std::shared_ptr<Entry>>& batch);
-    // Broadcasts a PROPOSE without entries, which makes followers fetch any that they have missed.
-    void announce_last_entry();
+    // Broadcasts one batch of the entries that a quorum has not stored yet. The PROPOSE also makes
+    // followers fetch any other entries that they have missed.
+    void resend_unstored_entries();
     // Adjusts the proposal window. See ProposalWindow::record_heartbeat() for the parameters.
     void record_heartbeat_round_trip(uint64_t unstored_bytes, int64_t round_trip_us,
                                      int64_t base_us);

@@ -139,14 +139,6 @@ status::Link report_link(const net::PeerConnectionState& connection) {
             .round_trip = std::move(round_trip)};
 }
 
-status::Status::Replication report_replication(const ReplicationStatus& source) {
-    const auto& [too_large, silent, backlogged, follows_master] = source.fallbacks;
-    return {source.is_cpg_mode ? status::ReplicationMode::cpg : status::ReplicationMode::automatic,
-            {source.proposals.cpg, source.proposals.tcp},
-            {source.acks.cpg, source.acks.tcp},
-            {too_large, silent, backlogged, follows_master}};
-}
-
 status::Membership report_membership(const GroupStatus& status) {
     const ReplicaStatus& view = status.view;
     status::Membership out;
@@ -387,7 +379,7 @@ status::Status report_status(const GroupStatus& status) {
                         describe_mismatch(*mismatch)};
     for (const net::PeerConnectionState& connection : status.connections)
         out.links.push_back(report_link(connection));
-    out.replication = report_replication(status.replication);
+    out.replication = status.replication;
     out.application = report_application(status);
     out.ledger = {status.ledger.kept_bytes, status.ledger.retain_bytes, status.ledger.quota_bytes,
                   status.ledger.free_bytes, describe_retention(status)};
@@ -436,6 +428,12 @@ StatusKeys status_keys(const GroupStatus& status) {
     put("latency.write_p50_us", status.latency.write.last_minute.p50_us);
     put("latency.write_p99_us", status.latency.write.last_minute.p99_us);
     put("latency.fsync_p99_us", status.ledger.fsync_p99_us);
+    put("replication.path", to_string(status.replication.path));
+    put("replication.reason", to_string(status.replication.reason));
+    put("replication.proposals.cpg", status.replication.proposals.cpg);
+    put("replication.proposals.tcp", status.replication.proposals.tcp);
+    put("replication.acks.cpg", status.replication.acks.cpg);
+    put("replication.acks.tcp", status.replication.acks.tcp);
     put("application.state",
         to_string(report_health(status, status.node, to_string(status.application.state))));
     put("application.reason", application_reason(status));

@@ -16,7 +16,7 @@
 #include "group/status/reports.h"
 #include "net/peer_connection_state.h"
 #include "status/status.h"
-#include "transport/transport.h"
+#include "status/replication.h"
 
 namespace assent {
 
@@ -71,7 +71,7 @@ struct GroupStatus {
     std::optional<Mismatch> mismatch;
     ReplicaStatus view;
     RequestCounters requests;
-    ReplicationStatus replication;
+    status::Replication replication;
     Cluster cluster;
     std::vector<net::PeerConnectionState> connections;
     std::map<std::string, ports::ArbiterConflict> arbiter_conflicts;  // by address

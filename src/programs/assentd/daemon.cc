@@ -140,6 +140,8 @@ void Daemon::announce_cpu_wait() {
 void Daemon::on_cluster(const Cluster& cluster) try {
     if (failure_) return;
     reported_cluster_ = cluster;
+    ring_.would_expose_writes =
+        !cluster.encrypted && (peers_ ? peers_->is_encrypted() : keeper_.config().tls);
     const NodeId local_id = cluster.local;
     const bool is_listed = cluster.has_node(cluster.local);
     const bool is_first_nodelist = !cluster_;
@@ -263,7 +265,7 @@ ClientService::Hooks Daemon::make_client_hooks() {
 }
 
 void Daemon::start_group(const std::string& name, HostedGroup& group) {
-    group.start(*corosync_, clients_, *peers_, arbiters_->port(name));
+    group.start(*corosync_, ring_, clients_, *peers_, arbiters_->port(name));
     group->on_event(event::Quorum{quorate_});
     if (const auto user = group.application_user()) clients_.server().trust(*user);
     register_flush_hook();
@@ -450,6 +452,7 @@ std::string Daemon::explain_startup_delay() {
 pb::HostState Daemon::describe_host_state() {
     pb::HostState state;
     state.set_settings_version(keeper_.settings().document.version());
+    state.set_settings_level(settings::kSupportedLevel);
     state.set_settings_digest(keeper_.digest());
     state.set_has_applied_settings(keeper_.is_current() && clients_.has_applied_permissions());
     std::map<std::string, uint32_t> counts;

@@ -72,6 +72,7 @@ class Daemon {
     std::unique_ptr<Corosync> corosync_;
     // The nodelist. It is set, and the members below `clients_` exist, once the groups are opened.
     std::optional<Cluster> cluster_;
+    SharedRing ring_;
     GroupSet groups_;
     ClientService clients_;
     std::unique_ptr<HostReports> host_reports_;

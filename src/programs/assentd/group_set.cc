@@ -60,7 +60,7 @@ HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const Grou
     options.core.master_timeout_us = config.master_timeout_ms * 1000;
     options.core.remove_voter_after_us = config.remove_voter_after_ms * 1000;
     options.core.startup_wait_us = config.startup_wait_ms ? *config.startup_wait_ms * 1000 : kNever;
-    options.replicate_by_cpg = config.replication == ReplicationMode::cpg;
+    options.replication = config.replication;
     options.application = group.application;
     options.user = group.user;
     options.digest_interval = group.digest_interval;

@@ -260,15 +260,15 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
         application_ = std::make_unique<ApplicationRunner>(std::move(built_in), RunnerOptions());
     transport_options_ = {.node = core.node,
                           .incarnation = core.incarnation,
-                          .replicate_by_cpg = options_.replicate_by_cpg,
+                          .mode = options_.replication,
                           .max_tcp_batch_bytes = core.fetch_bytes};
     replica_ = std::make_unique<Replica>(core, std::move(recovered));
 }
 
 HostedGroup::~HostedGroup() = default;
 
-void HostedGroup::start(Corosync& corosync, ports::Clients& clients, ports::Peers& peers,
-                        ports::Arbiters& arbiters) {
+void HostedGroup::start(Corosync& corosync, SharedRing& ring, ports::Clients& clients,
+                        ports::Peers& peers, ports::Arbiters& arbiters) {
     const auto post = [this](std::function<void()> fn) { loop_.post(std::move(fn)); };
     peer_reader_.emplace(post);
     reader_.emplace(post);
@@ -279,11 +279,11 @@ void HostedGroup::start(Corosync& corosync, ports::Clients& clients, ports::Peer
         loop_.add_fd(application_->event_fd(), Priority::high, EPOLLIN,
                      [this](uint32_t) { group_->on_application_completions(); });
     }
-    group_ =
-        std::make_unique<Group>(group_options_, std::move(replica_), Transport(transport_options_),
-                                Ports{clients, peers, *this, *this, *this, application_.get(),
-                                      &arbiters, &*processes_},
-                                invariant_checker_.get());
+    group_ = std::make_unique<Group>(group_options_, std::move(replica_),
+                                     Transport(transport_options_, ring),
+                                     Ports{clients, peers, *this, *this, *this, application_.get(),
+                                           &arbiters, &*processes_},
+                                     invariant_checker_.get());
     group_->start();
     loop_.add_fd(ledger_->event_fd(), Priority::high, EPOLLIN,
                  [this](uint32_t) { on_ledger_event(); });

@@ -29,7 +29,7 @@ struct HostedGroupOptions {
     // The file in the run directory that holds the ledger's watermark (rule R25).
     std::string watermark_file;
     ApplicationKind application = ApplicationKind::kv;
-    bool replicate_by_cpg = false;
+    status::ReplicationMode replication = status::ReplicationMode::automatic;
     // The user that the attached application runs as. If empty, it is the daemon's user.
     std::string user;
     uint64_t digest_interval = 0;
@@ -74,7 +74,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     HostedGroup& operator=(const HostedGroup&) = delete;
 
     // Creates the Group and connects it to the event loop. The arguments must outlive stop().
-    void start(Corosync& corosync, ports::Clients& clients, ports::Peers& peers,
+    void start(Corosync& corosync, SharedRing& ring, ports::Clients& clients, ports::Peers& peers,
                ports::Arbiters& arbiters);
     // Destroys the Group. Must not be called while the Group is handling an input.
     void stop(Corosync& corosync);

@@ -20,6 +20,7 @@ class PeerNetwork : public ports::Peers {
                 GroupSet& groups, HostReports& reports);
 
     net::PeerConnections& sockets() { return connections_; }
+    bool is_encrypted() const { return config_.tls; }
     // Returns the addresses to listen on, ordered by link number.
     net::NodeAddresses own_addresses() const;
     // Follows changes of the nodelist and of this host's addresses.

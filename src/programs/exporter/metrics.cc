@@ -379,12 +379,12 @@ void write_machine_metrics(MetricsWriter& out) {
 }
 
 void write_replication_metrics(MetricsWriter& out) {
-    out.declare("replication_info", "The replication mode of this node: auto or cpg.");
+    out.declare("replication_info", "The replication mode of this node: auto, cpg or tcp.");
     out.for_each_group([&](const Status& status) {
         if (status.replication.mode != status::ReplicationMode::unknown)
             out.add_value(1, format_label("mode", to_string(status.replication.mode)));
     });
-    const auto add_paths = [&out](const Status::Replication::Paths& paths) {
+    const auto add_paths = [&out](const status::Replication::Paths& paths) {
         out.add_values("path", {{"cpg", paths.cpg}, {"tcp", paths.tcp}});
     };
     out.declare("replication_proposals_total", "Proposals that this node sent as master.");
@@ -392,12 +392,13 @@ void write_replication_metrics(MetricsWriter& out) {
     out.declare("replication_acks_total", "Acknowledgements that this node sent.");
     out.for_each_group([&](const Status& status) { add_paths(status.replication.acks); });
     out.declare("replication_fallbacks_total",
-                "Proposals and acknowledgements that used TCP in cpg mode.");
+                "Proposals and acknowledgements that fell back from CPG to TCP.");
     out.for_each_group([&](const Status& status) {
-        const Status::Replication::Fallbacks& counts = status.replication.fallbacks;
+        const status::Replication::Fallbacks& counts = status.replication.fallbacks;
         out.add_values("reason", {{"too_large", counts.too_large},
                                   {"silent", counts.silent},
                                   {"backlogged", counts.backlogged},
+                                  {"over_budget", counts.over_budget},
                                   {"follows_master", counts.follows_master}});
     });
 }

@@ -7,7 +7,7 @@ ETH_P_ALL = 3
 
 
 class Capture:
-    """A context manager that counts the packets of one TCP port on a host's eth0.
+    """A context manager that counts the packets of one TCP or UDP port on a host's eth0.
 
     `packets` is the total, and `found` is the number of packets that contain one of `texts`.
     """

@@ -65,7 +65,6 @@ def definite_outcome(result):
 
 
 @pytest.mark.quick
-@pytest.mark.cpg
 @pytest.mark.time_limit(90)
 def test_write_is_not_confirmed_while_two_daemons_hang():
     """Sends the write first to the master and then to a follower."""

@@ -39,7 +39,6 @@ def test_writes_continue_when_follower_is_killed():
 
 
 @pytest.mark.quick
-@pytest.mark.cpg
 def test_writes_continue_when_master_is_killed():
     with Cluster() as cluster:
         master = cluster.start()

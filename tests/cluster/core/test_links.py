@@ -227,7 +227,7 @@ def test_tls_hides_writes_and_mismatch_is_reported():
     report the mismatch.
     """
     for tls in ("off", "on"):
-        with Cluster(assent=f"tls: {tls}", replication="auto") as cluster:
+        with Cluster(assent=f"tls: {tls}", replication="tcp") as cluster:
             master = cluster.start()
             with Capture(master, 5407, "a-secret-value") as capture:
                 for number in range(20):
@@ -294,7 +294,7 @@ def test_links_adapt_to_path_mtu_black_hole():
     """All paths silently drop packets above 1,300 bytes, as many tunnels do. The first 20 kB write
     is delayed, and the connections use small packets from then on.
     """
-    with Cluster() as cluster:
+    with Cluster(replication="tcp") as cluster:
         master = cluster.start()
         for host in cluster:
             host.run("ip", "link", "set", "dev", "eth0", "gso_max_segs", "1")

@@ -1,5 +1,4 @@
-"""Tests `replication: cpg`: the path that writes take, the fallbacks, and what fails without TCP.
-"""
+"""Tests the path that writes take in each mode, its changes, and what fails without TCP."""
 
 import os
 import time
@@ -7,6 +6,9 @@ import time
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.capture import Capture
+from assentcluster.corosync_conf import STEADY_MASTER
+from assentcluster.plain_cpg import PlainMember
 from assentcluster.replication import (
     block_tcp,
     count_messages,
@@ -14,9 +16,11 @@ from assentcluster.replication import (
     wait_connections,
     wait_until_write_uses_cpg,
 )
+from assentcluster.tapswitch import TapSwitch
 from assentcluster.writer import Load
 
 VALUE_BYTES = 100_000
+COROSYNC_PORT = 5405
 
 
 def put_bytes(host, size, key="large"):
@@ -40,20 +44,129 @@ def measure_write(cluster):
     return count_knet_bytes(master, follower) - before
 
 
+def wait_path(host, path, reason=""):
+    """Waits until both the status and cmap show this path. Makes no write."""
+
+    def shows_path():
+        shown = host.status()["replication"]
+        keys = host.run("corosync-cmapctl", "-b", "runtime.assent.kv.replication.").stdout
+        return (shown["path"], shown["reason"]) == (path, reason) and (
+            f"path (str) = {path}\n" in keys and f"reason (str) = {reason}\n" in keys
+        )
+
+    wait_for(shows_path, 90, f"node {host.node} to use {path} {reason}", interval=0.2)
+
+
+def check_undisturbed(cluster, load, epoch):
+    load.check()
+    assert set(load.counts()) == {"confirmed"}
+    assert {host.status()["epoch"] for host in cluster} == {epoch}
+
+
+@pytest.mark.quick
+@pytest.mark.time_limit(240)
+def test_writes_use_cpg_unless_they_exceed_the_budget():
+    with Cluster(assent=STEADY_MASTER, token=None, replication="auto") as cluster:
+        master = cluster.start()
+        wait_until_write_uses_cpg(cluster)
+        wait_for(lambda: measure_write(cluster) >= VALUE_BYTES, 60, "a write that corosync carries")
+        epoch = master.status()["epoch"]
+        with Load(cluster, clients=6, rate=50, value_bytes=10_000) as load:
+            wait_path(master, "tcp", "over_budget")
+        for host in cluster:
+            wait_path(host, "cpg")
+        wait_until_write_uses_cpg(cluster)
+        check_undisturbed(cluster, load, epoch)
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(240)
+@pytest.mark.parametrize("fault", [{"delay": 30}, {"drop": 0.05}], ids=["distant", "lossy"])
+def test_writes_avoid_ring_with_bad_minority_until_probes_succeed(fault):
+    with Cluster(
+        assent=STEADY_MASTER, token=None, replication="auto", make_switch=TapSwitch
+    ) as cluster:
+        master = cluster.start()
+        wait_until_write_uses_cpg(cluster)
+        epoch = master.status()["epoch"]
+        with Load(cluster, clients=1, rate=50, nodes=[master.node]) as load:
+            cluster.switch.rule("fault", sender=cluster.others(master.node)[0].node, **fault)
+            wait_for(lambda: master.status()["replication"]["path"] == "tcp", 30, "the fallback")
+            proposals, writes = count_messages(master, "proposals", "cpg"), len(load.confirmed())
+            wait_for(lambda: len(load.confirmed()) > writes + 200, 60, "200 writes", interval=0.2)
+            assert count_messages(master, "proposals", "cpg") == proposals
+        cluster.switch.heal()
+        wait_path(master, "cpg")
+        check_undisturbed(cluster, load, epoch)
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(240)
+def test_stall_leaves_room_in_corosync_for_other_programs():
+    with Cluster(assent=STEADY_MASTER, token=10_000, replication="auto") as cluster:
+        master = cluster.start()
+        other = PlainMember(cluster, master.node, "other")
+        other.wait_view([master.node])
+        wait_until_write_uses_cpg(cluster)
+        epoch = master.status()["epoch"]
+        stopped = cluster.others(master.node)[0]
+        stopped.corosync.pause()
+        with Load(cluster, clients=8, rate=20, value_bytes=30_000, nodes=[master.node]) as load:
+            wait_path(master, "tcp", "silent")
+            wait_for(lambda: len(load.confirmed()) > 300, 40, "9 MB of writes", interval=0.2)
+            other.send(100)
+        assert ["blocked"] not in other.events()
+        stopped.corosync.resume()
+        wait_for(lambda: other.received(other) == set(range(100)), 60, "all 100 messages")
+        check_undisturbed(cluster, load, epoch)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("tls", ["/etc/corosync/links.keys", "off"], ids=["tls", "no-tls"])
+def test_unencrypted_corosync_carries_no_data_or_keys_that_tls_would_protect(tls):
+    """The case without TLS shows that the capture can find such data."""
+    with Cluster(transport="udpu", assent=f"tls: {tls}", replication="auto") as cluster:
+        key = f"one:{os.urandom(32).hex()}\n".encode()
+        for host in cluster:
+            host.write_secret("links.keys", key)
+        cluster.start()
+        wait_connections(cluster, up=True)
+        commands = {"kv": ("put", "k"), "_settings": ("key", "add")}
+        for group, command in commands.items():
+            if tls == "off":
+                wait_for(lambda: is_seen_on_ring(cluster, command), 40, f"a write of {group}")
+                continue
+            assert not is_seen_on_ring(cluster, command)
+            for host in cluster:
+                assert (
+                    host.ctl("status", group=group).json["replication"]["reason"] == "unencrypted"
+                )
+
+
+def is_seen_on_ring(cluster, command):
+    """Runs assentctl with a random last argument. Returns whether corosync sent it as clear text."""
+    marker, host = f"marker{os.urandom(4).hex()}", cluster[1]
+    with Capture(host, COROSYNC_PORT, marker) as capture:
+        result = host.ctl(*command, marker, timeout=20)
+        assert result.rc == 0, str(result)
+        cluster.wait_converged()
+    return capture.found > 0
+
+
 @pytest.mark.time_limit(180)
 def test_rolling_change_moves_writes_to_cpg():
     """Changes the mode one node at a time under load. corosync's own counters confirm the path."""
-    with Cluster(token=None, replication="auto") as cluster:
+    with Cluster(token=None, replication="tcp") as cluster:
         master = cluster.start()
         wait_connections(cluster, up=True)
         wait_for(
             lambda: measure_write(cluster) < VALUE_BYTES / 2, 30, "a write that bypasses corosync"
         )
-        assert "replication:" not in master.ctl("status", as_json=False).out
+        assert "over TCP, as configured" in master.ctl("status", as_json=False).out
         master.change_settings("replication=cpg")
         with Load(cluster, clients=3, rate=20) as load:
             for host in cluster:
-                assert wait_for(host.status, 30, "a status")["replication"]["mode"] == "auto"
+                assert wait_for(host.status, 30, "a status")["replication"]["mode"] == "tcp"
                 host.daemon.stop()
                 host.daemon.start()
                 cluster.wait_master(deadline=30)
@@ -62,7 +175,7 @@ def test_rolling_change_moves_writes_to_cpg():
         wait_until_write_uses_cpg(cluster)
         wait_for(lambda: measure_write(cluster) >= VALUE_BYTES, 30, "a write that corosync carries")
         for host in cluster:
-            assert "replication: cpg; sent " in host.ctl("status", as_json=False).out
+            assert "(mode cpg)" in host.ctl("status", as_json=False).out
 
 
 @pytest.mark.time_limit(180)
@@ -112,8 +225,9 @@ def find_master(hosts):
 
 
 @pytest.mark.time_limit(180)
-def test_without_tcp_only_the_master_serves_clients():
-    with Cluster(token=None, replication="cpg") as cluster:
+@pytest.mark.parametrize("mode", ["auto", "cpg"])
+def test_without_tcp_only_the_master_serves_clients(mode):
+    with Cluster(token=None, replication=mode) as cluster:
         cluster.start()
         block_tcp(cluster)
         master = find_master(cluster)

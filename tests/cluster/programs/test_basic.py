@@ -9,7 +9,6 @@ from assentcluster.corosync_conf import STEADY_MASTER
 
 
 @pytest.mark.quick
-@pytest.mark.cpg
 def test_every_node_reads_writes_of_all_nodes():
     with Cluster(assent=STEADY_MASTER) as cluster:
         cluster.start()

@@ -130,11 +130,3 @@ def test_guide_to_own_storage():
 def test_guide_to_the_store():
     with create_reader() as reader:
         reader.follow(read_document("doc/how-to/use-the-store.md"))
-
-
-@pytest.mark.quick
-def test_readme_shows_the_allocator():
-    readme = read_document("README.md")
-    code = re.search(r"^```cpp\n(.*?)^```$", readme, re.M | re.S)[1]
-    example = read_document("examples/allocator/pool.hpp")
-    assert code == example[example.index("struct Pool") :]

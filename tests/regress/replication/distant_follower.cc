@@ -56,7 +56,8 @@ class DistantFollower : public testing::Test {
         master_.become_master_of_three();
         ASSERT_TRUE(master_.replica().is_master());
         run(3 * kSecondUs);
-        follower_.emplace(3, follower_state(), Bench::bootstrapped_ledger(3), follower_options());
+        follower_.emplace(3, follower_state(), Bench::bootstrapped_ledger(3), follower_options(),
+                          std::nullopt, Bench::tcp_mode());
         follower_->connect_all_nodes();
         follower_->deliver(event::Connections{{NodeId(1)}});
     }
@@ -144,7 +145,9 @@ class DistantFollower : public testing::Test {
         }
     }
 
-    Bench master_{3, Bench::member_state(), Bench::bootstrapped_ledger(3)};
+    Bench master_{
+        3,  Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
+        {}, Bench::tcp_mode()};
     std::optional<Bench> follower_;
     // Bytes per second.
     uint64_t write_rate_ = 9 * kMB;

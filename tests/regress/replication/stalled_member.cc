@@ -16,7 +16,11 @@ class StalledMemberTest : public testing::Test {
   protected:
     StalledMemberTest()
         : bench_(3, Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
-                 {}, {.node = {}, .incarnation = {}, .max_cpg_backlog_bytes = kUnreadBytes}) {
+                 {},
+                 {.node = {},
+                  .incarnation = {},
+                  .mode = status::ReplicationMode::tcp,
+                  .max_cpg_backlog_bytes = kUnreadBytes}) {
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
         bench_.become_master_of_three();
         epoch_ = bench_.view().state.ballot;

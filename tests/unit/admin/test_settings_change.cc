@@ -237,6 +237,21 @@ TEST(SettingsChange, WarnsOfAccessForEveryoneAndRefusesUnencryptedWrites) {
     EXPECT_FAILURE(plan_settings_change(facts, {{"replication", "cpg"}}), "unencrypted");
 }
 
+TEST(SettingsChange, RefusesTcpModeUntilEveryNodeSupportsIt) {
+    const Section tcp{{"replication", "tcp"}};
+    ClusterFacts facts = make_cluster(3);
+    for (const uint32_t node : {1, 2})
+        facts.hosts[node].set_settings_level(settings::kTcpModeLevel);
+    EXPECT_EQ(refuse_values(facts, tcp), "not-upgraded");
+    EXPECT_EQ(refuse_values(facts, {{"replication", "cpg"}}), "");
+    facts.hosts[3].set_settings_level(settings::kTcpModeLevel);
+    EXPECT_EQ(refuse_values(facts, tcp), "");
+    EXPECT_EQ(refuse_values(without_node(facts, 3), tcp), "not-upgraded");
+    settings::set_values(facts.document, tcp);
+    EXPECT_EQ(refuse_values(without_node(facts, 3), {{"replication", "tcp"}, {"kv.read", "a"}}),
+              "");
+}
+
 TEST(SettingsChange, ExplainsAnUnfinishedRemovalAndAMissingSection) {
     ClusterFacts facts = make_cluster(2);
     facts.corosync_conf.replace(facts.corosync_conf.find("quorum {"), 6, "other");

@@ -51,6 +51,7 @@ class BlockingReadEnv : public ledger::FaultEnv {
 class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
   protected:
     Loop loop_;
+    SharedRing ring_;
     Corosync corosync_{loop_, {}};  // Never started.
     BlockingReadEnv env_;
     struct NoArbiters : ports::Arbiters {
@@ -93,7 +94,7 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
         options.node = NodeId(1);
         options.ledger_segment_bytes = 64 << 10;
         hosted_ = std::make_unique<HostedGroup>(loop_, env_, options);
-        hosted_->start(corosync_, *this, *this, arbiters_);
+        hosted_->start(corosync_, ring_, *this, *this, arbiters_);
         group_ = &**hosted_;
     }
     void SetUp() override {

@@ -68,7 +68,7 @@ class Bench {
     explicit Bench(uint32_t nodes, NodeState state = empty_state(),
                    std::vector<EntryPtr> ledger = {}, const Options& options = default_options(),
                    std::optional<Index> accepted = {}, TransportOptions transport = {})
-        : options_(options), transport_(with_node_identity(transport, options)),
+        : options_(options), transport_(with_node_identity(transport, options), *ring_),
           invariants_(options_), nodes_(nodes) {
         RecoveredLedger recovered(options_, state, accepted.value_or(Index(ledger.size())));
         for (const EntryPtr& entry : ledger) recovered.add(entry);
@@ -130,11 +130,19 @@ class Bench {
         return {first, entry_at(2, 1, EntryKind::epoch), entry_at(3, 1)};
     }
 
+    // Returns the options for tests that model the peer connections as the path of proposals.
+    static TransportOptions tcp_mode() { return {{}, {}, status::ReplicationMode::tcp}; }
+
     // Passes an event through the transport to the replica, and then any resulting transport
     // report.
     Update deliver(Event event) {
         Update update = transport_.observe(event, time_) ? step(std::move(event)) : Update();
         if (const auto report = transport_.report(replica_->quorum_rule(), time_)) deliver(*report);
+        if (auto probe = transport_.take_probe(time_)) {
+            transport_.route(*probe, replica_->quorum_rule(), time_);
+            if (!drops_multicasts_)
+                deliver(event::MessageReceived{probe->header, probe->message, true});
+        }
         return update;
     }
     // Passes an event directly to the replica, checks the invariants and records the output.
@@ -361,6 +369,7 @@ class Bench {
     }
 
     Options options_;
+    std::unique_ptr<SharedRing> ring_ = std::make_unique<SharedRing>();
     Transport transport_;
     Invariants invariants_;
     uint32_t nodes_;

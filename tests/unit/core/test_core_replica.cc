@@ -374,7 +374,8 @@ TEST(Proposals, BusyMasterCollectsTheWritesOfAllClientsIntoOneRun) {
 // The normal number of proposals in flight suffices for a short round trip. On a slow link, the
 // master sends further proposals at fixed intervals without waiting for acknowledgements.
 TEST(Proposals, AreSentAtIntervalsWhenInFlightLimitIsReached) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
+                {}, Bench::tcp_mode());
     bench.become_master_of_three();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     bench.run_as_master(100'000, {2, 3});

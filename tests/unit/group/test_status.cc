@@ -62,6 +62,13 @@ GroupStatus sample() {
     v.peers[2].present = false;
     v.peers[2].application = "offline";
     v.peers[3].application = "no link";
+    s.replication = {status::ReplicationMode::automatic,
+                     {1, 2},
+                     {3, 4},
+                     {5, 6, 7, 8, 9},
+                     status::ReplicationPath::tcp,
+                     status::TcpReason::over_budget,
+                     10};
     return s;
 }
 
@@ -189,12 +196,11 @@ TEST(Status, JsonHasDocumentedFields) {
 }
 
 TEST(Status, ReportsReplicationModeAndPaths) {
-    GroupStatus s = sample();
-    EXPECT_EQ(Json::parse(status_json(s))["replication"]["mode"], "auto");
-    s.replication = {true, {1, 2}, {3, 4}, {5, 6, 7, 8}};
-    EXPECT_EQ(Json::parse(status_json(s))["replication"], Json::parse(R"({"mode":"cpg",
-        "proposals":{"cpg":1,"tcp":2},"acks":{"cpg":3,"tcp":4},
-        "fallbacks":{"too_large":5,"silent":6,"backlogged":7,"follows_master":8}})"));
+    const GroupStatus s = sample();
+    EXPECT_EQ(Json::parse(status_json(s))["replication"], Json::parse(R"({"mode":"auto",
+        "path":"tcp","reason":"over_budget","path_changes":10,
+        "proposals":{"cpg":1,"tcp":2},"acks":{"cpg":3,"tcp":4},"fallbacks":
+        {"too_large":5,"silent":6,"backlogged":7,"over_budget":8,"follows_master":9}})"));
 }
 
 TEST(Status, EstimatesCatchUpTime) {
@@ -378,6 +384,12 @@ TEST(Status, CmapKeys) {
         {"kv.latency.write_p50_us", uint64_t{100}},
         {"kv.latency.write_p99_us", uint64_t{200}},
         {"kv.latency.fsync_p99_us", uint64_t{300}},
+        {"kv.replication.path", "tcp"},
+        {"kv.replication.reason", "over_budget"},
+        {"kv.replication.proposals.cpg", uint64_t{1}},
+        {"kv.replication.proposals.tcp", uint64_t{2}},
+        {"kv.replication.acks.cpg", uint64_t{3}},
+        {"kv.replication.acks.tcp", uint64_t{4}},
         {"kv.application.state", "healthy"},
         {"kv.application.reason", ""},
         {"kv.voter.1.present", uint8_t{1}},

@@ -64,7 +64,7 @@ TEST(DaemonConfig, EmptySectionGivesOneGroupWithDefaults) {
     EXPECT_EQ(config.request_timeout_ms, 5000);
     EXPECT_EQ(config.max_write_bytes, 1u << 20);
     EXPECT_EQ(config.ledger_segment_bytes, 64u << 20);
-    EXPECT_EQ(config.replication, ReplicationMode::automatic);
+    EXPECT_EQ(config.replication, status::ReplicationMode::automatic);
 }
 
 TEST(DaemonConfig, AttachedApplicationsHaveAHigherDefaultWriteLimit) {
@@ -120,7 +120,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.ledger_segment_bytes, 16u << 20);
     EXPECT_EQ(config.ledger_retain_bytes, 32u << 20);
     EXPECT_EQ(config.ledger_quota_bytes, 1u << 30);
-    EXPECT_EQ(config.replication, ReplicationMode::cpg);
+    EXPECT_EQ(config.replication, status::ReplicationMode::cpg);
 }
 
 TEST(DaemonConfig, StartupWaitIsNumberOrForever) {
@@ -161,7 +161,7 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
         {"ledger_quota_bytes", "1M"},
         {"listen", "ring0"},
         {"listen", ""},
-        {"replication", "tcp"},
+        {"replication", "udp"},
         {"groups", ""},
         {"groups", "kv kv"},
         {"groups", "KV"},

@@ -218,14 +218,25 @@ std::string format_connections_line(const status::Status& status) {
     return text.empty() ? "" : "connections: " + text + "\n";
 }
 
-std::string format_replication_lines(const status::Status& status) {
-    const auto& [mode, proposals, acks, fallbacks] = status.replication;
-    if (mode != status::ReplicationMode::cpg) return "";
-    return fmt::format(
-        "replication: cpg; sent {} proposals and {} acks over CPG, {} and {} over TCP\n"
-        "fallbacks:   {} too large, {} CPG silent, {} CPG backlogged, {} following the master\n",
-        proposals.cpg, acks.cpg, proposals.tcp, acks.tcp, fallbacks.too_large, fallbacks.silent,
-        fallbacks.backlogged, fallbacks.follows_master);
+const char* describe_tcp_reason(status::TcpReason reason) {
+    using enum status::TcpReason;
+    switch (reason) {
+        case configured: return ", as configured";
+        case unencrypted: return ", because corosync does not encrypt its traffic";
+        case silent: return ", because CPG is not delivering messages";
+        case backlogged: return ", because CPG has been slow or backlogged";
+        case over_budget: return ", because the load exceeds the budget for CPG";
+        case follows_master: return ", because the master uses TCP";
+        default: return "";
+    }
+}
+
+std::string format_replication_line(const status::Status& status) {
+    const status::Replication& replication = status.replication;
+    if (replication.path == status::ReplicationPath::unknown) return "";
+    return fmt::format("replication: over {}{} (mode {})\n",
+                       replication.path == status::ReplicationPath::cpg ? "CPG" : "TCP",
+                       describe_tcp_reason(replication.reason), to_string(replication.mode));
 }
 
 // Returns one line for each problem that concerns the data or the applications.
@@ -295,7 +306,7 @@ std::string format_status(const status::Status& status, bool use_color) {
     text += format_warnings(status) + format_slow_node_line(status) +
             format_fault_tolerance_line(status) + format_arbiter_lines(status) +
             format_network_line(status) + format_connections_line(status) +
-            format_replication_lines(status);
+            format_replication_line(status);
     text += fmt::format("master:      {}{}, epoch {}\n",
                         status.master ? fmt::format("node {}", status.master) : "none",
                         status.master && status.master == status.node ? " (this node)" : "",
