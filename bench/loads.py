@@ -8,6 +8,7 @@ import threading
 
 from systems import SERVERS
 
+LIGHT_WRITES = "everyday, 50 writes per second"
 LONE_WRITE = "lone write"
 BATCHED_WRITES = "writes, 256 outstanding"
 READS = "reads, 64 outstanding"
@@ -16,7 +17,7 @@ MANY_CLIENTS = "writes, 64 clients with one write each"
 FOLLOWER_LONE_WRITE = "through a follower, lone write"
 FOLLOWER_WRITES = "through a follower, 256 writes outstanding"
 SUSTAINED = "sustained for 60 s, 256 writes outstanding"
-README_LOADS = (LONE_WRITE, BATCHED_WRITES, MANY_CLIENTS, READS)
+README_LOADS = (LIGHT_WRITES, LONE_WRITE, BATCHED_WRITES, MANY_CLIENTS, READS)
 
 # Long enough to include compactions, checkpoints and snapshots of all systems.
 SUSTAINED_S = 60
@@ -88,6 +89,7 @@ def write_during_failover(system, _):
 
 # The order matters: the large values overwrite keys that the read loads use.
 LOADS = {
+    LIGHT_WRITES: client_load("put", "-r", 50, "-n", 100),
     LONE_WRITE: client_load("put", "-n", 1),
     "writes, 16 outstanding": client_load("put", "-n", 16),
     BATCHED_WRITES: client_load("put", "-n", 256),

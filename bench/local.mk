@@ -55,6 +55,9 @@ bench-etcd: all bench-programs
 EXTRA_DIST += bench/idle bench/idle_clusters.py
 bench-idle: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/idle $(BENCH_FLAGS)
+EXTRA_DIST += bench/replication bench/replication_loads.py
+bench-replication: all
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/replication $(BENCH_FLAGS)
 bench-locks: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/locks $(BENCH_FLAGS)
 

@@ -7,7 +7,7 @@ import tempfile
 import textwrap
 
 import baseline
-from loads import BATCHED_WRITES, FAILOVER, LONE_WRITE, MANY_CLIENTS, READS, SUSTAINED
+from loads import BATCHED_WRITES, FAILOVER, LIGHT_WRITES, LONE_WRITE, MANY_CLIENTS, READS, SUSTAINED
 
 STORE = "assent"
 STATE_MACHINE = "assent-machine"
@@ -34,6 +34,7 @@ METRICS = {
 }
 
 README_ROWS = (
+    ("50 writes/s, p50", LIGHT_WRITES, P50, " ms"),
     ("writes/s, 256 outstanding", BATCHED_WRITES, RATE, ""),
     ("writes/s, 64 clients with one write each", MANY_CLIENTS, RATE, ""),
     ("writes/s over 60 s, 256 outstanding", SUSTAINED, RATE, ""),

@@ -72,6 +72,8 @@ class System:
     # The one-way delay between two hosts, and the fraction of packets that is lost.
     delay_ms = 0
     loss = 0
+    # The class of the switch if neither is set. None selects a bridge in the kernel.
+    make_switch = None
     # The default time limit for one run of the client.
     timeout_s = 300
     # The highest write rate that was measured on this cluster.
@@ -90,7 +92,7 @@ class System:
             size=4,
             assent=f"client_port: 5408\nadmins: key:*\n{security}\n{self.assent_conf}",
             replication=self.replication,
-            make_switch=self.switch if self.delay_ms or self.loss else None,
+            make_switch=self.switch if self.delay_ms or self.loss else self.make_switch,
         )
         self.processes = {}
 
@@ -284,6 +286,7 @@ class System:
 
 class Assent(System):
     name = "assent"
+    group = "kv"
     port = 5408
     packages = {"corosync": "corosync"}
     supports_tls = True
@@ -330,17 +333,12 @@ class Assent(System):
     def pids(self):
         return super().pids() | {self.cluster[node].corosync.pid: "corosync" for node in SERVERS}
 
-
-class AssentCpg(Assent):
-    name = "assent-cpg"
-    replication = "cpg"
-    tuning = f"replication: cpg; {Assent.tuning}"
-
     def measure(self, *arguments, **options):
         """Adds the number of this run's proposals by path, so that a fallback is visible."""
 
         def count_proposals():
-            statuses = filter(None, (self.cluster[node].status() for node in SERVERS))
+            results = [self.cluster[node].ctl("status", group=self.group) for node in SERVERS]
+            statuses = [result.json for result in results if result.rc == 0]
             return {status["node"]: status["replication"]["proposals"] for status in statuses}
 
         before = count_proposals()
@@ -353,6 +351,12 @@ class AssentCpg(Assent):
             for path in ("cpg", "tcp")
         }
         return report
+
+
+class AssentCpg(Assent):
+    name = "assent-cpg"
+    replication = "cpg"
+    tuning = f"replication: cpg; {Assent.tuning}"
 
 
 class AssentMachine(Assent):

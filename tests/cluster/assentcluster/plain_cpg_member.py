@@ -1,6 +1,6 @@
 """A member of a plain CPG group that uses libcpg correctly and records what it sends and receives.
 
-usage: plain_cpg_member.py NAME
+usage: plain_cpg_member.py NAME [SECONDS]
 
 The program joins the group and then runs the commands on its standard input:
   send COUNT  multicasts COUNT more numbered messages, and retries while corosync returns TRY_AGAIN
@@ -10,6 +10,8 @@ It prints one line per event:
   got SENDER NUMBER  a message was delivered
   blocked            corosync started to return TRY_AGAIN
   sent COUNT         nothing is left to send, and corosync has returned CS_OK for COUNT messages
+With SECONDS, it instead sends a small message every 20 ms for that long, and also prints:
+  took MS            the time until the message was delivered to this process
 """
 
 import ctypes
@@ -21,8 +23,9 @@ import time
 GROUP = b"plain"
 MESSAGE_BYTES = 4000
 RETRY_S = 0.005
+MEASUREMENT_INTERVAL_S = 0.02
 MESSAGES_PER_TURN = 50
-CS_OK, CS_ERR_TRY_AGAIN, CS_DISPATCH_ALL, CPG_TYPE_AGREED = 1, 6, 2, 2
+CS_OK, CS_ERR_TRY_AGAIN, CS_DISPATCH_ONE, CS_DISPATCH_ALL, CPG_TYPE_AGREED = 1, 6, 1, 2, 2
 
 
 class Name(ctypes.Structure):
@@ -64,7 +67,19 @@ def call_with_retry(function, *arguments):
         sys.exit(f"{function.__name__} failed with error {error}")
 
 
-def main(name):
+def measure_deliveries(cpg, handle, seconds):
+    """This process must be the group's only member."""
+    call_with_retry(cpg.cpg_dispatch, handle, CS_DISPATCH_ONE)  # The first event is the view.
+    end = time.monotonic() + seconds
+    while (start := time.monotonic()) < end:
+        message = ctypes.byref(Iovec(b"timed", 5))
+        call_with_retry(cpg.cpg_mcast_joined, handle, CPG_TYPE_AGREED, message, 1)
+        call_with_retry(cpg.cpg_dispatch, handle, CS_DISPATCH_ONE)
+        print("took", 1000 * (time.monotonic() - start))
+        time.sleep(MEASUREMENT_INTERVAL_S)
+
+
+def main(name, seconds=None):
     sys.stdout.reconfigure(line_buffering=True)
     cpg = ctypes.CDLL("libcpg.so.4")
     handle, descriptor = ctypes.c_uint64(), ctypes.c_int()
@@ -77,6 +92,8 @@ def main(name):
     call_with_retry(cpg.cpg_initialize, ctypes.byref(handle), callbacks)
     call_with_retry(cpg.cpg_join, handle, ctypes.byref(Name(len(GROUP), GROUP)))
     call_with_retry(cpg.cpg_fd_get, handle, ctypes.byref(descriptor))
+    if seconds:
+        return measure_deliveries(cpg, handle, float(seconds))
     sent, wanted, is_blocked = 0, None, False
     while True:
         timeout = None if wanted is None else RETRY_S if is_blocked else 0
@@ -110,4 +127,4 @@ def main(name):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])
