@@ -276,6 +276,7 @@ def test_demo_without_root_or_namespaces():
         assert "loopback addresses" in " ".join(result.stdout.split()), result.stdout
         recovery = r"SIGSTOP.*SIGKILL.*--level local pool list\n +\{[^\n]*alice[^\n]*bob[^\n]*carol"
         assert re.search(recovery, result.stdout, flags=re.S), result.stdout
+        assert re.search(r"assent\.pool\n.*proposals\.cpg \(u64\) = ", result.stdout, flags=re.S)
         assert "    hello\n" in result.stdout, result.stdout
         installation.wait_until_no_process_is_left()
 
