@@ -1,6 +1,6 @@
 # The documentation site. "make html" builds it, because the manual pages must be converted first.
 site_name: assent
-site_description: Replicated state machines, locks and a key-value store for Corosync clusters
+site_description: Confirmed, durable replication on top of CPG for Corosync clusters
 docs_dir: !ENV [ASSENT_SITE_SOURCES, doc]
 # Links name files, so that the site also works without a web server.
 use_directory_urls: false
