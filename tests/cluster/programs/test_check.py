@@ -137,3 +137,12 @@ def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
         beta.run("openssl", "req", *options.split(), "-out", "/etc/assent/gateway.crt")
         beta.write_assent_conf("assent-gateway {\n    certificate: /etc/assent/gateway.crt\n}\n")
         wait_finding(alpha, "certificate-expires")
+
+
+def test_check_reports_hung_corosync():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        host.corosync.pause()
+        assert "corosync-hung" in get_finding_ids(host)
+        host.corosync.resume()
+        assert "corosync-hung" not in get_finding_ids(host)

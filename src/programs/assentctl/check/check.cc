@@ -73,6 +73,7 @@ void read_corosync(TimePoint deadline, Facts& facts) {
     std::optional<CorosyncInfo> response = query_corosync_until(deadline);
     if (!response) {
         facts.unchecked_sources.push_back("corosync: it did not respond in time and may be hung");
+        facts.is_corosync_unresponsive = true;
         return;
     }
     CorosyncInfo& snapshot = *response;

@@ -19,6 +19,12 @@ void ProblemFinder::check_daemon() {
                                  "see 'Reuse a host' in the runbook"
                                : "run: systemctl start corosync. The corosync log shows why it "
                                  "stopped");
+    if (facts_.is_corosync_unresponsive)
+        add("corosync-hung", Severity::outage,
+            "the other nodes may have dropped this host, and its status may be outdated",
+            "corosync on this host did not respond in time",
+            "repeat the check, because corosync also pauses while it forms a ring. If the problem "
+            "remains, read the corosync log, and run: systemctl restart corosync");
     if (!facts_.assentd_error.empty())
         add("no-assentd", Severity::outage,
             "this host is not replicating writes, serving clients or voting as a quorum device",

@@ -37,6 +37,8 @@ struct Facts {
     std::optional<Section> running_conf;
     // True if corosync is not running.
     bool corosync_missing = false;
+    // True if corosync did not respond before the deadline.
+    bool is_corosync_unresponsive = false;
     // True if corosync is not running, and no address in the nodelist belongs to this host.
     bool is_unlisted = false;
     std::optional<VoteCounts> votes;
