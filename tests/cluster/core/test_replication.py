@@ -144,7 +144,7 @@ def test_unencrypted_corosync_carries_no_data_or_keys_that_tls_would_protect(tls
 
 
 def is_seen_on_ring(cluster, command):
-    """Runs assentctl with a random last argument. Returns whether corosync sent it as clear text."""
+    """Runs assentctl with a random last argument. Returns whether corosync exposed it."""
     marker, host = f"marker{os.urandom(4).hex()}", cluster[1]
     with Capture(host, COROSYNC_PORT, marker) as capture:
         result = host.ctl(*command, marker, timeout=20)

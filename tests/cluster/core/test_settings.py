@@ -60,7 +60,9 @@ def test_settings_change_on_all_nodes_and_need_a_quorum():
         exported = run_ctl(second, "config", "export", as_json=False).out
         version = run_ctl(master, "config", "get").json["version"]
         run_ctl(master, "config", "apply", "-", input=exported)
-        assert run_ctl(master, "config", "get").json == {
+        shown = run_ctl(master, "config", "get").json
+        assert shown["settings"].pop("replication", "") == os.environ.get("ASSENT_REPLICATION", "")
+        assert shown == {
             "schema": 1,
             "version": version,
             "settings": {"groups": "kv,jobs", "jobs.read": "nobody", "lease_ms": "200"},
