@@ -4,8 +4,9 @@ ACLOCAL_AMFLAGS = -I m4
 ARFLAGS = cr
 
 # The build directory is added with -isystem to suppress warnings in code that protoc generates.
-AM_CPPFLAGS = -I$(top_srcdir)/src -I$(top_builddir)/src -I$(top_srcdir)/include -isystem \
-	$(top_builddir) $(ASSENT_CPPFLAGS)
+AM_CPPFLAGS = -I$(top_srcdir)/src -I$(top_builddir)/src -I$(top_srcdir)/include -I$(top_srcdir) \
+	-isystem $(top_builddir) $(ASSENT_CPPFLAGS) $(ARCHIVE_CFLAGS) $(CPG_CFLAGS) $(GNUTLS_CFLAGS) \
+	$(MICROHTTPD_CFLAGS) $(PROTOBUF_CFLAGS) $(PUGIXML_CFLAGS) $(QB_CFLAGS)
 AM_CXXFLAGS = $(ASSENT_CXXFLAGS)
 AM_LDFLAGS = $(ASSENT_LDFLAGS)
 
@@ -57,22 +58,17 @@ proto/others.cc: $(generated) Makefile
 	$(AM_V_GEN)printf '#include "%s"\n' \
 	    $(filter-out $(libassent_protos),$(protos:.proto=.pb.cc)) >$@
 CLEANFILES += proto/others.cc
-proto_cppflags = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 # Flags for code that is linked into libassent, which must export only the functions of assent.h.
 hidden_cxxflags = $(AM_CXXFLAGS) -fvisibility=hidden -fvisibility-inlines-hidden
 proto_cxxflags = $(hidden_cxxflags) -w
 noinst_LTLIBRARIES = proto/libclient.la proto/libkv.la proto/libmachine.la proto/libothers.la
 nodist_proto_libmachine_la_SOURCES = proto/machine.pb.cc
-proto_libmachine_la_CPPFLAGS = $(proto_cppflags)
 proto_libmachine_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libkv_la_SOURCES = proto/kv.pb.cc
-proto_libkv_la_CPPFLAGS = $(proto_cppflags)
 proto_libkv_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libclient_la_SOURCES = proto/client.pb.cc
-proto_libclient_la_CPPFLAGS = $(proto_cppflags)
 proto_libclient_la_CXXFLAGS = $(proto_cxxflags)
 nodist_proto_libothers_la_SOURCES = proto/others.cc
-proto_libothers_la_CPPFLAGS = $(proto_cppflags)
 proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
 proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 

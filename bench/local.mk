@@ -8,7 +8,7 @@ script_tests += bench/test_bench.py
 if HAVE_PEERS
 EXTRA_PROGRAMS += bench/peer-load
 bench_programs += bench/peer-load
-bench_peer_load_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(PEERS_CFLAGS) $(GNUTLS_CFLAGS)
+bench_peer_load_CPPFLAGS = $(AM_CPPFLAGS) $(PEERS_CFLAGS)
 bench_peer_load_SOURCES = bench/main.cc \
 	bench/connection.cc bench/connection.h \
 	bench/tls_client.cc bench/tls_client.h \
@@ -18,7 +18,6 @@ endif
 
 # Measures one arbiter that serves thousands of clusters: make bench-arbiter
 EXTRA_PROGRAMS += bench/arbiter-load
-bench_arbiter_load_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 bench_arbiter_load_SOURCES = bench/arbiter_load.cc src/programs/bench/cpu.cc \
 	src/programs/bench/cpu.h
 bench_arbiter_load_LDADD = $(arbiter_libs)
@@ -30,7 +29,6 @@ bench-arbiter: src/programs/arbiterd/assent-arbiterd bench/arbiter-load
 EXTRA_DIST += bench/machine bench/machine_report.py
 machine_bench_programs = bench/machine-load bench/assent-sync-counter.so
 EXTRA_PROGRAMS += bench/machine-load bench/assent-sync-counter.so
-bench_machine_load_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 bench_machine_load_SOURCES = bench/machine_load.cc
 bench_machine_load_LDADD = src/libassent/libassent.la $(bench_libs)
 bench_assent_sync_counter_so_SOURCES = bench/sync_counter.c

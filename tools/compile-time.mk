@@ -23,7 +23,7 @@ optimized_objects = $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),, \
 # All other tests are not optimized, which halves their compile time. The load generators and the
 # fuzz targets keep the configured level.
 brief_tests = tests/unit/% tests/regress/% tests/scenario/% tests/sim/test_% examples/% \
-	tests/cluster/%_probe.$(OBJEXT) tests/cluster/assent_test_history-% tests/cluster/claims.% \
+	tests/cluster/%_probe.$(OBJEXT) tests/cluster/history.% tests/cluster/claims.% \
 	tests/cluster/allocator.% tests/cluster/machine.% tests/cluster/ledger_dump.% \
 	tests/cluster/switch/test_fabric.%
 unoptimized_objects = $(filter-out $(optimized_objects) tests/unit/kv/bench_kv%, \

@@ -15,9 +15,9 @@ cxxflags_of = $(cppflags_of) $(or $($1_CXXFLAGS),$(AM_CXXFLAGS)) $(CXXFLAGS)
 
 %.parts.cc: Makefile
 	@$(MKDIR_P) $(@D) && printf '#include "%s"\n' \
-	    $(patsubst ../src/%,%,$(patsubst %,../%,$(call parts_of,$(subst /,_,$*)))) >$@.$$$$ && \
+	    $(patsubst src/%,%,$(call parts_of,$(subst /,_,$*))) >$@.$$$$ && \
 	    { cmp -s $@.$$$$ $@ && rm $@.$$$$ || mv $@.$$$$ $@; }
-CLEANFILES += src/*/*.parts.cc src/*/*/*.parts.cc tests/*/*.parts.cc tests/*/*/*.parts.cc
+CLEANFILES += $(filter %.parts.cc,$(foreach target,$(all_targets),$(nodist_$(target)_SOURCES)))
 
 # The file is included through an assignment, because Automake places assignments before its rules,
 # which must see the changed lists of objects.

@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/admin/libassent_admin.a
-src_admin_libassent_admin_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(ARCHIVE_CFLAGS)
 admin_sources = \
 	src/admin/archive.cc src/admin/archive.h \
 	src/admin/backup.cc src/admin/backup.h \
@@ -14,7 +13,6 @@ EXTRA_src_admin_libassent_admin_a_SOURCES = $(admin_sources)
 
 # The observations and the changes that both assent-agent and assentctl make.
 noinst_LIBRARIES += src/admin/libassent_host.a
-src_admin_libassent_host_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 host_admin_sources = \
 	src/admin/agents.cc src/admin/agents.h \
 	src/admin/connection.cc src/admin/connection.h \
@@ -33,7 +31,6 @@ host_admin_libs = src/admin/libassent_host.a src/admin/libassent_admin.a \
 
 # The commands that change the nodes and the settings.
 noinst_LIBRARIES += src/admin/libassent_changes.a
-src_admin_libassent_changes_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 change_sources = \
 	src/admin/client_keys.cc src/admin/client_keys.h \
 	src/admin/installation.cc src/admin/installation.h \
@@ -47,7 +44,6 @@ EXTRA_src_admin_libassent_changes_a_SOURCES = $(change_sources)
 
 # The part that assent-etcd and assent-gateway need too.
 noinst_LIBRARIES += src/admin/libassent_local_settings.a
-src_admin_libassent_local_settings_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_admin_libassent_local_settings_a_SOURCES = \
 	src/admin/local_settings.cc src/admin/local_settings.h
 local_settings_libs = src/admin/libassent_local_settings.a $(settings_library) \

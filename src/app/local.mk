@@ -1,6 +1,5 @@
 # The daemon's worker threads for running a built-in application and for reading the ledger.
 noinst_LIBRARIES += src/app/libassent_app.a
-src_app_libassent_app_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 app_sources = \
 	src/app/application.h \
 	src/app/application_thread.h \

@@ -6,12 +6,10 @@ src/base/version_string.h: always
 	    { cmp -s $@.$$$$ $@ && rm $@.$$$$ || mv $@.$$$$ $@; }
 always:
 .PHONY: always
-src/base/libassent_base_a-version.$(OBJEXT) src/base/libassent_libassent_la-version.lo: \
-	src/base/version_string.h
+$(filter %version.$(OBJEXT) %version.lo,$(all_objects)): src/base/version_string.h
 CLEANFILES += src/base/version_string.h
 
 noinst_LIBRARIES += src/base/libassent_base.a
-src_base_libassent_base_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 base_sources = \
 	src/base/detached_thread.h \
 	src/base/argv.h \

@@ -1,6 +1,5 @@
 # Calls of state machines with JSON values, which assentctl and assent-gateway share.
 noinst_LIBRARIES += src/calls/libassent_calls.a
-src_calls_libassent_calls_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 calls_sources = \
 	src/calls/json.cc src/calls/json.h \
 	src/calls/requests.cc src/calls/requests.h \

@@ -3,7 +3,6 @@
 #
 # libassent_cmap.a reads corosync's configuration and votes without joining a CPG group.
 noinst_LIBRARIES += src/corosync/libassent_cmap.a
-src_corosync_libassent_cmap_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 cmap_sources = \
 	src/corosync/addresses.cc src/corosync/addresses.h \
 	src/corosync/cfg_adapter.cc src/corosync/cfg_adapter.h \
@@ -16,7 +15,6 @@ nodist_src_corosync_libassent_cmap_a_SOURCES = src/corosync/libassent_cmap_a.par
 EXTRA_src_corosync_libassent_cmap_a_SOURCES = $(cmap_sources)
 
 noinst_LIBRARIES += src/corosync/libassent_corosync.a
-src_corosync_libassent_corosync_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS)
 corosync_sources = \
 	src/corosync/control.cc src/corosync/control.h \
 	src/corosync/corosync.cc src/corosync/corosync.h \

@@ -9,7 +9,6 @@ cpg_sources = \
 
 lib_LTLIBRARIES += src/cpg/libassent-cpg.la
 assentinclude_HEADERS += include/assent/cpg.h
-src_cpg_libassent_cpg_la_CPPFLAGS = $(AM_CPPFLAGS) $(CPG_CFLAGS)
 src_cpg_libassent_cpg_la_CXXFLAGS = $(hidden_cxxflags)
 src_cpg_libassent_cpg_la_LDFLAGS = $(AM_LDFLAGS) -version-info 1:0:0 \
 	-Wl,--version-script=$(top_srcdir)/src/cpg/libassent-cpg.versions -Wl,-z,nodelete

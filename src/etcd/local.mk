@@ -1,5 +1,5 @@
 # The libraries of assent-etcd, lowest first. doc/internals/etcd.md describes them.
-etcd_cppflags = $(AM_CPPFLAGS) $(ETCD_CFLAGS) $(GNUTLS_CFLAGS) $(ROCKSDB_CFLAGS) $(QB_CFLAGS)
+etcd_cppflags = $(AM_CPPFLAGS) $(ETCD_CFLAGS) $(ROCKSDB_CFLAGS)
 
 # These messages need the full protobuf runtime, because the JSON gateway uses reflection.
 noinst_LIBRARIES += proto/libetcd.a

@@ -1,6 +1,5 @@
 # One replicated application on this node. The code has no threads, clocks or file descriptors.
 noinst_LIBRARIES += src/group/libassent_group.a
-src_group_libassent_group_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 group_sources = \
 	src/group/attached/attached.cc \
 	src/group/attached/attached.h \

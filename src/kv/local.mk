@@ -1,11 +1,9 @@
 # Encoding of kv requests and replies for clients. This library does not depend on RocksDB.
 noinst_LIBRARIES += src/kv/libassent_kvrequests.a
-src_kv_libassent_kvrequests_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_kv_libassent_kvrequests_a_SOURCES = src/kv/requests.cc src/kv/requests.h
 
 # The kv state machine without a storage backend.
 noinst_LIBRARIES += src/kv/libassent_kvmachine.a
-src_kv_libassent_kvmachine_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 kvmachine_sources = \
 	src/kv/value_sizes.cc src/kv/value_sizes.h \
 	src/kv/snapshot.cc src/kv/snapshot.h \
@@ -24,7 +22,6 @@ EXTRA_src_kv_libassent_kvmachine_a_SOURCES = $(kvmachine_sources)
 
 if WITH_ROCKSDB
 noinst_LIBRARIES += src/kv/libassent_kv.a
-src_kv_libassent_kv_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 kv_sources = \
 	src/kv/background_steps.h \
 	src/kv/kv.h \

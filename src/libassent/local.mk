@@ -16,7 +16,6 @@ client_sources = \
 	src/libassent/watch_position.h
 
 noinst_LTLIBRARIES += src/libassent/libassent_client.la
-src_libassent_libassent_client_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_libassent_libassent_client_la_CXXFLAGS = $(hidden_cxxflags)
 nodist_src_libassent_libassent_client_la_SOURCES = src/libassent/libassent_client_la.parts.cc
 EXTRA_src_libassent_libassent_client_la_SOURCES = $(client_sources)
@@ -36,7 +35,6 @@ lib_LTLIBRARIES += src/libassent/libassent.la
 assentincludedir = $(includedir)/assent
 assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp \
 	include/assent/causes.h include/assent/machine.h include/assent/runtime.h
-src_libassent_libassent_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 6:0:5 \
 	-Wl,--version-script=$(top_srcdir)/src/libassent/libassent.versions -Wl,-z,nodelete

@@ -32,7 +32,6 @@ machine_sources = \
 	src/machine/versions.cc src/machine/versions.h
 
 noinst_LTLIBRARIES += src/machine/libassent_machine.la
-src_machine_libassent_machine_la_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_machine_libassent_machine_la_CXXFLAGS = $(hidden_cxxflags)
 nodist_src_machine_libassent_machine_la_SOURCES = src/machine/libassent_machine_la.parts.cc
 EXTRA_src_machine_libassent_machine_la_SOURCES = $(machine_sources)

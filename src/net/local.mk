@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/net/libassent_net.a
-src_net_libassent_net_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS) $(GNUTLS_CFLAGS)
 net_sources = \
 	src/net/address.cc src/net/address.h \
 	src/net/arbiter_client.cc src/net/arbiter_client.h \
@@ -20,7 +19,6 @@ EXTRA_src_net_libassent_net_a_SOURCES = $(net_sources)
 
 # The subset that client programs need, including libassent.
 noinst_LTLIBRARIES += src/net/libassent_channel.la
-src_net_libassent_channel_la_CPPFLAGS = $(AM_CPPFLAGS) $(GNUTLS_CFLAGS) $(PROTOBUF_CFLAGS)
 src_net_libassent_channel_la_CXXFLAGS = $(hidden_cxxflags)
 channel_sources = \
 	src/net/frames.cc src/net/frames.h \

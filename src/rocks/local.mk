@@ -9,7 +9,6 @@ rocks_sources = \
 	src/rocks/pointer.h \
 	src/rocks/retrying_files.cc src/rocks/retrying_files.h \
 	src/rocks/space.cc src/rocks/space.h
-src_rocks_libassent_rocks_a_CPPFLAGS = $(AM_CPPFLAGS)
 nodist_src_rocks_libassent_rocks_a_SOURCES = src/rocks/libassent_rocks_a.parts.cc
 EXTRA_src_rocks_libassent_rocks_a_SOURCES = $(rocks_sources)
 endif

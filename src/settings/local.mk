@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/settings/libassent_settings.a
-src_settings_libassent_settings_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 settings_sources = \
 	src/settings/config.cc src/settings/config.h \
 	src/settings/document.cc src/settings/document.h \

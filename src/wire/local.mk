@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/wire/libassent_wire.a
-src_wire_libassent_wire_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 wire_sources = \
 	src/wire/arbiter_codec.cc \
 	src/wire/arbiter_codec.h \

@@ -15,7 +15,7 @@
 #include <nlohmann/json.hpp>
 #include <random>
 
-#include "../../examples/allocator/pool.hpp"
+#include "examples/allocator/pool.hpp"
 
 namespace {
 

@@ -34,7 +34,7 @@
 #include <utility>
 
 #include "proto/client.pb.h"
-#include "../support/application_runs.h"
+#include "tests/support/application_runs.h"
 
 namespace pb = assent::pb;
 

@@ -1,12 +1,10 @@
 # The load generators of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-writer
 tests_cluster_assent_test_writer_SOURCES = tests/cluster/session.h tests/cluster/writer.cc
-tests_cluster_assent_test_writer_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_cluster_assent_test_writer_LDADD = src/wire/libassent_wire.a $(proto_libs)
 
 noinst_PROGRAMS += tests/cluster/assent-test-history
 tests_cluster_assent_test_history_SOURCES = tests/cluster/history.cc tests/cluster/session.h
-tests_cluster_assent_test_history_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_cluster_assent_test_history_LDADD = src/kv/libassent_kvrequests.a src/wire/libassent_wire.a \
 	src/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
@@ -47,7 +45,6 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application
 tests_cluster_assent_test_application_SOURCES = tests/cluster/application.cc
-tests_cluster_assent_test_application_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_cluster_assent_test_application_LDADD = src/wire/libassent_wire.a $(proto_libs)
 
 # The state machines of test_machine.py and of the allocator nemesis.

@@ -3,8 +3,8 @@
 // an earlier promise.
 #include "core/arbiters/winner_selector.h"
 #include "core/assert.h"
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
+#include "heap_bound.h"
+#include "input.h"
 #include "wire/arbiter_codec.h"
 
 namespace {

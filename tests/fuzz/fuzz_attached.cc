@@ -6,10 +6,10 @@
 #include <set>
 
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "group/attached/attached.h"
-#include "../unit/group/fake_environment.h"
-#include "../support/application_runs.h"
+#include "tests/unit/group/fake_environment.h"
+#include "tests/support/application_runs.h"
 
 namespace {
 

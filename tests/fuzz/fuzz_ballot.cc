@@ -5,8 +5,8 @@
 #include "base/crc32c.h"
 #include "core/assert.h"
 #include "programs/assentd/quarantine.h"
-#include "fuzz/input.h"
-#include "../support/memory_env.h"
+#include "input.h"
+#include "tests/support/memory_env.h"
 #include "ledger/state_file.h"
 
 namespace {

@@ -5,14 +5,14 @@
 #include "calls/json.h"
 #include "calls/times.h"
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "machine/framing.h"
 #include "machine/hash.h"
 #include "programs/assentctl/machine/commands.h"
 #include "programs/assentctl/machine/document.h"
 #include "programs/gateway/openapi.h"
 #include "schema/evolution.h"
-#include "support/sample_machine.h"
+#include "tests/support/sample_machine.h"
 
 namespace {
 

@@ -6,7 +6,7 @@
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
 #include "settings/config.h"
-#include "fuzz/input.h"
+#include "input.h"
 
 namespace {
 

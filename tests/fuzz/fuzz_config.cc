@@ -7,7 +7,7 @@
 #include "base/failure.h"
 #include "settings/syntax.h"
 #include "settings/config.h"
-#include "fuzz/heap_bound.h"
+#include "heap_bound.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     using namespace assent;

@@ -6,7 +6,7 @@
 #include "core/assert.h"
 #include "programs/assentctl/program.h"
 #include "programs/assentctl/commands/txn.h"
-#include "fuzz/input.h"
+#include "input.h"
 
 namespace {
 

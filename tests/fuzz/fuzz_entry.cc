@@ -1,7 +1,7 @@
 // Fuzzes the decoder of runs. Every decoded run must survive an encoding round trip.
 #include "core/assert.h"
-#include "fuzz/heap_bound.h"
-#include "fuzz/same.h"
+#include "heap_bound.h"
+#include "same.h"
 #include "wire/entry_codec.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "etcd/http/server.h"
-#include "fuzz/input.h"
+#include "input.h"
 
 namespace {
 

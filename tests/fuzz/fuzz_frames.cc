@@ -2,8 +2,8 @@
 // depend on the split, and memory use must depend on the bytes received, not on declared lengths.
 #include <vector>
 
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
+#include "heap_bound.h"
+#include "input.h"
 #include "net/frames.h"
 
 namespace {

@@ -2,7 +2,7 @@
 // decode it to the same value, and our encoder must be able to encode it again.
 #include "kv/requests.h"
 #include "kv/write.h"
-#include "fuzz/heap_bound.h"
+#include "heap_bound.h"
 #include "proto/kv.pb.h"
 
 namespace {

@@ -10,7 +10,7 @@
 #include "kv/kv.h"
 #include "kv/requests.h"
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "proto/kv.pb.h"
 
 namespace {

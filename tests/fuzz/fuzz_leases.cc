@@ -3,8 +3,8 @@
 // must produce the same results as the original.
 #include "kv/machine.h"
 #include "core/assert.h"
-#include "fuzz/input.h"
-#include "sim/memory_store.h"
+#include "input.h"
+#include "tests/sim/memory_store.h"
 
 namespace {
 

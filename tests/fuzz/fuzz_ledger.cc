@@ -1,9 +1,9 @@
 // Fuzzes recovery from damaged files. The input replaces, truncates or swaps parts of a valid
 // ledger with two segments.
 #include "base/crc32c.h"
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
-#include "fuzz/ledger_contract.h"
+#include "heap_bound.h"
+#include "input.h"
+#include "ledger_contract.h"
 
 namespace {
 

@@ -7,8 +7,8 @@
 #include <map>
 #include <set>
 
-#include "fuzz/input.h"
-#include "fuzz/scripted_daemon.h"
+#include "input.h"
+#include "scripted_daemon.h"
 #include "libassent/client_requests.h"
 #include "libassent/subscriptions.h"
 

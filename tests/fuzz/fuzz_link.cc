@@ -4,11 +4,11 @@
 #include <cerrno>
 #include <sys/socket.h>
 
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
+#include "heap_bound.h"
+#include "input.h"
 #include "net/peer_connections.h"
 #include "proto/peer.pb.h"
-#include "../unit/net/connection_support.h"
+#include "tests/unit/net/connection_support.h"
 #include "wire/message_codec.h"
 
 namespace {

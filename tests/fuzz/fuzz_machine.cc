@@ -8,7 +8,7 @@
 #include <set>
 #include <unordered_map>
 
-#include "fuzz/input.h"
+#include "input.h"
 #include "libassent/borrowed_reactor.h"
 #include "machine/fatal_error.h"
 #include "machine/protocol.h"

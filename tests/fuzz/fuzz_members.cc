@@ -1,9 +1,9 @@
 // Fuzzes the service for members and acknowledgements with arbitrary requests and updates from
 // clients, and arbitrary reports from other nodes. Every proposed table must be valid, because no
 // node could decode its entry otherwise.
-#include "../unit/group/fake_environment.h"
+#include "tests/unit/group/fake_environment.h"
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "group/members/member_service.h"
 
 namespace {

@@ -3,9 +3,9 @@
 // the corpus outlives a version change. Every decoded message must survive an encoding round trip.
 #include "base/crc32c.h"
 #include "core/assert.h"
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
-#include "fuzz/same.h"
+#include "heap_bound.h"
+#include "input.h"
+#include "same.h"
 #include "proto/peer.pb.h"
 #include "wire/message_codec.h"
 

@@ -1,8 +1,8 @@
 // Fuzzes recovery with records of arbitrary kind, index, epoch and payload. Checksums and chaining
 // are valid by default, so that the inputs reach the replay logic, but the input can corrupt them.
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
-#include "fuzz/ledger_contract.h"
+#include "heap_bound.h"
+#include "input.h"
+#include "ledger_contract.h"
 #include "wire/entry_codec.h"
 
 namespace {

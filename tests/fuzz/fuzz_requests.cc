@@ -6,9 +6,9 @@
 #include <set>
 
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "group/requests/requests.h"
-#include "../unit/group/fake_environment.h"
+#include "tests/unit/group/fake_environment.h"
 
 namespace {
 

@@ -1,6 +1,6 @@
 // Fuzzes the input of a restore: the manifest of a backup, and the reports of other nodes.
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "group/restore/assessment.h"
 #include "admin/archive.h"
 

@@ -3,7 +3,7 @@
 // produce valid files, and applying them again must change nothing.
 #include "admin/join.h"
 #include "core/assert.h"
-#include "fuzz/input.h"
+#include "input.h"
 #include "settings/document.h"
 #include "settings/keys.h"
 

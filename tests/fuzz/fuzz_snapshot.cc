@@ -9,8 +9,8 @@
 #include "base/crc32c.h"
 #include "core/assert.h"
 #include "base/snapshot_file.h"
-#include "fuzz/heap_bound.h"
-#include "fuzz/input.h"
+#include "heap_bound.h"
+#include "input.h"
 
 namespace {
 

@@ -5,7 +5,7 @@
 
 #include "core/assert.h"
 #include "core/recovered_ledger.h"
-#include "../support/memory_env.h"
+#include "tests/support/memory_env.h"
 #include "ledger/store.h"
 
 namespace assent::fuzz {

@@ -79,7 +79,6 @@ tests_regress_test_regress_LDADD = \
 
 # Tests of libassent, through its C interface.
 check_PROGRAMS += tests/regress/test_regress_lib
-tests_regress_test_regress_lib_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 nodist_tests_regress_test_regress_lib_SOURCES = tests/regress/test_regress_lib.parts.cc
 EXTRA_tests_regress_test_regress_lib_SOURCES = \
 	tests/regress/libassent/aborted_snapshot_save.cc \
@@ -92,20 +91,17 @@ tests_regress_test_regress_lib_LDADD = $(libassent_test_libs)
 if WITH_ROCKSDB
 # Tests of the kv store.
 check_PROGRAMS += tests/regress/test_regress_kv
-tests_regress_test_regress_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_regress_test_regress_kv_SOURCES = tests/regress/kv/compaction_with_open_view.cc
 tests_regress_test_regress_kv_LDADD = $(tests_unit_kv_test_kv_LDADD)
 endif
 
 # Tests of assentctl.
 check_PROGRAMS += tests/regress/test_regress_ctl
-tests_regress_test_regress_ctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_regress_test_regress_ctl_SOURCES = tests/regress/assentctl/deeply_nested_json.cc
 tests_regress_test_regress_ctl_LDADD = $(tests_unit_assentctl_test_ctl_LDADD)
 
 # Tests of the daemon.
 check_PROGRAMS += tests/regress/test_regress_daemon
-tests_regress_test_regress_daemon_CPPFLAGS = $(group_test_cppflags)
 nodist_tests_regress_test_regress_daemon_SOURCES = tests/regress/test_regress_daemon.parts.cc
 EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 	tests/regress/group/application_state_after_recovery.cc \

@@ -43,7 +43,7 @@
 #include <map>
 #include <sstream>
 
-#include "../sim/world.h"
+#include "tests/sim/world.h"
 #include "kv/requests.h"
 #include "group/status/descriptions.h"
 #include "core/text.h"

@@ -3,7 +3,7 @@
 #include <string>
 
 #include "programs/arbiterd/record_file.h"
-#include "../support/memory_env.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::sim {
 

@@ -1,5 +1,5 @@
 #include "attached_app.h"
-#include "../support/application_runs.h"
+#include "tests/support/application_runs.h"
 
 #include <utility>
 

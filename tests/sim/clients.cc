@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "../lincheck/lincheck.h"
+#include "tests/lincheck/lincheck.h"
 #include "kv/machine.h"
 #include "kv/requests.h"
 #include "ledger/format.h"

@@ -10,7 +10,7 @@
 #include <map>
 #include <set>
 
-#include "../lincheck/history.h"
+#include "tests/lincheck/history.h"
 #include "sessions.h"
 
 namespace assent::sim {

@@ -12,7 +12,7 @@
 
 #include "core/event.h"
 #include "core/update.h"
-#include "../support/memory_env.h"
+#include "tests/support/memory_env.h"
 #include "ledger/store.h"
 #include "random.h"
 #include "repair/damaged_ledger.h"

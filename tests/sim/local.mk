@@ -96,7 +96,7 @@ planted/libcore_a.parts.cc planted/libgroup_a.parts.cc planted/libledger_a.parts
 	tests/sim/planted.stamp
 EXTRA_DIST += tests/sim/plant tests/sim/test_plant.py $(planted_texts)
 script_tests += tests/sim/test_plant.py
-CLEANFILES += src/*/*.planted.cc src/*/*/*.planted.cc tests/sim/mutants.planted.cc \
+CLEANFILES += $(filter %.cc,$(planted_inputs:.cc=.planted.cc)) tests/sim/mutants.planted.cc \
 	tests/sim/planted.stamp
 
 tests/sim/planted.stamp: tests/sim/plant $(planted_texts) $(planted_inputs)
@@ -166,7 +166,6 @@ sim_runner = \
 	tests/sim/two_machines.cc tests/sim/two_machines.h \
 	tests/sim/fault.cc tests/sim/fault.h \
 	tests/sim/watchers.cc tests/sim/watchers.h
-tests_sim_libsim_a_CPPFLAGS = $(AM_CPPFLAGS)
 nodist_tests_sim_libsim_a_SOURCES = tests/sim/libsim_a.parts.cc
 EXTRA_tests_sim_libsim_a_SOURCES = $(sim_runner)
 tests_sim_sim_SOURCES = tests/sim/main.cc

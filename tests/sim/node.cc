@@ -5,7 +5,7 @@
 #include "base/failure.h"
 #include "world.h"
 #include "core/text.h"
-#include "../support/application_runs.h"
+#include "tests/support/application_runs.h"
 
 namespace assent::sim {
 

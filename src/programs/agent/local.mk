@@ -1,5 +1,4 @@
 sbin_PROGRAMS += src/programs/agent/assent-agent
-src_programs_agent_assent_agent_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 agent_sources = \
 	src/programs/agent/applier.cc src/programs/agent/applier.h \
 	src/programs/agent/main.cc

@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/programs/arbiterctl/libassent_arbiterctl.a
-src_programs_arbiterctl_libassent_arbiterctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 arbiterctl_sources = \
 	src/programs/arbiterctl/status_text.cc src/programs/arbiterctl/status_text.h \
 	src/programs/assentctl/output/encoding.cc src/programs/assentctl/output/encoding.h \
@@ -9,7 +8,6 @@ nodist_src_programs_arbiterctl_libassent_arbiterctl_a_SOURCES = \
 EXTRA_src_programs_arbiterctl_libassent_arbiterctl_a_SOURCES = $(arbiterctl_sources)
 
 sbin_PROGRAMS += src/programs/arbiterctl/assent-arbiterctl
-src_programs_arbiterctl_assent_arbiterctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_programs_arbiterctl_assent_arbiterctl_SOURCES = src/programs/arbiterctl/main.cc
 src_programs_arbiterctl_assent_arbiterctl_LDADD = \
 	src/programs/arbiterctl/libassent_arbiterctl.a \

@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/programs/arbiterd/libassent_arbiter.a
-src_programs_arbiterd_libassent_arbiter_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)
 arbiter_sources = \
 	src/programs/arbiterd/cluster_record.cc src/programs/arbiterd/cluster_record.h \
 	src/programs/arbiterd/control_server.cc src/programs/arbiterd/control_server.h \
@@ -13,7 +12,6 @@ nodist_src_programs_arbiterd_libassent_arbiter_a_SOURCES = \
 EXTRA_src_programs_arbiterd_libassent_arbiter_a_SOURCES = $(arbiter_sources)
 
 sbin_PROGRAMS += src/programs/arbiterd/assent-arbiterd
-src_programs_arbiterd_assent_arbiterd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)
 src_programs_arbiterd_assent_arbiterd_SOURCES = src/programs/arbiterd/main.cc
 arbiter_libs = \
 	src/programs/arbiterd/libassent_arbiter.a \

@@ -1,6 +1,4 @@
 noinst_LIBRARIES += src/programs/assentctl/libassent_ctl.a
-src_programs_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(PUGIXML_CFLAGS)
 ctl_sources = \
 	src/programs/assentctl/backup/backup.cc \
 	src/programs/assentctl/backup/quarantine.cc \
@@ -97,7 +95,6 @@ src_programs_assentctl_claim_guard_SOURCES = src/programs/assentctl/lock/guard_m
 
 if WITH_ROCKSDB
 pkglibexec_PROGRAMS += src/programs/assentctl/export-store
-src_programs_assentctl_export_store_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_programs_assentctl_export_store_SOURCES = src/programs/assentctl/backup/export_main.cc
 src_programs_assentctl_export_store_LDADD = $(kv_library) \
 	src/ledger/libassent_ledger.a src/wire/libassent_wire.a src/base/libassent_base.a \
@@ -108,7 +105,7 @@ endif
 bin_PROGRAMS += src/programs/assentctl/assentctl
 EXTRA_src_programs_assentctl_assentctl_DEPENDENCIES = \
 	src/programs/assentctl/claim-guard$(EXEEXT) $(export_store)
-src_programs_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
+src_programs_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) \
 	-DPKGLIBEXECDIR='"$(pkglibexecdir)"'
 src_programs_assentctl_assentctl_SOURCES = src/programs/assentctl/main.cc
 src_programs_assentctl_assentctl_LDADD = \

@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/programs/assentd/libassent_daemon.a
-src_programs_assentd_libassent_daemon_a_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)
 daemon_sources = \
 	src/programs/assentd/arbiter_connections.cc src/programs/assentd/arbiter_connections.h \
 	src/programs/assentd/daemon.cc src/programs/assentd/daemon.h \
@@ -27,7 +26,6 @@ nodist_src_programs_assentd_libassent_daemon_a_SOURCES = \
 EXTRA_src_programs_assentd_libassent_daemon_a_SOURCES = $(daemon_sources)
 
 sbin_PROGRAMS += src/programs/assentd/assentd
-src_programs_assentd_assentd_CPPFLAGS = $(AM_CPPFLAGS) $(QB_CFLAGS) $(PROTOBUF_CFLAGS)
 src_programs_assentd_assentd_SOURCES = src/programs/assentd/main.cc
 src_programs_assentd_assentd_LDADD = \
 	src/programs/assentd/libassent_daemon.a \

@@ -1,5 +1,4 @@
 noinst_LIBRARIES += src/programs/bench/libassent_bench.a
-src_programs_bench_libassent_bench_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 bench_sources = \
 	src/programs/bench/cpu.cc src/programs/bench/cpu.h \
 	src/programs/bench/latency_stats.h \
@@ -12,7 +11,6 @@ nodist_src_programs_bench_libassent_bench_a_SOURCES = src/programs/bench/libasse
 EXTRA_src_programs_bench_libassent_bench_a_SOURCES = $(bench_sources)
 
 bin_PROGRAMS += src/programs/bench/assent-bench
-src_programs_bench_assent_bench_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 src_programs_bench_assent_bench_SOURCES = src/programs/bench/main.cc
 bench_libs = \
 	src/programs/bench/libassent_bench.a \

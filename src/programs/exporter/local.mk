@@ -1,6 +1,5 @@
 # This library renders the status page and the metrics. It uses no sockets or threads.
 noinst_LIBRARIES += src/programs/exporter/libassent_exporter.a
-src_programs_exporter_libassent_exporter_a_CPPFLAGS = $(AM_CPPFLAGS)
 exporter_sources = \
 	src/programs/exporter/charts.cc src/programs/exporter/charts.h \
 	src/programs/exporter/diagnosis.cc src/programs/exporter/diagnosis.h \
@@ -15,8 +14,6 @@ nodist_src_programs_exporter_libassent_exporter_a_SOURCES = \
 EXTRA_src_programs_exporter_libassent_exporter_a_SOURCES = $(exporter_sources)
 
 sbin_PROGRAMS += src/programs/exporter/assent-exporter
-src_programs_exporter_assent_exporter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(GNUTLS_CFLAGS)
 exporter_program_sources = \
 	src/programs/exporter/main.cc \
 	src/programs/exporter/poller.cc src/programs/exporter/poller.h

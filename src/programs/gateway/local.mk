@@ -1,7 +1,5 @@
 # Everything except main(), for the program and its tests.
 noinst_LIBRARIES += src/programs/gateway/libassent_gateway.a
-src_programs_gateway_libassent_gateway_a_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(GNUTLS_CFLAGS)
 gateway_sources = \
 	src/programs/gateway/gateway.cc src/programs/gateway/gateway.h \
 	src/programs/gateway/group_service.cc src/programs/gateway/group_service.h \
@@ -14,9 +12,8 @@ gateway_libs = src/programs/gateway/libassent_gateway.a $(calls_libs) src/http/l
 	$(local_settings_libs) $(MICROHTTPD_LIBS)
 
 sbin_PROGRAMS += src/programs/gateway/assent-gateway
-src_programs_gateway_assent_gateway_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(GNUTLS_CFLAGS)
 src_programs_gateway_assent_gateway_SOURCES = src/programs/gateway/main.cc
 src_programs_gateway_assent_gateway_LDADD = $(gateway_libs)
 
 # CLI11 takes long to optimize, and runs only once.
-src/programs/gateway/assent_gateway-main.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)
+src/programs/gateway/main.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)

@@ -6,7 +6,7 @@
 
 #include <deque>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 #include "core/quorum.h"
 
 namespace assent {

@@ -3,7 +3,7 @@
 // the cluster stopped, although the master had every entry.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -5,7 +5,7 @@
 // Fix: until a set is recorded, responses from an election quorum keep the master in office.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -4,7 +4,7 @@
 // the vote of an in-sync node, so node 1 became the master of epoch 4 without the confirmed writes.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 #include "core/arbiters/arbiter_record.h"
 
 namespace assent {

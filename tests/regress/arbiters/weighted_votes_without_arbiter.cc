@@ -3,7 +3,7 @@
 // votes, which the members of an in-sync set do not record.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

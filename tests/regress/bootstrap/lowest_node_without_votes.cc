@@ -3,7 +3,7 @@
 // Fix: the lowest node that has votes bootstraps the cluster.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -2,7 +2,7 @@
 // cluster, although other nodes in its view already had a ledger.
 // Fix: a node does not bootstrap while any node in the view has a ledger, regardless of the
 // nodelist.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // Fix: quorum notifications from corosync and timers trigger it too.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -4,7 +4,7 @@
 // Fix: a client ID is based on the confirmed index that the master announces.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -2,7 +2,7 @@
 // it to return, although the next master had confirmed their writes immediately.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -2,7 +2,7 @@
 // longer ledger was waiting for a snapshot and therefore started no election. The other node could
 // not win one, and could not apply enough entries for the snapshot without a master.
 // Fix: a node without application state abstains only if it is alone.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 #include "core/arbiters/arbiter_record.h"
 
 namespace assent {

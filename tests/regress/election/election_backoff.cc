@@ -1,6 +1,6 @@
 // Bug: a node kept starting elections in higher epochs before slower nodes could finish voting.
 // Fix: the node waits longer before each new attempt.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -1,7 +1,7 @@
 // Bug: the preferred candidate could not start an election because it had been rolled back, and
 // this node had a slow disk. Its election delay was longer than a round of STATUS messages, and
 // each round restarted the delay, so no master was ever elected.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // Fix: a follower forgets the master as soon as it sees a new incarnation of that node.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

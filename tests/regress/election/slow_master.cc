@@ -5,7 +5,7 @@
 // several seconds hands over, and a slow node is not elected while others can be.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

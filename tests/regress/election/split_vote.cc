@@ -2,7 +2,7 @@
 // win. The node with the longest ledger kept waiting in that epoch, longer each time, while nodes
 // with shorter ledgers kept starting higher epochs. Only four of seven nodes were left, so every
 // vote was needed.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

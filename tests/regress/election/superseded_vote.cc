@@ -3,7 +3,7 @@
 // Fix: raising the ballot discards all held votes and vote requests.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

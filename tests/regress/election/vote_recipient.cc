@@ -3,7 +3,7 @@
 // Fix: the header of a VOTE names the candidate, also on CPG, and other nodes ignore it.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // confirmed. It was therefore rejected as belonging to another cluster and told to discard its
 // store, the only copy of the state.
 // Fix: the application on the node that ran the recovery keeps its state.
-#include "../../unit/group/attached_support.h"
+#include "tests/unit/group/attached_support.h"
 
 namespace assent::test {
 namespace {

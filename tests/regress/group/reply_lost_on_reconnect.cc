@@ -1,7 +1,7 @@
 // Bug: after a switch failure, each node detects the loss of its own outgoing connection
 // separately. The master received a request over a new connection but replied over its old, dead
 // one, so the client waited until its timeout.
-#include "../../unit/group/requests_support.h"
+#include "tests/unit/group/requests_support.h"
 
 namespace assent::test {
 namespace {

@@ -1,7 +1,7 @@
 // Bug: a node restarted while the master was processing its forwarded requests. Because request
 // keys start at 1 again, the node matched late replies to new requests, and reported "done" for a
 // compare-and-set that had failed.
-#include "../../unit/group/requests_support.h"
+#include "tests/unit/group/requests_support.h"
 
 namespace assent::test {
 namespace {

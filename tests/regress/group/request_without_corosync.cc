@@ -1,6 +1,6 @@
 // Bug: while corosync restarted on a node, the node held client requests for two seconds, although
 // the clients knew other nodes that were accepting writes.
-#include "../../unit/group/requests_support.h"
+#include "tests/unit/group/requests_support.h"
 
 namespace assent::test {
 namespace {

@@ -4,7 +4,7 @@
 // Fix: only confirmed entries are cached.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/fake_environment.h"
+#include "tests/unit/group/fake_environment.h"
 #include "group/hosting/decided_entry_loader.h"
 
 namespace assent::test {

@@ -4,7 +4,7 @@
 // Fix: a client ID is secret, and watchers receive only a hash of it.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/fake_environment.h"
+#include "tests/unit/group/fake_environment.h"
 #include "group/watches/watches.h"
 
 namespace assent::test {

@@ -2,7 +2,7 @@
 // point kept the obsolete segments from before the reset. They could fill the disk of a new node
 // that was waiting for its first snapshot.
 // Fix: compaction keeps what may still be needed, regardless of what has been applied.
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

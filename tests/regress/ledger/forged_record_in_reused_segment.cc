@@ -2,7 +2,7 @@
 // that value was reused for that segment, and the daemon restarted before writing to it. The bytes
 // were taken for later records, so an intact ledger was refused as damaged, and on all nodes,
 // because they store the same values.
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -7,7 +7,7 @@
 
 #include <filesystem>
 
-#include "../../support/memory_env.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::ledger {
 namespace {

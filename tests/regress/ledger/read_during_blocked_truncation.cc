@@ -5,7 +5,7 @@
 
 #include <future>
 
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -6,7 +6,7 @@
 #include <atomic>
 #include <thread>
 
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -3,7 +3,7 @@
 // that it had granted since the copy.
 // Fix: each record stores the start number of the incarnation that wrote it, and state files with a
 // lower start number are refused.
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -2,7 +2,7 @@
 // state-b, but before it synced the directory. The next incarnation found both files and failed
 // while writing state-b. A power loss then removed state-a, and the ledger could not be opened.
 // Fix: every incarnation syncs the directory before it writes a state file.
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

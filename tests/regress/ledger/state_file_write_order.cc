@@ -3,7 +3,7 @@
 // Fix: the copy that is known to be intact is written last.
 #include <gtest/gtest.h>
 
-#include "../../support/memory_env.h"
+#include "tests/support/memory_env.h"
 #include "ledger/state_file.h"
 
 namespace assent::ledger {

@@ -4,7 +4,7 @@
 // Fix: the ledger reports that the entry is damaged, and the daemon closes the group for a repair.
 #include <poll.h>
 
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 #include "ledger/ledger.h"
 
 namespace assent::ledger {

@@ -2,7 +2,7 @@
 // confirm callback. The application then saved a snapshot that had no receiver, and every later
 // save was refused as BUSY.
 // Fix: a save that is aborted while it is queued never starts.
-#include "../../unit/libassent/libassent_support.h"
+#include "tests/unit/libassent/libassent_support.h"
 
 namespace assent::test {
 namespace {

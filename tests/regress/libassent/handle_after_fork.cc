@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "../../unit/libassent/libassent_support.h"
+#include "tests/unit/libassent/libassent_support.h"
 
 namespace assent::test {
 namespace {

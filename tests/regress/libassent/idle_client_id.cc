@@ -3,7 +3,7 @@
 // Fix: after an idle period, libassent requests a new client ID before it writes.
 #include <thread>
 
-#include "../../unit/libassent/libassent_support.h"
+#include "tests/unit/libassent/libassent_support.h"
 
 namespace assent::test {
 namespace {

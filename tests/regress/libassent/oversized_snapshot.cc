@@ -5,7 +5,7 @@
 
 #include <vector>
 
-#include "../../unit/libassent/libassent_support.h"
+#include "tests/unit/libassent/libassent_support.h"
 
 namespace assent::test {
 namespace {

@@ -5,7 +5,7 @@
 // Fix: only the master that created a joint CONFIG may revert it.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

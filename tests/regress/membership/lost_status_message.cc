@@ -2,7 +2,7 @@
 // master. No further STATUS followed because nothing changed, so the master never made that node a
 // voter.
 // Fix: STATUS is repeated every ten seconds.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

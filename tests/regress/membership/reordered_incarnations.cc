@@ -5,7 +5,7 @@
 // Fix: incarnation numbers on the same ledger increase with each start.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

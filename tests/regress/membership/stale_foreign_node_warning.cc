@@ -1,7 +1,7 @@
 // Bug: a node returned with the data directory of another cluster, and later joined with an empty
 // directory. Whenever there was no master, the status still reported that the node belonged to
 // another cluster and advised moving its directory away.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // forwarded requests did not.
 #include <gtest/gtest.h>
 
-#include "../../unit/net/connection_support.h"
+#include "tests/unit/net/connection_support.h"
 #include "base/crc32c.h"
 #include "core/message.h"
 

@@ -3,7 +3,7 @@
 // Fix: once all longer read leases have expired, the current duration replaces the stored one.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

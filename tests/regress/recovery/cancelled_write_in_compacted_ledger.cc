@@ -5,7 +5,7 @@
 // Fix: the stored index of the compaction point is restored at startup.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // let it continue as the old cluster next to the new one.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

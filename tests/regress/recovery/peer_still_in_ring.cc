@@ -2,7 +2,7 @@
 // corosync ring and only their assentd was stopped. After a restart they continued as the old
 // cluster, and both clusters confirmed writes.
 // Fix: a node whose corosync is running does not count as lost.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // nevertheless assumed that the arbiters would elect it, and refused to run.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // until the next write was applied. If the majority depended on this node, that never happened.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -4,7 +4,7 @@
 // Fix: a follower never serves a position above its own matched index.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -2,7 +2,7 @@
 // Fix: after an empty ENTRIES response, a follower fetches from another node.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -4,7 +4,7 @@
 // Fix: the timeout restarts whenever a voter's durable index advances.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -4,7 +4,7 @@
 // Fix: a follower without free space still fetches once to find its matched index.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -5,7 +5,7 @@
 // longer each time its EPOCH entry could not be stored.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // longer than the previous one and returned entries that the requester already had.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -8,7 +8,7 @@
 // node was not, a changed outcome of a delivered entry counts as divergence.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // epoch, the new master reused that epoch number and the arbiter refused its in-sync sets forever.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // rolled back with its memory. Two different entries then counted as equal. Nodes kept different
 // data permanently, and a write that only one node had was reported as confirmed.
 // Fix: a running digest (core/digest.h), and rules for ledgers that have diverged (R16).
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 #include "core/digest.h"
 
 namespace assent {

@@ -2,7 +2,7 @@
 // started. The peers had seen the later incarnation and dropped all messages of the earlier one,
 // which then waited forever for entries from the master.
 // Fix: STATUS lists the dropped incarnations, and a process exits if it is listed for some time.
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -5,7 +5,7 @@
 // Fix: progress reported by an earlier incarnation is recorded, however late it arrives.
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 
 namespace assent {
 namespace {

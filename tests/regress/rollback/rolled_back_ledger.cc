@@ -6,7 +6,7 @@
 // itself rolled back does not vote until it has caught up (R15).
 #include <gtest/gtest.h>
 
-#include "../../unit/core/replica_bench.h"
+#include "tests/unit/core/replica_bench.h"
 #include "base/failure.h"
 
 namespace assent {

@@ -6,7 +6,7 @@
 // discards.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/peer_snapshots_support.h"
+#include "tests/unit/group/peer_snapshots_support.h"
 
 namespace assent::test {
 namespace {

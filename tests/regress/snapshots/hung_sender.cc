@@ -4,7 +4,7 @@
 // minutes to write was restarted forever.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/peer_snapshots_support.h"
+#include "tests/unit/group/peer_snapshots_support.h"
 
 namespace assent::test {
 namespace {

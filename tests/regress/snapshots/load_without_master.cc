@@ -3,7 +3,7 @@
 // node, but did not load it until a master confirmed that the ledgers match.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/peer_snapshots_support.h"
+#include "tests/unit/group/peer_snapshots_support.h"
 
 namespace assent::test {
 namespace {

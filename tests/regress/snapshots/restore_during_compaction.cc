@@ -5,8 +5,8 @@
 
 #include <future>
 
-#include "../../unit/group/attached_support.h"
-#include "../../unit/ledger/ledger_helpers.h"
+#include "tests/unit/group/attached_support.h"
+#include "tests/unit/ledger/ledger_helpers.h"
 
 namespace assent::test {
 namespace {

@@ -3,7 +3,7 @@
 // compared across the clusters as well.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/fake_environment.h"
+#include "tests/unit/group/fake_environment.h"
 #include "group/cluster_peers.h"
 
 namespace assent::test {

@@ -3,7 +3,7 @@
 // the first snapshot with the index of the second, so the application skipped entries.
 #include <gtest/gtest.h>
 
-#include "../../unit/group/peer_snapshots_support.h"
+#include "tests/unit/group/peer_snapshots_support.h"
 
 namespace assent::test {
 namespace {

@@ -4,7 +4,7 @@
 #include <fmt/ranges.h>
 #include <gtest/gtest.h>
 
-#include "../../support/expect_failure.h"
+#include "tests/support/expect_failure.h"
 #include "admin/facts.h"
 #include "settings/document.h"
 

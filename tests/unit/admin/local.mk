@@ -1,5 +1,4 @@
 check_PROGRAMS += tests/unit/admin/test_admin
-tests_unit_admin_test_admin_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 nodist_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/test_admin.parts.cc
 EXTRA_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/admin_support.h \
 	tests/unit/admin/test_archive.cc tests/unit/admin/test_failed_commands.cc \

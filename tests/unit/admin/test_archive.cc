@@ -1,7 +1,7 @@
 // Tests that a backup is either read exactly as it was written, or refused.
 #include <fcntl.h>
 
-#include "../../support/temporary_directory.h"
+#include "tests/support/temporary_directory.h"
 #include "admin/archive.h"
 #include "admin/tar_file.h"
 #include "admin_support.h"

@@ -1,5 +1,5 @@
 // Tests which files a backup contains, and the conversion of those of version 0.10.0.
-#include "../../support/temporary_directory.h"
+#include "tests/support/temporary_directory.h"
 #include "admin/host_files.h"
 #include "admin/system.h"
 #include "admin_support.h"

@@ -1,6 +1,4 @@
 check_PROGRAMS += tests/unit/arbiterd/test_arbiter
-tests_unit_arbiterd_test_arbiter_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(QB_CFLAGS)
 nodist_tests_unit_arbiterd_test_arbiter_SOURCES = tests/unit/arbiterd/test_arbiter.parts.cc
 EXTRA_tests_unit_arbiterd_test_arbiter_SOURCES = tests/unit/arbiterd/arbiter_support.h \
 	tests/unit/net/net_support.h \

@@ -4,7 +4,7 @@
 #include <array>
 
 #include "programs/arbiterd/record_file.h"
-#include "../../support/memory_env.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::arbiter {
 namespace {

@@ -10,10 +10,10 @@
 
 #include "programs/arbiterd/control_server.h"
 #include "base/clock.h"
-#include "../../support/memory_env.h"
+#include "tests/support/memory_env.h"
 #include "net/arbiter_client.h"
 #include "arbiter_support.h"
-#include "../net/net_support.h"
+#include "tests/unit/net/net_support.h"
 
 namespace assent::arbiter {
 namespace {

@@ -9,7 +9,7 @@
 #include "programs/arbiterd/record_store.h"
 #include "programs/arbiterd/tokens.h"
 #include "arbiter_support.h"
-#include "../../support/memory_env.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::arbiter {
 namespace {

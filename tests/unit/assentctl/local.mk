@@ -1,5 +1,4 @@
 check_PROGRAMS += tests/unit/assentctl/test_ctl
-tests_unit_assentctl_test_ctl_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)/tests $(PROTOBUF_CFLAGS)
 nodist_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl.parts.cc
 EXTRA_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl_call.cc \
 	tests/unit/assentctl/test_ctl_arguments.cc tests/unit/assentctl/test_ctl_check.cc \
@@ -22,11 +21,9 @@ tests_unit_assentctl_test_ctl_LDADD = $(ctl_libs) \
 	$(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/assentctl/test_restore_plan
-tests_unit_assentctl_test_restore_plan_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_assentctl_test_restore_plan_SOURCES = tests/unit/assentctl/test_restore_plan.cc
 tests_unit_assentctl_test_restore_plan_LDADD = $(tests_unit_assentctl_test_ctl_LDADD)
 
 check_PROGRAMS += tests/unit/assentctl/test_bench
-tests_unit_assentctl_test_bench_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_assentctl_test_bench_SOURCES = tests/unit/assentctl/test_bench.cc
 tests_unit_assentctl_test_bench_LDADD = $(bench_libs) $(GTEST_LIBS)

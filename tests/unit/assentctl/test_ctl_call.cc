@@ -2,7 +2,7 @@
 #include "assent/machine.h"
 #include "ctl_support.h"
 #include "proto/machine.pb.h"
-#include "support/sample_machine.h"
+#include "tests/support/sample_machine.h"
 
 namespace assent::ctl {
 namespace {

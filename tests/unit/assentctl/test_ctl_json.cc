@@ -9,7 +9,7 @@
 #include "machine/hash.h"
 #include "programs/assentctl/machine/commands.h"
 #include "programs/assentctl/machine/document.h"
-#include "support/sample_machine.h"
+#include "tests/support/sample_machine.h"
 
 namespace assent::json_test {
 

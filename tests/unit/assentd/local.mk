@@ -1,6 +1,4 @@
 check_PROGRAMS += tests/unit/assentd/test_daemon
-tests_unit_assentd_test_daemon_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(QB_CFLAGS)
 nodist_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_daemon.parts.cc
 EXTRA_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_host_reports.cc \
 	tests/unit/assentd/test_lease_page.cc tests/unit/assentd/test_stored_settings.cc \
@@ -8,7 +6,6 @@ EXTRA_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_host_repo
 tests_unit_assentd_test_daemon_LDADD = $(src_programs_assentd_assentd_LDADD) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/assentd/test_group
-tests_unit_assentd_test_group_CPPFLAGS = $(group_test_cppflags)
 tests_unit_assentd_test_group_SOURCES = tests/unit/base/run_loop.h \
 	tests/unit/group/fake_environment.h \
 	tests/unit/assentd/test_group.cc

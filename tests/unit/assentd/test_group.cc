@@ -7,9 +7,9 @@
 
 #include <future>
 
-#include "../../support/memory_env.h"
-#include "../base/run_loop.h"
-#include "../group/fake_environment.h"
+#include "tests/support/memory_env.h"
+#include "tests/unit/base/run_loop.h"
+#include "tests/unit/group/fake_environment.h"
 
 namespace assent {
 namespace {

@@ -1,7 +1,7 @@
 // Tests the store of the settings, a node's copy of them, and the generations of groups.
 #include <gtest/gtest.h>
 
-#include "../../support/temporary_directory.h"
+#include "tests/support/temporary_directory.h"
 #include "base/files.h"
 #include "programs/assentd/generation.h"
 #include "programs/assentd/settings_keeper.h"

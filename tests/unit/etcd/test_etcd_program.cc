@@ -8,7 +8,7 @@
 #include <fstream>
 #include <sstream>
 
-#include "../../support/temporary_directory.h"
+#include "tests/support/temporary_directory.h"
 #include "programs/etcd/client_urls.h"
 #include "programs/etcd/config.h"
 #include "programs/etcd/host_checks.h"

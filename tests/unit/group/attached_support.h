@@ -10,7 +10,7 @@
 
 #include "group/attached/attached.h"
 #include "fake_environment.h"
-#include "../../support/application_runs.h"
+#include "tests/support/application_runs.h"
 
 namespace assent::test {
 

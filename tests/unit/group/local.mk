@@ -1,11 +1,9 @@
 # Unit tests of src/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
-group_test_cppflags = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 group_test_libs = src/group/libassent_group.a $(group_dependencies) \
 	src/transport/libassent_transport.a src/app/libassent_app.a src/wire/libassent_wire.a \
 	src/core/libassent_core.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/group/test_attached
-tests_unit_group_test_attached_CPPFLAGS = $(group_test_cppflags)
 nodist_tests_unit_group_test_attached_SOURCES = tests/unit/group/test_attached.parts.cc
 EXTRA_tests_unit_group_test_attached_SOURCES = \
 	tests/unit/group/attached_support.h \
@@ -20,7 +18,6 @@ EXTRA_tests_unit_group_test_attached_SOURCES = \
 tests_unit_group_test_attached_LDADD = $(group_test_libs)
 
 check_PROGRAMS += tests/unit/group/test_requests
-tests_unit_group_test_requests_CPPFLAGS = $(group_test_cppflags)
 nodist_tests_unit_group_test_requests_SOURCES = tests/unit/group/test_requests.parts.cc
 EXTRA_tests_unit_group_test_requests_SOURCES = \
 	tests/unit/group/requests_support.h \
@@ -35,7 +32,6 @@ EXTRA_tests_unit_group_test_requests_SOURCES = \
 tests_unit_group_test_requests_LDADD = $(group_test_libs)
 
 check_PROGRAMS += tests/unit/group/test_verdicts
-tests_unit_group_test_verdicts_CPPFLAGS = $(group_test_cppflags)
 nodist_tests_unit_group_test_verdicts_SOURCES = tests/unit/group/test_verdicts.parts.cc
 EXTRA_tests_unit_group_test_verdicts_SOURCES = \
 	tests/unit/group/peer_snapshots_support.h \

@@ -9,7 +9,7 @@
 #include "base/clock.h"
 #include "group/hosting/comparison_schedule.h"
 #include "group/hosting/lease_keeper.h"
-#include "../base/run_loop.h"
+#include "tests/unit/base/run_loop.h"
 #include "fake_environment.h"
 
 namespace assent::test {

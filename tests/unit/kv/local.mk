@@ -1,5 +1,4 @@
 check_PROGRAMS += tests/unit/kv/test_leases
-tests_unit_kv_test_leases_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 nodist_tests_unit_kv_test_leases_SOURCES = tests/unit/kv/test_leases.parts.cc
 EXTRA_tests_unit_kv_test_leases_SOURCES = tests/unit/kv/test_leases.cc \
 	tests/sim/memory_store.cc src/libassent/holder.cc
@@ -9,7 +8,6 @@ tests_unit_kv_test_leases_LDADD = src/kv/libassent_kvmachine.a \
 
 if WITH_ROCKSDB
 check_PROGRAMS += tests/unit/kv/test_kv
-tests_unit_kv_test_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 nodist_tests_unit_kv_test_kv_SOURCES = tests/unit/kv/test_kv.parts.cc
 EXTRA_tests_unit_kv_test_kv_SOURCES = tests/unit/kv/test_kv.cc tests/unit/kv/test_kv_bulk.cc \
 	tests/unit/kv/test_kv_cache.cc tests/unit/kv/test_kv_empty_ranges.cc tests/unit/kv/test_kv_work.cc
@@ -18,18 +16,15 @@ tests_unit_kv_test_kv_LDADD = $(kv_library) src/kv/libassent_kvrequests.a \
 	$(QB_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/kv/test_kv_killed
-tests_unit_kv_test_kv_killed_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_kv_test_kv_killed_SOURCES = tests/unit/kv/test_kv_killed.cc
 tests_unit_kv_test_kv_killed_LDADD = $(tests_unit_kv_test_kv_LDADD)
 
 check_PROGRAMS += tests/unit/kv/test_kv_full
-tests_unit_kv_test_kv_full_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_kv_test_kv_full_SOURCES = tests/unit/kv/test_kv_full.cc
 tests_unit_kv_test_kv_full_LDADD = $(tests_unit_kv_test_kv_LDADD)
 
 # This benchmark is not part of the test suite. Build and run it manually.
 EXTRA_PROGRAMS += tests/unit/kv/bench_kv
-tests_unit_kv_bench_kv_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_kv_bench_kv_SOURCES = tests/unit/kv/bench_kv.cc
 tests_unit_kv_bench_kv_LDADD = $(kv_library) src/kv/libassent_kvrequests.a \
 	src/wire/libassent_wire.a src/base/libassent_base.a $(ROCKSDB_LIBS) $(proto_libs) \

@@ -12,7 +12,7 @@
 #include "kv/kv.h"
 #include "kv/requests.h"
 #include "rocks/retrying_files.h"
-#include "../../support/small_volume.h"
+#include "tests/support/small_volume.h"
 
 namespace assent::kv {
 namespace {

@@ -2,7 +2,7 @@
 // tests the client side of holding a claim.
 #include <gtest/gtest.h>
 
-#include "../../sim/memory_store.h"
+#include "tests/sim/memory_store.h"
 #include "kv/format.h"
 #include "kv/machine.h"
 #include "kv/requests.h"

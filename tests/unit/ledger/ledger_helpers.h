@@ -3,8 +3,8 @@
 
 #include <gtest/gtest.h>
 
-#include "../../support/expect_failure.h"
-#include "../../support/memory_env.h"
+#include "tests/support/expect_failure.h"
+#include "tests/support/memory_env.h"
 #include "ledger/store.h"
 #include "wire/entry_codec.h"
 

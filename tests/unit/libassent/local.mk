@@ -5,8 +5,6 @@ libassent_test_libs = src/libassent/libassent.la src/net/libassent_net.a \
 
 check_PROGRAMS += tests/unit/libassent/test_libassent_client \
 	tests/unit/libassent/test_libassent_application
-tests_unit_libassent_test_libassent_client_CPPFLAGS = $(AM_CPPFLAGS) \
-	$(PROTOBUF_CFLAGS)
 nodist_tests_unit_libassent_test_libassent_client_SOURCES = \
 	tests/unit/libassent/test_libassent_client.parts.cc
 EXTRA_tests_unit_libassent_test_libassent_client_SOURCES = \
@@ -14,8 +12,6 @@ EXTRA_tests_unit_libassent_test_libassent_client_SOURCES = \
 	tests/unit/libassent/test_libassent_dispatch.cc tests/unit/libassent/test_libassent_watch.cc \
 	tests/unit/libassent/libassent_client_support.h tests/unit/libassent/libassent_support.h
 tests_unit_libassent_test_libassent_client_LDADD = $(libassent_test_libs)
-tests_unit_libassent_test_libassent_application_CPPFLAGS = $(AM_CPPFLAGS) \
-	$(PROTOBUF_CFLAGS)
 nodist_tests_unit_libassent_test_libassent_application_SOURCES = \
 	tests/unit/libassent/test_libassent_application.parts.cc
 EXTRA_tests_unit_libassent_test_libassent_application_SOURCES = \
@@ -25,7 +21,6 @@ tests_unit_libassent_test_libassent_application_LDADD = $(libassent_test_libs)
 
 # Tests of libassent's internal classes, with a simulated clock.
 check_PROGRAMS += tests/unit/libassent/test_lib_session
-tests_unit_libassent_test_lib_session_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_libassent_test_lib_session_SOURCES = tests/unit/libassent/test_lib_session.cc \
 	tests/unit/libassent/libassent_support.h
 tests_unit_libassent_test_lib_session_LDADD = src/libassent/libassent_client.la \

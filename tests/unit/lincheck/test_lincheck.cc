@@ -6,9 +6,9 @@
 #include <random>
 #include <sstream>
 
-#include "../../lincheck/history_file.h"
-#include "../../lincheck/lincheck.h"
-#include "../../lincheck/search.h"
+#include "tests/lincheck/history_file.h"
+#include "tests/lincheck/lincheck.h"
+#include "tests/lincheck/search.h"
 
 namespace assent::lincheck {
 namespace {

@@ -15,7 +15,6 @@ tests_unit_machine_test_machine_encoding_LDADD = src/libassent/libassent.la $(GT
 check_PROGRAMS += tests/unit/machine/test_forked_job
 tests_unit_machine_test_forked_job_SOURCES = tests/unit/machine/test_forked_job.cc \
 	src/machine/forked_job.cc
-tests_unit_machine_test_forked_job_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_machine_test_forked_job_LDADD = $(PROTOBUF_LIBS) $(GTEST_LIBS)
 
 script_tests += tests/unit/machine/machine_compile_errors.py

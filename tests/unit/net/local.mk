@@ -10,23 +10,16 @@ EXTRA_tests_unit_net_test_frames_SOURCES = tests/unit/net/test_frames.cc \
 	tests/unit/net/test_key_file.cc \
 	tests/unit/net/test_tls.cc
 tests_unit_net_test_frames_LDADD = $(net_test_libs)
-tests_unit_net_test_keys_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS)
 tests_unit_net_test_keys_SOURCES = tests/unit/net/test_keys.cc
 tests_unit_net_test_keys_LDADD = $(net_test_libs)
-tests_unit_net_test_peer_connections_CPPFLAGS = $(AM_CPPFLAGS) \
-	$(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 nodist_tests_unit_net_test_peer_connections_SOURCES = tests/unit/net/test_peer_connections.parts.cc
 EXTRA_tests_unit_net_test_peer_connections_SOURCES = tests/unit/net/test_peer_connections.cc \
 	tests/unit/net/test_stream.cc tests/unit/net/connection_support.h tests/unit/net/net_support.h
 tests_unit_net_test_peer_connections_LDADD = $(net_test_libs)
-tests_unit_net_test_client_server_CPPFLAGS = $(AM_CPPFLAGS) \
-	$(PROTOBUF_CFLAGS) $(QB_CFLAGS)
 nodist_tests_unit_net_test_client_server_SOURCES = tests/unit/net/test_client_server.parts.cc
 EXTRA_tests_unit_net_test_client_server_SOURCES = tests/unit/net/test_client_server.cc \
 	tests/unit/net/test_application_sessions.cc tests/unit/net/test_quotas.cc \
 	tests/unit/net/client_server_support.h tests/unit/net/net_support.h
 tests_unit_net_test_client_server_LDADD = $(net_test_libs)
-tests_unit_net_test_client_CPPFLAGS = $(AM_CPPFLAGS) $(PROTOBUF_CFLAGS) \
-	$(QB_CFLAGS)
 tests_unit_net_test_client_SOURCES = tests/unit/net/test_client.cc tests/unit/net/net_support.h
 tests_unit_net_test_client_LDADD = $(net_test_libs)

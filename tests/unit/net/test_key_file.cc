@@ -1,7 +1,7 @@
 // Tests key files in the format of psktool, and the table of keys that a server accepts.
 #include <gtest/gtest.h>
 
-#include "../../support/temporary_directory.h"
+#include "tests/support/temporary_directory.h"
 #include "net/key_file.h"
 
 namespace assent::net {

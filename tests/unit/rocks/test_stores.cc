@@ -12,7 +12,7 @@
 
 #include "etcd/disk/database.h"
 #include "kv/rocks_store.h"
-#include "../../support/small_volume.h"
+#include "tests/support/small_volume.h"
 
 namespace assent {
 namespace {

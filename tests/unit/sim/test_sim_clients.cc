@@ -1,7 +1,7 @@
 // Tests the simulator's clients.
 #include <gtest/gtest.h>
 
-#include "../../sim/clients.h"
+#include "tests/sim/clients.h"
 
 namespace assent::sim {
 namespace {

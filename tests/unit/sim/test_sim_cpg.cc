@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "../../sim/cpg.h"
+#include "tests/sim/cpg.h"
 
 namespace assent::sim {
 namespace {

@@ -1,7 +1,7 @@
 // Tests that stopping the nemesis ends the faults on every node.
 #include <gtest/gtest.h>
 
-#include "../../sim/nemesis.h"
+#include "tests/sim/nemesis.h"
 
 namespace assent::sim {
 namespace {

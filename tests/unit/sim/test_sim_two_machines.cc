@@ -1,7 +1,7 @@
 // Runs the simulator's scripts for rule R21.
 #include <gtest/gtest.h>
 
-#include "../../sim/two_machines.h"
+#include "tests/sim/two_machines.h"
 
 namespace assent::sim {
 namespace {
