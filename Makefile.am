@@ -73,6 +73,7 @@ proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
 proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 
 # ---- Layers, lowest first
+EXTRA_DIST += src/common/types/ids.h
 include src/base/local.mk
 include src/status/local.mk
 include src/core/local.mk

@@ -4,7 +4,7 @@
 
 #include <cstdint>
 
-#include "core/types.h"
+#include "common/types/ids.h"
 #include "corosync/cluster.h"
 
 namespace assent {

@@ -8,7 +8,7 @@
 #include <variant>
 #include <vector>
 
-#include "core/types.h"
+#include "common/types/ids.h"
 #include "settings/syntax.h"
 
 namespace assent {

@@ -6,7 +6,7 @@
 #include <functional>
 
 #include "base/loop.h"
-#include "core/types.h"
+#include "common/types/ids.h"
 
 namespace assent {
 

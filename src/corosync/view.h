@@ -9,7 +9,7 @@
 #include <optional>
 #include <vector>
 
-#include "core/types.h"
+#include "common/types/ids.h"
 
 namespace assent {
 

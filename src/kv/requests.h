@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/failure.h"
-#include "core/types.h"
+#include "common/types/ids.h"
 
 namespace assent::kv {
 

@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "core/types.h"
+#include "common/types/ids.h"
 #include "net/key_file.h"
 
 namespace assent::net {

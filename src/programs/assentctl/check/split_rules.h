@@ -7,7 +7,7 @@
 #include <map>
 #include <vector>
 
-#include "core/types.h"
+#include "common/types/ids.h"
 
 namespace assent::ctl {
 
