@@ -9,7 +9,7 @@
 
 #include "connection.h"
 #include "peers.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent::peers {
 namespace {

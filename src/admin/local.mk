@@ -26,8 +26,8 @@ nodist_src_admin_libassent_host_a_SOURCES = src/admin/libassent_host_a.parts.cc
 EXTRA_src_admin_libassent_host_a_SOURCES = $(host_admin_sources)
 host_admin_libs = src/admin/libassent_host.a src/admin/libassent_admin.a \
 	./src/admin/libassent_host.a $(status_library) src/corosync/libassent_cmap.a \
-	src/net/libassent_net.a src/wire/libassent_wire.a $(local_settings_libs) \
-	$(ARCHIVE_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS)
+	src/net/libassent_net.a src/wire/libassent_wire.a $(local_settings_libs) $(ARCHIVE_LIBS) \
+	$(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS)
 
 # The commands that change the nodes and the settings.
 noinst_LIBRARIES += src/admin/libassent_changes.a
@@ -45,7 +45,7 @@ EXTRA_src_admin_libassent_changes_a_SOURCES = $(change_sources)
 # The part that assent-etcd and assent-gateway need too.
 noinst_LIBRARIES += src/admin/libassent_local_settings.a
 src_admin_libassent_local_settings_a_SOURCES = \
-	src/admin/local_settings.cc src/admin/local_settings.h
+	src/client/services/local_settings.cc src/client/services/local_settings.h
 local_settings_libs = src/admin/libassent_local_settings.a $(settings_library) \
 	src/libassent/libassent_client.la src/net/libassent_channel.la src/base/libassent_base.a \
 	proto/libmachine.la $(proto_libs) $(QB_LIBS) $(GNUTLS_LIBS)

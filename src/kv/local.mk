@@ -1,6 +1,7 @@
 # Encoding of kv requests and replies for clients. This library does not depend on RocksDB.
 noinst_LIBRARIES += src/kv/libassent_kvrequests.a
-src_kv_libassent_kvrequests_a_SOURCES = src/kv/requests.cc src/kv/requests.h
+src_kv_libassent_kvrequests_a_SOURCES = src/common/codec/kv_requests.cc \
+	src/common/codec/kv_requests.h
 
 # The kv state machine without a storage backend.
 noinst_LIBRARIES += src/kv/libassent_kvmachine.a
@@ -16,7 +17,7 @@ kvmachine_sources = \
 	src/kv/scans.cc src/kv/scans.h \
 	src/kv/store.h \
 	src/kv/txn.cc \
-	src/kv/write.cc src/kv/write.h
+	src/common/codec/kv_write.cc src/common/codec/kv_write.h
 nodist_src_kv_libassent_kvmachine_a_SOURCES = src/kv/libassent_kvmachine_a.parts.cc
 EXTRA_src_kv_libassent_kvmachine_a_SOURCES = $(kvmachine_sources)
 

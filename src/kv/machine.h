@@ -13,7 +13,7 @@
 #include "kv/scans.h"
 #include "kv/store.h"
 #include "kv/value_sizes.h"
-#include "kv/write.h"
+#include "common/codec/kv_write.h"
 
 namespace assent::kv {
 

@@ -8,8 +8,8 @@
 #include "kv/format.h"
 #include "kv/machine.h"
 #include "proto/kv.pb.h"
-#include "wire/field_writer.h"
-#include "wire/scan.h"
+#include "common/codec/field_writer.h"
+#include "common/codec/scan.h"
 
 namespace assent::kv {
 

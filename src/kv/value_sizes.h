@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "kv/write.h"
+#include "common/codec/kv_write.h"
 
 namespace assent::kv {
 

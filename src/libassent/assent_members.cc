@@ -2,7 +2,7 @@
 #include "assent/runtime.h"
 
 #include "libassent/calls.h"
-#include "wire/member_table.h"
+#include "common/codec/member_table.h"
 
 namespace {
 

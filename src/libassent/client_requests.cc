@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "status/causes.h"
-#include "wire/request_kinds.h"
+#include "common/codec/request_kinds.h"
 
 namespace assent::lib {
 

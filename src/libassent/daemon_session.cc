@@ -13,7 +13,7 @@
 #include "net/tcp.h"
 #include "net/tls.h"
 #include "status/causes.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent::lib {
 

@@ -39,9 +39,8 @@ src_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 6:0:5 \
 	-Wl,--version-script=$(top_srcdir)/src/libassent/libassent.versions -Wl,-z,nodelete
 src_libassent_libassent_la_LIBADD = src/machine/libassent_machine.la \
-	src/schema/libassent_schema.la \
-	src/libassent/libassent_client.la src/net/libassent_channel.la proto/libclient.la \
-	proto/libkv.la proto/libmachine.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
+	src/schema/libassent_schema.la src/libassent/libassent_client.la src/net/libassent_channel.la \
+	proto/libclient.la proto/libkv.la proto/libmachine.la $(PROTOBUF_LIBS) $(GNUTLS_LIBS)
 libassent_sources = \
 	src/base/clock.cc src/base/clock.h \
 	src/base/event_fd.cc src/base/event_fd.h \

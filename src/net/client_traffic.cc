@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "net/client_session.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent::net {
 

@@ -5,8 +5,8 @@
 #include <cerrno>
 #include <cstring>
 
-#include "wire/field_writer.h"
-#include "wire/scan.h"
+#include "common/codec/field_writer.h"
+#include "common/codec/scan.h"
 
 namespace assent::net {
 

@@ -5,9 +5,9 @@
 #include <algorithm>
 
 #include "proto/entry.pb.h"
-#include "wire/field_writer.h"
-#include "wire/member_table.h"
-#include "wire/scan.h"
+#include "common/codec/field_writer.h"
+#include "common/codec/member_table.h"
+#include "common/codec/scan.h"
 
 namespace assent::wire {
 

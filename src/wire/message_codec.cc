@@ -6,7 +6,7 @@
 #include "wire/compaction_point_codec.h"
 #include "wire/entry_codec.h"
 #include "wire/message_fields.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent::wire {
 

@@ -25,7 +25,7 @@
 #include <set>
 #include <thread>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "session.h"
 
 namespace {

@@ -1,7 +1,7 @@
 // Fuzzes the decoders of the kv application. If the strict decoder accepts an input, protobuf must
 // decode it to the same value, and our encoder must be able to encode it again.
-#include "kv/requests.h"
-#include "kv/write.h"
+#include "common/codec/kv_requests.h"
+#include "common/codec/kv_write.h"
 #include "heap_bound.h"
 #include "proto/kv.pb.h"
 

@@ -8,7 +8,7 @@
 #include <map>
 
 #include "kv/kv.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "core/assert.h"
 #include "input.h"
 #include "proto/kv.pb.h"

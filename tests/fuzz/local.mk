@@ -147,8 +147,8 @@ tests_fuzz_fuzz_link_LDADD = src/net/libassent_net.a src/net/libassent_channel.l
 tests_fuzz_fuzz_machine_SOURCES = tests/fuzz/fuzz_machine.cc
 tests_fuzz_fuzz_machine_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_machine_LDADD = src/machine/libassent_machine.la src/schema/libassent_schema.la \
-	src/libassent/libassent_client.la \
-	src/libassent/libassent.la src/net/libassent_channel.la proto/libmachine.la $(fuzz_libs)
+	src/libassent/libassent_client.la src/libassent/libassent.la src/net/libassent_channel.la \
+	proto/libmachine.la $(fuzz_libs)
 
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.cc
 tests_fuzz_fuzz_message_LDFLAGS = $(fuzz_ldflags)

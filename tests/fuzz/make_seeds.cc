@@ -6,7 +6,7 @@
 #include <fstream>
 #include <map>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "proto/members.pb.h"
 #include "base/crc32c.h"
 #include "core/message.h"

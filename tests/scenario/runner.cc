@@ -44,7 +44,7 @@
 #include <sstream>
 
 #include "tests/sim/world.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "group/status/descriptions.h"
 #include "core/text.h"
 

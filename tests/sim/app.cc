@@ -2,7 +2,7 @@
 
 #include <span>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::sim {
 

@@ -1,7 +1,7 @@
 #include "backup_restores.h"
 
 #include "core/text.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "proto/restore.pb.h"
 
 namespace assent::sim {

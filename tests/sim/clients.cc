@@ -4,7 +4,7 @@
 
 #include "tests/lincheck/lincheck.h"
 #include "kv/machine.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "ledger/format.h"
 #include "memory_store.h"
 #include "wire/entry_codec.h"

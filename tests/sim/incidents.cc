@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "core/text.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::sim {
 

@@ -169,9 +169,8 @@ sim_runner = \
 nodist_tests_sim_libsim_a_SOURCES = tests/sim/libsim_a.parts.cc
 EXTRA_tests_sim_libsim_a_SOURCES = $(sim_runner)
 tests_sim_sim_SOURCES = tests/sim/main.cc
-sim_libraries = tests/sim/libsim.a tests/sim/libworld.a planted/libgroup.a \
-	$(group_dependencies) planted/libledger.a planted/libcore.a \
-	tests/lincheck/liblincheck.a $(sim_world_libs)
+sim_libraries = tests/sim/libsim.a tests/sim/libworld.a planted/libgroup.a $(group_dependencies) \
+	planted/libledger.a planted/libcore.a tests/lincheck/liblincheck.a $(sim_world_libs)
 tests_sim_sim_LDADD = $(sim_libraries) $(MALLOC_LIBS)
 
 check_PROGRAMS += tests/sim/test_disk
@@ -179,17 +178,15 @@ nodist_tests_sim_test_disk_SOURCES = tests/sim/test_disk.parts.cc
 EXTRA_tests_sim_test_disk_SOURCES = tests/sim/test_disk.cc tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/random.h tests/sim/schedule.h
 tests_sim_test_disk_LDADD = tests/support/libmemory_env.a src/core/libassent_invariants.a \
-	src/repair/libassent_repair.a \
-	src/core/libassent_core.a src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
-	src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+	src/repair/libassent_repair.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
+	src/wire/libassent_wire.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
 # Golden scenarios. `tests/scenario/scenario_test --rewrite` updates their expected output for
 # review.
 check_PROGRAMS += tests/scenario/scenario_test
 tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
 tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a \
-	$(group_dependencies) src/transport/libassent_transport.a \
-	src/repair/libassent_repair.a \
+	$(group_dependencies) src/transport/libassent_transport.a src/repair/libassent_repair.a \
 	src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
 	$(sim_world_libs)
 EXTRA_DIST += \

@@ -1,8 +1,8 @@
 #include "subscribers.h"
 
 #include "core/text.h"
-#include "kv/requests.h"
-#include "wire/member_table.h"
+#include "common/codec/kv_requests.h"
+#include "common/codec/member_table.h"
 
 namespace assent::sim {
 

@@ -7,7 +7,7 @@
 
 #include "core/membership/voter_sets.h"
 #include "core/digest.h"
-#include "kv/write.h"
+#include "common/codec/kv_write.h"
 #include "group/status/descriptions.h"
 #include "wire/entry_codec.h"
 #include "wire/message_codec.h"

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "wire/field_writer.h"
+#include "common/codec/field_writer.h"
 
 namespace assent::etcd {
 namespace {

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "etcd/replica/entries.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent::etcd {
 

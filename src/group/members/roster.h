@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "group/core.h"
-#include "wire/member_table.h"
+#include "common/codec/member_table.h"
 
 namespace assent {
 

@@ -1,7 +1,7 @@
 #include "group/members/subscription.h"
 
 #include "group/history.h"
-#include "wire/member_table.h"
+#include "common/codec/member_table.h"
 
 namespace assent {
 

@@ -6,7 +6,7 @@
 #include "base/failure.h"
 #include "core/event.h"
 #include "proto/client.pb.h"
-#include "wire/request_kinds.h"
+#include "common/codec/request_kinds.h"
 
 namespace assent {
 

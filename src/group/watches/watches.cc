@@ -5,7 +5,7 @@
 
 #include "core/digest.h"
 #include "core/text.h"
-#include "wire/member_table.h"
+#include "common/codec/member_table.h"
 
 namespace assent {
 

@@ -5,7 +5,7 @@
 
 #include <set>
 
-#include "admin/local_settings.h"
+#include "client/services/local_settings.h"
 #include "admin/system.h"
 #include "base/process.h"
 #include "corosync/query.h"

@@ -12,8 +12,8 @@
 
 #include "base/hex.h"
 #include "core/arbiters/arbiter_record.h"
-#include "programs/assentctl/output/encoding.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/encoding.h"
+#include "common/text/table.h"
 
 namespace assent::arbiterctl {
 

@@ -13,12 +13,7 @@ EXTRA_src_programs_arbiterd_libassent_arbiter_a_SOURCES = $(arbiter_sources)
 
 sbin_PROGRAMS += src/programs/arbiterd/assent-arbiterd
 src_programs_arbiterd_assent_arbiterd_SOURCES = src/programs/arbiterd/main.cc
-arbiter_libs = \
-	src/programs/arbiterd/libassent_arbiter.a \
-	src/net/libassent_net.a src/net/libassent_channel.la \
-	src/ledger/libassent_ledger.a \
-	src/wire/libassent_wire.a \
-	src/core/libassent_core.a \
-	src/base/libassent_base.a \
-	$(QB_LIBS) $(proto_libs) $(GNUTLS_LIBS)
+arbiter_libs = src/programs/arbiterd/libassent_arbiter.a src/net/libassent_net.a \
+	src/net/libassent_channel.la src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
+	src/core/libassent_core.a src/base/libassent_base.a $(QB_LIBS) $(proto_libs) $(GNUTLS_LIBS)
 src_programs_arbiterd_assent_arbiterd_LDADD = $(arbiter_libs) $(MALLOC_LIBS)

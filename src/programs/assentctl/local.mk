@@ -60,14 +60,14 @@ ctl_sources = \
 	src/programs/assentctl/machine/commands.h \
 	src/programs/assentctl/machine/document.cc \
 	src/programs/assentctl/machine/document.h \
-	src/programs/assentctl/output/encoding.cc \
-	src/programs/assentctl/output/encoding.h \
+	src/common/text/encoding.cc \
+	src/common/text/encoding.h \
 	src/programs/assentctl/output/output.cc \
 	src/programs/assentctl/output/output.h \
 	src/programs/assentctl/output/status_text.cc \
 	src/programs/assentctl/output/status_text.h \
-	src/programs/assentctl/output/table.cc \
-	src/programs/assentctl/output/table.h \
+	src/common/text/table.cc \
+	src/common/text/table.h \
 	src/programs/assentctl/program.cc \
 	src/programs/assentctl/program.h \
 	src/programs/assentctl/table.cc \
@@ -96,9 +96,8 @@ src_programs_assentctl_claim_guard_SOURCES = src/programs/assentctl/lock/guard_m
 if WITH_ROCKSDB
 pkglibexec_PROGRAMS += src/programs/assentctl/export-store
 src_programs_assentctl_export_store_SOURCES = src/programs/assentctl/backup/export_main.cc
-src_programs_assentctl_export_store_LDADD = $(kv_library) \
-	src/ledger/libassent_ledger.a src/wire/libassent_wire.a src/base/libassent_base.a \
-	$(proto_libs) $(QB_LIBS) $(kv_external_libs)
+src_programs_assentctl_export_store_LDADD = $(kv_library) src/ledger/libassent_ledger.a \
+	src/wire/libassent_wire.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(kv_external_libs)
 export_store = src/programs/assentctl/export-store$(EXEEXT)
 endif
 
@@ -108,15 +107,9 @@ EXTRA_src_programs_assentctl_assentctl_DEPENDENCIES = \
 src_programs_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) \
 	-DPKGLIBEXECDIR='"$(pkglibexecdir)"'
 src_programs_assentctl_assentctl_SOURCES = src/programs/assentctl/main.cc
-src_programs_assentctl_assentctl_LDADD = \
-	$(ctl_libs) \
-	src/programs/assentctl/libassent_options.a \
-	src/corosync/libassent_cmap.a $(settings_library) \
-	src/libassent/libassent_client.la \
-	src/ledger/libassent_ledger.a \
-	src/kv/libassent_kvrequests.a \
-	src/kv/libassent_kvmachine.a \
-	src/net/libassent_net.a src/net/libassent_channel.la \
-	src/wire/libassent_wire.a \
-	src/base/libassent_base.a proto/libmachine.la \
-	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
+src_programs_assentctl_assentctl_LDADD = $(ctl_libs) src/programs/assentctl/libassent_options.a \
+	src/corosync/libassent_cmap.a $(settings_library) src/libassent/libassent_client.la \
+	src/ledger/libassent_ledger.a src/kv/libassent_kvrequests.a src/kv/libassent_kvmachine.a \
+	src/net/libassent_net.a src/net/libassent_channel.la src/wire/libassent_wire.a \
+	src/base/libassent_base.a proto/libmachine.la $(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) \
+	$(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

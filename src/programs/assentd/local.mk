@@ -27,18 +27,11 @@ EXTRA_src_programs_assentd_libassent_daemon_a_SOURCES = $(daemon_sources)
 
 sbin_PROGRAMS += src/programs/assentd/assentd
 src_programs_assentd_assentd_SOURCES = src/programs/assentd/main.cc
-src_programs_assentd_assentd_LDADD = \
-	src/programs/assentd/libassent_daemon.a \
-	src/group/libassent_group.a $(group_dependencies) \
-	src/transport/libassent_transport.a \
-	src/app/libassent_app.a \
-	$(kv_library) \
-	src/net/libassent_net.a src/net/libassent_channel.la \
+src_programs_assentd_assentd_LDADD = src/programs/assentd/libassent_daemon.a \
+	src/group/libassent_group.a $(group_dependencies) src/transport/libassent_transport.a \
+	src/app/libassent_app.a $(kv_library) src/net/libassent_net.a src/net/libassent_channel.la \
 	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a $(settings_library) \
-	src/repair/libassent_repair.a src/ledger/libassent_ledger.a \
-	src/wire/libassent_wire.a \
-	$(invariants) \
-	src/core/libassent_core.a \
-	src/base/libassent_base.a \
-	$(MALLOC_LIBS) $(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS) \
-	$(QB_LIBS) $(proto_libs) $(GNUTLS_LIBS) $(kv_external_libs)
+	src/repair/libassent_repair.a src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
+	$(invariants) src/core/libassent_core.a src/base/libassent_base.a $(MALLOC_LIBS) $(CPG_LIBS) \
+	$(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(QB_LIBS) $(proto_libs) \
+	$(GNUTLS_LIBS) $(kv_external_libs)

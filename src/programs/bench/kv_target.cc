@@ -3,7 +3,7 @@
 
 #include <utility>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "libassent/client.h"
 #include "libassent/addresses.h"
 

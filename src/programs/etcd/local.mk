@@ -33,14 +33,10 @@ etcd_program_sources = \
 	src/programs/etcd/serve.cc src/programs/etcd/serve.h
 nodist_src_programs_etcd_assent_etcd_SOURCES = src/programs/etcd/assent_etcd.parts.cc
 EXTRA_src_programs_etcd_assent_etcd_SOURCES = $(etcd_program_sources)
-src_programs_etcd_assent_etcd_LDADD = \
-	src/programs/etcd/libetcd_dump.a \
-	src/programs/etcd/libetcd_program.a \
-	src/etcd/api/libetcd_api.a \
-	src/etcd/replica/libetcd_replica.a $(status_library) \
-	src/etcd/http/libetcd_http.a \
-	src/etcd/disk/libetcd_disk.a src/rocks/libassent_rocks.a \
-	src/etcd/store/libetcd_store.a \
+src_programs_etcd_assent_etcd_LDADD = src/programs/etcd/libetcd_dump.a \
+	src/programs/etcd/libetcd_program.a src/etcd/api/libetcd_api.a \
+	src/etcd/replica/libetcd_replica.a $(status_library) src/etcd/http/libetcd_http.a \
+	src/etcd/disk/libetcd_disk.a src/rocks/libassent_rocks.a src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) $(local_settings_libs) src/libassent/libassent.la $(MALLOC_LIBS)
 
 EXTRA_DIST += init/assent-etcd.service.in init/assent-etcd.sysusers \

@@ -7,7 +7,7 @@
 #include <cstdio>
 #include <iostream>
 
-#include "admin/local_settings.h"
+#include "client/services/local_settings.h"
 #include "base/descriptors.h"
 #include "base/failure.h"
 #include "base/log.h"

@@ -6,7 +6,7 @@
 #include <future>
 #include <list>
 
-#include "admin/local_settings.h"
+#include "client/services/local_settings.h"
 #include "base/log.h"
 #include "base/service_manager.h"
 #include "base/users.h"

@@ -20,15 +20,10 @@ exporter_program_sources = \
 nodist_src_programs_exporter_assent_exporter_SOURCES = src/programs/exporter/page_files.cc \
 	src/programs/exporter/assent_exporter.parts.cc
 EXTRA_src_programs_exporter_assent_exporter_SOURCES = $(exporter_program_sources)
-src_programs_exporter_assent_exporter_LDADD = \
-	src/programs/exporter/libassent_exporter.a \
-	src/diagnosis/libassent_diagnosis.a $(status_library) \
-	src/http/libassent_http.a \
-	src/libassent/libassent_client.la \
-	src/net/libassent_channel.la \
-	src/base/libassent_base.a \
-	proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) $(QB_LIBS) \
-	$(GNUTLS_LIBS)
+src_programs_exporter_assent_exporter_LDADD = src/programs/exporter/libassent_exporter.a \
+	src/diagnosis/libassent_diagnosis.a $(status_library) src/http/libassent_http.a \
+	src/libassent/libassent_client.la src/net/libassent_channel.la src/base/libassent_base.a \
+	proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) $(MICROHTTPD_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
 
 # -O1 compiles faster and is sufficient, because the exporter renders about one page per second.
 src/programs/exporter/%.$(OBJEXT): CXXFLAGS := $(CXXFLAGS:-O2=-O1)

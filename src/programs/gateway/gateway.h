@@ -4,7 +4,7 @@
 #include <future>
 #include <map>
 
-#include "admin/local_settings.h"
+#include "client/services/local_settings.h"
 #include "net/key_file.h"
 #include "programs/gateway/group_service.h"
 

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "admin/facts.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "base/fd.h"
 #include "programs/assentctl/lock/once_per.h"
 #include "programs/assentctl/commands/watch.h"

@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
-#include "programs/assentctl/output/encoding.h"
+#include "common/text/encoding.h"
 #include "ctl_support.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/commands/report.h"

@@ -2,8 +2,7 @@ check_PROGRAMS += tests/unit/corosync/test_corosync
 tests_unit_corosync_test_corosync_SOURCES = tests/unit/corosync/test_corosync.cc
 tests_unit_corosync_test_corosync_LDADD = src/corosync/libassent_corosync.a \
 	src/corosync/libassent_cmap.a $(settings_library) src/base/libassent_base.a $(proto_libs) \
-	$(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(QB_LIBS) \
-	$(GTEST_LIBS)
+	$(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(QB_LIBS) $(GTEST_LIBS)
 # These programs are not unit tests. tests/cluster/adapter_probe.sh runs adapter_probe against a
 # real corosync.
 noinst_PROGRAMS += tests/cluster/adapter_probe tests/cluster/device_probe

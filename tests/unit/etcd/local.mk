@@ -7,10 +7,8 @@ tests_unit_etcd_test_etcd_store_LDADD = src/etcd/store/libetcd_store.a $(etcd_ba
 check_PROGRAMS += tests/unit/etcd/test_etcd_replica
 tests_unit_etcd_test_etcd_replica_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_replica_SOURCES = tests/unit/etcd/test_etcd_replica.cc
-tests_unit_etcd_test_etcd_replica_LDADD = \
-	src/etcd/replica/libetcd_replica.a $(status_library) \
-	src/etcd/disk/libetcd_disk.a src/rocks/libassent_rocks.a \
-	src/etcd/store/libetcd_store.a \
+tests_unit_etcd_test_etcd_replica_LDADD = src/etcd/replica/libetcd_replica.a $(status_library) \
+	src/etcd/disk/libetcd_disk.a src/rocks/libassent_rocks.a src/etcd/store/libetcd_store.a \
 	$(etcd_base_libs) src/libassent/libassent.la $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/etcd/test_etcd_http
@@ -44,6 +42,5 @@ tests_unit_etcd_test_etcd_dump_LDADD = $(etcd_dump_libs) $(GTEST_LIBS)
 check_PROGRAMS += tests/unit/etcd/test_etcd_program
 tests_unit_etcd_test_etcd_program_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_program_SOURCES = tests/unit/etcd/test_etcd_program.cc
-tests_unit_etcd_test_etcd_program_LDADD = src/programs/etcd/libetcd_program.a \
-	$(settings_library) src/base/libassent_base.a $(proto_libs) \
-	$(PUGIXML_LIBS) $(QB_LIBS) $(GTEST_LIBS)
+tests_unit_etcd_test_etcd_program_LDADD = src/programs/etcd/libetcd_program.a $(settings_library) \
+	src/base/libassent_base.a $(proto_libs) $(PUGIXML_LIBS) $(QB_LIBS) $(GTEST_LIBS)

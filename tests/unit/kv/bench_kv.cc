@@ -7,7 +7,7 @@
 #include <random>
 
 #include "kv/kv.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::kv {
 namespace {

@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "kv/kv.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::kv {
 namespace {

@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "kv/kv.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "rocks/retrying_files.h"
 #include "tests/support/small_volume.h"
 

@@ -4,7 +4,7 @@
 #include <filesystem>
 
 #include "kv/kv.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {

@@ -5,7 +5,7 @@
 #include "tests/sim/memory_store.h"
 #include "kv/format.h"
 #include "kv/machine.h"
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "core/fencing_number.h"
 #include "libassent/holder.h"
 

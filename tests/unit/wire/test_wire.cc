@@ -11,7 +11,7 @@
 #include "wire/compaction_point_codec.h"
 #include "wire/entry_codec.h"
 #include "wire/message_codec.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent {
 

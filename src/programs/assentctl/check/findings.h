@@ -12,7 +12,7 @@
 #include "corosync/query.h"
 #include "diagnosis/rules.h"
 #include "programs/assentctl/check/cluster_tools.h"
-#include "programs/assentctl/output/encoding.h"
+#include "common/text/encoding.h"
 #include "proto/host.pb.h"
 #include "proto/settings.pb.h"
 #include "status/status.h"

@@ -8,7 +8,7 @@
 #include "calls/json.h"
 #include "machine/protocol.h"
 #include "programs/assentctl/commands/acks.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/table.h"
 #include "programs/assentctl/table.h"
 
 namespace assent::ctl {

@@ -9,7 +9,7 @@
 #include "admin/rekey.h"
 #include "base/clock.h"
 #include "programs/assentctl/commands/administration.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/table.h"
 #include "proto/host.pb.h"
 #include "settings/document.h"
 

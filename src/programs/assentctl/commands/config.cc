@@ -5,7 +5,7 @@
 #include "admin/settings_change.h"
 #include "net/token_key.h"
 #include "programs/assentctl/commands/administration.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/table.h"
 #include "settings/document.h"
 #include "settings/keys.h"
 

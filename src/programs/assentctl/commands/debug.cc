@@ -1,5 +1,5 @@
 // Implements `debug read`, `debug write` and `debug outcome`, which work with any application.
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/table.h"
 

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/commands/txn.h"
 #include "programs/assentctl/table.h"

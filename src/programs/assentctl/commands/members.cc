@@ -4,9 +4,9 @@
 #include <span>
 
 #include "programs/assentctl/commands/acks.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/table.h"
 #include "programs/assentctl/table.h"
-#include "wire/member_table.h"
+#include "common/codec/member_table.h"
 
 namespace assent::ctl {
 namespace {

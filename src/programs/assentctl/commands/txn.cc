@@ -6,7 +6,7 @@
 #include <cstring>
 
 #include "base/hex.h"
-#include "kv/write.h"
+#include "common/codec/kv_write.h"
 #include "programs/assentctl/commands/acks.h"
 #include "programs/assentctl/table.h"
 

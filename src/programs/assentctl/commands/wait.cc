@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 #include "programs/assentctl/output/output.h"
 #include "programs/assentctl/table.h"
 #include "settings/config.h"

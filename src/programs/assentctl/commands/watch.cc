@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "kv/write.h"
+#include "common/codec/kv_write.h"
 #include "programs/assentctl/commands/txn.h"
 #include "programs/assentctl/table.h"
 

@@ -15,7 +15,7 @@
 #include "programs/assentctl/lock/command_guard.h"
 #include "programs/assentctl/lock/job_control.h"
 #include "programs/assentctl/lock/once_per.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/table.h"
 #include "programs/assentctl/table.h"
 
 namespace assent::ctl {

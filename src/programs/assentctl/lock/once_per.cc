@@ -4,7 +4,7 @@
 
 #include <charconv>
 
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::ctl {
 namespace {

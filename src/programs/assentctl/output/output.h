@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "programs/assentctl/context.h"
-#include "programs/assentctl/output/encoding.h"
+#include "common/text/encoding.h"
 #include "status/status.h"
 
 namespace assent::ctl {

@@ -6,8 +6,8 @@
 #include <algorithm>
 
 #include "diagnosis/rules.h"
-#include "programs/assentctl/output/encoding.h"
-#include "programs/assentctl/output/table.h"
+#include "common/text/encoding.h"
+#include "common/text/table.h"
 
 namespace assent::ctl {
 namespace {

@@ -1,4 +1,4 @@
-#include "admin/local_settings.h"
+#include "client/services/local_settings.h"
 
 #include <thread>
 

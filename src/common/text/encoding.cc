@@ -1,4 +1,4 @@
-#include "programs/assentctl/output/encoding.h"
+#include "common/text/encoding.h"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "programs/assentctl/output/table.h"
+#include "common/text/table.h"
 
 #include <fmt/format.h>
 

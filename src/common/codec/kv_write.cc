@@ -1,11 +1,11 @@
-#include "kv/write.h"
+#include "common/codec/kv_write.h"
 
 #include <fmt/format.h>
 
 #include <array>
 
 #include "proto/kv.pb.h"
-#include "wire/scan.h"
+#include "common/codec/scan.h"
 
 namespace assent::kv {
 

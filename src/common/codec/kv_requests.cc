@@ -1,12 +1,12 @@
-#include "kv/requests.h"
+#include "common/codec/kv_requests.h"
 
 #include <fmt/format.h>
 
 #include <climits>
 
 #include "proto/kv.pb.h"
-#include "wire/field_writer.h"
-#include "wire/scan.h"
+#include "common/codec/field_writer.h"
+#include "common/codec/scan.h"
 
 namespace assent::kv {
 
