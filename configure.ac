@@ -1,6 +1,6 @@
 AC_PREREQ([2.69])
 AC_INIT([assent], [0.12.0])
-AC_CONFIG_SRCDIR([src/core/replica.h])
+AC_CONFIG_SRCDIR([src/consensus/core/replica.h])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_MACRO_DIR([m4])
 # no-define omits the macro VERSION, which is also the name of an enumerator of etcd.
@@ -229,7 +229,7 @@ AS_IF([test -n "$DOXYGEN" && test -n "$DOXYGEN2MAN"],
     [assent_api_pages="no (install doxygen and doxygen2man to build them)"])
 AM_CONDITIONAL([WITH_API_PAGES], [test "x$assent_api_pages" = xyes])
 
-AC_CONFIG_FILES([Makefile src/cpg/libassent-cpg.pc src/libassent/libassent.pc])
+AC_CONFIG_FILES([Makefile src/client/cpg/libassent-cpg.pc src/client/libassent/libassent.pc])
 AC_OUTPUT
 
 AS_IF([test "x$enable_debug" = xyes],

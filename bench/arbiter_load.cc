@@ -18,10 +18,10 @@
 
 #include <fmt/format.h>
 
-#include "base/clock.h"
-#include "base/descriptors.h"
-#include "programs/bench/cpu.h"
-#include "net/arbiter_client.h"
+#include "common/base/clock.h"
+#include "common/base/descriptors.h"
+#include "bench/generator/cpu.h"
+#include "arbiter/connection/arbiter_client.h"
 #include "proto/arbiterd.pb.h"
 
 namespace assent {

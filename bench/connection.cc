@@ -8,7 +8,7 @@
 
 #include <fmt/format.h>
 
-#include "net/tcp.h"
+#include "common/net/tcp.h"
 #include "proto/client.pb.h"
 
 namespace assent::peers {

@@ -7,9 +7,9 @@
 #include <string>
 #include <string_view>
 
-#include "base/fd.h"
-#include "programs/bench/target.h"
-#include "net/address.h"
+#include "common/base/fd.h"
+#include "bench/generator/target.h"
+#include "common/net/address.h"
 #include "tls_client.h"
 
 namespace assent::peers {

@@ -19,11 +19,11 @@
 #include <rocksdb/db.h>
 #include <rocksdb/write_batch.h>
 
-#include "rocks/pointer.h"
+#include "common/rocks/pointer.h"
 #endif
 
 #include "connection.h"
-#include "net/tcp.h"
+#include "common/net/tcp.h"
 #include "peers.h"
 
 namespace assent::peers {

@@ -18,11 +18,11 @@ endif
 
 # Measures one arbiter that serves thousands of clusters: make bench-arbiter
 EXTRA_PROGRAMS += bench/arbiter-load
-bench_arbiter_load_SOURCES = bench/arbiter_load.cc src/programs/bench/cpu.cc \
-	src/programs/bench/cpu.h
+bench_arbiter_load_SOURCES = bench/arbiter_load.cc bench/generator/cpu.cc \
+	bench/generator/cpu.h
 bench_arbiter_load_LDADD = $(arbiter_libs)
 
-bench-arbiter: src/programs/arbiterd/assent-arbiterd bench/arbiter-load
+bench-arbiter: src/arbiter/arbiterd/assent-arbiterd bench/arbiter-load
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/arbiter $(BENCH_FLAGS)
 
 # Compares the state machine API with the built-in store: make bench-machine
@@ -30,7 +30,7 @@ EXTRA_DIST += bench/machine bench/machine_report.py
 machine_bench_programs = bench/machine-load bench/assent-sync-counter.so
 EXTRA_PROGRAMS += bench/machine-load bench/assent-sync-counter.so
 bench_machine_load_SOURCES = bench/machine_load.cc
-bench_machine_load_LDADD = src/libassent/libassent.la $(bench_libs)
+bench_machine_load_LDADD = src/client/libassent/libassent.la $(bench_libs)
 bench_assent_sync_counter_so_SOURCES = bench/sync_counter.c
 bench_assent_sync_counter_so_CFLAGS = $(bench_assent_cost_clock_so_CFLAGS)
 bench_assent_sync_counter_so_LINK = $(bench_assent_cost_clock_so_LINK)

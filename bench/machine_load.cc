@@ -58,8 +58,8 @@ struct Map {
 }  // namespace
 #undef assent
 
-#include "programs/bench/load.h"
-#include "programs/bench/run.h"
+#include "bench/generator/load.h"
+#include "bench/generator/run.h"
 
 namespace assent::peers {
 namespace {

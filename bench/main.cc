@@ -3,7 +3,7 @@
 #include <cstdio>
 #include <map>
 
-#include "programs/bench/run.h"
+#include "bench/generator/run.h"
 #include "peers.h"
 
 int main(int argc, char** argv) {

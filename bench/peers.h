@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/bench/target.h"
+#include "bench/generator/target.h"
 
 namespace assent::peers {
 

@@ -2,7 +2,7 @@
 
 #include <cerrno>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 
 namespace assent::peers {
 namespace {

@@ -10,18 +10,18 @@ EXTRA_DIST += examples/port-from-cpg/before.c examples/port-from-cpg/after.c
 # ./demo runs the allocator, so it is built even without the tests.
 noinst_PROGRAMS += examples/allocator/allocator
 examples_allocator_allocator_SOURCES = examples/allocator/main.cc examples/allocator/pool.hpp
-examples_allocator_allocator_LDADD = src/libassent/libassent.la
+examples_allocator_allocator_LDADD = src/client/libassent/libassent.la
 if WITH_TESTS
 noinst_PROGRAMS += examples/accounts examples/jobqueue examples/sqlite \
 	examples/port-from-cpg/before examples/port-from-cpg/switched examples/port-from-cpg/after
 example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS)
 examples_accounts_SOURCES = examples/accounts.cc
-examples_accounts_LDADD = src/libassent/libassent.la
+examples_accounts_LDADD = src/client/libassent/libassent.la
 examples_jobqueue_SOURCES = examples/jobqueue.cc
-examples_jobqueue_LDADD = src/libassent/libassent.la
+examples_jobqueue_LDADD = src/client/libassent/libassent.la
 examples_sqlite_SOURCES = examples/sqlite.c
 examples_sqlite_CFLAGS = $(example_cflags) $(SQLITE_CFLAGS)
-examples_sqlite_LDADD = src/libassent/libassent.la $(SQLITE_LIBS)
+examples_sqlite_LDADD = src/client/libassent/libassent.la $(SQLITE_LIBS)
 examples_port_from_cpg_before_SOURCES = examples/port-from-cpg/before.c
 examples_port_from_cpg_before_CFLAGS = $(example_cflags) $(CPG_CFLAGS)
 examples_port_from_cpg_before_LDADD = $(CPG_LIBS)
@@ -30,6 +30,6 @@ examples_port_from_cpg_switched_CFLAGS = $(example_cflags) $(CPG_CFLAGS) -includ
 examples_port_from_cpg_switched_LDADD = $(cpg_libraries)
 examples_port_from_cpg_after_SOURCES = examples/port-from-cpg/after.c
 examples_port_from_cpg_after_CFLAGS = $(example_cflags)
-examples_port_from_cpg_after_LDADD = src/libassent/libassent.la
+examples_port_from_cpg_after_LDADD = src/client/libassent/libassent.la
 endif
 EXTRA_DIST += examples/worker.py

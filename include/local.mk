@@ -1,4 +1,4 @@
-# The header-only C++ interface for state machines. src/libassent/local.mk lists the other headers.
+# The header-only C++ interface for state machines. src/client/libassent/local.mk lists the other headers.
 assentinclude_HEADERS += include/assent/acks.hpp include/assent/errors.hpp \
 	include/assent/machine.hpp include/assent/testing.hpp
 assentdetaildir = $(assentincludedir)/detail

@@ -34,7 +34,7 @@ check-man:
 
 # Without jemalloc, a write costs a third more CPU time.
 check-allocator: all
-	for program in src/programs/assentd/assentd src/programs/arbiterd/assent-arbiterd; do \
+	for program in src/daemon/assentd/assentd src/arbiter/arbiterd/assent-arbiterd; do \
 	    readelf -d $$program | grep -q jemalloc || \
 	        { echo "$$program is not linked with jemalloc"; exit 1; }; \
 	done
@@ -119,8 +119,8 @@ check-nemesis-long: all
 check-parallel-make:
 	$(top_srcdir)/tests/tools/parallel-make
 
-check-pip: src/libassent/libassent.la
-	$(top_srcdir)/tests/tools/pip-install src/libassent/.libs/libassent.so
+check-pip: src/client/libassent/libassent.la
+	$(top_srcdir)/tests/tools/pip-install src/client/libassent/.libs/libassent.so
 
 # The other stages run the tests, so two of them suffice to show that the tarball's build works.
 check-dist: check-pip

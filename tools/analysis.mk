@@ -8,13 +8,13 @@ list_compile_commands = \
 	    $(file >>$@.list,$(source) $(filter-out ccache,$(CXX)) $(cxxflags_of))) \
 	$(foreach source,$(filter %.c,$($1_SOURCES)), \
 	    $(file >>$@.list,$(source) $(CC) $(cppflags_of) $($1_CFLAGS) $(CFLAGS)))
-compile_commands.json: Makefile $(generated) src/base/version_string.h
+compile_commands.json: Makefile $(generated) src/common/base/version_string.h
 	$(file >$@.list)$(foreach target,$(all_targets),$(call list_compile_commands,$(target)))
 	$(AM_V_GEN)$(top_srcdir)/tools/write-compile-commands $(top_srcdir) $@ <$@.list && rm $@.list
 CLEANFILES += compile_commands.json
 
 # Checks all of src/. Like the compiler, clang-tidy is much faster on the unity files.
-#   make check-tidy [TIDY=src/core]
+#   make check-tidy [TIDY=src/consensus/core]
 TIDY = src
 tidy_checks = $(addprefix tidy/,$(sort $(filter $(TIDY)%, \
 	$(foreach target,$(filter src_%,$(all_targets)),$(call translation_units_of,$(target))))))

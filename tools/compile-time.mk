@@ -14,7 +14,8 @@ if WITH_TESTS
 busy_tests = planted/% %.planted.$(OBJEXT) tests/sim/lib% tests/sim/main.% tests/lincheck/lib% \
 	tests/model/% tests/support/%
 # The simulator also spends much of its time in these libraries.
-busy_libraries = src/base/libassent_base% src/wire/% proto/libothers% proto/libclient%
+busy_libraries = src/common/base/libassent_base% src/consensus/wire/% proto/libothers% \
+	proto/libclient%
 endif
 # With a sanitizer, optimizing takes much longer, and these tests run fewer rounds.
 optimized_objects = $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),, \

@@ -48,6 +48,6 @@ script_tests += bindings/python/test_assent.py bindings/python/test_machine.py \
 python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log \
 	bindings/python/test_machine.py.log bindings/python/test_machine.log \
 	bindings/python/test_mistakes.py.log bindings/python/test_mistakes.log
-$(python_log): src/libassent/libassent.la
+$(python_log): src/client/libassent/libassent.la
 EXTRA_DIST += bindings/python/test_assent.py bindings/python/scripted_daemon.py \
 	bindings/python/counter.py bindings/python/test_machine.py bindings/python/test_mistakes.py

@@ -14,7 +14,7 @@ import warnings
 from collections import defaultdict
 from typing import Any, Awaitable, Callable, DefaultDict, List
 
-os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/libassent.so"))
+os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/client/libassent/.libs/libassent.so"))
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import assent  # noqa: E402 (needs the sys.path entry above)

@@ -33,7 +33,7 @@ from typing import Any, Callable, ClassVar, Optional
 from unittest import mock
 
 DIRECTORY = os.path.dirname(os.path.abspath(__file__))
-os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/libassent.so"))
+os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/client/libassent/.libs/libassent.so"))
 sys.path.insert(0, DIRECTORY)
 
 import assent.machine as am  # noqa: E402 (needs the sys.path entry above)

@@ -18,7 +18,7 @@ from typing import Any, Literal, NamedTuple, NotRequired, TypedDict
 from unittest import mock
 from uuid import UUID, uuid4
 
-os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/libassent/.libs/libassent.so"))
+os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/client/libassent/.libs/libassent.so"))
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import assent.machine as am  # noqa: E402 (needs the sys.path entry above)

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "common/types/ids.h"
-#include "settings/syntax.h"
+#include "common/settings/syntax.h"
 
 namespace assent {
 

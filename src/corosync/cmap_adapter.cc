@@ -13,7 +13,7 @@
 #include <utility>
 
 #include "corosync/addresses.h"
-#include "settings/syntax.h"
+#include "common/settings/syntax.h"
 #include "corosync/status.h"
 
 namespace assent {

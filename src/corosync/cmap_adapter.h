@@ -10,7 +10,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "corosync/cluster.h"
 
 namespace assent {

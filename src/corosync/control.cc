@@ -10,10 +10,10 @@
 #include <iterator>
 #include <limits>
 
-#include "base/clock.h"
-#include "base/descriptors.h"
-#include "base/log.h"
-#include "base/scoped_signal_block.h"
+#include "common/base/clock.h"
+#include "common/base/descriptors.h"
+#include "common/base/log.h"
+#include "common/base/scoped_signal_block.h"
 #include "corosync/addresses.h"
 #include "corosync/status.h"
 

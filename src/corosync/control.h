@@ -19,8 +19,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/event_fd.h"
-#include "base/loop.h"
+#include "common/base/event_fd.h"
+#include "common/base/loop.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cluster.h"
 #include "corosync/cmap_adapter.h"

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/log.h"
+#include "common/base/log.h"
 #include "corosync/control.h"
 
 namespace assent {

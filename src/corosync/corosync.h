@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 #include "corosync/cluster.h"
 #include "corosync/cpg_adapter.h"
 #include "corosync/quorum_device.h"

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 #include "corosync/outbox.h"
 #include "corosync/view.h"
 

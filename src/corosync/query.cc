@@ -8,7 +8,7 @@
 #include "corosync/addresses.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
-#include "settings/syntax.h"
+#include "common/settings/syntax.h"
 #include "corosync/status.h"
 
 namespace assent {

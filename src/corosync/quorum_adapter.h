@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <functional>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 #include "common/types/ids.h"
 
 namespace assent {

@@ -8,9 +8,9 @@
 #include <algorithm>
 #include <iterator>
 
-#include "base/clock.h"
-#include "base/log.h"
-#include "base/scoped_signal_block.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/base/scoped_signal_block.h"
 #include "corosync/status.h"
 
 namespace assent {

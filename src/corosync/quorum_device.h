@@ -21,8 +21,8 @@
 #include <string>
 #include <thread>
 
-#include "base/event_fd.h"
-#include "base/loop.h"
+#include "common/base/event_fd.h"
+#include "common/base/loop.h"
 #include "corosync/cluster.h"
 #include "corosync/votequorum_adapter.h"
 

@@ -15,5 +15,5 @@ include src/etcd/replica/local.mk
 include src/etcd/api/local.mk
 
 # The libraries that every program links after the layers that it uses.
-etcd_base_libs = proto/libetcd.a src/base/libassent_base.a $(ETCD_LIBS) $(GNUTLS_LIBS) \
+etcd_base_libs = proto/libetcd.a src/common/base/libassent_base.a $(ETCD_LIBS) $(GNUTLS_LIBS) \
 	$(ROCKSDB_LIBS) $(QB_LIBS)

@@ -5,6 +5,6 @@ tests_abi_layout_CFLAGS = -std=c99 -pedantic -Wall -Wextra -Werror
 tests_abi_layout_LDADD =
 script_tests += tests/abi/check_abi
 abi_log = tests/abi/check_abi.log
-$(abi_log): tests/abi/layout src/libassent/libassent.la src/cpg/libassent-cpg.la
+$(abi_log): tests/abi/layout src/client/libassent/libassent.la src/client/cpg/libassent-cpg.la
 EXTRA_DIST += tests/abi/check_abi tests/abi/symbols tests/abi/cpg-symbols tests/abi/layout.txt \
 	tests/abi/unstable-layout.txt

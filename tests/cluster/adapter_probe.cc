@@ -11,10 +11,10 @@
 #include <cstring>
 #include <memory>
 
-#include "base/clock.h"
-#include "base/failure.h"
-#include "base/log.h"
-#include "base/loop.h"
+#include "common/base/clock.h"
+#include "common/base/failure.h"
+#include "common/base/log.h"
+#include "common/base/loop.h"
 #include "corosync/corosync.h"
 
 namespace {

@@ -13,10 +13,10 @@
 #include <memory>
 #include <sstream>
 
-#include "base/failure.h"
-#include "base/fd.h"
-#include "base/log.h"
-#include "base/loop.h"
+#include "common/base/failure.h"
+#include "common/base/fd.h"
+#include "common/base/log.h"
+#include "common/base/loop.h"
 #include "corosync/corosync.h"
 
 namespace {

@@ -6,11 +6,11 @@
 #include <map>
 #include <string>
 
-#include "base/crc32c.h"
-#include "base/failure.h"
-#include "ledger/env.h"
-#include "ledger/replay.h"
-#include "wire/entry_codec.h"
+#include "common/base/crc32c.h"
+#include "common/base/failure.h"
+#include "consensus/ledger/env.h"
+#include "consensus/ledger/replay.h"
+#include "consensus/wire/entry_codec.h"
 
 using namespace assent;
 

@@ -1,16 +1,16 @@
 # The load generators of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-writer
 tests_cluster_assent_test_writer_SOURCES = tests/cluster/session.h tests/cluster/writer.cc
-tests_cluster_assent_test_writer_LDADD = src/wire/libassent_wire.a $(proto_libs)
+tests_cluster_assent_test_writer_LDADD = src/consensus/wire/libassent_wire.a $(proto_libs)
 
 noinst_PROGRAMS += tests/cluster/assent-test-history
 tests_cluster_assent_test_history_SOURCES = tests/cluster/history.cc tests/cluster/session.h
-tests_cluster_assent_test_history_LDADD = src/kv/libassent_kvrequests.a src/wire/libassent_wire.a \
-	src/base/libassent_base.a $(proto_libs) $(QB_LIBS)
+tests_cluster_assent_test_history_LDADD = src/daemon/kv/libassent_kvrequests.a \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
 noinst_PROGRAMS += tests/cluster/assent-test-claims
 tests_cluster_assent_test_claims_SOURCES = tests/cluster/claims.cc
-tests_cluster_assent_test_claims_LDADD = src/libassent/libassent.la
+tests_cluster_assent_test_claims_LDADD = src/client/libassent/libassent.la
 
 # The tools of the nemesis: network faults, disk and clock faults, and a ledger dump.
 noinst_PROGRAMS += tests/cluster/assent-test-switch
@@ -26,8 +26,8 @@ tests_cluster_assent_test_shim_so_LINK = $(CXX) $(AM_CXXFLAGS) $(CXXFLAGS) $(AM_
 
 noinst_PROGRAMS += tests/cluster/assent-test-ledger
 tests_cluster_assent_test_ledger_SOURCES = tests/cluster/ledger_dump.cc
-tests_cluster_assent_test_ledger_LDADD = src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
-	src/base/libassent_base.a $(proto_libs) $(QB_LIBS)
+tests_cluster_assent_test_ledger_LDADD = src/consensus/ledger/libassent_ledger.a \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
 check_PROGRAMS += tests/cluster/test_fabric
 tests_cluster_test_fabric_SOURCES = tests/cluster/switch/test_fabric.cc \
@@ -45,33 +45,33 @@ EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application
 tests_cluster_assent_test_application_SOURCES = tests/cluster/application.cc
-tests_cluster_assent_test_application_LDADD = src/wire/libassent_wire.a $(proto_libs)
+tests_cluster_assent_test_application_LDADD = src/consensus/wire/libassent_wire.a $(proto_libs)
 
 # The state machines of test_machine.py and of the allocator nemesis.
 noinst_PROGRAMS += tests/cluster/assent-test-machine tests/cluster/assent-test-allocator
 tests_cluster_assent_test_machine_SOURCES = tests/cluster/machine.cc
-tests_cluster_assent_test_machine_LDADD = src/libassent/libassent.la
+tests_cluster_assent_test_machine_LDADD = src/client/libassent/libassent.la
 tests_cluster_assent_test_allocator_SOURCES = tests/cluster/allocator.cc
-tests_cluster_assent_test_allocator_LDADD = src/libassent/libassent.la
+tests_cluster_assent_test_allocator_LDADD = src/client/libassent/libassent.la
 
 # The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application
 tests_cluster_assent_test_bench_application_SOURCES = tests/cluster/bench_application.c
 tests_cluster_assent_test_bench_application_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra \
 	$(ASSENT_CFLAGS)
-tests_cluster_assent_test_bench_application_LDADD = src/libassent/libassent.la
+tests_cluster_assent_test_bench_application_LDADD = src/client/libassent/libassent.la
 
 # An attached application that reads under the delegated lease.
 noinst_PROGRAMS += tests/cluster/assent-test-lease-application
 tests_cluster_assent_test_lease_application_SOURCES = tests/cluster/lease_application.c
 tests_cluster_assent_test_lease_application_CFLAGS = \
 	$(tests_cluster_assent_test_bench_application_CFLAGS)
-tests_cluster_assent_test_lease_application_LDADD = src/libassent/libassent.la
+tests_cluster_assent_test_lease_application_LDADD = src/client/libassent/libassent.la
 
 # A subscriber that uses the C++ interface.
 noinst_PROGRAMS += tests/cluster/assent-test-cpp-member
 tests_cluster_assent_test_cpp_member_SOURCES = tests/cluster/cpp_member.cc
-tests_cluster_assent_test_cpp_member_LDADD = src/libassent/libassent.la
+tests_cluster_assent_test_cpp_member_LDADD = src/client/libassent/libassent.la
 
 # One CPG program, with each of the two libraries.
 noinst_PROGRAMS += tests/cluster/assent-test-libcpg tests/cluster/assent-test-libassent-cpg

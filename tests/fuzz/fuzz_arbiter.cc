@@ -1,11 +1,11 @@
 // Fuzzes the arbiter protocol with a sequence of requests to one record, and with responses. Every
 // decoded message must survive an encoding round trip, and no request may make the arbiter revoke
 // an earlier promise.
-#include "core/arbiters/winner_selector.h"
-#include "core/assert.h"
+#include "consensus/core/arbiters/winner_selector.h"
+#include "consensus/core/assert.h"
 #include "heap_bound.h"
 #include "input.h"
-#include "wire/arbiter_codec.h"
+#include "consensus/wire/arbiter_codec.h"
 
 namespace {
 

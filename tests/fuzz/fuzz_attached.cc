@@ -5,9 +5,9 @@
 // - each query gets at most one reply, and each snapshot save or restore gets exactly one.
 #include <set>
 
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 #include "input.h"
-#include "group/attached/attached.h"
+#include "daemon/group/attached/attached.h"
 #include "tests/unit/group/fake_environment.h"
 #include "tests/support/application_runs.h"
 

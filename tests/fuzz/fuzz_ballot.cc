@@ -2,12 +2,12 @@
 // checksums. An intact copy must be used, and of two intact copies the newer one. Accepted data
 // must be written back exactly as it was read. The rest of the input is the file write-gap, which
 // is either ignored or stored again unchanged.
-#include "base/crc32c.h"
-#include "core/assert.h"
-#include "programs/assentd/quarantine.h"
+#include "common/base/crc32c.h"
+#include "consensus/core/assert.h"
+#include "daemon/assentd/quarantine.h"
 #include "input.h"
 #include "tests/support/memory_env.h"
-#include "ledger/state_file.h"
+#include "consensus/ledger/state_file.h"
 
 namespace {
 

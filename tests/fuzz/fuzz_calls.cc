@@ -2,16 +2,16 @@
 // and of upgrades. Whatever they produce must be well-formed.
 #include <nlohmann/json.hpp>
 
-#include "calls/json.h"
-#include "calls/times.h"
-#include "core/assert.h"
+#include "machine/calls/json.h"
+#include "machine/calls/times.h"
+#include "consensus/core/assert.h"
 #include "input.h"
-#include "machine/framing.h"
-#include "machine/hash.h"
-#include "programs/assentctl/machine/commands.h"
-#include "programs/assentctl/machine/document.h"
-#include "programs/gateway/openapi.h"
-#include "schema/evolution.h"
+#include "machine/runtime/framing.h"
+#include "machine/runtime/hash.h"
+#include "admin/assentctl/machine/commands.h"
+#include "admin/assentctl/machine/document.h"
+#include "machine/gateway/openapi.h"
+#include "machine/schema/evolution.h"
 #include "tests/support/sample_machine.h"
 
 namespace {

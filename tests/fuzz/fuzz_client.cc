@@ -8,8 +8,8 @@
 #include <cstdlib>
 #include <deque>
 
-#include "core/assert.h"
-#include "net/client_server.h"
+#include "consensus/core/assert.h"
+#include "daemon/network/client_server.h"
 
 namespace {
 

@@ -1,11 +1,11 @@
 // Fuzzes the parsing of cmap's nodelist and of assent's settings with arbitrary keys and values.
 #include <algorithm>
 
-#include "base/failure.h"
-#include "core/assert.h"
+#include "common/base/failure.h"
+#include "consensus/core/assert.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
-#include "settings/config.h"
+#include "common/settings/config.h"
 #include "input.h"
 
 namespace {

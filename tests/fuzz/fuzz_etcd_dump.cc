@@ -1,8 +1,8 @@
 // Reads a snapshot file of etcd. The keys must not be larger than the file, and all contents must
 // survive an export and a second import.
-#include "base/failure.h"
-#include "core/assert.h"
-#include "programs/etcd/store_dump.h"
+#include "common/base/failure.h"
+#include "consensus/core/assert.h"
+#include "etcd/program/store_dump.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     using namespace assent::etcd;

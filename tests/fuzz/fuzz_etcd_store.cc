@@ -1,6 +1,6 @@
 // Applies a ledger entry to two stores of assent-etcd. They must agree, although only one of them
 // builds results and collects garbage, and so must a store that is loaded from an image.
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 #include "etcd/store/store.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -4,7 +4,7 @@
 
 #include "heap_bound.h"
 #include "input.h"
-#include "net/frames.h"
+#include "common/net/frames.h"
 
 namespace {
 

@@ -7,9 +7,9 @@
 #include <filesystem>
 #include <map>
 
-#include "kv/kv.h"
+#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 #include "input.h"
 #include "proto/kv.pb.h"
 

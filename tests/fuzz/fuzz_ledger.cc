@@ -1,6 +1,6 @@
 // Fuzzes recovery from damaged files. The input replaces, truncates or swaps parts of a valid
 // ledger with two segments.
-#include "base/crc32c.h"
+#include "common/base/crc32c.h"
 #include "heap_bound.h"
 #include "input.h"
 #include "ledger_contract.h"

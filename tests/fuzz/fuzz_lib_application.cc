@@ -9,7 +9,7 @@
 
 #include "input.h"
 #include "scripted_daemon.h"
-#include "libassent/application_role.h"
+#include "client/libassent/application_role.h"
 
 namespace {
 

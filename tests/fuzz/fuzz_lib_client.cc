@@ -9,8 +9,8 @@
 
 #include "input.h"
 #include "scripted_daemon.h"
-#include "libassent/client_requests.h"
-#include "libassent/subscriptions.h"
+#include "client/libassent/client_requests.h"
+#include "client/libassent/subscriptions.h"
 
 namespace {
 

@@ -6,10 +6,10 @@
 
 #include "heap_bound.h"
 #include "input.h"
-#include "net/peer_connections.h"
+#include "daemon/network/peer_connections.h"
 #include "proto/peer.pb.h"
 #include "tests/unit/net/connection_support.h"
-#include "wire/message_codec.h"
+#include "consensus/wire/message_codec.h"
 
 namespace {
 

@@ -9,10 +9,10 @@
 #include <unordered_map>
 
 #include "input.h"
-#include "libassent/borrowed_reactor.h"
-#include "machine/fatal_error.h"
-#include "machine/protocol.h"
-#include "machine/state_machine.h"
+#include "client/libassent/borrowed_reactor.h"
+#include "machine/runtime/fatal_error.h"
+#include "machine/runtime/protocol.h"
+#include "machine/runtime/state_machine.h"
 
 // libassent does not export this function, which only replicas and clients call.
 assent::lib::BorrowedReactor assent::lib::borrow_reactor(assent_handle_t) { std::abort(); }

@@ -2,9 +2,9 @@
 // clients, and arbitrary reports from other nodes. Every proposed table must be valid, because no
 // node could decode its entry otherwise.
 #include "tests/unit/group/fake_environment.h"
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 #include "input.h"
-#include "group/members/member_service.h"
+#include "daemon/group/members/member_service.h"
 
 namespace {
 

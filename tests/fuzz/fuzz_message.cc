@@ -1,13 +1,13 @@
 // Fuzzes the decoder for messages from other nodes. Each input is tried unchanged, with a valid
 // checksum, which the fuzzer could not find, and also with the current protocol version, so that
 // the corpus outlives a version change. Every decoded message must survive an encoding round trip.
-#include "base/crc32c.h"
-#include "core/assert.h"
+#include "common/base/crc32c.h"
+#include "consensus/core/assert.h"
 #include "heap_bound.h"
 #include "input.h"
 #include "same.h"
 #include "proto/peer.pb.h"
-#include "wire/message_codec.h"
+#include "consensus/wire/message_codec.h"
 
 namespace {
 

@@ -3,7 +3,7 @@
 #include "heap_bound.h"
 #include "input.h"
 #include "ledger_contract.h"
-#include "wire/entry_codec.h"
+#include "consensus/wire/entry_codec.h"
 
 namespace {
 

@@ -5,9 +5,9 @@
 #include <map>
 #include <set>
 
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 #include "input.h"
-#include "group/requests/requests.h"
+#include "daemon/group/requests/requests.h"
 #include "tests/unit/group/fake_environment.h"
 
 namespace {

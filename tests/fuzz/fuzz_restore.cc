@@ -1,8 +1,8 @@
 // Fuzzes the input of a restore: the manifest of a backup, and the reports of other nodes.
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 #include "input.h"
-#include "group/restore/assessment.h"
-#include "admin/archive.h"
+#include "daemon/group/restore/assessment.h"
+#include "admin/plans/archive.h"
 
 namespace {
 

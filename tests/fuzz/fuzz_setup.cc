@@ -1,11 +1,11 @@
 // Fuzzes what the agent and the administrative commands receive from other hosts and from backups.
 // The first byte selects the kind of input. Only a Failure may reject it. Accepted settings must
 // produce valid files, and applying them again must change nothing.
-#include "admin/join.h"
-#include "core/assert.h"
+#include "admin/plans/join.h"
+#include "consensus/core/assert.h"
 #include "input.h"
-#include "settings/document.h"
-#include "settings/keys.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
 
 namespace {
 

@@ -6,9 +6,9 @@
 
 #include <cstdlib>
 
-#include "base/crc32c.h"
-#include "core/assert.h"
-#include "base/snapshot_file.h"
+#include "common/base/crc32c.h"
+#include "consensus/core/assert.h"
+#include "common/base/snapshot_file.h"
 #include "heap_bound.h"
 #include "input.h"
 

@@ -9,7 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "core/assert.h"
+#include "consensus/core/assert.h"
 
 namespace assent::fuzz {
 

@@ -3,10 +3,10 @@
 // after a power failure.
 #pragma once
 
-#include "core/assert.h"
-#include "core/recovered_ledger.h"
+#include "consensus/core/assert.h"
+#include "consensus/core/recovered_ledger.h"
 #include "tests/support/memory_env.h"
-#include "ledger/store.h"
+#include "consensus/ledger/store.h"
 
 namespace assent::fuzz {
 

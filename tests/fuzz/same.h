@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <tuple>
 
-#include "core/message.h"
+#include "consensus/core/message.h"
 
 namespace assent::fuzz {
 

@@ -10,9 +10,9 @@
 #include <functional>
 #include <string>
 
-#include "base/fd.h"
-#include "core/assert.h"
-#include "net/frames.h"
+#include "common/base/fd.h"
+#include "consensus/core/assert.h"
+#include "common/net/frames.h"
 #include "proto/client.pb.h"
 
 namespace assent::fuzz {

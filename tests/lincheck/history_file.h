@@ -5,7 +5,7 @@
 #include <istream>
 #include <string>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "history.h"
 
 namespace assent::lincheck {

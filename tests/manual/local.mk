@@ -2,8 +2,8 @@
 script_tests += tests/manual/test_manual.py tests/manual/test_completion.py
 manual_log = tests/manual/test_manual.py.log tests/manual/test_manual.log \
 	tests/manual/test_completion.py.log tests/manual/test_completion.log
-$(manual_log): src/libassent/libassent.la src/programs/assentd/assentd \
-	src/programs/assentctl/assentctl src/programs/arbiterctl/assent-arbiterctl \
-	src/programs/bench/assent-bench
+$(manual_log): src/client/libassent/libassent.la src/daemon/assentd/assentd \
+	src/admin/assentctl/assentctl src/arbiter/arbiterctl/assent-arbiterctl \
+	bench/generator/assent-bench
 $(manual_log): | man3
 EXTRA_DIST += tests/manual/test_manual.py tests/manual/test_completion.py tests/manual/fragments.py

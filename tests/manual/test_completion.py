@@ -13,11 +13,11 @@ _describe() { print -l -- ${(P)2%%:*} }
 compadd() { print -l -- ${(P)2} }
 _files() { print FILES }
 words=("$@"); CURRENT=$#
-eval "$(src/programs/assentctl/assentctl completion zsh)"
+eval "$(src/admin/assentctl/assentctl completion zsh)"
 """
 BASH = """
 compopt() { echo FILES; }
-eval "$(src/programs/assentctl/assentctl completion bash)"
+eval "$(src/admin/assentctl/assentctl completion bash)"
 COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
 _assentctl
 printf '%s\\n' "${COMPREPLY[@]}"

@@ -26,7 +26,7 @@ import fragments  # noqa: E402  pylint: disable=wrong-import-position
 TOP = os.environ.get("ASSENT_SOURCE", "../..")
 CC = os.environ.get("CC", "gcc").split()
 CXX = os.environ.get("CXX", "g++").split()
-LIBRARY = "src/libassent/.libs"
+LIBRARY = "src/client/libassent/.libs"
 C_HEADERS = ("assent.h", "runtime.h", "machine.h")
 RETURN_TYPE = r"(?:cs_error_t|const char ?\*|void|int|uint64_t)"
 
@@ -271,7 +271,7 @@ class TestManual(unittest.TestCase):
                 ],
                 check=True,
                 stdout=subprocess.PIPE,
-                env={**os.environ, "PKG_CONFIG_PATH": os.path.abspath("src/libassent")},
+                env={**os.environ, "PKG_CONFIG_PATH": os.path.abspath("src/client/libassent")},
                 universal_newlines=True,
             ).stdout.split()
             self.assertIn("-lassent", flags)
@@ -326,14 +326,14 @@ class TestManual(unittest.TestCase):
         directories = dict(
             re.findall(
                 r"--(state-dir|run-dir) DIR .*\((/\S+)\)",
-                run(["src/programs/assentd/assentd", "--help"])[1],
+                run(["src/daemon/assentd/assentd", "--help"])[1],
             )
         )
         self.assertIn(f"{directories['state-dir']}/GROUP/", files)
         self.assertIn(f"{directories['run-dir']}/assentd.sock", files)
 
     def test_every_setting_is_in_its_section_of_the_manual(self) -> None:
-        names = re.findall(r'^    \{"([^"]+)", \w+, k[A-Z]', read("src/settings/keys.cc"), re.M)
+        names = re.findall(r'^    \{"([^"]+)", \w+, k[A-Z]', read("src/common/settings/keys.cc"), re.M)
         self.assertGreater(len(names), 50)
         for name in names:
             program = name.partition(".")[0] if name.startswith("assent-") else "assentd"
@@ -342,14 +342,14 @@ class TestManual(unittest.TestCase):
             self.assertIn(re.findall(r"\w+", name)[-1], re.findall(r"\w+", items), name)
 
     def test_manual_lists_exactly_the_tuning_keys(self) -> None:
-        marked = re.findall(r'\{"([^"]+)"[^{]*// tuning', read("src/settings/keys.cc"))
+        marked = re.findall(r'\{"([^"]+)"[^{]*// tuning', read("src/common/settings/keys.cc"))
         text = section(read("man/assent.conf.5"), "TUNING KEYS").replace("Ar GROUP Ns Cm ", "Cm *")
         self.assertIn("heartbeat_ms", marked)
         self.assertCountEqual(re.findall(r"^\.Cm (\S+)$", text, flags=re.M), marked)
 
     def test_every_check_and_finding_is_in_the_manual(self) -> None:
         code = "".join(read(path) for path in glob.glob("src/**/*.h", root_dir=TOP, recursive=True))
-        for directory in ("src/programs/assentctl", "src/diagnosis"):
+        for directory in ("src/admin/assentctl", "src/admin/diagnosis"):
             for path in glob.glob(f"{directory}/**/*.cc", root_dir=TOP, recursive=True):
                 code += read(path)
         checks = re.findall(r'Check k\w+\{"([a-z-]+)"', code)
@@ -359,7 +359,7 @@ class TestManual(unittest.TestCase):
         self.assertEqual({*checks, *findings} - set(" ".join(documented).split()), set())
 
     def test_status_page_lists_every_json_field(self) -> None:
-        code = read("src/status/json.cc").partition("Sessions::Session&")[0]
+        code = read("src/common/status/json.cc").partition("Sessions::Session&")[0]
         fields = set(re.findall(r'\("(\w+)", value\.', code))
         documented = set(re.findall(r"[`.](\w+)(?=[`.\[])", read("doc/reference/status-json.md")))
         self.assertIn("tolerated_failures", fields)
@@ -390,7 +390,7 @@ class TestManual(unittest.TestCase):
                     file.flush()
                     code, text = run(
                         [
-                            "src/programs/assentd/assentd",
+                            "src/daemon/assentd/assentd",
                             "-t",
                             "-c",
                             "/nonexistent",
@@ -419,7 +419,7 @@ class TestManual(unittest.TestCase):
                 self.assertEqual(re.findall(r"assentctl [^`\n]*\| *[ef]?grep.*", text), [], path)
 
     def test_every_subcommand_is_in_the_manual(self) -> None:
-        script = run(["src/programs/assentctl/assentctl", "completion", "bash"])[1]
+        script = run(["src/admin/assentctl/assentctl", "completion", "bash"])[1]
         paths = re.findall(r"^ *'/(\S+)'\) words=", script, flags=re.M)
         self.assertGreater(len(paths), 40)
         for path in paths:
@@ -451,7 +451,7 @@ class TestManual(unittest.TestCase):
                         if program == "assentctl" and arguments[:2] == ["cluster", "create"]:
                             # The command would change this host, but refuses another socket.
                             _, text = run(
-                                ["src/programs/assentctl/assentctl", "-s", "/nobody", *arguments]
+                                ["src/admin/assentctl/assentctl", "-s", "/nobody", *arguments]
                             )
                             self.assertIn("needs the default socket", text)
                         elif program == "assentctl":  # must fail only because no daemon runs
@@ -460,7 +460,7 @@ class TestManual(unittest.TestCase):
                             self.assertEqual(
                                 run(
                                     [
-                                        "src/programs/assentctl/assentctl",
+                                        "src/admin/assentctl/assentctl",
                                         "-s",
                                         f"{directory}/nobody",
                                         *limit,
@@ -473,7 +473,7 @@ class TestManual(unittest.TestCase):
                             self.assertEqual(
                                 run(
                                     [
-                                        "src/programs/arbiterctl/assent-arbiterctl",
+                                        "src/arbiter/arbiterctl/assent-arbiterctl",
                                         "-s",
                                         f"{directory}/nobody",
                                         *arguments,
@@ -482,14 +482,14 @@ class TestManual(unittest.TestCase):
                                 69,
                             )
                         elif program == "assent-bench":
-                            code, text = run(["src/programs/bench/assent-bench", "--help"])
+                            code, text = run(["bench/generator/assent-bench", "--help"])
                             for word in (
                                 arguments[0],
                                 *(a for a in arguments if a.startswith("-")),
                             ):
                                 self.assertRegex(text, rf"(?<![\w-]){re.escape(word)}(?![\w-])")
                         elif program == "assent-try" and arguments and arguments[0][0] != "-":
-                            _, text = run([f"{TOP}/src/programs/try/assent-try.in", "--help"])
+                            _, text = run([f"{TOP}/src/admin/try/assent-try.in", "--help"])
                             self.assertRegex(text, rf"assent-try (\w+\|)*{arguments[0]}\b")
                         elif program == "assent-try":  # it reads the options before --help
                             options = (
@@ -498,7 +498,7 @@ class TestManual(unittest.TestCase):
                                 else arguments
                             )
                             self.assertEqual(
-                                run([f"{TOP}/src/programs/try/assent-try.in", *options, "--help"])[
+                                run([f"{TOP}/src/admin/try/assent-try.in", *options, "--help"])[
                                     0
                                 ],
                                 0,

@@ -71,10 +71,11 @@ EXTRA_tests_regress_test_regress_SOURCES = \
 	tests/regress/rollback/rolled_back_ledger.cc \
 	tests/unit/ledger/ledger_helpers.h \
 	tests/unit/core/replica_bench.h
-tests_regress_test_regress_LDADD = tests/support/libmemory_env.a src/ledger/libassent_ledger.a \
-	src/group/libassent_descriptions.a src/transport/libassent_transport.a \
-	src/core/libassent_invariants.a src/core/libassent_core.a src/wire/libassent_wire.a \
-	src/base/libassent_base.a $(QB_LIBS) $(proto_libs) $(GTEST_LIBS)
+tests_regress_test_regress_LDADD = tests/support/libmemory_env.a \
+	src/consensus/ledger/libassent_ledger.a src/daemon/group/libassent_descriptions.a \
+	src/consensus/transport/libassent_transport.a src/consensus/core/libassent_invariants.a \
+	src/consensus/core/libassent_core.a src/consensus/wire/libassent_wire.a \
+	src/common/base/libassent_base.a $(QB_LIBS) $(proto_libs) $(GTEST_LIBS)
 
 # Tests of libassent, through its C interface.
 check_PROGRAMS += tests/regress/test_regress_lib
@@ -124,8 +125,8 @@ EXTRA_tests_regress_test_regress_daemon_SOURCES = \
 	tests/unit/ledger/ledger_helpers.h \
 	tests/unit/group/peer_snapshots_support.h \
 	tests/unit/group/requests_support.h
-tests_regress_test_regress_daemon_LDADD = src/group/libassent_group.a $(group_dependencies) \
-	src/transport/libassent_transport.a src/app/libassent_app.a src/corosync/libassent_corosync.a \
-	src/corosync/libassent_cmap.a $(settings_library) tests/support/libmemory_env.a \
-	src/ledger/libassent_ledger.a $(net_test_libs) $(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) \
-	$(CMAP_LIBS) $(CFG_LIBS)
+tests_regress_test_regress_daemon_LDADD = src/daemon/group/libassent_group.a $(group_dependencies) \
+	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a \
+	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a $(settings_library) \
+	tests/support/libmemory_env.a src/consensus/ledger/libassent_ledger.a $(net_test_libs) \
+	$(CPG_LIBS) $(QUORUM_LIBS) $(VOTEQUORUM_LIBS) $(CMAP_LIBS) $(CFG_LIBS)

@@ -45,8 +45,8 @@
 
 #include "tests/sim/world.h"
 #include "common/codec/kv_requests.h"
-#include "group/status/descriptions.h"
-#include "core/text.h"
+#include "daemon/group/status/descriptions.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

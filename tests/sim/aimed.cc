@@ -3,7 +3,7 @@
 #include "disk_faults.h"
 #include "nemesis.h"
 #include "two_machines.h"
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

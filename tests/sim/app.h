@@ -7,8 +7,8 @@
 #include <map>
 #include <memory>
 
-#include "app/application.h"
-#include "kv/machine.h"
+#include "daemon/app/application.h"
+#include "daemon/kv/machine.h"
 #include "memory_store.h"
 #include "random.h"
 

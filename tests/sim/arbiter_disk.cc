@@ -2,7 +2,7 @@
 
 #include <string>
 
-#include "programs/arbiterd/record_file.h"
+#include "arbiter/arbiterd/record_file.h"
 #include "tests/support/memory_env.h"
 
 namespace assent::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "arbiter_disk.h"
-#include "core/text.h"
+#include "consensus/core/text.h"
 #include "packet_loss.h"
 
 namespace assent::sim {
@@ -126,7 +126,7 @@ void Arbiters::transmit(size_t arbiter_index, NodeId node, std::function<void()>
     measure_exchange(arbiter_index, node, delay_us);
 }
 
-// Mirrors src/net/arbiter_client.cc. A lost response also makes the node retransmit, because that
+// Mirrors src/arbiter/connection/arbiter_client.cc. A lost response also makes the node retransmit, because that
 // response carries the acknowledgement.
 void Arbiters::measure_exchange(size_t arbiter_index, NodeId node, int64_t request_delay_us) {
     constexpr int64_t kRetransmissionUs = 205'000, kTimeoutUs = 1'000'000;
@@ -185,7 +185,7 @@ void Arbiters::send_reports_periodically() {
     schedule_.after(kNodeReportCheckUs, [this] { send_reports_periodically(); });
 }
 
-// Mirrors src/programs/assentd/arbiter_connections.cc.
+// Mirrors src/daemon/assentd/arbiter_connections.cc.
 void Arbiters::send_report_if_due(size_t arbiter_index, NodeId node) {
     NodeReport report;
     for (const Arbiters* group : hosts_->groups) {

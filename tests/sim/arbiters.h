@@ -11,11 +11,11 @@
 #include <string>
 #include <vector>
 
-#include "core/arbiters/arbiter_record.h"
-#include "core/arbiters/loss_meter.h"
-#include "core/arbiters/winner_selector.h"
-#include "core/event.h"
-#include "core/update.h"
+#include "consensus/core/arbiters/arbiter_record.h"
+#include "consensus/core/arbiters/loss_meter.h"
+#include "consensus/core/arbiters/winner_selector.h"
+#include "consensus/core/event.h"
+#include "consensus/core/update.h"
 #include "cpg.h"
 
 namespace assent::sim {

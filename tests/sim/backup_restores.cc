@@ -1,6 +1,6 @@
 #include "backup_restores.h"
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 #include "common/codec/kv_requests.h"
 #include "proto/restore.pb.h"
 

@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "worker.h"
-#include "base/version.h"
+#include "common/base/version.h"
 #include "shrink.h"
 
 namespace assent::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

@@ -7,7 +7,7 @@
 #include <set>
 #include <string>
 
-#include "core/replica.h"
+#include "consensus/core/replica.h"
 
 namespace assent::sim {
 

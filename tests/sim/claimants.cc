@@ -1,6 +1,6 @@
 #include "claimants.h"
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

@@ -6,7 +6,7 @@
 #include <map>
 #include <optional>
 
-#include "libassent/holder.h"
+#include "client/libassent/holder.h"
 #include "sessions.h"
 
 namespace assent::sim {

@@ -3,12 +3,12 @@
 #include <algorithm>
 
 #include "tests/lincheck/lincheck.h"
-#include "kv/machine.h"
+#include "daemon/kv/machine.h"
 #include "common/codec/kv_requests.h"
-#include "ledger/format.h"
+#include "consensus/ledger/format.h"
 #include "memory_store.h"
-#include "wire/entry_codec.h"
-#include "core/text.h"
+#include "consensus/wire/entry_codec.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 

@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
-#include "core/invariants.h"
-#include "core/quorum.h"
+#include "consensus/core/invariants.h"
+#include "consensus/core/quorum.h"
 
 namespace assent {
 

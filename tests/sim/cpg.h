@@ -16,7 +16,7 @@
 #include <set>
 #include <vector>
 
-#include "core/event.h"
+#include "consensus/core/event.h"
 #include "corosync/outbox.h"
 #include "corosync/view.h"
 #include "random.h"

@@ -1,6 +1,6 @@
 #include "delivery_checks.h"
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

@@ -4,9 +4,9 @@
 #include <tuple>
 #include <utility>
 
-#include "core/invariants.h"
-#include "ledger/replay.h"
-#include "core/text.h"
+#include "consensus/core/invariants.h"
+#include "consensus/ledger/replay.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

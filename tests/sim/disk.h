@@ -10,13 +10,13 @@
 #include <string>
 #include <vector>
 
-#include "core/event.h"
-#include "core/update.h"
+#include "consensus/core/event.h"
+#include "consensus/core/update.h"
 #include "tests/support/memory_env.h"
-#include "ledger/store.h"
+#include "consensus/ledger/store.h"
 #include "random.h"
-#include "repair/damaged_ledger.h"
-#include "repair/scrubber.h"
+#include "consensus/repair/damaged_ledger.h"
+#include "consensus/repair/scrubber.h"
 #include "schedule.h"
 
 namespace assent::sim {

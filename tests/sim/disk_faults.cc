@@ -2,7 +2,7 @@
 
 #include <string>
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "core/membership/voter_sets.h"
-#include "core/text.h"
+#include "consensus/core/membership/voter_sets.h"
+#include "consensus/core/text.h"
 #include "world.h"
 
 namespace assent::sim {

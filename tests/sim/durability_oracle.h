@@ -15,7 +15,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "core/replica.h"
+#include "consensus/core/replica.h"
 
 namespace assent::sim {
 

@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "core/types.h"
+#include "consensus/core/types.h"
 #include "random.h"
 
 namespace assent::sim {

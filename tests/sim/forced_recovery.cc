@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "core/quorum.h"
-#include "group/status/status.h"
-#include "core/text.h"
+#include "consensus/core/quorum.h"
+#include "daemon/group/status/status.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 #include "common/codec/kv_requests.h"
 
 namespace assent::sim {

@@ -70,7 +70,7 @@ planted_texts = \
 	tests/sim/planted/ledger.txt \
 	tests/sim/planted/rarely.txt
 planted_core_inputs = $(core_sources) $(transport_sources) \
-	$(src_core_libassent_invariants_a_SOURCES)
+	$(src_consensus_core_libassent_invariants_a_SOURCES)
 planted_inputs = $(planted_core_inputs) $(group_sources) $(ledger_sources) $(repair_sources)
 planted_core = $(planted_core_inputs:.cc=.planted.cc)
 planted_group = $(group_sources:.cc=.planted.cc)
@@ -115,7 +115,7 @@ sim_world = \
 	src/corosync/view.cc src/corosync/view.h \
 	tests/sim/app.cc tests/sim/app.h \
 	tests/sim/arbiter_disk.cc tests/sim/arbiter_disk.h \
-	src/programs/arbiterd/record_file.cc src/programs/arbiterd/record_file.h \
+	src/arbiter/arbiterd/record_file.cc src/arbiter/arbiterd/record_file.h \
 	tests/sim/arbiters.cc tests/sim/arbiters.h \
 	tests/sim/built_in_app.cc tests/sim/built_in_app.h \
 	tests/sim/checks.cc tests/sim/checks.h \
@@ -138,15 +138,15 @@ nodist_tests_sim_libworld_a_SOURCES = tests/sim/libworld_a.parts.cc
 EXTRA_tests_sim_libworld_a_SOURCES = $(sim_world)
 
 # The simulator runs the daemon's real kv application on top of memory_store.
-sim_world_libs = tests/support/libmemory_env.a src/kv/libassent_kvmachine.a \
-	src/kv/libassent_kvrequests.a src/wire/libassent_wire.a src/base/libassent_base.a \
-	$(proto_libs) $(QB_LIBS)
+sim_world_libs = tests/support/libmemory_env.a src/daemon/kv/libassent_kvmachine.a \
+	src/daemon/kv/libassent_kvrequests.a src/consensus/wire/libassent_wire.a \
+	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
 check_PROGRAMS += $(sim_program)
 sim_runner = \
 	tests/sim/worker.cc tests/sim/worker.h \
 	tests/sim/campaign.cc tests/sim/campaign.h \
-	src/libassent/holder.cc src/libassent/holder.h \
+	src/client/libassent/holder.cc src/client/libassent/holder.h \
 	tests/sim/claimants.cc tests/sim/claimants.h \
 	tests/sim/clients.cc tests/sim/clients.h \
 	tests/sim/delivery_checks.cc tests/sim/delivery_checks.h \
@@ -177,18 +177,20 @@ check_PROGRAMS += tests/sim/test_disk
 nodist_tests_sim_test_disk_SOURCES = tests/sim/test_disk.parts.cc
 EXTRA_tests_sim_test_disk_SOURCES = tests/sim/test_disk.cc tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/random.h tests/sim/schedule.h
-tests_sim_test_disk_LDADD = tests/support/libmemory_env.a src/core/libassent_invariants.a \
-	src/repair/libassent_repair.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
-	src/wire/libassent_wire.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+tests_sim_test_disk_LDADD = tests/support/libmemory_env.a \
+	src/consensus/core/libassent_invariants.a src/consensus/repair/libassent_repair.a \
+	src/consensus/core/libassent_core.a src/consensus/ledger/libassent_ledger.a \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
+	$(GTEST_LIBS)
 
 # Golden scenarios. `tests/scenario/scenario_test --rewrite` updates their expected output for
 # review.
 check_PROGRAMS += tests/scenario/scenario_test
 tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
-tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/group/libassent_group.a \
-	$(group_dependencies) src/transport/libassent_transport.a src/repair/libassent_repair.a \
-	src/core/libassent_invariants.a src/core/libassent_core.a src/ledger/libassent_ledger.a \
-	$(sim_world_libs)
+tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/daemon/group/libassent_group.a \
+	$(group_dependencies) src/consensus/transport/libassent_transport.a \
+	src/consensus/repair/libassent_repair.a src/consensus/core/libassent_invariants.a \
+	src/consensus/core/libassent_core.a src/consensus/ledger/libassent_ledger.a $(sim_world_libs)
 EXTRA_DIST += \
 	tests/scenario/alone.txt \
 	tests/scenario/bootstrap.txt \

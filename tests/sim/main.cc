@@ -8,7 +8,7 @@
 #include <cstdio>
 #include <exception>
 
-#include "base/log.h"
+#include "common/base/log.h"
 #include "worker.h"
 #include "campaign.h"
 #include "planted.h"

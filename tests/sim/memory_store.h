@@ -7,7 +7,7 @@
 #include <optional>
 #include <vector>
 
-#include "kv/store.h"
+#include "daemon/kv/store.h"
 
 namespace assent::sim {
 

@@ -7,7 +7,7 @@
 #include "planted.h"
 #include "disk_faults.h"
 #include "lossy_host.h"
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

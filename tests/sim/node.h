@@ -10,10 +10,10 @@
 
 #include "built_in_app.h"
 #include "checks.h"
-#include "core/invariants.h"
+#include "consensus/core/invariants.h"
 #include "cpg.h"
 #include "disk.h"
-#include "group/group.h"
+#include "daemon/group/group.h"
 #include "attached_app.h"
 #include "path_counts.h"
 

@@ -2,10 +2,10 @@
 // only the simulator has.
 #include <algorithm>
 
-#include "core/quorum.h"
+#include "consensus/core/quorum.h"
 #include "node.h"
 #include "world.h"
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

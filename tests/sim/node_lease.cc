@@ -2,7 +2,7 @@
 // any instant, so the simulator checks the lease whenever a daemon reveals anything.
 #include <algorithm>
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 #include "node.h"
 #include "world.h"
 

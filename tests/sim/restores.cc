@@ -1,8 +1,8 @@
 #include "restores.h"
 
-#include "core/digest.h"
-#include "core/quorum.h"
-#include "core/text.h"
+#include "consensus/core/digest.h"
+#include "consensus/core/quorum.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

@@ -6,7 +6,7 @@
 #include <set>
 #include <tuple>
 
-#include "core/update.h"
+#include "consensus/core/update.h"
 
 namespace assent::sim {
 

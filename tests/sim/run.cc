@@ -9,7 +9,7 @@
 #include "claimants.h"
 #include "clients.h"
 #include "delivery_checks.h"
-#include "group/status/descriptions.h"
+#include "daemon/group/status/descriptions.h"
 #include "forced_recovery.h"
 #include "incidents.h"
 #include "nemesis.h"
@@ -18,7 +18,7 @@
 #include "subscribers.h"
 #include "two_machines.h"
 #include "watchers.h"
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

@@ -1,6 +1,6 @@
 #include "sessions.h"
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

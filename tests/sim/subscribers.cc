@@ -1,6 +1,6 @@
 #include "subscribers.h"
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 #include "common/codec/kv_requests.h"
 #include "common/codec/member_table.h"
 

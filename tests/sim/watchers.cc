@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "core/digest.h"
-#include "core/text.h"
+#include "consensus/core/digest.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

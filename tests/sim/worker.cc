@@ -13,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/text.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

@@ -5,7 +5,7 @@
 
 #include <functional>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 
 namespace assent {
 

@@ -13,7 +13,7 @@
 #include <mutex>
 #include <set>
 
-#include "ledger/env.h"
+#include "consensus/ledger/env.h"
 
 namespace assent::ledger {
 

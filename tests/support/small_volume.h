@@ -9,7 +9,7 @@
 #include <filesystem>
 #include <string>
 
-#include "base/fd.h"
+#include "common/base/fd.h"
 
 namespace assent {
 

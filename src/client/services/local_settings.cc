@@ -2,10 +2,10 @@
 
 #include <thread>
 
-#include "base/service_manager.h"
-#include "libassent/client.h"
-#include "settings/document.h"
-#include "settings/keys.h"
+#include "common/base/service_manager.h"
+#include "client/libassent/client.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
 
 namespace assent::admin {
 

@@ -5,9 +5,9 @@
 #include <functional>
 #include <string>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "proto/settings.pb.h"
-#include "settings/syntax.h"
+#include "common/settings/syntax.h"
 
 namespace assent::admin {
 

@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "common/types/ids.h"
 
 namespace assent::kv {

@@ -8,7 +8,7 @@
 #include <optional>
 #include <string_view>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 
 namespace assent::pb {
 class KvOp;

@@ -5,7 +5,7 @@
 #include <charconv>
 #include <nlohmann/json.hpp>
 
-#include "base/hex.h"
+#include "common/base/hex.h"
 
 namespace assent::ctl {
 namespace {

@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/base64.h"
+#include "common/base/base64.h"
 
 namespace assent::ctl {
 

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "base/base64.h"
-#include "base/clock.h"
-#include "base/log.h"
+#include "common/base/base64.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
 
 namespace assent::etcd {
 namespace {

@@ -1,6 +1,6 @@
 #include "etcd/api/auth_service.h"
 
-#include "base/base64.h"
+#include "common/base/base64.h"
 
 namespace assent::etcd {
 namespace {

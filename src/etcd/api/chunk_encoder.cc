@@ -1,6 +1,6 @@
 #include "etcd/api/chunk_encoder.h"
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 
 namespace assent::etcd {
 

@@ -4,8 +4,8 @@
 
 #include <unordered_set>
 
-#include "base/clock.h"
-#include "base/failure.h"
+#include "common/base/clock.h"
+#include "common/base/failure.h"
 #include "etcd/api/auth_service.h"
 #include "etcd/api/call_runner.h"
 #include "etcd/api/fair_share.h"

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 #include "etcd/api/access_control.h"
 #include "etcd/replica/local_node.h"
 #include "etcd/replica/replica.h"

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 
 namespace assent::etcd {
 

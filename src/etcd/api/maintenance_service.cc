@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 #include "etcd/api/snapshot_response.h"
 
 namespace assent::etcd {

@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 #include "etcd/api/maintenance_service.h"
 
 namespace assent::etcd {

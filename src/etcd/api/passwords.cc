@@ -3,8 +3,8 @@
 #include <crypt.h>
 #include <sodium.h>
 
-#include "base/clock.h"
-#include "base/failure.h"
+#include "common/base/clock.h"
+#include "common/base/failure.h"
 
 namespace assent::etcd {
 namespace {

@@ -1,6 +1,6 @@
 #include "etcd/api/response_streamer.h"
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace assent::etcd {
 namespace {

@@ -1,6 +1,6 @@
 #include "etcd/api/scan_queue.h"
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 
 namespace assent::etcd {
 

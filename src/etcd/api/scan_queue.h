@@ -4,7 +4,7 @@
 
 #include <functional>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 #include "etcd/api/fair_queue.h"
 #include "etcd/rpc/call.h"
 

@@ -2,7 +2,7 @@
 
 #include <gnutls/crypto.h>
 
-#include "base/crc32c.h"
+#include "common/base/crc32c.h"
 #include "etcd/store/snapshot_encoder.h"
 
 namespace assent::etcd {

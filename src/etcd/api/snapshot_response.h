@@ -1,7 +1,7 @@
 // Encodes the responses of etcd's Snapshot call.
 #pragma once
 
-#include "base/snapshot_header.h"
+#include "common/base/snapshot_header.h"
 #include "etcd/api/response_streamer.h"
 #include "etcd/store/store.h"
 

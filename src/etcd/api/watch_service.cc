@@ -16,7 +16,7 @@
 #include <unordered_set>
 #include <utility>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 #include "etcd/api/chunk_encoder.h"
 #include "etcd/api/header.h"
 #include "etcd/api/watch_events.h"

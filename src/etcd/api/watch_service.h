@@ -5,7 +5,7 @@
 #include <memory>
 #include <string_view>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 #include "etcd/replica/replica.h"
 #include "etcd/rpc/call.h"
 

@@ -23,15 +23,15 @@
 #include <cstring>
 #include <unordered_map>
 
-#include "base/clock.h"
-#include "base/log.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
 #include "etcd/disk/abort_guard.h"
 #include "etcd/disk/database_files.h"
 #include "etcd/disk/encoding.h"
 #include "etcd/disk/snapshot.h"
 #include "etcd/store/checksum.h"
-#include "rocks/options.h"
-#include "rocks/space.h"
+#include "common/rocks/options.h"
+#include "common/rocks/space.h"
 
 namespace assent::etcd {
 namespace {

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "etcd/store/position.h"
 #include "etcd/store/store.h"
 

@@ -9,12 +9,12 @@
 #include <cstring>
 #include <filesystem>
 
-#include "base/directory.h"
+#include "common/base/directory.h"
 #include "etcd/disk/abort_guard.h"
-#include "rocks/errors.h"
-#include "rocks/options.h"
-#include "rocks/pointer.h"
-#include "rocks/space.h"
+#include "common/rocks/errors.h"
+#include "common/rocks/options.h"
+#include "common/rocks/pointer.h"
+#include "common/rocks/space.h"
 
 namespace assent::etcd {
 namespace {

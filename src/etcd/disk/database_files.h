@@ -11,11 +11,11 @@
 #include <string>
 #include <vector>
 
-#include "base/failure.h"
-#include "base/fd.h"
+#include "common/base/failure.h"
+#include "common/base/fd.h"
 #include "etcd/disk/database.h"
-#include "rocks/compactor.h"
-#include "rocks/retrying_files.h"
+#include "common/rocks/compactor.h"
+#include "common/rocks/retrying_files.h"
 
 namespace assent::etcd {
 

@@ -3,7 +3,7 @@
 
 #include <fmt/format.h>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "etcd/store/store.h"
 
 namespace assent::etcd {

@@ -10,8 +10,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/fd.h"
-#include "base/loop.h"
+#include "common/base/fd.h"
+#include "common/base/loop.h"
 #include "etcd/http/tls.h"
 #include "etcd/rpc/call.h"
 #include "etcd/rpc/worker.h"

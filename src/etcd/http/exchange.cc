@@ -2,8 +2,8 @@
 
 #include <strings.h>
 
-#include "base/clock.h"
-#include "base/log.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
 #include "etcd/http/gzip.h"
 
 namespace assent::etcd {

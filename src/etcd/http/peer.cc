@@ -10,7 +10,7 @@
 
 #include <cstring>
 
-#include "base/fd.h"
+#include "common/base/fd.h"
 
 namespace assent::etcd {
 namespace {

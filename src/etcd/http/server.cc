@@ -9,9 +9,9 @@
 #include <system_error>
 #include <unordered_map>
 
-#include "base/clock.h"
-#include "base/failure.h"
-#include "base/log.h"
+#include "common/base/clock.h"
+#include "common/base/failure.h"
+#include "common/base/log.h"
 #include "etcd/http/connection.h"
 #include "etcd/http/tls.h"
 

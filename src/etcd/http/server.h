@@ -4,8 +4,8 @@
 #include <memory>
 #include <string>
 
-#include "base/fd.h"
-#include "base/loop.h"
+#include "common/base/fd.h"
+#include "common/base/loop.h"
 #include "etcd/rpc/call_statistics.h"
 #include "etcd/store/validation.h"
 

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 #include <gnutls/x509.h>
 
-#include "base/files.h"
+#include "common/base/files.h"
 
 namespace assent::etcd {
 namespace {

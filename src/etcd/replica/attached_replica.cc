@@ -4,8 +4,8 @@
 
 #include <cstring>
 
-#include "base/clock.h"
-#include "base/log.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
 #include "etcd/replica/entries.h"
 #include "etcd/replica/handle.h"
 #include "etcd/replica/maintenance.h"

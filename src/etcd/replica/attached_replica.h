@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "base/failure.h"
-#include "base/loop.h"
+#include "common/base/failure.h"
+#include "common/base/loop.h"
 #include "etcd/replica/local_node.h"
 #include "etcd/replica/replica.h"
 

@@ -1,6 +1,6 @@
 #include "etcd/replica/cluster_status.h"
 
-#include "status/status.h"
+#include "common/status/status.h"
 
 namespace assent::etcd {
 namespace {

@@ -8,8 +8,8 @@
 #include <functional>
 #include <string_view>
 
-#include "base/failure.h"
-#include "base/loop.h"
+#include "common/base/failure.h"
+#include "common/base/loop.h"
 
 namespace assent::etcd {
 

@@ -1,6 +1,6 @@
 #include "etcd/replica/maintenance.h"
 
-#include "base/log.h"
+#include "common/base/log.h"
 #include "etcd/replica/entries.h"
 
 namespace assent::etcd {

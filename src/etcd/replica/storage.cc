@@ -2,9 +2,9 @@
 
 #include <thread>
 
-#include "base/clock.h"
-#include "base/failure.h"
-#include "base/log.h"
+#include "common/base/clock.h"
+#include "common/base/failure.h"
+#include "common/base/log.h"
 #include "etcd/disk/snapshot.h"
 
 namespace assent::etcd {

@@ -8,8 +8,8 @@
 #include <mutex>
 #include <thread>
 
-#include "base/loop.h"
-#include "base/scoped_signal_block.h"
+#include "common/base/loop.h"
+#include "common/base/scoped_signal_block.h"
 
 namespace assent::etcd {
 

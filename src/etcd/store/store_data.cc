@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "etcd/store/checksum.h"
 
 namespace assent::etcd {

@@ -10,15 +10,15 @@ PROGRAMS = os.path.dirname(os.path.realpath(__file__))
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "assent")
 DIRECTORIES = (
     "",
-    "src/programs/assentd",
-    "src/programs/assentctl",
-    "src/programs/agent",
-    "src/programs/bench",
-    "src/programs/arbiterd",
-    "src/programs/arbiterctl",
-    "src/programs/exporter",
-    "src/programs/gateway",
-    "src/programs/etcd",
+    "src/daemon/assentd",
+    "src/admin/assentctl",
+    "src/admin/agent",
+    "bench/generator",
+    "src/arbiter/arbiterd",
+    "src/arbiter/arbiterctl",
+    "src/admin/exporter",
+    "src/machine/gateway",
+    "src/etcd/program",
     "tests/cluster",
     "bench",
     "examples",
@@ -57,7 +57,7 @@ class Build:
         return {
             "PYTHONPATH": os.path.join(TOP, "bindings/python"),
             "PYTHONDONTWRITEBYTECODE": "1",
-            "LD_LIBRARY_PATH": os.path.join(self.directory, "src/libassent/.libs"),
+            "LD_LIBRARY_PATH": os.path.join(self.directory, "src/client/libassent/.libs"),
         }
 
     def search_path(self):

@@ -37,8 +37,8 @@ def create_node(etcd_section=ETCD_SECTION):
         server = Server(host, options=())
         # The build directory may be inaccessible to other users, so libtool's wrapper is bypassed.
         host.run("mount", "--mkdir", "--bind", cluster.build.directory, "/run/build")
-        library = "LD_LIBRARY_PATH=/run/build/src/libassent/.libs"
-        server.argv = ["env", library, *NOBODY, "/run/build/src/programs/etcd/.libs/assent-etcd"]
+        library = "LD_LIBRARY_PATH=/run/build/src/client/libassent/.libs"
+        server.argv = ["env", library, *NOBODY, "/run/build/src/etcd/program/.libs/assent-etcd"]
         try:
             yield cluster, host, server
         finally:

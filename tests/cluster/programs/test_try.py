@@ -252,10 +252,10 @@ def test_root_leaves_the_machine_unchanged():
 
 def prepare_demo(installation):
     """Returns a command that runs ./demo with the installed programs, which any user can read."""
-    os.makedirs(f"{installation.home}/_build/demo/src/programs/try")
+    os.makedirs(f"{installation.home}/_build/demo/src/admin/try")
     os.symlink(
         f"{installation.prefix}/bin/assent-try",
-        f"{installation.home}/_build/demo/src/programs/try/assent-try",
+        f"{installation.home}/_build/demo/src/admin/try/assent-try",
     )
     # The allocator is not installed. This script runs a copy with the installed library.
     built = f"{Build().directory}/examples/allocator/.libs/allocator"

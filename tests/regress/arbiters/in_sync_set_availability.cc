@@ -7,7 +7,7 @@
 #include <deque>
 
 #include "tests/unit/core/replica_bench.h"
-#include "core/quorum.h"
+#include "consensus/core/quorum.h"
 
 namespace assent {
 namespace {

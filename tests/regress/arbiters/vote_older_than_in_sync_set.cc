@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/unit/core/replica_bench.h"
-#include "core/arbiters/arbiter_record.h"
+#include "consensus/core/arbiters/arbiter_record.h"
 
 namespace assent {
 namespace {

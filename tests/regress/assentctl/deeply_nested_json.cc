@@ -5,7 +5,7 @@
 
 #include <string>
 
-#include "programs/assentctl/program.h"
+#include "admin/assentctl/program.h"
 
 namespace assent::ctl {
 namespace {

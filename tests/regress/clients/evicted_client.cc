@@ -4,7 +4,7 @@
 // unknown.
 #include <gtest/gtest.h>
 
-#include "core/clients.h"
+#include "consensus/core/clients.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // not win one, and could not apply enough entries for the snapshot without a master.
 // Fix: a node without application state abstains only if it is alone.
 #include "tests/unit/core/replica_bench.h"
-#include "core/arbiters/arbiter_record.h"
+#include "consensus/core/arbiters/arbiter_record.h"
 
 namespace assent {
 namespace {

@@ -3,7 +3,7 @@
 // neither confirmed nor cancelled.
 #include <gtest/gtest.h>
 
-#include "group/attached/crash_tracker.h"
+#include "daemon/group/attached/crash_tracker.h"
 
 namespace assent::attached {
 namespace {

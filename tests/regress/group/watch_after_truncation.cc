@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/unit/group/fake_environment.h"
-#include "group/hosting/decided_entry_loader.h"
+#include "daemon/group/hosting/decided_entry_loader.h"
 
 namespace assent::test {
 namespace {

@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/unit/group/fake_environment.h"
-#include "group/watches/watches.h"
+#include "daemon/group/watches/watches.h"
 
 namespace assent::test {
 namespace {

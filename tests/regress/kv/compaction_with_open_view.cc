@@ -5,7 +5,7 @@
 
 #include <filesystem>
 
-#include "kv/rocks_store.h"
+#include "daemon/kv/rocks_store.h"
 
 namespace assent::kv {
 namespace {

@@ -1,6 +1,6 @@
 // Bug: the directory of a new group was created, but its parent directory was never synced. A power
 // loss could remove the directory, including a ledger whose writes had all been synced.
-#include "ledger/directory.h"
+#include "consensus/ledger/directory.h"
 
 #include <gtest/gtest.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/support/memory_env.h"
-#include "ledger/state_file.h"
+#include "consensus/ledger/state_file.h"
 
 namespace assent::ledger {
 namespace {

@@ -5,7 +5,7 @@
 #include <poll.h>
 
 #include "tests/unit/ledger/ledger_helpers.h"
-#include "ledger/ledger.h"
+#include "consensus/ledger/ledger.h"
 
 namespace assent::ledger {
 namespace {

@@ -4,8 +4,8 @@
 #include <gtest/gtest.h>
 
 #include "tests/unit/net/connection_support.h"
-#include "base/crc32c.h"
-#include "core/message.h"
+#include "common/base/crc32c.h"
+#include "consensus/core/message.h"
 
 namespace assent::test {
 namespace {

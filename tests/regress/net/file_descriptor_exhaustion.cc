@@ -11,9 +11,9 @@
 
 #include <vector>
 
-#include "base/spare_fds.h"
+#include "common/base/spare_fds.h"
 #include "corosync/corosync.h"
-#include "net/listener.h"
+#include "common/net/listener.h"
 
 namespace assent {
 namespace {

@@ -7,9 +7,9 @@
 
 #include <cerrno>
 
-#include "base/loop.h"
-#include "net/frames.h"
-#include "net/stream.h"
+#include "common/base/loop.h"
+#include "common/net/frames.h"
+#include "common/net/stream.h"
 
 namespace assent::net {
 namespace {

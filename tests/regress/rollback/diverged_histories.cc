@@ -4,7 +4,7 @@
 // data permanently, and a write that only one node had was reported as confirmed.
 // Fix: a running digest (core/digest.h), and rules for ledgers that have diverged (R16).
 #include "tests/unit/core/replica_bench.h"
-#include "core/digest.h"
+#include "consensus/core/digest.h"
 
 namespace assent {
 namespace {

@@ -7,7 +7,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/unit/core/replica_bench.h"
-#include "base/failure.h"
+#include "common/base/failure.h"
 
 namespace assent {
 namespace {

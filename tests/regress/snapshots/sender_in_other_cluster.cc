@@ -4,7 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/unit/group/fake_environment.h"
-#include "group/cluster_peers.h"
+#include "daemon/group/cluster_peers.h"
 
 namespace assent::test {
 namespace {

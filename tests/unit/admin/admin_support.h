@@ -5,8 +5,8 @@
 #include <gtest/gtest.h>
 
 #include "tests/support/expect_failure.h"
-#include "admin/facts.h"
-#include "settings/document.h"
+#include "admin/plans/facts.h"
+#include "common/settings/document.h"
 
 namespace assent::admin {
 

@@ -5,4 +5,5 @@ EXTRA_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/admin_support.h \
 	tests/unit/admin/test_host_files.cc tests/unit/admin/test_join.cc \
 	tests/unit/admin/test_nodelist.cc tests/unit/admin/test_removal.cc \
 	tests/unit/admin/test_settings_change.cc
-tests_unit_admin_test_admin_LDADD = src/admin/libassent_changes.a $(host_admin_libs) $(GTEST_LIBS)
+tests_unit_admin_test_admin_LDADD = src/admin/plans/libassent_changes.a $(host_admin_libs) \
+	$(GTEST_LIBS)

@@ -2,8 +2,8 @@
 #include <fcntl.h>
 
 #include "tests/support/temporary_directory.h"
-#include "admin/archive.h"
-#include "admin/tar_file.h"
+#include "admin/plans/archive.h"
+#include "admin/plans/tar_file.h"
 #include "admin_support.h"
 
 namespace assent::admin {

@@ -1,9 +1,9 @@
 // Tests what the commands leave behind and report if assentd fails while they run.
-#include "admin/client_keys.h"
-#include "admin/installation.h"
-#include "admin/removal.h"
-#include "admin/restore.h"
-#include "admin/settings_change.h"
+#include "admin/plans/client_keys.h"
+#include "admin/plans/installation.h"
+#include "admin/plans/removal.h"
+#include "admin/plans/restore.h"
+#include "admin/plans/settings_change.h"
 #include "admin_support.h"
 
 namespace assent::admin {

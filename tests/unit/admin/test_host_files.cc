@@ -1,7 +1,7 @@
 // Tests which files a backup contains, and the conversion of those of version 0.10.0.
 #include "tests/support/temporary_directory.h"
-#include "admin/host_files.h"
-#include "admin/system.h"
+#include "admin/plans/host_files.h"
+#include "admin/plans/system.h"
 #include "admin_support.h"
 
 namespace assent::admin {

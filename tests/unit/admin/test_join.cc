@@ -1,5 +1,5 @@
 // Tests the plans of `cluster create` and `cluster join`.
-#include "admin/join.h"
+#include "admin/plans/join.h"
 #include "admin_support.h"
 
 namespace assent::admin {

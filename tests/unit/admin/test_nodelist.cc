@@ -1,5 +1,5 @@
 // Tests how intents change corosync.conf, conflict with each other, and expire.
-#include "admin/agents.h"
+#include "admin/plans/agents.h"
 #include "admin_support.h"
 
 namespace assent::admin {

@@ -1,6 +1,6 @@
 // Tests the plans of `cluster remove`, `cluster leave`, `node drain` and `repair recover`.
-#include "admin/recovery.h"
-#include "admin/removal.h"
+#include "admin/plans/recovery.h"
+#include "admin/plans/removal.h"
 #include "admin_support.h"
 
 namespace assent::admin {

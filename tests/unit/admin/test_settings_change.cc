@@ -1,9 +1,9 @@
 // Tests the plans that change the cluster's settings, groups, arbiters and keys.
-#include "admin/agents.h"
-#include "admin/client_keys.h"
-#include "admin/rekey.h"
-#include "admin/removal.h"
-#include "admin/settings_change.h"
+#include "admin/plans/agents.h"
+#include "admin/plans/client_keys.h"
+#include "admin/plans/rekey.h"
+#include "admin/plans/removal.h"
+#include "admin/plans/settings_change.h"
 #include "admin_support.h"
 
 namespace assent::admin {

@@ -10,8 +10,8 @@
 #include <map>
 #include <mutex>
 
-#include "app/runner.h"
-#include "base/clock.h"
+#include "daemon/app/runner.h"
+#include "common/base/clock.h"
 
 namespace assent {
 namespace {

@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "core/types.h"
-#include "net/key_file.h"
+#include "consensus/core/types.h"
+#include "common/net/key_file.h"
 
 namespace assent::arbiter {
 

@@ -8,5 +8,5 @@ tests_unit_arbiterd_test_arbiter_LDADD = tests/support/libmemory_env.a $(arbiter
 
 check_PROGRAMS += tests/unit/arbiterd/test_arbiter_status
 tests_unit_arbiterd_test_arbiter_status_SOURCES = tests/unit/arbiterd/test_arbiter_status.cc
-tests_unit_arbiterd_test_arbiter_status_LDADD = src/programs/arbiterctl/libassent_arbiterctl.a \
+tests_unit_arbiterd_test_arbiter_status_LDADD = src/arbiter/arbiterctl/libassent_arbiterctl.a \
 	$(arbiter_libs) $(GTEST_LIBS)

@@ -3,7 +3,7 @@
 
 #include <array>
 
-#include "programs/arbiterd/record_file.h"
+#include "arbiter/arbiterd/record_file.h"
 #include "tests/support/memory_env.h"
 
 namespace assent::arbiter {

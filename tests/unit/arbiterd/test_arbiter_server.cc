@@ -8,10 +8,10 @@
 #include <filesystem>
 #include <fstream>
 
-#include "programs/arbiterd/control_server.h"
-#include "base/clock.h"
+#include "arbiter/arbiterd/control_server.h"
+#include "common/base/clock.h"
 #include "tests/support/memory_env.h"
-#include "net/arbiter_client.h"
+#include "arbiter/connection/arbiter_client.h"
 #include "arbiter_support.h"
 #include "tests/unit/net/net_support.h"
 

@@ -3,8 +3,8 @@
 
 #include <nlohmann/json.hpp>
 
-#include "programs/arbiterctl/status_text.h"
-#include "core/arbiters/arbiter_record.h"
+#include "arbiter/arbiterctl/status_text.h"
+#include "consensus/core/arbiters/arbiter_record.h"
 
 namespace assent::arbiterctl {
 namespace {

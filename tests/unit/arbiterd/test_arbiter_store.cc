@@ -6,8 +6,8 @@
 #include <atomic>
 #include <chrono>
 
-#include "programs/arbiterd/record_store.h"
-#include "programs/arbiterd/tokens.h"
+#include "arbiter/arbiterd/record_store.h"
+#include "arbiter/arbiterd/tokens.h"
 #include "arbiter_support.h"
 #include "tests/support/memory_env.h"
 

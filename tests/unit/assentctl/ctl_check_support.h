@@ -2,7 +2,7 @@
 #pragma once
 
 #include "ctl_support.h"
-#include "programs/assentctl/check/check.h"
+#include "admin/assentctl/check/check.h"
 
 namespace assent::ctl {
 

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "programs/assentctl/program.h"
+#include "admin/assentctl/program.h"
 
 namespace assent::ctl {
 

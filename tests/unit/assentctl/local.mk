@@ -11,11 +11,12 @@ EXTRA_tests_unit_assentctl_test_ctl_SOURCES = tests/unit/assentctl/test_ctl_call
 	tests/support/sample_machine.h \
 	tests/unit/assentctl/test_ctl_config_findings.cc \
 	tests/unit/assentctl/test_ctl_daemon_findings.cc
-tests_unit_assentctl_test_ctl_LDADD = $(ctl_libs) src/programs/assentctl/libassent_options.a \
-	src/corosync/libassent_cmap.a $(settings_library) src/libassent/libassent_client.la \
-	src/ledger/libassent_ledger.a src/kv/libassent_kvrequests.a src/kv/libassent_kvmachine.a \
-	src/net/libassent_net.a src/net/libassent_channel.la src/wire/libassent_wire.a \
-	src/base/libassent_base.a proto/libmachine.la $(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) \
+tests_unit_assentctl_test_ctl_LDADD = $(ctl_libs) src/admin/assentctl/libassent_options.a \
+	src/corosync/libassent_cmap.a $(settings_library) src/client/libassent/libassent_client.la \
+	src/consensus/ledger/libassent_ledger.a src/daemon/kv/libassent_kvrequests.a \
+	src/daemon/kv/libassent_kvmachine.a src/common/net/libassent_net.a \
+	src/common/net/libassent_channel.la src/consensus/wire/libassent_wire.a \
+	src/common/base/libassent_base.a proto/libmachine.la $(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) \
 	$(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/assentctl/test_restore_plan

@@ -4,7 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "programs/bench/report.h"
+#include "bench/generator/report.h"
 
 namespace assent::bench {
 namespace {

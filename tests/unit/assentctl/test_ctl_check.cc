@@ -1,10 +1,10 @@
 // Tests the findings about network splits, and the output and exit code of `assentctl check`.
 #include <nlohmann/json.hpp>
 
-#include "programs/assentctl/check/check.h"
-#include "programs/assentctl/check/split_findings.h"
-#include "programs/assentctl/table.h"
-#include "settings/document.h"
+#include "admin/assentctl/check/check.h"
+#include "admin/assentctl/check/split_findings.h"
+#include "admin/assentctl/table.h"
+#include "common/settings/document.h"
 #include "ctl_check_support.h"
 
 namespace assent::ctl {

@@ -3,11 +3,11 @@
 #include <nlohmann/json.hpp>
 #include <unistd.h>
 
-#include "admin/facts.h"
+#include "admin/plans/facts.h"
 #include "common/codec/kv_requests.h"
-#include "base/fd.h"
-#include "programs/assentctl/lock/once_per.h"
-#include "programs/assentctl/commands/watch.h"
+#include "common/base/fd.h"
+#include "admin/assentctl/lock/once_per.h"
+#include "admin/assentctl/commands/watch.h"
 #include "ctl_support.h"
 #include "proto/kv.pb.h"
 

@@ -4,9 +4,9 @@
 
 #include "common/text/encoding.h"
 #include "ctl_support.h"
-#include "programs/assentctl/output/output.h"
-#include "programs/assentctl/commands/report.h"
-#include "programs/assentctl/output/status_text.h"
+#include "admin/assentctl/output/output.h"
+#include "admin/assentctl/commands/report.h"
+#include "admin/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 namespace {

@@ -7,8 +7,8 @@
 #include <fstream>
 
 #include "ctl_support.h"
-#include "ledger/offline_ledger.h"
-#include "ledger/store.h"
+#include "consensus/ledger/offline_ledger.h"
+#include "consensus/ledger/store.h"
 
 namespace assent::ctl {
 namespace {

@@ -3,9 +3,9 @@
 #include <fstream>
 #include <nlohmann/json.hpp>
 
-#include "settings/syntax.h"
-#include "programs/assentctl/check/check.h"
-#include "programs/assentctl/check/split_findings.h"
+#include "common/settings/syntax.h"
+#include "admin/assentctl/check/check.h"
+#include "admin/assentctl/check/split_findings.h"
 #include "ctl_check_support.h"
 
 namespace assent::ctl {

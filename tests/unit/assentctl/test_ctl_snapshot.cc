@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <fstream>
 
-#include "admin/tar_file.h"
-#include "base/process.h"
-#include "base/snapshot_file.h"
+#include "admin/plans/tar_file.h"
+#include "common/base/process.h"
+#include "common/base/snapshot_file.h"
 
 namespace assent::ctl {
 namespace {

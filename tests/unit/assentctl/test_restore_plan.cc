@@ -1,7 +1,7 @@
 // Tests each refusal of `assentctl restore`.
 #include <gtest/gtest.h>
 
-#include "admin/restore_plan.h"
+#include "admin/plans/restore_plan.h"
 
 namespace assent::admin {
 namespace {

@@ -3,11 +3,11 @@ nodist_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_daemon.p
 EXTRA_tests_unit_assentd_test_daemon_SOURCES = tests/unit/assentd/test_host_reports.cc \
 	tests/unit/assentd/test_lease_page.cc tests/unit/assentd/test_stored_settings.cc \
 	tests/unit/assentd/test_permissions.cc tests/support/temporary_directory.h
-tests_unit_assentd_test_daemon_LDADD = $(src_programs_assentd_assentd_LDADD) $(GTEST_LIBS)
+tests_unit_assentd_test_daemon_LDADD = $(src_daemon_assentd_assentd_LDADD) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/assentd/test_group
 tests_unit_assentd_test_group_SOURCES = tests/unit/base/run_loop.h \
 	tests/unit/group/fake_environment.h \
 	tests/unit/assentd/test_group.cc
 tests_unit_assentd_test_group_LDADD = tests/support/libmemory_env.a \
-	$(src_programs_assentd_assentd_LDADD) $(GTEST_LIBS)
+	$(src_daemon_assentd_assentd_LDADD) $(GTEST_LIBS)

@@ -1,6 +1,6 @@
 // Tests a HostedGroup with an attached application, a simulated peer and an in-memory disk.
 // corosync is not used.
-#include "programs/assentd/hosted_group.h"
+#include "daemon/assentd/hosted_group.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>

@@ -4,7 +4,7 @@
 #include <cstdio>
 #include <fstream>
 
-#include "programs/assentd/host_reports.h"
+#include "daemon/assentd/host_reports.h"
 
 namespace assent {
 namespace {

@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 #include <sys/mman.h>
 
-#include "programs/assentd/memfd_lease_page.h"
+#include "daemon/assentd/memfd_lease_page.h"
 
 namespace assent {
 namespace {

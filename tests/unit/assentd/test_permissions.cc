@@ -3,7 +3,7 @@
 #include <grp.h>
 #include <pwd.h>
 
-#include "programs/assentd/permissions.h"
+#include "daemon/assentd/permissions.h"
 
 namespace assent {
 namespace {

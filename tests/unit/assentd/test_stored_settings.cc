@@ -2,11 +2,11 @@
 #include <gtest/gtest.h>
 
 #include "tests/support/temporary_directory.h"
-#include "base/files.h"
-#include "programs/assentd/generation.h"
-#include "programs/assentd/settings_keeper.h"
-#include "programs/assentd/file_stores.h"
-#include "settings/document.h"
+#include "common/base/files.h"
+#include "daemon/assentd/generation.h"
+#include "daemon/assentd/settings_keeper.h"
+#include "daemon/assentd/file_stores.h"
+#include "common/settings/document.h"
 
 namespace assent {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <functional>
 
-#include "base/loop.h"
+#include "common/base/loop.h"
 
 namespace assent::test {
 

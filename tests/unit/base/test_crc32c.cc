@@ -2,7 +2,7 @@
 
 #include <string>
 
-#include "base/crc32c.h"
+#include "common/base/crc32c.h"
 
 namespace assent {
 namespace detail {

@@ -7,8 +7,8 @@
 #include <thread>
 #include <vector>
 
-#include "base/fd.h"
-#include "base/log.h"
+#include "common/base/fd.h"
+#include "common/base/log.h"
 
 namespace assent {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <thread>
 
-#include "base/clock.h"
-#include "base/loop.h"
+#include "common/base/clock.h"
+#include "common/base/loop.h"
 
 namespace assent {
 namespace {

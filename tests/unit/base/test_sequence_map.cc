@@ -1,5 +1,5 @@
 // Compares SequenceMap with std::map.
-#include "base/sequence_map.h"
+#include "common/base/sequence_map.h"
 
 #include <gtest/gtest.h>
 

@@ -5,8 +5,8 @@
 #include <deque>
 #include <future>
 
-#include "base/ticks.h"
-#include "base/worker.h"
+#include "common/base/ticks.h"
+#include "common/base/worker.h"
 
 namespace assent {
 namespace {

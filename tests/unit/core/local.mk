@@ -21,6 +21,6 @@ EXTRA_tests_unit_core_test_core_SOURCES = \
 	tests/unit/core/test_core_winner.cc \
 	tests/unit/core/test_transport.cc \
 	tests/unit/core/replica_bench.h
-tests_unit_core_test_core_LDADD = src/group/libassent_descriptions.a \
-	src/transport/libassent_transport.a src/core/libassent_invariants.a src/core/libassent_core.a \
-	$(GTEST_LIBS)
+tests_unit_core_test_core_LDADD = src/daemon/group/libassent_descriptions.a \
+	src/consensus/transport/libassent_transport.a src/consensus/core/libassent_invariants.a \
+	src/consensus/core/libassent_core.a $(GTEST_LIBS)

@@ -8,10 +8,10 @@
 #include <memory>
 #include <utility>
 
-#include "core/invariants.h"
-#include "core/replica.h"
-#include "group/status/descriptions.h"
-#include "transport/transport.h"
+#include "consensus/core/invariants.h"
+#include "consensus/core/replica.h"
+#include "daemon/group/status/descriptions.h"
+#include "consensus/transport/transport.h"
 
 namespace assent {
 

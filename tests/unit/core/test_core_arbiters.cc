@@ -4,8 +4,8 @@
 
 #include <set>
 
-#include "core/arbiters/arbiter_record.h"
-#include "core/quorum.h"
+#include "consensus/core/arbiters/arbiter_record.h"
+#include "consensus/core/quorum.h"
 #include "replica_bench.h"
 
 namespace assent {

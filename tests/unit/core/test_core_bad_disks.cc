@@ -1,7 +1,7 @@
 // Tests of rules R23 and R24: the wait after a boot, and the evidence of confirmed entries.
 #include <gtest/gtest.h>
 
-#include "core/ledger_outline.h"
+#include "consensus/core/ledger_outline.h"
 #include "replica_bench.h"
 
 namespace assent {

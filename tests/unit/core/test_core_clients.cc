@@ -4,7 +4,7 @@
 
 #include <random>
 
-#include "core/clients.h"
+#include "consensus/core/clients.h"
 
 namespace assent {
 namespace {

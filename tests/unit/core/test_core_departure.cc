@@ -1,8 +1,8 @@
 // Tests of rule R26: handovers, the orderly stop of the last node, and packet loss.
 #include <gtest/gtest.h>
 
-#include "core/arbiters/loss_meter.h"
-#include "core/digest.h"
+#include "consensus/core/arbiters/loss_meter.h"
+#include "consensus/core/digest.h"
 #include "replica_bench.h"
 
 namespace assent {

@@ -1,7 +1,7 @@
 // Tests the estimate of the typical sync duration, by which a disk is rated as slow.
 #include <gtest/gtest.h>
 
-#include "core/storage/durability.h"
+#include "consensus/core/storage/durability.h"
 
 namespace assent {
 namespace {

@@ -2,10 +2,10 @@
 // pacing of fetches, the sessions with arbiters, and the tally of votes.
 #include <gtest/gtest.h>
 
-#include "core/arbiters/arbiter_sessions.h"
-#include "core/election/vote_tally.h"
-#include "core/reads/read_lease_promise.h"
-#include "core/replication/fetch_pacer.h"
+#include "consensus/core/arbiters/arbiter_sessions.h"
+#include "consensus/core/election/vote_tally.h"
+#include "consensus/core/reads/read_lease_promise.h"
+#include "consensus/core/replication/fetch_pacer.h"
 
 namespace assent::core {
 namespace {

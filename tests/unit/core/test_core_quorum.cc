@@ -3,7 +3,7 @@
 
 #include <set>
 
-#include "core/quorum.h"
+#include "consensus/core/quorum.h"
 
 namespace assent {
 namespace {

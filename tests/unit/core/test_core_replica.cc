@@ -2,7 +2,7 @@
 // produces, and when.
 #include <gtest/gtest.h>
 
-#include "core/run.h"
+#include "consensus/core/run.h"
 #include "replica_bench.h"
 
 namespace assent {

@@ -1,8 +1,8 @@
 // Tests the stamps of writes and the application versions that they contain.
 #include <gtest/gtest.h>
 
-#include "core/digest.h"
-#include "core/storage/stamp_clock.h"
+#include "consensus/core/digest.h"
+#include "consensus/core/storage/stamp_clock.h"
 #include "replica_bench.h"
 
 namespace assent {

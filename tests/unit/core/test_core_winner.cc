@@ -1,7 +1,7 @@
 // Tests of rule R21: the arbiter's choice of a side, and the bids of a master.
 #include <gtest/gtest.h>
 
-#include "core/arbiters/winner_selector.h"
+#include "consensus/core/arbiters/winner_selector.h"
 #include "replica_bench.h"
 
 namespace assent {

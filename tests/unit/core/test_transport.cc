@@ -3,9 +3,9 @@
 
 #include <deque>
 
-#include "core/options.h"
+#include "consensus/core/options.h"
 #include "replica_bench.h"
-#include "transport/transport.h"
+#include "consensus/transport/transport.h"
 
 namespace assent {
 namespace {

@@ -2,8 +2,8 @@
 #include <google/protobuf/text_format.h>
 #include <gtest/gtest.h>
 
-#include "base/clock.h"
-#include "base/failure.h"
+#include "common/base/clock.h"
+#include "common/base/failure.h"
 #include "etcd/api/etcd_service.h"
 #include "etcd/api/scan_queue.h"
 #include "etcd/replica/write_batcher.h"

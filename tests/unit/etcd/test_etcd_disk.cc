@@ -16,9 +16,9 @@
 #include <set>
 #include <sstream>
 
-#include "base/failure.h"
-#include "base/fd.h"
-#include "rocks/pointer.h"
+#include "common/base/failure.h"
+#include "common/base/fd.h"
+#include "common/rocks/pointer.h"
 #include "etcd/disk/database.h"
 #include "etcd/disk/database_files.h"
 #include "etcd/disk/snapshot.h"

@@ -3,9 +3,9 @@
 #include <google/protobuf/text_format.h>
 #include <gtest/gtest.h>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "etcd/store/store.h"
-#include "programs/etcd/import_plan.h"
+#include "etcd/program/import_plan.h"
 
 namespace assent::etcd {
 namespace {

@@ -15,8 +15,8 @@
 #include <map>
 #include <thread>
 
-#include "base/descriptors.h"
-#include "base/failure.h"
+#include "common/base/descriptors.h"
+#include "common/base/failure.h"
 #include "etcd/http/server.h"
 #include "proto/etcd.pb.h"
 

@@ -9,9 +9,9 @@
 #include <sstream>
 
 #include "tests/support/temporary_directory.h"
-#include "programs/etcd/client_urls.h"
-#include "programs/etcd/config.h"
-#include "programs/etcd/host_checks.h"
+#include "etcd/program/client_urls.h"
+#include "etcd/program/config.h"
+#include "etcd/program/host_checks.h"
 
 namespace assent::etcd {
 namespace {

@@ -4,8 +4,8 @@
 
 #include <filesystem>
 
-#include "base/failure.h"
-#include "base/fd.h"
+#include "common/base/failure.h"
+#include "common/base/fd.h"
 #include "etcd/replica/entries.h"
 #include "etcd/replica/lease_deadlines.h"
 #include "etcd/replica/read_barrier.h"

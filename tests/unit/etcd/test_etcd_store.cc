@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <random>
 
-#include "base/failure.h"
+#include "common/base/failure.h"
 #include "etcd/store/revisions.h"
 #include "etcd/store/store.h"
 #include "etcd/store/validation.h"

@@ -8,7 +8,7 @@
 #include <thread>
 #include <utility>
 
-#include "base/clock.h"
+#include "common/base/clock.h"
 #include "etcd/api/watch_service.h"
 
 namespace assent::etcd {

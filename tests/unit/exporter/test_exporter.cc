@@ -4,10 +4,10 @@
 
 #include <nlohmann/json.hpp>
 
-#include "diagnosis/number_format.h"
-#include "programs/exporter/diagnosis.h"
-#include "programs/exporter/metrics.h"
-#include "programs/exporter/page.h"
+#include "admin/diagnosis/number_format.h"
+#include "admin/exporter/diagnosis.h"
+#include "admin/exporter/metrics.h"
+#include "admin/exporter/page.h"
 
 namespace assent::exporter {
 namespace {

@@ -1,4 +1,4 @@
-// A fake environment for the classes in src/group: an in-memory ledger, a core that only records
+// A fake environment for the classes in src/daemon/group: an in-memory ledger, a core that only records
 // events, and ports that discard their output. Tests override the functions that they want to
 // observe.
 #pragma once
@@ -8,10 +8,10 @@
 #include <functional>
 #include <vector>
 
-#include "group/core.h"
-#include "group/hosting/host.h"
-#include "group/hosting/decided_entry_cache.h"
-#include "group/ports.h"
+#include "daemon/group/core.h"
+#include "daemon/group/hosting/host.h"
+#include "daemon/group/hosting/decided_entry_cache.h"
+#include "daemon/group/ports.h"
 
 namespace assent::test {
 

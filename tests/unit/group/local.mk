@@ -1,7 +1,8 @@
-# Unit tests of src/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
-group_test_libs = src/group/libassent_group.a $(group_dependencies) \
-	src/transport/libassent_transport.a src/app/libassent_app.a src/wire/libassent_wire.a \
-	src/core/libassent_core.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+# Unit tests of src/daemon/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
+group_test_libs = src/daemon/group/libassent_group.a $(group_dependencies) \
+	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a \
+	src/consensus/wire/libassent_wire.a src/consensus/core/libassent_core.a \
+	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/group/test_attached
 nodist_tests_unit_group_test_attached_SOURCES = tests/unit/group/test_attached.parts.cc

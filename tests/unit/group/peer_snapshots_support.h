@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "group/snapshots/peer_snapshots.h"
+#include "daemon/group/snapshots/peer_snapshots.h"
 #include "fake_environment.h"
 
 namespace assent::test {

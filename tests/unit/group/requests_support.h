@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "group/requests/requests.h"
+#include "daemon/group/requests/requests.h"
 #include "fake_environment.h"
 
 namespace assent::test {

@@ -1,7 +1,7 @@
 // Tests attached applications that may not attach, violate the protocol, crash, or are slow or
 // hung.
-#include "base/failure.h"
-#include "group/history.h"
+#include "common/base/failure.h"
+#include "daemon/group/history.h"
 #include "attached_support.h"
 
 namespace assent::test {

@@ -1,14 +1,14 @@
 // Tests the host of the built-in application: delivery of entries, progress reports and health.
-#include "group/hosting/built_in.h"
+#include "daemon/group/hosting/built_in.h"
 
 #include <gtest/gtest.h>
 
 #include <atomic>
 
-#include "app/runner.h"
-#include "base/clock.h"
-#include "group/hosting/comparison_schedule.h"
-#include "group/hosting/lease_keeper.h"
+#include "daemon/app/runner.h"
+#include "common/base/clock.h"
+#include "daemon/group/hosting/comparison_schedule.h"
+#include "daemon/group/hosting/lease_keeper.h"
 #include "tests/unit/base/run_loop.h"
 #include "fake_environment.h"
 

@@ -1,5 +1,5 @@
 // Tests which persist requests are held for an attached application, and for how long.
-#include "group/attached/persist_hold.h"
+#include "daemon/group/attached/persist_hold.h"
 
 #include <gtest/gtest.h>
 

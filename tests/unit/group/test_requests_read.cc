@@ -1,5 +1,5 @@
 // Tests reads at each consistency level, outcome requests, master moves and bootstrap requests.
-#include "group/status/status.h"
+#include "daemon/group/status/status.h"
 #include "requests_support.h"
 
 namespace assent::test {

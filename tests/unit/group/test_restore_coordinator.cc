@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "fake_environment.h"
-#include "group/restore/coordinator.h"
+#include "daemon/group/restore/coordinator.h"
 
 namespace assent::restore {
 namespace {

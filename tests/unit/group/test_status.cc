@@ -1,5 +1,5 @@
 // Tests the documented status JSON and cmap keys.
-#include "group/status/status.h"
+#include "daemon/group/status/status.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
 // Tests latency measurements and the detection of nodes that delay writes.
 #include <gtest/gtest.h>
 
-#include "group/status/reports.h"
-#include "group/status/timings.h"
+#include "daemon/group/status/reports.h"
+#include "daemon/group/status/timings.h"
 
 namespace assent::test {
 namespace {

@@ -1,10 +1,10 @@
 // Tests that watches receive each confirmed write once and in order, from the ledger or the cache,
 // and within their flow-control limits.
-#include "group/watches/watches.h"
+#include "daemon/group/watches/watches.h"
 
 #include <gtest/gtest.h>
 
-#include "core/digest.h"
+#include "consensus/core/digest.h"
 #include "fake_environment.h"
 
 namespace assent {

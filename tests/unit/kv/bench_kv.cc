@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <random>
 
-#include "kv/kv.h"
+#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
 
 namespace assent::kv {

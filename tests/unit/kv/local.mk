@@ -1,9 +1,10 @@
 check_PROGRAMS += tests/unit/kv/test_leases
 nodist_tests_unit_kv_test_leases_SOURCES = tests/unit/kv/test_leases.parts.cc
 EXTRA_tests_unit_kv_test_leases_SOURCES = tests/unit/kv/test_leases.cc \
-	tests/sim/memory_store.cc src/libassent/holder.cc
-tests_unit_kv_test_leases_LDADD = src/kv/libassent_kvmachine.a src/kv/libassent_kvrequests.a \
-	src/wire/libassent_wire.a src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+	tests/sim/memory_store.cc src/client/libassent/holder.cc
+tests_unit_kv_test_leases_LDADD = src/daemon/kv/libassent_kvmachine.a \
+	src/daemon/kv/libassent_kvrequests.a src/consensus/wire/libassent_wire.a \
+	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
 if WITH_ROCKSDB
 check_PROGRAMS += tests/unit/kv/test_kv
@@ -11,9 +12,9 @@ nodist_tests_unit_kv_test_kv_SOURCES = tests/unit/kv/test_kv.parts.cc
 EXTRA_tests_unit_kv_test_kv_SOURCES = tests/unit/kv/test_kv.cc tests/unit/kv/test_kv_bulk.cc \
 	tests/unit/kv/test_kv_cache.cc tests/unit/kv/test_kv_empty_ranges.cc \
 	tests/unit/kv/test_kv_work.cc
-tests_unit_kv_test_kv_LDADD = $(kv_library) src/kv/libassent_kvrequests.a \
-	src/wire/libassent_wire.a src/base/libassent_base.a $(ROCKSDB_LIBS) $(proto_libs) $(QB_LIBS) \
-	$(GTEST_LIBS)
+tests_unit_kv_test_kv_LDADD = $(kv_library) src/daemon/kv/libassent_kvrequests.a \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(ROCKSDB_LIBS) \
+	$(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/kv/test_kv_killed
 tests_unit_kv_test_kv_killed_SOURCES = tests/unit/kv/test_kv_killed.cc
@@ -26,7 +27,7 @@ tests_unit_kv_test_kv_full_LDADD = $(tests_unit_kv_test_kv_LDADD)
 # This benchmark is not part of the test suite. Build and run it manually.
 EXTRA_PROGRAMS += tests/unit/kv/bench_kv
 tests_unit_kv_bench_kv_SOURCES = tests/unit/kv/bench_kv.cc
-tests_unit_kv_bench_kv_LDADD = $(kv_library) src/kv/libassent_kvrequests.a \
-	src/wire/libassent_wire.a src/base/libassent_base.a $(ROCKSDB_LIBS) $(proto_libs) $(QB_LIBS) \
-	$(BENCHMARK_LIBS)
+tests_unit_kv_bench_kv_LDADD = $(kv_library) src/daemon/kv/libassent_kvrequests.a \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(ROCKSDB_LIBS) \
+	$(proto_libs) $(QB_LIBS) $(BENCHMARK_LIBS)
 endif

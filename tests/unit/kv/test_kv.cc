@@ -9,7 +9,7 @@
 #include <random>
 #include <thread>
 
-#include "kv/kv.h"
+#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
 
 namespace assent::kv {

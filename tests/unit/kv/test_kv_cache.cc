@@ -1,7 +1,7 @@
 // Tests the cache that all kv stores of a daemon share.
 #include <gtest/gtest.h>
 
-#include "kv/value_cache.h"
+#include "daemon/kv/value_cache.h"
 
 namespace assent::kv {
 namespace {

@@ -8,8 +8,8 @@
 #include <random>
 #include <set>
 
-#include "kv/scans.h"
-#include "kv/rocks_store.h"
+#include "daemon/kv/scans.h"
+#include "daemon/kv/rocks_store.h"
 
 namespace assent::kv {
 namespace {

@@ -9,9 +9,9 @@
 #include <filesystem>
 #include <thread>
 
-#include "kv/kv.h"
+#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
-#include "rocks/retrying_files.h"
+#include "common/rocks/retrying_files.h"
 #include "tests/support/small_volume.h"
 
 namespace assent::kv {

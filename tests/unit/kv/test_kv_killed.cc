@@ -9,8 +9,8 @@
 #include <filesystem>
 #include <thread>
 
-#include "kv/rocks_store.h"
-#include "base/fd.h"
+#include "daemon/kv/rocks_store.h"
+#include "common/base/fd.h"
 
 namespace assent::kv {
 namespace {

@@ -3,7 +3,7 @@
 
 #include <filesystem>
 
-#include "kv/kv.h"
+#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
 #include "proto/kv.pb.h"
 

@@ -3,11 +3,11 @@
 #include <gtest/gtest.h>
 
 #include "tests/sim/memory_store.h"
-#include "kv/format.h"
-#include "kv/machine.h"
+#include "daemon/kv/format.h"
+#include "daemon/kv/machine.h"
 #include "common/codec/kv_requests.h"
-#include "core/fencing_number.h"
-#include "libassent/holder.h"
+#include "consensus/core/fencing_number.h"
+#include "client/libassent/holder.h"
 
 namespace assent::kv {
 namespace {

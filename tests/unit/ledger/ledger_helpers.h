@@ -5,8 +5,8 @@
 
 #include "tests/support/expect_failure.h"
 #include "tests/support/memory_env.h"
-#include "ledger/store.h"
-#include "wire/entry_codec.h"
+#include "consensus/ledger/store.h"
+#include "consensus/wire/entry_codec.h"
 
 namespace assent::ledger {
 

@@ -9,9 +9,10 @@ EXTRA_tests_unit_ledger_test_ledger_SOURCES = \
 	tests/unit/ledger/test_ledger_repair.cc \
 	tests/unit/ledger/test_ledger_store.cc \
 	tests/unit/ledger/test_ledger_watermark.cc
-tests_unit_ledger_test_ledger_LDADD = src/repair/libassent_repair.a src/core/libassent_core.a \
-	tests/support/libmemory_env.a src/ledger/libassent_ledger.a src/wire/libassent_wire.a \
-	src/base/libassent_base.a $(QB_LIBS) $(proto_libs) $(GTEST_LIBS)
+tests_unit_ledger_test_ledger_LDADD = src/consensus/repair/libassent_repair.a \
+	src/consensus/core/libassent_core.a tests/support/libmemory_env.a \
+	src/consensus/ledger/libassent_ledger.a src/consensus/wire/libassent_wire.a \
+	src/common/base/libassent_base.a $(QB_LIBS) $(proto_libs) $(GTEST_LIBS)
 
 tests_unit_ledger_test_ledger_thread_SOURCES = tests/unit/ledger/ledger_helpers.h \
 	tests/unit/ledger/test_ledger_thread.cc

@@ -1,5 +1,5 @@
 // Tests recovery from corruption, incomplete writes, and files that belong to another ledger.
-#include "base/crc32c.h"
+#include "common/base/crc32c.h"
 #include "ledger_helpers.h"
 
 namespace assent::ledger {

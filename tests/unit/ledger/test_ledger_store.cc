@@ -1,5 +1,5 @@
 // Tests the synchronous ledger store in normal operation and on a full disk.
-#include "ledger/directory.h"
+#include "consensus/ledger/directory.h"
 #include "ledger_helpers.h"
 
 namespace assent::ledger {

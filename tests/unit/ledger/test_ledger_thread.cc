@@ -10,8 +10,8 @@
 #include <future>
 #include <random>
 
-#include "base/fd.h"
-#include "ledger/directory.h"
+#include "common/base/fd.h"
+#include "consensus/ledger/directory.h"
 #include "ledger_helpers.h"
 
 namespace assent::ledger {

@@ -13,8 +13,8 @@
 #include <string>
 
 #include "assent/runtime.h"
-#include "base/fd.h"
-#include "net/frames.h"
+#include "common/base/fd.h"
+#include "common/net/frames.h"
 #include "proto/client.pb.h"
 
 namespace assent::test {

@@ -1,7 +1,7 @@
 # Tests of libassent through its C interface.
-libassent_test_libs = src/libassent/libassent.la src/net/libassent_net.a \
-	src/net/libassent_channel.la src/wire/libassent_wire.a src/base/libassent_base.a \
-	$(proto_libs) $(GNUTLS_LIBS) $(QB_LIBS) $(GTEST_LIBS)
+libassent_test_libs = src/client/libassent/libassent.la src/common/net/libassent_net.a \
+	src/common/net/libassent_channel.la src/consensus/wire/libassent_wire.a \
+	src/common/base/libassent_base.a $(proto_libs) $(GNUTLS_LIBS) $(QB_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/libassent/test_libassent_client \
 	tests/unit/libassent/test_libassent_application
@@ -23,5 +23,5 @@ tests_unit_libassent_test_libassent_application_LDADD = $(libassent_test_libs)
 check_PROGRAMS += tests/unit/libassent/test_lib_session
 tests_unit_libassent_test_lib_session_SOURCES = tests/unit/libassent/test_lib_session.cc \
 	tests/unit/libassent/libassent_support.h
-tests_unit_libassent_test_lib_session_LDADD = src/libassent/libassent_client.la \
+tests_unit_libassent_test_lib_session_LDADD = src/client/libassent/libassent_client.la \
 	$(libassent_test_libs)

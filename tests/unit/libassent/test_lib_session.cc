@@ -7,10 +7,10 @@
 
 #include <vector>
 
-#include "libassent/addresses.h"
-#include "net/resolver.h"
-#include "libassent/client_requests.h"
-#include "libassent/daemon_session.h"
+#include "client/libassent/addresses.h"
+#include "common/net/resolver.h"
+#include "client/libassent/client_requests.h"
+#include "client/libassent/daemon_session.h"
 #include "libassent_support.h"
 
 namespace assent::test {

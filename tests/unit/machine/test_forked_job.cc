@@ -4,8 +4,8 @@
 
 #include <thread>
 
-#include "machine/checkpoint_pacer.h"
-#include "machine/forked_job.h"
+#include "machine/runtime/checkpoint_pacer.h"
+#include "machine/runtime/forked_job.h"
 
 namespace {
 

@@ -8,7 +8,7 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "net/client_server.h"
+#include "daemon/network/client_server.h"
 #include "net_support.h"
 
 namespace assent::net {

@@ -7,10 +7,10 @@
 #include <optional>
 #include <string>
 
-#include "base/fd.h"
-#include "net/frames.h"
-#include "net/handshake.h"
-#include "net/peer_connections.h"
+#include "common/base/fd.h"
+#include "common/net/frames.h"
+#include "daemon/network/handshake.h"
+#include "daemon/network/peer_connections.h"
 
 namespace assent::test {
 

@@ -1,6 +1,7 @@
-net_test_libs = src/libassent/libassent_client.la src/net/libassent_net.a \
-	src/net/libassent_channel.la src/wire/libassent_wire.a src/core/libassent_core.a \
-	src/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
+net_test_libs = src/client/libassent/libassent_client.la src/common/net/libassent_net.a \
+	src/common/net/libassent_channel.la src/consensus/wire/libassent_wire.a \
+	src/consensus/core/libassent_core.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
+	$(GNUTLS_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/net/test_frames tests/unit/net/test_keys \
 	tests/unit/net/test_peer_connections tests/unit/net/test_client_server \

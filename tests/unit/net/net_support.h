@@ -7,9 +7,9 @@
 #include <functional>
 #include <string>
 
-#include "base/fd.h"
-#include "base/loop.h"
-#include "net/address.h"
+#include "common/base/fd.h"
+#include "common/base/loop.h"
+#include "common/net/address.h"
 
 namespace assent::test {
 

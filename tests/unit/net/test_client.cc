@@ -15,8 +15,8 @@
 #include <mutex>
 #include <thread>
 
-#include "libassent/client.h"
-#include "net/client_server.h"
+#include "client/libassent/client.h"
+#include "daemon/network/client_server.h"
 
 namespace assent::lib {
 namespace {

@@ -8,8 +8,8 @@
 #include <map>
 #include <random>
 
-#include "base/fd.h"
-#include "net/frames.h"
+#include "common/base/fd.h"
+#include "common/net/frames.h"
 
 namespace assent::net {
 namespace {

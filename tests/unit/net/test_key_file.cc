@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "tests/support/temporary_directory.h"
-#include "net/key_file.h"
+#include "common/net/key_file.h"
 
 namespace assent::net {
 namespace {

@@ -1,7 +1,7 @@
 // Tests the key ring and the handshake with which peers prove that they know each other's secrets.
 #include <gtest/gtest.h>
 
-#include "net/handshake.h"
+#include "daemon/network/handshake.h"
 
 namespace assent::net {
 namespace {

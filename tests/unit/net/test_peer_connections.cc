@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <map>
 
-#include "base/clock.h"
-#include "core/message.h"
+#include "common/base/clock.h"
+#include "consensus/core/message.h"
 #include "connection_support.h"
-#include "net/deltas.h"
-#include "net/peer_connections.h"
+#include "daemon/network/deltas.h"
+#include "daemon/network/peer_connections.h"
 #include "net_support.h"
 #include "proto/peer.pb.h"
 

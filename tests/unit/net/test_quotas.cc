@@ -1,7 +1,7 @@
 // Tests the client quotas and the fair scheduler.
 #include <gtest/gtest.h>
 
-#include "net/quotas.h"
+#include "daemon/network/quotas.h"
 
 namespace assent::net {
 namespace {

@@ -1,5 +1,5 @@
 // Tests that a Stream delivers the frames it has received, however the peer disconnects.
-#include "net/stream.h"
+#include "common/net/stream.h"
 
 #include <gtest/gtest.h>
 #include <sys/socket.h>

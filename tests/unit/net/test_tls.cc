@@ -7,9 +7,9 @@
 #include <cerrno>
 #include <random>
 
-#include "base/fd.h"
-#include "net/frames.h"
-#include "net/tls.h"
+#include "common/base/fd.h"
+#include "common/net/frames.h"
+#include "common/net/tls.h"
 
 namespace assent::net {
 namespace {

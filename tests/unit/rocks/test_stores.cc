@@ -11,7 +11,7 @@
 #include <thread>
 
 #include "etcd/disk/database.h"
-#include "kv/rocks_store.h"
+#include "daemon/kv/rocks_store.h"
 #include "tests/support/small_volume.h"
 
 namespace assent {

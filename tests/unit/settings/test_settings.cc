@@ -5,10 +5,10 @@
 #include <functional>
 #include <string>
 
-#include "base/failure.h"
-#include "settings/config.h"
-#include "settings/document.h"
-#include "settings/keys.h"
+#include "common/base/failure.h"
+#include "common/settings/config.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
 
 namespace assent {
 namespace {

@@ -5,8 +5,8 @@
 #include <cstdlib>
 #include <fstream>
 
-#include "status/causes.h"
-#include "status/status.h"
+#include "common/status/causes.h"
+#include "common/status/status.h"
 
 namespace assent::status {
 namespace {

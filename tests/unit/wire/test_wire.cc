@@ -5,12 +5,12 @@
 #include <algorithm>
 #include <random>
 
-#include "base/crc32c.h"
+#include "common/base/crc32c.h"
 #include "proto/entry.pb.h"
-#include "wire/arbiter_codec.h"
-#include "wire/compaction_point_codec.h"
-#include "wire/entry_codec.h"
-#include "wire/message_codec.h"
+#include "consensus/wire/arbiter_codec.h"
+#include "consensus/wire/compaction_point_codec.h"
+#include "consensus/wire/entry_codec.h"
+#include "consensus/wire/message_codec.h"
 #include "common/codec/scan.h"
 
 namespace assent {

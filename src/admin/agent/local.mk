@@ -1,0 +1,7 @@
+sbin_PROGRAMS += src/admin/agent/assent-agent
+agent_sources = \
+	src/admin/agent/applier.cc src/admin/agent/applier.h \
+	src/admin/agent/main.cc
+nodist_src_admin_agent_assent_agent_SOURCES = src/admin/agent/assent_agent.parts.cc
+EXTRA_src_admin_agent_assent_agent_SOURCES = $(agent_sources)
+src_admin_agent_assent_agent_LDADD = $(host_admin_libs)

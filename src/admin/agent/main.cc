@@ -1,0 +1,279 @@
+// assent-agent runs as root on every node, because assentd may not write to /etc. It applies the
+// confirmed settings, serves the holders of join tokens, and inspects the host. A signal may
+// terminate it at any time. See assent-agent(8).
+#include <fmt/format.h>
+#include <sys/prctl.h>
+
+#include <csignal>
+#include <future>
+#include <list>
+#include <map>
+
+#include "admin/plans/connection.h"
+#include "admin/plans/inspection.h"
+#include "admin/plans/system.h"
+#include "common/base/clock.h"
+#include "common/base/loop.h"
+#include "common/base/service_manager.h"
+#include "common/base/version.h"
+#include "corosync/query.h"
+#include "common/net/keys.h"
+#include "common/net/listener.h"
+#include "admin/agent/applier.h"
+#include "common/settings/document.h"
+
+namespace assent::agent {
+using namespace admin;
+namespace {
+
+pb::IssuedToken* find_valid_token(pb::AgentState& state, const std::string& identity) {
+    for (pb::IssuedToken& token : *state.mutable_tokens())
+        if (token.identity() == identity && token.expires_ms() > wall_now_ms()) return &token;
+    return nullptr;
+}
+
+// Binds the token to the first host that presents it, before any secret is sent. The token does not
+// expire while that host keeps using it.
+void redeem_token(const std::string& identity, const std::string& host_secret) {
+    constexpr int64_t kGraceMs = 300'000;
+    update_agent_state([&](pb::AgentState& state) {
+        pb::IssuedToken* token = find_valid_token(state, identity);
+        if (token && token->used_by().empty()) token->set_used_by(host_secret);
+        if (!token || !net::are_proofs_equal(token->used_by(), host_secret))
+            fail(
+                "another host has already used the token. Create a new one with 'assentctl "
+                "cluster token'");
+        token->set_expires_ms(std::max(token->expires_ms(), wall_now_ms() + kGraceMs));
+    });
+}
+
+void serve_new_node(const pb::AgentRequest& request, Applier& applier, pb::AgentReply& reply) {
+    if (request.has_change()) return change_intents({}, request.change());
+    if (request.has_probe()) {
+        Nodelist online = list_nodes(read_conf_text(kCorosyncConfPath));
+        std::erase_if(online, [hosts = read_host_states({})](const pb::NodeIntent& node) {
+            return !hosts.contains(node.id()) || node.state() != pb::NodeIntent::MEMBER;
+        });
+        pb::AgentRequest forwarded;
+        *forwarded.mutable_probe() = request.probe();
+        for (const auto& [node, answer] : call_agents(online, forwarded)) {
+            pb::ProbeResult& result = *reply.add_probes();
+            if (answer.probes_size()) result = answer.probes(0);
+            if (!answer.error().empty()) result.add_errors(answer.error());
+            if (answer.node() && answer.node() != node)
+                result.add_errors(fmt::format("its address belongs to node {}", answer.node()));
+            result.set_node(node);
+        }
+        return;
+    }
+    const ClusterFacts facts = collect_facts({});
+    if (find_authkey_state(facts.document.authkey_digest()) == pb::AgentReply::STAGED)
+        fail("corosync's key is being replaced. Try again in a few seconds");
+    applier.write_conf(0);
+    for (const HostFile& file : collect_host_files(facts.document)) {
+        pb::AgentReply::File& sent = *reply.add_files();
+        sent.set_path(file.path);
+        sent.set_mode(file.mode);
+        sent.set_owner(file.owner);
+        sent.set_group(file.group);
+        sent.set_contents(file.contents);
+    }
+    for (const status::Status& group : facts.groups) reply.add_statuses(to_json(group));
+    reply.set_has_backup_timer(is_unit_enabled("assent-backup.timer", "timers"));
+    reply.set_settings_error(facts.settings_error);
+    for (const auto& [node, host] : facts.hosts) (*reply.mutable_runs())[node] = host.run();
+}
+
+void serve_node(const pb::AgentRequest& request, Applier& applier, pb::AgentReply& reply) {
+    pb::Request relayed;
+    if (request.has_probe()) {
+        *reply.add_probes() = run_probe(request.probe(), reply.node());
+    } else if (request.has_sync()) {
+        applier.write_conf(request.sync().version());
+        if (request.sync().should_reload()) applier.reload_corosync();
+    } else if (request.has_authkey()) {
+        reply.set_authkey_state(stage_authkey(request.authkey()));
+    } else if (!request.has_daemon_request()) {
+        if (auto document = read_current_settings()) *reply.mutable_settings() = *document;
+    } else if (relayed.ParseFromString(request.daemon_request()) &&
+               (relayed.has_status() || relayed.has_recover())) {
+        reply.set_daemon_reply(Session()
+                                   .send_once(relayed.group(), relayed, deadline_after(Seconds(10)))
+                                   .SerializeAsString());
+    }
+}
+
+// A removed host still has the nodes' key, so the key is valid only from a listed address.
+bool is_listed_address(const net::Address& from) {
+    for (const pb::NodeIntent& node : list_nodes(read_conf_text(kCorosyncConfPath)))
+        for (const std::string& host : node.addresses())
+            for (const net::Address& address : resolve_host(host, 0))
+                if (address.has_same_ip(from)) return true;
+    return false;
+}
+
+// A failed connection throws Failure. That is not logged, because anyone can cause it.
+void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
+    const std::vector<net::TlsKey> node_keys = derive_node_keys();
+    Connection connection(std::move(socket),
+                          [&](const std::string& identity) -> std::optional<std::string> {
+                              for (const net::TlsKey& key : node_keys)
+                                  if (identity == key.identity) return key.secret;
+                              pb::AgentState state;
+                              (void)settings::read_sealed_file(kAgentStatePath, state);
+                              const pb::IssuedToken* token = find_valid_token(state, identity);
+                              return token ? std::optional(token->secret()) : std::nullopt;
+                          });
+    pb::AgentRequest request;
+    if (!request.ParseFromString(connection.receive(deadline_after(Seconds(5))))) return;
+    pb::AgentReply reply;
+    try {
+        reply.set_node(find_own_id());
+        if (request.protocol() != kAgentProtocol)
+            fail("the versions of assent differ. Install the same version on all nodes");
+        if (std::ranges::count(node_keys, connection.identity(), &net::TlsKey::identity)) {
+            if (!is_listed_address(from) && !(request.has_sync() && applier.learn_from(from.ip())))
+                fail(from.ip() + " is not in the nodelist");
+            serve_node(request, applier, reply);
+            reply.set_conf_digest(digest_corosync_conf());
+        } else {
+            if (!request.what_case()) print_progress(from.ip() + " has presented a join token.");
+            redeem_token(connection.identity(), request.host_secret());
+            serve_new_node(request, applier, reply);
+        }
+    } catch (const Failure& failure) {
+        reply.set_error(failure.what());
+    }
+    connection.send(reply.SerializeAsString(), deadline_after(Seconds(30)));
+}
+
+void publish_inspection(const std::string& error) {
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    const auto corosync = query_corosync_until(deadline_after(Seconds(5)));
+    pb::HostInspection inspection = inspect_host(settings::get_values(copy.settings()),
+                                                 corosync.value_or(CorosyncInfo()).dead_links);
+    inspection.set_agent_pid(uint32_t(::getpid()));
+    inspection.set_agent_error(error);
+    write_file({.path = settings::kInspectionPath, .contents = settings::seal_message(inspection)});
+}
+
+[[noreturn]] void work_periodically(Applier& applier) {
+    std::string last_error;
+    for (bool is_first = true;; is_first = false) {
+        std::string error;
+        const auto attempt = [&error](const auto& work) {
+            try {
+                work();
+            } catch (const Failure& failure) {
+                error = failure.what();
+            }
+        };
+        attempt([&] { applier.expire_intents(); });
+        attempt(apply_authkey);
+        attempt([&] {
+            applier.write_conf(0);
+            applier.reload_corosync();
+        });
+        // A single failure is usual while corosync forms a ring.
+        attempt([&] { publish_inspection(error == last_error ? error : ""); });
+        // corosync starts after this notification, and therefore with the current nodelist.
+        if (is_first) notify_service_manager("READY=1");
+        if (error != std::exchange(last_error, error))
+            print_progress(error.empty() ? "The settings have been applied." : error);
+        std::this_thread::sleep_for(Seconds(2));
+    }
+}
+
+// This has its own thread, because a call to an offline node lasts until its timeout.
+[[noreturn]] void notify_periodically() {
+    for (;; std::this_thread::sleep_for(Seconds(3))) {
+        try {
+            notify_offline_nodes();
+        } catch (const Failure&) {
+            // work_periodically() reports the problems of this host.
+        }
+    }
+}
+
+// Serves each connection on its own thread. A burst waits for its turn instead of being dropped.
+class SessionPool {
+  public:
+    SessionPool(Loop& loop, Applier& applier) : loop_(loop), applier_(applier) {}
+
+    void add(Fd socket, const net::Address& from) {
+        waiting_.push_back({std::move(socket), from, from.ip(), raw_now_us() + kMaxWaitUs});
+        start_sessions();
+        if (waiting_.size() > kMaxWaiting) waiting_.pop_back();
+    }
+
+  private:
+    static constexpr size_t kMaxSessions = 64;
+    static constexpr size_t kMaxSessionsPerAddress = 8;
+    static constexpr size_t kMaxWaiting = 256;
+    static constexpr int64_t kMaxWaitUs = 30'000'000;
+    static constexpr int64_t kPollIntervalUs = 10'000;
+
+    struct Waiting {
+        Fd socket;
+        net::Address from;
+        std::string ip;
+        int64_t deadline_us;
+    };
+
+    void start_sessions() {
+        std::erase_if(sessions_, [](const auto& session) {
+            return session.second.wait_for(Seconds(0)) == std::future_status::ready;
+        });
+        for (Waiting& next : waiting_) {
+            if (sessions_.size() >= kMaxSessions ||
+                sessions_.count(next.ip) >= kMaxSessionsPerAddress)
+                continue;
+            sessions_.emplace(next.ip,
+                              std::async(std::launch::async, serve_connection,
+                                         std::move(next.socket), next.from, std::ref(applier_)));
+        }
+        waiting_.remove_if([now_us = raw_now_us()](const Waiting& one) {
+            return !one.socket || one.deadline_us < now_us;
+        });
+        loop_.cancel(std::exchange(timer_, 0));
+        if (!waiting_.empty())
+            timer_ = loop_.timer_once(kPollIntervalUs, [this] { start_sessions(); });
+    }
+
+    Loop& loop_;
+    Applier& applier_;
+    std::list<Waiting> waiting_;
+    // The running sessions by IP address.
+    std::multimap<std::string, std::future<void>> sessions_;
+    Loop::TimerId timer_ = 0;
+};
+
+[[noreturn]] void serve() {
+    Applier applier;
+    Loop loop;
+    SessionPool sessions(loop, applier);
+    const net::Listener listener(loop, *net::Address::parse("", kAgentPort),
+                                 std::bind_front(&SessionPool::add, &sessions));
+    std::thread(work_periodically, std::ref(applier)).detach();
+    std::thread(notify_periodically).detach();
+    for (;;) loop.run();
+}
+
+}  // namespace
+}  // namespace assent::agent
+
+int main(int argc, char** argv) try {
+    if (argc > 1) {
+        const bool wants_version = argv[1] == std::string_view("--version");
+        fmt::print("assent-agent {}\n", wants_version ? assent::software_version()
+                                                      : "takes no options; see assent-agent(8)");
+        return wants_version || argv[1] == std::string_view("--help") ? 0 : 64;
+    }
+    ::prctl(PR_SET_DUMPABLE, 0);
+    ::signal(SIGPIPE, SIG_IGN);
+    assent::agent::serve();
+} catch (const assent::Failure& failure) {
+    fmt::print(stderr, "assent-agent: {}\n", failure.what());
+    return failure.exit_code();
+}

@@ -1,0 +1,43 @@
+// Reports configurations in which corosync's quorum, or fencing, can favor a different side of a
+// split than assent's majority does. Also generates a safe configuration. The functions perform no
+// I/O.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "corosync/cluster.h"
+#include "common/settings/config.h"
+#include "admin/assentctl/check/findings.h"
+
+namespace assent::ctl {
+
+// One version of corosync's configuration: either the running one or the one in corosync.conf.
+struct ClusterSetup {
+    // All keys of corosync.conf, named as they are in cmap.
+    Section keys;
+    std::vector<Node> nodes;
+    DaemonConfig assent;
+    // The vote counts of the running corosync. Null unless corosync is running with `keys`.
+    const VoteCounts* counts = nullptr;
+    bool has_crmsh = false;
+};
+
+// Extracts the settings that `check` needs from the XML text of Pacemaker's CIB.
+PacemakerPolicy parse_pacemaker_policy(std::string_view cib);
+
+// Returns the findings that follow from the configuration alone.
+std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
+                                           const PacemakerPolicy& pacemaker);
+
+// Returns the findings that follow from the current voters and arbiters of the groups.
+// `statuses` holds the status of each group.
+std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
+                                          const std::vector<status::Status>& statuses);
+
+// Returns 'quorum' and 'assent' sections that make quorum always follow assent's majority. They
+// include an arbiter if the votes can tie, if `setup` has one, or if `wants_arbiter` is set.
+std::string make_safe_configuration(const ClusterSetup& setup, bool wants_arbiter = false);
+
+}  // namespace assent::ctl

@@ -1,0 +1,318 @@
+// Implements the subcommands of `cluster`, and those of `node` and `repair` that concern all
+// groups.
+#include <fmt/chrono.h>
+#include <fmt/ranges.h>
+#include <poll.h>
+
+#include "admin/plans/join.h"
+#include "admin/plans/recovery.h"
+#include "admin/plans/rekey.h"
+#include "common/base/clock.h"
+#include "admin/assentctl/commands/administration.h"
+#include "common/text/table.h"
+#include "proto/host.pb.h"
+#include "common/settings/document.h"
+
+namespace assent::ctl {
+namespace {
+
+void add_node_options(Arguments& arguments, admin::NodeOptions& options) {
+    arguments.add_text("--name NAME", options.name, "this node's name (default: the host name)");
+    arguments.add_list("--address ADDRESS", options.addresses,
+                       "this node's address; repeat it for each further link of corosync");
+    arguments.add_list("--keep FILE", options.kept_files,
+                       "keep this host's version of a file, such as its certificate; repeatable");
+}
+
+struct CreateCluster : ChangeCommand {
+    admin::CreateOptions options;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("[CLUSTER]", options.cluster_name,
+                           "the name of a new corosync cluster (default: assent)");
+        arguments.add_flag("--etcd", options.with_etcd,
+                           "create the group etcd, and start assent-etcd");
+        arguments
+            .add_text("--from FILE", options.backup,
+                      "take the settings and keys from a backup, which you then restore")
+            .excludes("--etcd");
+        add_node_options(arguments, options);
+        arguments.add_consent(consent);
+    }
+    admin::Outcome change(Context& context) override {
+        return create_cluster(context.session, consent, options);
+    }
+};
+
+struct IssueToken : ClusterCommand {
+    double ttl_s = 3600;
+    bool should_list = false;
+    std::string revoked;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_seconds("--ttl SECONDS", ttl_s, "the time until the token expires", 0.001,
+                              86400);
+        arguments.add_flag("--list", should_list,
+                           "list this node's valid tokens without their secrets");
+        arguments
+            .add_text("--revoke TOKEN", revoked,
+                      "revoke a token; the part before the colon suffices")
+            .excludes("--list");
+    }
+    Output run(Context& context) override {
+        if (!should_list && revoked.empty()) {
+            const std::string token = admin::issue_token(context.session, admin::Seconds(ttl_s));
+            Output output{token + "\n", {{"token", token}}};
+            if (::isatty(STDOUT_FILENO))
+                output.notes = fmt::format(
+                    "Within {:g} seconds, run 'assentctl cluster join TOKEN' on "
+                    "one new node with this secret token.\n",
+                    ttl_s);
+            return output;
+        }
+        const Fd lock = admin::lock_installation(context.session);
+        const pb::AgentState state = admin::update_agent_state([this](pb::AgentState& next) {
+            auto& tokens = *next.mutable_tokens();
+            const auto found = std::ranges::find(tokens, revoked.substr(0, revoked.find(':')),
+                                                 &pb::IssuedToken::identity);
+            if (found != tokens.end())
+                tokens.erase(found);
+            else if (!should_list)
+                admin::fail("this node has not issued that token", ExitCode::no_such_key);
+        });
+        Output output{"", {{"tokens", Json::array()}}};
+        for (const pb::IssuedToken& token : state.tokens()) {
+            const int64_t seconds = (token.expires_ms() - wall_now_ms()) / 1000;
+            if (seconds < 0) continue;
+            output.text += fmt::format("{}: {}, expires in {} s\n", token.identity(),
+                                       token.used_by().empty() ? "unused" : "used", seconds);
+            output.json["tokens"].push_back({{"id", token.identity()},
+                                             {"used", !token.used_by().empty()},
+                                             {"expires_ms", token.expires_ms()}});
+        }
+        return output;
+    }
+};
+
+struct JoinCluster : ChangeCommand {
+    admin::JoinOptions options;
+    std::string token;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("TOKEN", token,
+                           "the output of 'assentctl cluster token', or \"-\" for standard input");
+        arguments.add_flag("--replace", options.replaces_node, "take the place of a lost node");
+        add_node_options(arguments, options);
+        arguments.add_consent(consent, admin::kJoinChecks);
+    }
+    admin::Outcome change(Context& context) override {
+        return join_cluster(context.session, consent, read_token(token, context.session), options);
+    }
+};
+
+struct RemoveNodes : ChangeCommand {
+    std::vector<std::string> names;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_list("NODE", names, "the node's name or ID");
+        arguments.add_consent(consent,
+                              {admin::kGroupUnavailable, admin::kOnlyCopy, admin::kReserved});
+    }
+    admin::Outcome change(Context& context) override {
+        return remove_nodes(context.session, consent, names);
+    }
+};
+
+struct LeaveCluster : ChangeCommand {
+    void declare(Arguments& arguments) override {
+        arguments.add_consent(consent, {admin::kGroupUnavailable, admin::kOnlyCopy,
+                                        admin::kReserved, admin::kLastNode, admin::kStillMember});
+    }
+    admin::Outcome change(Context& context) override {
+        return remove_nodes(context.session, consent, {});
+    }
+};
+
+struct RekeyCluster : ChangeCommand {
+    void declare(Arguments& arguments) override {
+        arguments.add_consent(consent, {admin::kReserved});
+    }
+    admin::Outcome change(Context& context) override {
+        return rekey_cluster(context.session, consent);
+    }
+};
+
+struct DrainNode : ChangeCommand {
+    double ttl_s = 900;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_seconds("--ttl SECONDS", ttl_s,
+                              "the time for which no other node can be drained", 1, 86400);
+        arguments.add_consent(consent,
+                              {admin::kReserved, admin::kNoReservation, admin::kUnsafeRestart});
+    }
+    admin::Outcome change(Context& context) override {
+        return drain_node(context.session, consent, admin::Seconds(ttl_s));
+    }
+};
+
+struct ResumeNode : ChangeCommand {
+    admin::Outcome change(Context& context) override {
+        return {{},
+                true,
+                admin::end_drain(context.session)
+                    ? "Keep this node running. Other nodes can now be drained."
+                    : "This node was not drained."};
+    }
+};
+
+struct RecoverCluster : ChangeCommand {
+    uint64_t min_fencing_number = 0;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_consent(consent, {admin::kNodeAlive});
+        add_min_fencing_option(arguments, min_fencing_number);
+    }
+    admin::Outcome change(Context& context) override {
+        return recover_cluster(context.session, consent, min_fencing_number);
+    }
+};
+
+// Needs only the permission `status`.
+struct ClusterStatus : ClusterCommand {
+    std::vector<status::Status> groups;
+    std::map<uint32_t, pb::HostState> hosts;
+    std::map<std::string, uint64_t> backups_ms;
+    Output output;
+
+    Output run(Context& context) override {
+        const admin::Session& session = context.session;
+        std::vector<std::string> names = session.list_groups(session.deadline());
+        names.emplace_back(kSettingsGroup);
+        for (const std::string& name : names) groups.push_back(read_group_status(session, name));
+        const pb::Hosts reports = read_host_reports(session);
+        for (const pb::Host& host : reports.hosts())
+            hosts[host.node()].ParseFromString(host.state());
+        backups_ms =
+            admin::find_last_backups({reports.hosts().begin(), reports.hosts().end()}, groups);
+        output.json = {{"nodes", Json::array()},
+                       {"arbiters", Json::array()},
+                       {"groups", Json::array()}};
+        add_nodes();
+        add_arbiters();
+        add_groups();
+        return output;
+    }
+
+    std::string name_node(uint32_t node) const {
+        for (const auto& member : status::list_members(groups.back()))
+            if (member.node == node && !member.name.empty()) return escape_text(member.name);
+        return node ? std::to_string(node) : "-";
+    }
+
+    void add_nodes() {
+        std::vector<TableRow> rows{
+            {"NODE", "ID", "ADDRESS", "STATE", "LINKS", "AGENT", "SETTINGS"}};
+        for (const auto& member : status::list_members(groups.back())) {
+            const bool is_online = hosts.contains(member.node);
+            const pb::HostState host = is_online ? hosts.at(member.node) : pb::HostState();
+            std::set<std::string> dead;
+            for (const auto& link : host.inspection().dead_links())
+                dead.insert(fmt::format("link {} to {}", link.link(), name_node(link.node())));
+            for (const status::Link& link : status::find_broken_links(groups.back()))
+                if (link.node == member.node) dead.insert("TCP");
+            rows.push_back(
+                {name_node(member.node), std::to_string(member.node), escape_text(member.address),
+                 !is_online        ? "OFFLINE"
+                 : member.is_voter ? "voter"
+                                   : "observer",
+                 !dead.empty() ? fmt::format("DOWN: {}", fmt::join(dead, ", "))
+                 : is_online   ? "up"
+                               : "-",
+                 host.has_inspection() ? "running" : "-",
+                 !is_online ? "-"
+                            : fmt::format("version {}{}", host.settings_version(),
+                                          host.has_applied_settings() ? "" : ", UNCONFIRMED")});
+            output.json["nodes"].push_back({{"node", member.node},
+                                            {"name", member.name},
+                                            {"address", member.address},
+                                            {"online", is_online},
+                                            {"voter", member.is_voter},
+                                            {"dead_links", dead},
+                                            {"agent", host.has_inspection()},
+                                            {"settings_version", host.settings_version()},
+                                            {"settings_current", host.has_applied_settings()}});
+        }
+        output.text += format_table(rows) + "\n";
+    }
+
+    void add_arbiters() {
+        std::vector<TableRow> rows{{"ARBITER", "STATE"}};
+        for (const status::Arbiter& arbiter : groups.back().arbiters) {
+            rows.push_back({escape_text(arbiter.address), !arbiter.is_reachable ? "UNREACHABLE"
+                                                          : arbiter.problem.empty()
+                                                              ? "reachable"
+                                                              : escape_text(arbiter.problem)});
+            output.json["arbiters"].push_back({{"address", arbiter.address},
+                                               {"reachable", arbiter.is_reachable},
+                                               {"problem", arbiter.problem}});
+        }
+        if (rows.size() > 1) output.text += format_table(rows) + "\n";
+    }
+
+    void add_groups() {
+        std::vector<TableRow> rows{{"GROUP", "MASTER", "WRITES", "SURVIVES", "LAST BACKUP"}};
+        std::string reasons;
+        for (const status::Status& group : groups) {
+            const uint64_t backup_ms = backups_ms[group.group];
+            const std::tm time = fmt::gmtime(std::time_t(backup_ms / 1000));
+            rows.push_back(
+                {escape_text(group.group), name_node(group.master), group.can_write ? "yes" : "NO",
+                 group.tolerated_failures ? fmt::format("{} failed", group.tolerated_failures)
+                                          : "no failure",
+                 backup_ms                       ? fmt::format("{:%Y-%m-%d %H:%M} UTC", time)
+                 : group.group == kSettingsGroup ? "-"
+                                                 : "never"});
+            output.json["groups"].push_back({{"group", group.group},
+                                             {"master", number_or_null(group.master)},
+                                             {"can_write", group.can_write},
+                                             {"reason", group.reason},
+                                             {"tolerated_failures", group.tolerated_failures},
+                                             {"last_backup_ms", number_or_null(backup_ms)}});
+            if (group.can_write) continue;
+            reasons += escape_text(fmt::format("{}: {}", group.group, group.reason)) + "\n";
+            output.code = ExitCode::no_majority;
+        }
+        output.text += format_table(rows) + reasons;
+    }
+};
+
+}  // namespace
+
+// Reads only one line, so that a token can be pasted into a terminal.
+admin::Token read_token(const std::string& argument, const admin::Session& session) {
+    constexpr size_t kMaxTokenBytes = 1024;
+    if (argument != "-") return admin::parse_token(argument);
+    if (::isatty(STDIN_FILENO)) std::fputs("Token: ", stderr);
+    const TimePoint deadline = admin::deadline_after(step_timeout(session));
+    std::string line;
+    for (char c = 0; c != '\n' && line.size() < kMaxTokenBytes; line += c) {
+        if (!admin::wait_for_descriptor(STDIN_FILENO, POLLIN, deadline))
+            admin::fail("no token has arrived on standard input", ExitCode::timed_out);
+        if (::read(STDIN_FILENO, &c, 1) != 1) break;
+    }
+    return admin::parse_token(line);
+}
+
+std::unique_ptr<Command> make_cluster_create() { return std::make_unique<CreateCluster>(); }
+std::unique_ptr<Command> make_cluster_token() { return std::make_unique<IssueToken>(); }
+std::unique_ptr<Command> make_cluster_join() { return std::make_unique<JoinCluster>(); }
+std::unique_ptr<Command> make_cluster_remove() { return std::make_unique<RemoveNodes>(); }
+std::unique_ptr<Command> make_cluster_leave() { return std::make_unique<LeaveCluster>(); }
+std::unique_ptr<Command> make_cluster_rekey() { return std::make_unique<RekeyCluster>(); }
+std::unique_ptr<Command> make_cluster_status() { return std::make_unique<ClusterStatus>(); }
+std::unique_ptr<Command> make_node_drain() { return std::make_unique<DrainNode>(); }
+std::unique_ptr<Command> make_node_resume() { return std::make_unique<ResumeNode>(); }
+std::unique_ptr<Command> make_repair_recover() { return std::make_unique<RecoverCluster>(); }
+
+}  // namespace assent::ctl

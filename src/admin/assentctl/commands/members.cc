@@ -1,0 +1,232 @@
+// Implements `send`, `subscribe`, `member list` and `member forget`.
+#include <fmt/format.h>
+
+#include <span>
+
+#include "admin/assentctl/commands/acks.h"
+#include "common/text/table.h"
+#include "admin/assentctl/table.h"
+#include "common/codec/member_table.h"
+
+namespace assent::ctl {
+namespace {
+
+struct Send : WriteCommand {
+    std::string message;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("MESSAGE", message, "the message, or \"-\" for standard input");
+        acks.declare(arguments, "majority");
+    }
+    Output write(Context& context) override {
+        const std::string data = message == "-" ? context.read_input() : message;
+        Output output =
+            format_write_reply(acks.send_write(context, data, pb::Request::MESSAGE), context);
+        if (output.error) return output;
+        output.text.replace(0, output.text.find(':'), "confirmed");
+        std::vector<TableRow> rows{{"NODE", "PID", "NAME", "STATE", "RESULT"}};
+        for (const Json& receipt : acks.format_receipts()) {
+            const Json result = receipt.value("result", Json("(binary)"));
+            rows.push_back({receipt["node"].dump(),
+                            receipt["pid"].is_null() ? "" : receipt["pid"].dump(),
+                            escape_text(receipt["name"].get<std::string>()),
+                            receipt["acknowledged"] ? "acknowledged" : "missing",
+                            result.is_null() ? "" : escape_text(result.get<std::string>())});
+        }
+        if (rows.size() > 1) output.text += format_table(rows);
+        return output;
+    }
+};
+
+pb::GroupMember make_subscriber(const std::string& name, bool keeps_position) {
+    pb::GroupMember member;
+    member.set_name(name);
+    member.set_timeout_ms(5'000);
+    member.set_is_subscriber(true);
+    member.set_keeps_position(keeps_position && !name.empty());
+    return member;
+}
+
+Output make_member_error(const assent_member_event_t& event) {
+    Output output = make_error(to_exit_code(event.exit_code), event.reason, event.cause);
+    output.error->has_heading = false;
+    return output;
+}
+
+bool has_position_in_order(const assent_member_event_t& event) {
+    return event.kind == ASSENT_EVENT_MESSAGE || event.kind == ASSENT_EVENT_CHANGE ||
+           event.kind == ASSENT_EVENT_GAP;
+}
+
+// Returns one line. The text has the columns index, event, node, process and detail.
+std::string format_event_line(const assent_member_event_t& event, const char* name,
+                              const assent_process_t& process, const char* key,
+                              std::string_view detail, bool is_json) {
+    if (!is_json)
+        return fmt::format("{}\t{}{}\t{}\t{}\t{}\n", event.index, name,
+                           event.may_be_repeated ? "?" : "", process.node, process.pid,
+                           escape_text(detail));
+    Json json{{"schema", 1},
+              {"index", event.index},
+              {"number", number_or_null(event.fencing_number)},
+              {"event", name},
+              {"may_be_repeated", event.may_be_repeated != 0},
+              {"node", number_or_null(process.node)},
+              {"pid", number_or_null(process.pid)}};
+    add_bytes(json, key, detail);
+    return dump_json(json) + "\n";
+}
+
+std::string format_member_event(const assent_member_event_t& event, bool is_json) {
+    if (event.kind == ASSENT_EVENT_MESSAGE)
+        return format_event_line(event, "message", event.process, "data",
+                                 {static_cast<const char*>(event.data), event.length}, is_json);
+    if (event.kind == ASSENT_EVENT_GAP)
+        return format_event_line(event, "gap", {}, "reason",
+                                 fmt::format("the ledger lacks the entries from index {}",
+                                             event.gap_from),
+                                 is_json);
+    std::string text;
+    const assent_membership_t& change = event.membership;
+    for (const auto& processes : {std::span(change.left, change.left_count),
+                                  std::span(change.joined, change.joined_count)}) {
+        for (const assent_process_t& process : processes)
+            text +=
+                format_event_line(event, wire::name_reason(pb::GroupMember::Reason(process.reason)),
+                                  process, "name", process.name, is_json);
+    }
+    return text;
+}
+
+// An event is acknowledged once it has been printed.
+struct Subscribe : Command {
+    std::string name;
+    bool starts_now = false;
+    uint64_t limit = 0;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("[NAME]", name, "continue where the last subscriber NAME has stopped");
+        arguments.add_flag("--now", starts_now, "discard NAME's position, and keep none")
+            .needs("NAME");
+        arguments.add_number("--limit N", limit, "exit after N messages");
+    }
+
+    Output run(Context& context) override {
+        constexpr std::chrono::seconds kJoinTimeout(5);
+        const TimePoint deadline =
+            context.session.has_timeout ? context.session.deadline() : TimePoint::max();
+        const TimePoint join_deadline = std::min(deadline, Clock::now() + kJoinTimeout);
+        lib::Client& client = context.client();
+        require_done(client.connect(join_deadline));
+        client.membership.join(make_subscriber(name, !starts_now), join_deadline,
+                               [this, &context](const auto& event) {
+                                   handle_event(event, context);
+                               });
+        client.run(deadline, [this] { return output_.has_value(); });
+        return output_.value_or(Output());
+    }
+
+  private:
+    void handle_event(const assent_member_event_t& event, Context& context) {
+        if (output_) return;
+        if (event.kind == ASSENT_EVENT_ENDED) output_ = make_member_error(event);
+        if (event.kind == ASSENT_EVENT_CUT_OFF)
+            fmt::print(stderr, "assentctl: this subscriber is cut off: {}\n",
+                       escape_text(event.reason));
+        if (!has_position_in_order(event)) return;
+        if (!context.emit(format_member_event(event, context.is_json())))
+            return void(output_ = make_print_error());
+        context.client().membership.acknowledge(event.index, {});
+        context.client().session.flush();
+        if (event.kind == ASSENT_EVENT_MESSAGE && ++printed_count_ == limit) output_.emplace();
+    }
+
+    uint64_t printed_count_ = 0;
+    // It is set once the subscription has ended.
+    std::optional<Output> output_;
+};
+
+pb::MemberTable fetch_member_table(Context& context) {
+    pb::Request request;
+    request.mutable_member_table();
+    const pb::Reply reply = context.send(std::move(request));
+    require_done(reply);
+    pb::MemberTable table;
+    if (!table.ParseFromString(reply.result())) throw Failure("assentd has sent an invalid table");
+    return table;
+}
+
+struct ListMembers : Command {
+    Output run(Context& context) override {
+        const pb::MemberTable table = fetch_member_table(context);
+        std::vector<pb::GroupMember> members(table.members().begin(), table.members().end());
+        for (const pb::SubscriberPosition& kept : table.positions()) {
+            pb::GroupMember absent = make_subscriber(kept.name(), true);
+            absent.set_node(kept.node());
+            if (std::ranges::none_of(members, std::bind_front(wire::is_same_role, absent)))
+                members.push_back(absent);
+        }
+        std::ranges::sort(members, {}, [](const pb::GroupMember& member) {
+            return std::tuple(member.node(), member.name(), member.pid());
+        });
+        Output output{"", {{"members", Json::array()}}};
+        std::vector<TableRow> rows{{"NODE", "PID", "NAME", "KIND", "JOINED", "POSITION"}};
+        const auto show = [](uint64_t number) { return number ? std::to_string(number) : ""; };
+        for (const pb::GroupMember& member : members) {
+            const auto* kept = wire::find_position(table, member.node(), member.name());
+            const uint64_t position = kept ? kept->index() : 0;
+            const char* kind = !member.join_index()      ? "absent"
+                               : member.is_subscriber()  ? "subscriber"
+                               : member.is_application() ? "application"
+                                                         : "client";
+            rows.push_back({show(member.node()), show(member.pid()), escape_text(member.name()),
+                            kind, show(member.join_index()), show(position)});
+            output.json["members"].push_back({{"node", member.node()},
+                                              {"pid", number_or_null(member.pid())},
+                                              {"name", member.name()},
+                                              {"kind", kind},
+                                              {"join_index", number_or_null(member.join_index())},
+                                              {"position", number_or_null(position)}});
+        }
+        output.text = members.empty() ? fmt::format("group '{}' has no members\n",
+                                                    escape_text(context.session.group))
+                                      : format_table(rows);
+        return output;
+    }
+};
+
+// The join of a subscriber that keeps no position discards the one under its name.
+struct ForgetMember : Command {
+    std::string name;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_text("NAME", name, "a subscriber of this node that is not running");
+    }
+    Output run(Context& context) override {
+        lib::Client& client = context.client();
+        const pb::MemberTable table = fetch_member_table(context);
+        if (!wire::find_position(table, client.requests.node(), name))
+            return make_plain_error(ExitCode::no_such_key,
+                                    "the group keeps no position under that name for this node",
+                                    "Run 'assentctl member list'");
+        const auto output = std::make_shared<std::optional<Output>>();
+        client.membership.join(make_subscriber(name, false), context.session.deadline(),
+                               [output](const assent_member_event_t& event) {
+                                   if (*output) return;
+                                   *output = event.kind == ASSENT_EVENT_JOINED
+                                                 ? Output{"done\n", {{"outcome", "done"}}}
+                                                 : make_member_error(event);
+                               });
+        client.run(TimePoint::max(), [&output] { return output->has_value(); });
+        return **output;
+    }
+};
+
+}  // namespace
+
+std::unique_ptr<Command> make_send() { return std::make_unique<Send>(); }
+std::unique_ptr<Command> make_subscribe() { return std::make_unique<Subscribe>(); }
+std::unique_ptr<Command> make_member_list() { return std::make_unique<ListMembers>(); }
+std::unique_ptr<Command> make_member_forget() { return std::make_unique<ForgetMember>(); }
+
+}  // namespace assent::ctl

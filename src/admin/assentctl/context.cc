@@ -1,0 +1,114 @@
+#include "admin/assentctl/context.h"
+
+#include <assent/causes.h>
+#include <fmt/format.h>
+#include <poll.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+
+namespace assent::ctl {
+
+void Context::declare(Arguments& arguments) {
+    arguments.add_choice("-o,--output", format_, "the output format", {"text", "json"});
+    arguments.add_text(
+        "-s,--socket SOCKET", session.address,
+        "the Unix socket or HOST:PORT of assentd; a comma-separated list is tried in order");
+    arguments.add_text(
+        "--key-file FILE", session.key_file,
+        "the key file for HOST:PORT (default: $ASSENT_KEY or /etc/assent/client.key)");
+    arguments
+        .add("-g,--group GROUP", "the replication group (default: the only group, or kv)",
+             [this](const std::string& name) { select_group(name); })
+        .record(session.has_group);
+    arguments
+        .add_seconds("-t,--timeout SECONDS", session.timeout_s,
+                     "the time limit for the entire command, which may be fractional", 0.001, 86400)
+        .record(session.has_timeout);
+    arguments.add_choice("--color", color_, "when to use color in text output",
+                         {"auto", "always", "never"});
+}
+
+bool Context::should_use_color() const {
+    if (color_ != "auto") return color_ == "always";
+    const char* no_color = std::getenv("NO_COLOR");
+    const char* terminal = std::getenv("TERM");
+    const bool is_dumb_terminal = !terminal || std::strcmp(terminal, "dumb") == 0;
+    return ::isatty(STDOUT_FILENO) && !is_dumb_terminal && !(no_color && *no_color);
+}
+
+void Context::select_group(const std::string& name) {
+    session.group = name;
+    connection_.reset();
+}
+
+bool Context::is_group_rejected() const {
+    return connection_ && connection_->client.session.cause() == ASSENT_CAUSE_UNKNOWN_GROUP;
+}
+
+pb::Reply Context::send(pb::Request request) {
+    return session.fake_daemon ? session.fake_daemon(request)
+                               : client().call(std::move(request), session.deadline());
+}
+
+pb::Reply Context::send_write(std::string data) {
+    return send(lib::make_write_request(std::move(data)));
+}
+
+pb::Reply Context::send_read(const std::string& query, pb::ReadLevel level) {
+    pb::Request request;
+    request.mutable_read()->set_query(query);
+    request.mutable_read()->set_level(level);
+    return send(std::move(request));
+}
+
+pb::Reply Context::request_status() {
+    pb::Request request;
+    request.mutable_status();
+    return send(std::move(request));
+}
+
+Context::Connection& Context::connection() {
+    if (!connection_)
+        connection_ = std::make_unique<Connection>(session.make_client_options(session.group));
+    return *connection_;
+}
+
+void LevelOption::declare(Arguments& arguments) {
+    arguments.add_choice(
+        "--level", name_,
+        "master: read the latest data; local: read this node's copy, which may be stale",
+        {"master", "local"});
+}
+
+void add_min_fencing_option(Arguments& arguments, uint64_t& number) {
+    arguments.add_number(
+        "--min-fencing-number N", number,
+        "make all new fencing numbers exceed N; use it if a clock is or was wrong");
+}
+
+std::string read_all(int fd, TimePoint deadline, size_t max_bytes) {
+    std::string bytes;
+    char buffer[65536];
+    while (bytes.size() <= max_bytes) {
+        const auto remaining_ms =
+            std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
+        if (remaining_ms <= 0)
+            throw Failure("timed out while reading standard input", int(ExitCode::timed_out));
+        pollfd descriptor{fd, POLLIN, 0};
+        const int ready = ::poll(&descriptor, 1, int(std::min<int64_t>(remaining_ms, 60'000)));
+        if (ready == 0 || (ready < 0 && errno == EINTR)) continue;
+        const ssize_t length = ::read(fd, buffer, sizeof buffer);
+        if (length < 0 && (errno == EINTR || errno == EAGAIN)) continue;
+        if (length < 0)
+            throw Failure(fmt::format("cannot read standard input: {}", std::strerror(errno)));
+        if (length == 0) return bytes;
+        bytes.append(buffer, size_t(length));
+    }
+    throw Failure(fmt::format("standard input is larger than the limit of {} bytes", max_bytes),
+                  int(ExitCode::bad_data));
+}
+
+}  // namespace assent::ctl

@@ -1,0 +1,390 @@
+#include "admin/assentctl/output/status_text.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+
+#include "admin/diagnosis/rules.h"
+#include "common/text/encoding.h"
+#include "common/text/table.h"
+
+namespace assent::ctl {
+namespace {
+
+std::string format_cell(const std::string& text) { return text.empty() ? "-" : escape_text(text); }
+std::string format_cell(std::optional<uint64_t> number) {
+    return number ? std::to_string(*number) : "-";
+}
+
+void append_item(std::string& list, const char* separator, const std::string& item) {
+    list += (list.empty() ? "" : separator) + item;
+}
+
+std::string format_node_list(const status::Nodes& nodes, const char* separator) {
+    std::string text;
+    for (const uint32_t node : nodes) append_item(text, separator, fmt::format("node {}", node));
+    return text;
+}
+
+std::string format_snapshot_progress(const status::Member& member) {
+    std::string text = fmt::format("receiving a snapshot: {}", member.loading->bytes >> 20);
+    if (member.loading->estimated_bytes)
+        text += fmt::format(" of about {}", member.loading->estimated_bytes >> 20);
+    text += " MiB";
+    if (member.bytes_per_second > 0u)
+        text += fmt::format(", {} MiB/s", *member.bytes_per_second >> 20);
+    if (member.seconds_left > 0u) text += fmt::format(", about {} s left", *member.seconds_left);
+    return text;
+}
+
+std::string format_member_remark(const status::Status& status, const status::Member& member) {
+    using status::DiskState;
+    std::string remark = status.master && member.node == status.master ? "master" : "";
+    const auto add = [&remark](const std::string& item) { append_item(remark, ", ", item); };
+    if (member.node == status.node) add("this node");
+    if (member.application_version)
+        add(fmt::format("application version {}", member.application_version));
+    if (member.disk == DiskState::nearly_full) add("disk nearly full");
+    if (member.disk == DiskState::slow)
+        add(fmt::format("disk slow ({} ms per sync)", member.sync_us / 1000));
+    if (member.loading)
+        add(format_snapshot_progress(member));
+    else if (member.seconds_left > 0u)
+        add(fmt::format("catching up: {} entries/s, about {} s left",
+                        format_cell(member.entries_per_second), *member.seconds_left));
+    return remark;
+}
+
+// Returns the tables of the voters and the observers.
+std::string format_member_tables(const status::Status& status, bool shows_versions) {
+    std::string text;
+    for (const bool is_voter : {true, false}) {
+        std::vector<TableRow> rows{{"node", "name", "votes", "present", "durable", "accepted",
+                                    "lag", "application", "version", "ledger id", ""}};
+        for (const status::Member& member : is_voter ? status.voters : status.observers)
+            rows.push_back({format_cell(member.node), format_cell(member.name),
+                            format_cell(member.votes), member.is_present ? "yes" : "no",
+                            format_cell(member.durable), format_cell(member.accepted),
+                            format_cell(member.lag), to_string(member.health),
+                            format_cell(member.version), format_cell(member.ledger_id),
+                            format_member_remark(status, member)});
+        for (TableRow& row : rows) {
+            if (!shows_versions) row.erase(row.end() - 3);
+        }
+        if (rows.size() > 1)
+            text += (is_voter ? "\nvoters:\n" : "\nobservers:\n") + format_table(rows);
+    }
+    return text;
+}
+
+std::string format_latency(const std::optional<status::Percentiles>& percentiles) {
+    const auto format_ms = [](uint64_t us) {
+        return fmt::format("{:.{}f}", double(us) / 1000, us < 1000 ? 2 : us < 10'000 ? 1 : 0);
+    };
+    return percentiles ? format_ms(percentiles->p50_us) + " / " + format_ms(percentiles->p99_us)
+                       : "-";
+}
+
+// Returns the table of write latencies, or an empty string if there was no write in the last
+// minute.
+std::string format_latency_section(const status::Status& status) {
+    std::vector<TableRow> rows{{"node", "disk", "application", "ack to the master"}};
+    for (const status::Member& voter : status.voters) {
+        if (voter.disk_latency || voter.application_latency || voter.ack_latency)
+            rows.push_back({format_cell(voter.node), format_latency(voter.disk_latency),
+                            format_latency(voter.application_latency),
+                            format_latency(voter.ack_latency)});
+    }
+    return rows.size() == 1
+               ? ""
+               : "\nwrite latency in ms (p50 / p99 of the last minute):\n" + format_table(rows);
+}
+
+std::string format_slow_node_line(const status::Status& status) {
+    if (!status.bottleneck) return "";
+    return fmt::format("SLOW:        node {} is delaying writes: {}\n", status.bottleneck->node,
+                       escape_text(status.bottleneck->reason));
+}
+
+std::string format_age(uint64_t age_s) {
+    if (age_s < 120) return fmt::format("{} s", age_s);
+    if (age_s < 7'200) return fmt::format("{} min", age_s / 60);
+    return age_s < 172'800 ? fmt::format("{} h", age_s / 3'600)
+                           : fmt::format("{} days", age_s / 86'400);
+}
+
+std::string format_permissions(const status::Sessions::Session& session) {
+    std::string text;
+    for (const auto& [group, permission] : session.permissions)
+        append_item(text, ", ", group + ": " + permission);
+    if (!session.application_of.empty())
+        append_item(text, "; ", "application of " + session.application_of);
+    return escape_text(text);
+}
+
+// Returns the list of membership changes in progress, or an empty string if there are none.
+std::string format_membership_changes(const status::Status& status) {
+    std::string text;
+    for (const auto& [node, change, waits_for] : status.voter_changes)
+        text += fmt::format("  {}{}; {}\n", node ? fmt::format("node {}: ", node) : "",
+                            escape_text(change), escape_text(waits_for));
+    return text.empty() ? "" : "\nmembership changes in progress:\n" + text;
+}
+
+std::string format_yes_or_no(bool is_yes, const std::string& reason, bool use_color) {
+    std::string word = is_yes ? "yes" : "no";
+    if (use_color) word = fmt::format("\x1b[1;{}m{}\x1b[0m", is_yes ? 32 : 31, word);
+    if (is_yes || reason.empty()) return word + "\n";
+    return fmt::format("{} ({})\n", word, escape_text(reason));
+}
+
+// Returns the line that states how many nodes can fail, or an empty string if this node cannot
+// write.
+std::string format_fault_tolerance_line(const status::Status& status) {
+    if (!status.can_write) return "";
+    if (status.tolerated_failures == 1) return "survives:    the loss of any one node\n";
+    if (status.tolerated_failures)
+        return fmt::format("survives:    the loss of any {} nodes\n", status.tolerated_failures);
+    std::string text = "survives:    no further failure";
+    if (!status.critical_nodes.empty())
+        text += ": writes stop without " + format_node_list(status.critical_nodes, " or ");
+    if (!status.tolerance_reason.empty())
+        text += ", because " + escape_text(status.tolerance_reason);
+    return text + "\n";
+}
+
+// Returns the line that reports network problems, or an empty string if corosync's ring is stable,
+// every node can reach every other node, and no node loses many packets.
+std::string format_network_line(const status::Status& status) {
+    std::string text;
+    for (const status::Member& voter : status.voters) {
+        if (voter.packet_loss_percent)
+            append_item(text, "; ",
+                        fmt::format("PACKET LOSS on node {}: {} % of its requests to the arbiters "
+                                    "need a retransmission",
+                                    voter.node, voter.packet_loss_percent));
+    }
+    for (const auto& [from, to] : status.dead_paths)
+        append_item(
+            text, "; ",
+            fmt::format("no path between node {} and node {}, although other nodes reach both",
+                        from, to));
+    if (status.view.changes >= diagnosis::kUnstableRingChanges)
+        append_item(text, "; ",
+                    fmt::format("corosync formed a new ring {} times in the last minute",
+                                status.view.changes));
+    return text.empty() ? "" : "network:     " + text + "\n";
+}
+
+// Returns the remark that follows an arbiter's address, or an empty string if the arbiter is
+// healthy.
+std::string format_arbiter_remark(const status::Arbiter& arbiter) {
+    if (arbiter.refuses_this_node_as_clone)
+        return " (REFUSES this node as a clone of another cluster)";
+    if (!arbiter.refused_clones.empty())
+        return fmt::format(" (refuses a CLONE of this cluster at {})", arbiter.refused_clones);
+    if (!arbiter.duplicate_of.empty())
+        return fmt::format(" (same arbiter as {})", arbiter.duplicate_of);
+    if (!arbiter.is_reachable) return " (not responding)";
+    if (!arbiter.problem.empty()) return fmt::format(" (NOT USABLE: {})", arbiter.problem);
+    return arbiter.is_up_to_date ? "" : " (not up to date)";
+}
+
+// Returns the lines that show the in-sync set and the arbiters, or an empty string if no arbiters
+// are configured.
+std::string format_arbiter_lines(const status::Status& status) {
+    if (status.arbiters.empty()) return "";
+    std::string text;
+    for (const status::Arbiter& arbiter : status.arbiters)
+        append_item(text, ", ", arbiter.address + format_arbiter_remark(arbiter));
+    const std::string in_sync =
+        !status.in_sync.empty() ? format_node_list(status.in_sync, ", ")
+        : !status.master        ? "unknown on this node"
+        : status.node == status.master
+            ? "not recorded yet"
+            : fmt::format("known only to the master (node {})", status.master);
+    return fmt::format("in sync:     {}\narbiters:    {}\n", in_sync, escape_text(text));
+}
+
+std::string format_connections_line(const status::Status& status) {
+    std::string text;
+    for (const status::Link& link : find_broken_links(status))
+        append_item(text, "; ",
+                    fmt::format("no connection to node {}: {}", link.node,
+                                format_cell(link.reason)));
+    if (std::ranges::count(status.links, status::KeySource::none, &status::Link::key_source))
+        append_item(text, "; ", "not encrypted (tls: off)");
+    return text.empty() ? "" : "connections: " + text + "\n";
+}
+
+const char* describe_tcp_reason(status::TcpReason reason) {
+    using enum status::TcpReason;
+    switch (reason) {
+        case configured: return ", as configured";
+        case unencrypted: return ", because corosync does not encrypt its traffic";
+        case silent: return ", because CPG is not delivering messages";
+        case backlogged: return ", because CPG has been slow or backlogged";
+        case over_budget: return ", because the load exceeds the budget for CPG";
+        case follows_master: return ", because the master uses TCP";
+        default: return "";
+    }
+}
+
+std::string format_replication_line(const status::Status& status) {
+    const status::Replication& replication = status.replication;
+    if (replication.path == status::ReplicationPath::unknown) return "";
+    return fmt::format("replication: over {}{} (mode {})\n",
+                       replication.path == status::ReplicationPath::cpg ? "CPG" : "TCP",
+                       describe_tcp_reason(replication.reason), to_string(replication.mode));
+}
+
+// Returns one line for each problem that concerns the data or the applications.
+std::string format_warnings(const status::Status& status) {
+    std::string text;
+    const auto warn = [&text](const std::string& warning) {
+        if (!warning.empty()) text += "ATTENTION:   " + escape_text(warning) + "\n";
+    };
+    warn(status.config_problem);
+    if (!status.ledger_damage.empty())
+        text += "DAMAGED:     " + escape_text(status.ledger_damage) + "\n";
+    for (const status::Status::Loss& loss : status.losses)
+        text += fmt::format(
+            "DATA LOST:   confirmed writes up to index {} of epoch {} are missing from this "
+            "history. Run 'assentctl check'\n",
+            loss.index, loss.epoch);
+    for (const std::string& directory : status.quarantined)
+        text += fmt::format(
+            "quarantined: {} (damaged or conflicting data; see the file \"why\" there)\n",
+            escape_text(directory));
+    if (status.mismatch) warn(status.mismatch->reason);
+    status::Nodes diverged, rejecting;
+    for (const status::Member& member : find_diverged_members(status))
+        diverged.push_back(member.node);
+    if (!diverged.empty())
+        warn(fmt::format("the store has diverged from the majority's on {}. Run 'assentctl check'",
+                         format_node_list(diverged, ", ")));
+    for (const status::Member& voter : status.voters) {
+        if (voter.health == status::Health::rejecting) rejecting.push_back(voter.node);
+    }
+    if (!rejecting.empty() && status.can_write)
+        warn(
+            fmt::format("the application on {} has rejected all recent writes. The reasons are "
+                        "reported to the clients that sent the writes",
+                        format_node_list(rejecting, ", ")));
+    if (status.in_sync_for_all_groups == status::Nodes())
+        warn(
+            "no node is in sync for all groups and runs their applications, so no node can "
+            "continue alone. Run 'assentctl check'");
+    return text;
+}
+
+std::string format_application_lines(const status::Status& status) {
+    const status::Application& application = status.application;
+    std::string text = fmt::format("application: {}, {}, applied {}\n", to_string(application.kind),
+                                   to_string(application.state), application.applied);
+    if (!application.reason.empty())
+        text += "             " + escape_text(application.reason) + "\n";
+    for (const status::Application::Fault& fault : application.faults)
+        text += "fault:       " + escape_text(diagnosis::describe_fault(fault)) + "\n";
+    if (!application.active_version) return text;
+    text += fmt::format("version:     {}", *application.active_version);
+    if (application.pending_version)
+        text += fmt::format(", switching to {}", application.pending_version);
+    if (application.is_upgrade_held == true)
+        text += fmt::format(", held until '{} machine upgrade'",
+                            diagnosis::name_assentctl(escape_text(status.group)));
+    return text + "\n";
+}
+
+}  // namespace
+
+std::string format_status(const status::Status& status, bool use_color) {
+    std::string text =
+        "can write:   " + format_yes_or_no(status.can_write, status.reason, use_color) +
+        "can read:    " + format_yes_or_no(status.can_read, status.reason, use_color);
+    text += format_warnings(status) + format_slow_node_line(status) +
+            format_fault_tolerance_line(status) + format_arbiter_lines(status) +
+            format_network_line(status) + format_connections_line(status) +
+            format_replication_line(status);
+    text += fmt::format("master:      {}{}, epoch {}\n",
+                        status.master ? fmt::format("node {}", status.master) : "none",
+                        status.master && status.master == status.node ? " (this node)" : "",
+                        status.epoch);
+    text +=
+        fmt::format("this node:   {}, {}, {}, group {}{}\n", status.node, to_string(status.state),
+                    status.is_quorate ? "quorate" : "not quorate", format_cell(status.group),
+                    status.version.empty() ? "" : ", assentd " + escape_text(status.version));
+    text += fmt::format("view:        {}{}, ring {}\n",
+                        status.view.members.empty() ? "no nodes" : "nodes ",
+                        fmt::join(status.view.members, " "), format_cell(status.view.ring));
+    const status::Status::Indexes& index = status.index;
+    text += fmt::format(
+        "indexes:     confirmed {}, applied {}, stored {}, durable {}, last {}, first {}\n",
+        index.confirmed, index.applied, index.stored, index.durable, index.last, index.first);
+    text += format_application_lines(status);
+    text += fmt::format("writes:      {} confirmed, {} cancelled, {} unknown\n",
+                        status.writes.confirmed, status.writes.cancelled, status.writes.unknown);
+    text += fmt::format("reads:       {} as master, {} forwarded, {} local\n", status.reads.master,
+                        status.reads.forwarded, status.reads.local);
+    text += fmt::format("cluster:     {}\n", format_cell(status.cluster_id));
+    for (const std::string& directory : status.replaced_data)
+        text += fmt::format("old data:    {} (replaced by a restore; you may remove it)\n",
+                            escape_text(directory));
+    // assentd's messages may suggest commands, but do not name the group.
+    const bool has_advice =
+        !status.reason.empty() || !status.application.reason.empty() || status.mismatch;
+    if (const std::string hint = format_group_hint(status.group); has_advice && !hint.empty())
+        text += "note:        " + hint + "\n";
+    return text + format_member_tables(status, false) + format_latency_section(status) +
+           format_membership_changes(status);
+}
+
+ExitCode status_to_exit_code(const status::Status& status) {
+    if (status.can_write) return ExitCode::done;
+    return status.is_quorate && !status.master ? ExitCode::no_master : ExitCode::no_majority;
+}
+
+std::string format_members(const status::Status& members) {
+    std::string text = format_member_tables(members, true) + format_latency_section(members) +
+                       format_membership_changes(members);
+    for (const std::string& lines :
+         {format_slow_node_line(members), format_arbiter_lines(members)}) {
+        if (!lines.empty()) text += "\n" + lines;
+    }
+    if (text.empty())
+        return "no voters yet, because the cluster has not been bootstrapped. Run 'assentctl "
+               "status' for details\n";
+    if (!members.reason.empty())
+        text += fmt::format("\nthis node cannot write: {}\n", escape_text(members.reason));
+    return text.substr(1);
+}
+
+std::string format_sessions(const status::Sessions& sessions) {
+    std::vector<TableRow> rows{{"from", "key", "program", "age", "permissions"}};
+    for (const status::Sessions::Session& session : sessions.sessions)
+        rows.push_back({format_cell(session.from), format_cell(session.key),
+                        format_cell(session.program), format_age(session.age_s),
+                        format_permissions(session)});
+    const bool is_complete = sessions.count == sessions.sessions.size();
+    const std::string text =
+        fmt::format("sessions on this node: {}{}\n{}", sessions.count,
+                    is_complete ? "" : ", of which the oldest are:", format_table(rows));
+    rows = {{"key", "sessions", "last connected", "from"}};
+    for (const auto& [key, count, last_s, from] : sessions.keys)
+        rows.push_back({format_cell(key), format_cell(count),
+                        last_s ? format_age(*last_s) + " ago" : "not since assentd started",
+                        format_cell(from)});
+    return rows.size() == 1 ? text : text + "\nkeys of remote clients:\n" + format_table(rows);
+}
+
+std::string format_ledger_status(const status::Status& status) {
+    return fmt::format(
+        "size:        {} MiB of at most {} MiB\n"
+        "entries:     {} to {}, decided up to {}\n"
+        "kept for:    {}\n",
+        status.ledger.bytes >> 20, status.ledger.quota_bytes >> 20, status.index.first,
+        status.index.last, status.index.confirmed, format_cell(status.ledger.retention_reason));
+}
+
+}  // namespace assent::ctl

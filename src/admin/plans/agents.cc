@@ -1,0 +1,310 @@
+#include "admin/plans/agents.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <condition_variable>
+#include <cstring>
+#include <future>
+
+#include "admin/plans/connection.h"
+#include "admin/plans/system.h"
+#include "common/base/crc32c.h"
+#include "common/base/directory.h"
+#include "arbiter/connection/arbiter_client.h"
+#include "common/net/token_key.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
+
+namespace assent::admin {
+namespace {
+
+pb::AgentReply call_agent(const pb::NodeIntent& node, const std::vector<net::TlsKey>& keys,
+                          const std::string& request) {
+    std::string error;
+    pb::AgentReply reply;
+    for (const std::string& address : node.addresses()) {
+        for (const net::TlsKey& key : keys) {
+            std::optional<Connection> connection;
+            try {
+                connection.emplace(address, kAgentPort, key);
+                connection->send(request, deadline_after(Seconds(3)));
+                if (reply.ParseFromString(connection->receive(deadline_after(Seconds(30)))))
+                    return reply;
+                error = "its reply is malformed";
+            } catch (const Failure& failure) {
+                error = failure.what();
+            }
+            if (!connection) break;
+        }
+    }
+    reply.Clear();
+    reply.set_error(fmt::format("assent-agent does not respond ({})", error));
+    return reply;
+}
+
+void send_datagrams(const pb::Probe::Target& target, uint32_t self) {
+    const std::vector<net::Address> addresses =
+        resolve_host(target.host(), uint16_t(target.port()));
+    if (addresses.empty()) fail(fmt::format("the name {} is unknown", target.host()));
+    const Fd socket(::socket(addresses[0].family(), SOCK_DGRAM | SOCK_CLOEXEC, 0));
+    for (int copy = 0; copy < 3; ++copy)
+        ::sendto(socket.get(), &self, sizeof self, 0, addresses[0].data(), addresses[0].size());
+}
+
+}  // namespace
+
+pb::AgentState read_agent_state() {
+    pb::AgentState state;
+    if (const auto read = settings::read_sealed_file(kAgentStatePath, state); !read)
+        fail(read.error() +
+                 ". It holds no data of the groups. Delete it, and run 'assentctl cluster join' on "
+                 "this node again, which keeps the data",
+             ExitCode::bad_configuration);
+    return state;
+}
+
+pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& change) {
+    if (::mkdir("/etc/assent", 0755) == 0) ::chmod("/etc/assent", 0755);
+    if (::mkdir(kAgentDirectory, 0700) == 0) ::syncfs(open_directory(kAgentDirectory).get());
+    Fd lock;
+    wait_until("the lock", Seconds(30), [&lock]() -> std::string {
+        if ((lock = lock_directory(kAgentDirectory))) return "";
+        if (errno != EWOULDBLOCK)
+            fail(fmt::format("cannot lock {}: {}", kAgentDirectory, std::strerror(errno)));
+        return fmt::format("another process is using {}", kAgentDirectory);
+    });
+    pb::AgentState state = read_agent_state();
+    const std::string previous = settings::seal_message(state);
+    change(state);
+    if (const std::string contents = settings::seal_message(state); contents != previous)
+        write_file({.path = kAgentStatePath, .mode = 0600, .contents = contents});
+    return state;
+}
+
+std::string read_node_secret() {
+    Section keys = parse_corosync_conf(read_conf_text(kCorosyncConfPath));
+    const std::string secret =
+        read_conf_text(keys.try_emplace("totem.keyfile", kAuthkeyPath).first->second);
+    const std::string tls = read_assent_conf(kAssentConfPath)["tls"];
+    return secret.empty() && tls.starts_with('/') ? read_conf_text(tls) : secret;
+}
+
+std::vector<net::TlsKey> derive_node_keys() {
+    std::vector<std::string> secrets{read_node_secret()};
+    // Without a shared secret, the key is random, so that no other host can use it.
+    if (secrets[0].empty()) secrets[0] = net::generate_secret(32);
+    pb::AgentState state;
+    (void)settings::read_sealed_file(kAgentStatePath, state);
+    secrets.insert(secrets.end(), state.next_authkeys().begin(), state.next_authkeys().end());
+    std::vector<net::TlsKey> keys;
+    for (const std::string& secret : secrets) {
+        const std::string key = net::digest_secret("assent-agent " + secret);
+        keys.push_back({fmt::format("node-{:08x}", crc32c(net::digest_secret(key))), key});
+    }
+    return keys;
+}
+
+bool is_local_node(const pb::NodeIntent& node) {
+    return std::any_of(node.addresses().begin(), node.addresses().end(), is_local_host);
+}
+
+std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request) {
+    request.set_protocol(kAgentProtocol);
+    const std::vector<net::TlsKey> keys = derive_node_keys();
+    std::map<uint32_t, std::future<pb::AgentReply>> calls;
+    for (const pb::NodeIntent& node : nodes)
+        calls[node.id()] =
+            std::async(std::launch::async, call_agent, node, keys, request.SerializeAsString());
+    std::map<uint32_t, pb::AgentReply> replies;
+    for (auto& [node, call] : calls) replies[node] = call.get();
+    return replies;
+}
+
+uint32_t digest_corosync_conf() {
+    uint32_t digest = 1;
+    for (const auto& [key, value] : parse_corosync_conf(read_conf_text(kCorosyncConfPath)))
+        if (key.starts_with("totem.") || key.starts_with("nodelist.") || key.starts_with("quorum."))
+            digest = crc32c(key + ":" + value + "\n", digest);
+    return digest;
+}
+
+std::string describe_other_conf(const Nodelist& nodes,
+                                const std::map<uint32_t, pb::AgentReply>& replies) {
+    for (const auto& [node, reply] : replies) {
+        if (reply.conf_digest() && reply.conf_digest() != digest_corosync_conf())
+            return fmt::format(
+                "a reload of corosync could split the cluster, because corosync.conf "
+                "differs on {}. Run 'assentctl check' there",
+                describe_node(nodes, node));
+    }
+    return "";
+}
+
+pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {
+    constexpr int kMaxTargets = 256;
+    std::vector<std::future<void>> attempts;
+    for (int i = 0; i < std::min(probe.targets_size(), kMaxTargets); ++i) {
+        attempts.push_back(std::async(std::launch::async, [&target = probe.targets(i), self] {
+            target.is_udp() ? send_datagrams(target, self)
+                            : void(connect_socket(target.host(), uint16_t(target.port())));
+        }));
+    }
+    pb::ProbeResult result;
+    result.set_node(self);
+    for (std::future<void>& attempt : attempts) {
+        try {
+            attempt.get();
+        } catch (const Failure& failure) {
+            result.add_errors(failure.what());
+        }
+    }
+    return result;
+}
+
+bool accepts_connections(const pb::NodeIntent& node, uint32_t port) try {
+    return !node.addresses().empty() && connect_socket(node.addresses(0), uint16_t(port));
+} catch (const Failure&) {
+    return false;
+}
+
+void add_arbiter_target(pb::Probe& probe, std::string address) {
+    pb::Probe::Target& target = *probe.add_targets();
+    target.set_port(net::kArbiterPort);
+    if (const size_t colon = address.rfind(':'); colon != address.npos && !address.ends_with(']')) {
+        target.set_port(uint32_t(std::stoul(address.substr(colon + 1))));
+        address.erase(colon);
+    }
+    target.set_host(address.starts_with('[') ? address.substr(1, address.size() - 2) : address);
+}
+
+void sync_agents(const Session& session, uint64_t version) {
+    const std::string conf = read_conf_text(kCorosyncConfPath);
+    // Other users cannot read the nodes' key. The agents then follow within seconds.
+    if (!is_owned_by_assent(conf) || session.address != kDefaultAddress || ::geteuid() != 0) return;
+    const pb::ClusterSettings document = read_local_settings(session).settings();
+    Nodelist nodes = list_nodes(conf);
+    std::erase_if(nodes, [&, hosts = read_host_states(session)](const pb::NodeIntent& node) {
+        const pb::NodeIntent* intent = settings::find_intent(document, node.id());
+        return !hosts.contains(node.id()) || (intent && intent->state() == pb::NodeIntent::REMOVED);
+    });
+    wait_until("the agents to apply the change", step_timeout(session), [&]() -> std::string {
+        pb::AgentRequest request;
+        request.mutable_sync()->set_version(version);
+        request.mutable_sync()->set_should_reload(true);
+        // The first reload normally covers all nodes, so the agents are called one at a time.
+        for (const pb::NodeIntent& node : nodes) {
+            if (const std::string error = call_agents({node}, request)[node.id()].error();
+                !error.empty())
+                return fmt::format("on {}, {}", describe_node(node), error);
+        }
+        return "";
+    });
+    // The hosts report their files once per second. Until then, `check` would find a difference.
+    const auto have_equal_reports = [&] {
+        const pb::Hosts reports = read_host_reports(session);
+        return std::ranges::all_of(reports.hosts(), [&](const pb::Host& host) {
+            return !std::ranges::count(nodes, host.node(), &pb::NodeIntent::id) ||
+                   std::ranges::equal(host.config_digests(), reports.hosts(0).config_digests());
+        });
+    };
+    for (const TimePoint deadline = deadline_after(Seconds(3));
+         !have_equal_reports() && pause_before_retry(deadline);)
+        continue;
+}
+
+void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change) {
+    if (change.intents().empty()) return;
+    if (change.has_authkey_digest() && change.authkey_digest() != document.authkey_digest())
+        fail(
+            "corosync's key has just been replaced. Run 'assentctl cluster leave' on the new host, "
+            "and join again",
+            ExitCode::busy);
+    const pb::NodeIntent& first = change.intents(0);
+    const pb::NodeIntent* known = settings::find_intent(document, first.id());
+    if (change.has_expected() && (!known || known->state() != change.expected()) &&
+        (!known || known->SerializeAsString() != first.SerializeAsString()))
+        fail(fmt::format("the cluster has undone the change of {}, because it took too long. "
+                         "Repeat the command",
+                         describe_node(first)),
+             ExitCode::cancelled);
+    // Two hosts can choose the same ID. Only the host that has announced it may complete or undo
+    // the join, and a removal must not give that host a vote when it is undone.
+    const bool is_same_host = known && known->addresses(0) == first.addresses(0);
+    if (known && (known->state() == pb::NodeIntent::JOINING
+                      ? !is_same_host || first.state() == pb::NodeIntent::LEAVING
+                      : first.state() == pb::NodeIntent::JOINING &&
+                            (!is_same_host || known->state() == pb::NodeIntent::MEMBER)))
+        fail(fmt::format("another command is adding or has added {}. Try again afterwards",
+                         describe_node(*known)),
+             ExitCode::busy);
+    for (const pb::NodeIntent& other : document.nodes()) {
+        const bool is_changing =
+            other.state() == pb::NodeIntent::JOINING || other.state() == pb::NodeIntent::LEAVING;
+        const bool is_own =
+            std::ranges::any_of(change.intents(), [&](const pb::NodeIntent& intent) {
+                return intent.id() == other.id() && intent.addresses(0) == other.addresses(0);
+            });
+        if (is_changing && !is_own && first.state() != pb::NodeIntent::REMOVED)
+            fail(fmt::format("another command is adding or removing {}. Try again afterwards",
+                             describe_node(other)),
+                 ExitCode::busy);
+    }
+    for (const pb::NodeIntent& intent : change.intents()) settings::put_intent(document, intent);
+}
+
+void change_intents(const Session& session, const pb::IntentChange& change) {
+    for (const pb::NodeIntent& intent : change.intents()) settings::validate_intent(intent);
+    const pb::ClusterSettings document =
+        update_settings(session, [&](pb::ClusterSettings& next) { merge_intents(next, change); });
+    if (change.intents().empty() || change.intents(0).renewals()) return;
+    wait_for_settings(session, document.version());
+    sync_agents(session, document.version());
+}
+
+std::vector<std::string> IntentWatch::expire(pb::ClusterSettings& document, const Nodelist& nodes,
+                                             TimePoint now) {
+    std::vector<std::string> changes;
+    auto& intents = *document.mutable_nodes();
+    for (int i = intents.size() - 1; i >= 0; --i) {
+        pb::NodeIntent& intent = intents[i];
+        auto& [seen, since] = seen_[intent.id()];
+        if (std::exchange(seen, intent.SerializeAsString()) != intent.SerializeAsString())
+            since = now;
+        const bool is_joining = intent.state() == pb::NodeIntent::JOINING;
+        if ((is_joining || intent.state() == pb::NodeIntent::LEAVING) &&
+            now - since > kIntentLifetime) {
+            changes.push_back("Undoing the abandoned change of " + describe_node(intent));
+            intent.set_state(is_joining ? pb::NodeIntent::REMOVED : pb::NodeIntent::MEMBER);
+        } else if (intent.state() == pb::NodeIntent::DEMOTED && !nodes.empty() &&
+                   !std::ranges::count(nodes, intent.id(), &pb::NodeIntent::id)) {
+            changes.push_back(describe_node(intent) + " has left the nodelist");
+            intents.DeleteSubrange(i, 1);
+        }
+    }
+    return changes;
+}
+
+IntentRenewer::IntentRenewer(const Nodelist& intents,
+                             std::function<void(const pb::IntentChange&)> send) {
+    pb::IntentChange change;
+    change.mutable_intents()->Add(intents.begin(), intents.end());
+    change.set_expected(intents.at(0).state());
+    thread_ = std::jthread([change, send = std::move(send)](const std::stop_token& stop) mutable {
+        std::mutex mutex;
+        std::unique_lock lock(mutex);
+        for (std::condition_variable_any timer;;) {
+            timer.wait_for(lock, stop, kIntentRenewalInterval, [] { return false; });
+            if (stop.stop_requested()) return;
+            for (pb::NodeIntent& intent : *change.mutable_intents())
+                intent.set_renewals(intent.renewals() + 1);
+            try {
+                send(change);
+            } catch (const Failure&) {
+                // If the intent has expired, the command's last change fails.
+            }
+        }
+    });
+}
+
+}  // namespace assent::admin

@@ -1,0 +1,79 @@
+// Writes and reads backups, which are tar files. See doc/reference/snapshot-format.md. All
+// functions block, and throw Failure on errors.
+#pragma once
+
+#include <filesystem>
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "common/base/snapshot_file.h"
+
+namespace assent::admin {
+
+// The maximum size of all host files together.
+inline constexpr size_t kMaxHostFilesBytes = 8u << 20;
+
+// A configuration file or key.
+struct HostFile {
+    // An absolute path.
+    std::string path;
+    // The permission bits, at most 0777.
+    uint32_t mode = 0644;
+    // The names of the user and the Unix group, because their numbers differ between hosts.
+    std::string owner = "root";
+    std::string group = "root";
+    // The contents, which may be secret.
+    std::string contents;
+    bool operator==(const HostFile&) const = default;
+};
+
+// Everything in a backup other than the snapshots.
+struct Manifest {
+    // When and where the backup was made. The time is in UTC, as in "2026-12-29 06:00:00".
+    std::string time;
+    std::string host;
+    // The data may have been outdated when it was saved.
+    bool is_stale = false;
+    // The output of `assentctl arbiter key`, which is secret, or empty.
+    std::string arbiter_key;
+    // The kind of each group's application, such as "kv", by the group's name.
+    std::map<std::string, std::string> applications;
+    std::vector<HostFile> files;
+};
+
+struct SavedGroup {
+    SnapshotReader reader;
+    SnapshotHeader header;
+    // The kind of the application, or empty if it is unknown.
+    std::string application;
+};
+
+struct Archive {
+    std::string path;
+    Manifest manifest;
+    std::map<std::string, SavedGroup> groups;
+
+    const SavedGroup& require_group(const std::string& name) const;
+    // Returns a phrase such as "the backup of 2026-12-29 06:00:00 UTC from alpha".
+    std::string describe() const;
+};
+
+// Returns where the snapshot of `group` belongs, relative to the root of a backup.
+std::string make_snapshot_path(const std::string& group);
+
+// Writes, syncs and verifies a new backup at `path`, which only its owner can read. The private
+// directory `staging` must contain the snapshots, which are removed.
+void write_archive(const Manifest& manifest, const std::filesystem::path& staging,
+                   const std::string& path);
+
+// Parses the text of manifest.json. `read_member` returns the contents of another member.
+Manifest parse_manifest(const std::string& text,
+                        const std::function<std::string(const std::string&)>& read_member);
+
+// Opens a backup, and verifies all of its checksums. A snapshot file counts as a backup of one
+// group with an empty manifest.
+Archive open_archive(const std::string& path);
+
+}  // namespace assent::admin

@@ -1,0 +1,224 @@
+#include "admin/plans/backup.h"
+
+#include <fcntl.h>
+#include <fmt/chrono.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/utsname.h>
+
+#include <cerrno>
+#include <set>
+
+#include "common/base/clock.h"
+#include "common/base/directory.h"
+#include "common/settings/config.h"
+#include "common/settings/document.h"
+
+namespace assent::admin {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+// A private directory for an unfinished backup. Its name is fixed, so that the next backup removes
+// what an interrupted one has left behind.
+class StagingDirectory {
+  public:
+    explicit StagingDirectory(fs::path path) : path_(std::move(path)) {
+        const mode_t previous_mask = ::umask(077);
+        fs::create_directories(path_.parent_path());
+        lock_ = Fd(::open((path_.string() + ".lock").c_str(),
+                          O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
+        if (!lock_) throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+        if (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+            throw Failure("another backup is being written to this directory", int(ExitCode::busy));
+        fs::remove_all(path_);
+        if (!fs::create_directory(path_))
+            throw fs::filesystem_error("", std::make_error_code(std::errc::file_exists));
+        fs::create_directory(path_ / "groups");
+        ::umask(previous_mask);
+    }
+    ~StagingDirectory() {
+        std::error_code ignored_error;
+        fs::remove_all(path_, ignored_error);
+    }
+    StagingDirectory(const StagingDirectory&) = delete;
+    StagingDirectory& operator=(const StagingDirectory&) = delete;
+
+    const fs::path& path() const { return path_; }
+
+  private:
+    const fs::path path_;
+    Fd lock_;
+};
+
+// Returns whether `name` consists of `stem` and a time, as save_backup() formats it.
+bool is_backup_name(std::string name, const std::string& stem) {
+    if (!name.starts_with(stem)) return false;
+    name.erase(0, stem.size());
+    std::replace_if(
+        name.begin(), name.end(), [](char c) { return c >= '0' && c <= '9'; }, '0');
+    return name == "-00000000T000000.000Z.tar";
+}
+
+// The new backup is always kept, because its name is not the last one if a clock was wrong.
+void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) try {
+    std::set<fs::path> others;
+    for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
+        if (entry.path() != newest && is_backup_name(entry.path().filename(), stem))
+            others.insert(entry.path());
+    }
+    while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
+} catch (const fs::filesystem_error& error) {
+    throw Failure(fmt::format("{} was saved, but the old backups cannot be deleted: {}: {}",
+                              newest.string(), error.path1().string(), error.code().message()));
+}
+
+// Returns the limit for a check, which must leave time for the transfer and for the other groups.
+TransferDeadline halve(TransferDeadline time_limit) {
+    time_limit.end -= (time_limit.end - Clock::now()) / 2;
+    return time_limit;
+}
+
+void save_group(const Session& session, bool allows_stale, const std::string& group,
+                const fs::path& file, TransferDeadline& time_limit, SavedBackup& backup) {
+    lib::Reactor reactor;
+    lib::Client client(reactor, session.make_client_options(group));
+    TransferDeadline check_limit = halve(time_limit);
+    if (allows_stale) check_limit = {Clock::now() + std::chrono::seconds(2), true};
+    const pb::Reply check = wait_until_current(client, check_limit);
+    if (!allows_stale) require_done(check, "cannot save group " + group);
+    backup.groups.emplace(group, save_snapshot(client, time_limit, file));
+    if (check.code() != pb::DONE) backup.is_stale = true;
+}
+
+// Returns why this node may not know all groups and keys, or an empty string. A client that may not
+// read the settings cannot find that out.
+std::string wait_for_current_settings(const Session& session, TimePoint deadline) {
+    pb::Request read_confirmed, read_local;
+    read_confirmed.mutable_read()->set_level(pb::LEVEL_MASTER);
+    read_local.mutable_settings();
+    do {
+        const pb::Reply reply = session.send_once(kSettingsGroup, read_confirmed, deadline);
+        if (reply.code() == pb::NOT_PERMITTED) return "";
+        pb::ClusterSettings confirmed;
+        pb::LocalSettings local;
+        if (reply.code() == pb::DONE && confirmed.ParseFromString(reply.result()) &&
+            local.ParseFromString(session.send_once("", read_local, deadline).result()) &&
+            !local.is_provisional() && local.settings().version() >= confirmed.version())
+            return "";
+    } while (pause_before_retry(deadline));
+    return "no quorum has confirmed this node's settings, so the cluster may have further groups. "
+           "Run 'assentctl check', and repeat the backup";
+}
+
+}  // namespace
+
+status::Status require_group_status(const Session& session, const std::string& group,
+                                    TimePoint deadline) {
+    pb::Request request;
+    request.mutable_status();
+    const pb::Reply reply = session.call(group, request, deadline);
+    require_done(reply, "cannot get the status of group " + group);
+    if (auto status = status::parse_status(reply.json())) return std::move(*status);
+    throw Failure("assentd has sent an invalid status. Upgrade assentd");
+}
+
+SavedBackup save_backup(const Session& session, const BackupOptions& options,
+                        const std::vector<std::string>& groups, const std::string& prefix,
+                        TransferDeadline& time_limit, const std::string& settings_error) try {
+    utsname system{};
+    ::uname(&system);
+    const int64_t now_ms = wall_now_ms();
+    const std::tm time = fmt::gmtime(std::time_t(now_ms / 1000));
+    Manifest manifest;
+    manifest.time = fmt::format("{:%Y-%m-%d %H:%M:%S}", time);
+    manifest.host = system.nodename;
+    time_limit.record_progress();
+    if (options.add_settings) options.add_settings(manifest, time_limit.end);
+
+    const fs::path directory = fs::absolute(options.directory);
+    const StagingDirectory staging(directory / (".assent-" + manifest.host));
+    SavedBackup backup;
+    for (const std::string& group : groups) {
+        const fs::path file = staging.path() / make_snapshot_path(group);
+        try {
+            time_limit.record_progress();
+            const status::Status status =
+                require_group_status(session, group, halve(time_limit).end);
+            save_group(session, options.allows_stale, group, file, time_limit, backup);
+            manifest.applications[group] = to_string(status.application.kind);
+        } catch (const Failure& failure) {
+            backup.missing_groups[group] = failure.what();
+            if (backup.missing_groups.size() == groups.size()) throw;
+        }
+    }
+    if (!settings_error.empty() && options.allows_stale)
+        backup.is_stale = true;
+    else if (!settings_error.empty())
+        backup.missing_groups[kSettingsGroup] = settings_error;
+    manifest.is_stale = backup.is_stale;
+    if (wall_now_ms() - now_ms > 1000)
+        fmt::print(stderr, "assentctl: writing and verifying the backup\n");
+    // A partial backup has another name, so that it never displaces a complete one.
+    const std::string stem =
+        prefix + (backup.missing_groups.empty() ? "-" : ".partial-") + manifest.host;
+    const fs::path path = directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem, time,
+                                                  now_ms % 1000, manifest.is_stale ? ".stale" : "");
+    write_archive(manifest, staging.path(), staging.path() / "backup.tar");
+    fs::rename(staging.path() / "backup.tar", path);
+    if (!sync_directory(directory))
+        throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+    if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
+    time_limit.record_progress();
+    backup.path = path;
+    return backup;
+} catch (const fs::filesystem_error& error) {
+    throw Failure(
+        fmt::format("cannot save a backup in {}: {}", options.directory, error.code().message()));
+}
+
+SavedBackup back_up(const Session& session, const BackupOptions& options) {
+    std::error_code error;
+    for (fs::path path = fs::weakly_canonical(fs::absolute(options.directory), error);
+         path.has_relative_path(); path = path.parent_path()) {
+        if (fs::exists(path / settings::kCopyName, error))
+            throw Failure(fmt::format("{} contains assentd's data, so a backup there would be lost "
+                                      "together with that data. Choose a directory on another disk",
+                                      path.string()),
+                          int(ExitCode::usage));
+    }
+    TransferDeadline time_limit{session.deadline(), session.has_timeout};
+    std::vector<std::string> groups = session.select_groups(time_limit.end);
+    std::string settings_error;
+    if (!session.has_group) {
+        settings_error = wait_for_current_settings(session, std::min(halve(time_limit).end,
+                                                                     deadline_after(Seconds(5))));
+        groups = session.list_groups(time_limit.end);
+    }
+    // The cluster's settings are part of the manifest instead.
+    std::erase(groups, kSettingsGroup);
+    if (groups.empty())
+        throw Failure("no group with data is selected. A backup without -g includes the settings",
+                      int(ExitCode::usage));
+    SavedBackup backup = save_backup(session, options, groups,
+                                     session.has_group ? "assent." + session.group : "assent",
+                                     time_limit, settings_error);
+    if (!backup.missing_groups.empty()) {
+        std::vector<std::string> problems;
+        for (const auto& [group, reason] : backup.missing_groups)
+            problems.push_back(fmt::format("group {} is missing: {}", group, reason));
+        throw Failure(fmt::format("the backup {} has the other groups, but {}", backup.path,
+                                  fmt::join(problems, "; ")));
+    }
+    if (backup.is_stale) return backup;
+    pb::Request request;
+    request.mutable_record_backup();
+    for (const std::string& group : groups) {
+        require_done(session.send_once(group, request, time_limit.end),
+                     backup.path + " is complete, but assentd has not recorded its time");
+    }
+    return backup;
+}
+
+}  // namespace assent::admin

@@ -1,0 +1,47 @@
+// A blocking, framed TLS connection to an agent or an arbiter, and the tokens that authenticate it.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "common/base/fd.h"
+#include "common/net/tls.h"
+#include "admin/plans/system.h"
+
+namespace assent::admin {
+
+// Returns a connected non-blocking socket. Throws Failure after two seconds per address.
+Fd connect_socket(const std::string& host, uint16_t port);
+
+struct Token {
+    net::TlsKey key;
+    // The node that has issued a join token. Empty in the token of an arbiter.
+    std::string host;
+};
+
+// Parses "IDENTITY:SECRET" or "IDENTITY:SECRET@HOST". Throws a Failure that omits the secret.
+Token parse_token(std::string_view text);
+
+// Not thread-safe. All functions throw Failure if the connection fails or a deadline passes.
+class Connection {
+  public:
+    // Connects as a client. The handshake is part of the first send().
+    Connection(const std::string& host, uint16_t port, const net::TlsKey& key);
+    // Acts as the server on an accepted non-blocking socket.
+    Connection(Fd socket, net::Tls::SecretLookupFn find_secret);
+
+    void send(const std::string& frame, TimePoint deadline);
+    std::string receive(TimePoint deadline);
+    // Returns the client's identity after the server has received a frame.
+    const std::string& identity() const { return tls_.identity(); }
+    std::string local_ip() const { return net::Address::local_of(socket_.get()).ip(); }
+
+  private:
+    void wait(short events, TimePoint deadline) const;
+
+    Fd socket_;
+    net::Tls tls_;
+};
+
+}  // namespace assent::admin

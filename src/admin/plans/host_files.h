@@ -1,0 +1,46 @@
+// The configuration files and keys that a new node needs. `cluster join` transfers them, and a
+// backup contains them. The functions throw Failure if a file is inaccessible or invalid.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "admin/plans/archive.h"
+#include "proto/settings.pb.h"
+#include "common/settings/syntax.h"
+
+namespace assent::admin {
+
+inline constexpr char kAuthkeyPath[] = "/etc/corosync/authkey";
+inline constexpr char kEtcdDirectory[] = "/etc/assent-etcd/";
+inline constexpr char kSettingsCopyPath[] = "/var/lib/assent/settings.copy";
+// The agent's directory is not among the host files.
+inline constexpr char kAgentDirectory[] = "/etc/assent/agent/";
+inline constexpr char kAgentStatePath[] = "/etc/assent/agent/state";
+// The suffix of the copy that is kept when a file or directory is replaced. A time follows it.
+inline constexpr char kReplacedSuffix[] = ".replaced-";
+
+using HostFiles = std::vector<HostFile>;
+
+// Returns corosync.conf, corosync's key, the files below /etc/assent and /etc/assent-etcd, the
+// programs' files in /etc/default, the keys and certificates that the settings name elsewhere, and
+// `document` as kSettingsCopyPath. Missing files are omitted. A file that only its directory
+// protects gets the permissions of that directory. Tests pass a `root`, which is prepended to each
+// path that is opened.
+HostFiles collect_host_files(const pb::ClusterSettings& document, const std::string& root = "");
+
+// The remaining functions perform no I/O.
+
+// Returns the contents of the file with this path, or an empty string.
+std::string find_contents(const HostFiles& files, const std::string& path);
+// Adds a file that belongs to root, or replaces the contents of the file with that path.
+void put_file(HostFiles& files, const std::string& path, uint32_t mode,
+              const std::string& contents);
+void put_document(HostFiles& files, const pb::ClusterSettings& document);
+// Returns the cluster's settings, which have the version 0 if `files` lack them.
+pb::ClusterSettings get_document(const HostFiles& files);
+// Converts the files of a backup of version 0.10.0, which has all settings in configuration files.
+// Returns other files unchanged.
+HostFiles upgrade_host_files(HostFiles files);
+
+}  // namespace assent::admin

@@ -1,0 +1,83 @@
+#include "admin/plans/inspection.h"
+
+#include <fmt/format.h>
+#include <gnutls/x509.h>
+
+#include <cstring>
+#include <filesystem>
+
+#include "admin/plans/agents.h"
+#include "admin/plans/host_files.h"
+#include "common/net/token_key.h"
+#include "common/settings/keys.h"
+
+namespace assent::admin {
+namespace {
+
+// Returns when the first certificate in a PEM file expires, or 0 if there is none.
+int64_t find_expiry_ms(std::string pem) {
+    gnutls_x509_crt_t certificate = nullptr;
+    if (gnutls_x509_crt_init(&certificate) < 0) return 0;
+    const gnutls_datum_t data{reinterpret_cast<unsigned char*>(pem.data()), unsigned(pem.size())};
+    const int64_t seconds = gnutls_x509_crt_import(certificate, &data, GNUTLS_X509_FMT_PEM) < 0
+                                ? 0
+                                : gnutls_x509_crt_get_expiration_time(certificate);
+    gnutls_x509_crt_deinit(certificate);
+    return std::max<int64_t>(seconds, 0) * 1000;
+}
+
+}  // namespace
+
+bool uses_etcd(const Section& settings) {
+    return std::ranges::count(parse_config(settings).groups, kEtcdUser, &GroupConfig::user) > 0;
+}
+
+// The link is examined directly, because the agent has no access to systemd.
+bool is_unit_enabled(const std::string& unit, const std::string& target) {
+    std::error_code error;
+    return std::filesystem::is_symlink(fmt::format("/etc/systemd/system/{}.target.wants/{}", target,
+                                                   unit),
+                                       error);
+}
+
+pb::HostInspection inspect_host(const Section& settings,
+                                const std::vector<std::pair<uint32_t, uint32_t>>& dead_links) {
+    pb::HostInspection result;
+    const auto try_to = [](const auto& inspect) {
+        try {
+            inspect();
+        } catch (const Failure&) {
+            // Other findings report invalid configuration files.
+        }
+    };
+    try_to([&] {
+        uint32_t digest = 0;
+        if (const std::string secret = read_node_secret(); !secret.empty())
+            std::memcpy(&digest, net::digest_secret(secret).data(), sizeof digest);
+        result.set_authkey_digest(digest);
+    });
+    try_to([&] {
+        for (const std::string& path : settings::list_files(read_assent_conf(kAssentConfPath),
+                                                            settings::Type::certificate_file)) {
+            const int64_t expires_ms = find_expiry_ms(read_conf_text(path));
+            if (!expires_ms) continue;
+            result.add_certificates()->set_path(path);
+            result.mutable_certificates()->rbegin()->set_expires_ms(expires_ms);
+        }
+    });
+    // The first directory shows that systemd manages the host; see sd_booted(3).
+    if (::access("/run/systemd/system", F_OK) == 0) {
+        std::vector<std::string> units{"corosync", "assentd"};
+        if (::access(kAgentStatePath, F_OK) == 0) units.emplace_back("assent-agent");
+        if (uses_etcd(settings)) units.emplace_back("assent-etcd");
+        for (const std::string& unit : units)
+            if (!is_unit_enabled(unit + ".service")) result.add_disabled_units(unit);
+    }
+    for (const auto& [node, link] : dead_links) {
+        result.add_dead_links()->set_node(node);
+        result.mutable_dead_links()->rbegin()->set_link(link);
+    }
+    return result;
+}
+
+}  // namespace assent::admin

@@ -1,0 +1,21 @@
+// Observes the hazards on this host that assentd cannot see, because it is not root.
+#pragma once
+
+#include "proto/settings.pb.h"
+#include "common/settings/syntax.h"
+
+namespace assent::admin {
+
+// The user that assent-etcd runs as. A group belongs to assent-etcd if this user may attach to it.
+inline constexpr char kEtcdUser[] = "assent-etcd";
+bool uses_etcd(const Section& settings);
+
+// Returns whether systemd starts `unit` with `target`.
+bool is_unit_enabled(const std::string& unit, const std::string& target = "multi-user");
+
+// `settings` are those of the cluster, and `dead_links` come from CorosyncInfo. Omits the facts
+// whose files are unreadable. Blocks.
+pb::HostInspection inspect_host(const Section& settings,
+                                const std::vector<std::pair<uint32_t, uint32_t>>& dead_links);
+
+}  // namespace assent::admin

@@ -1,0 +1,66 @@
+// Implements `cluster create`, `cluster token` and `cluster join`. The functions that take a
+// Session block, and throw Failure on errors. The plans perform no I/O.
+#pragma once
+
+#include "admin/plans/connection.h"
+#include "admin/plans/installation.h"
+#include "admin/plans/removal.h"
+
+namespace assent::admin {
+
+inline constexpr Check kAlreadyMember{"already-member", 108};
+inline constexpr Check kAddressInUse{"address-in-use", 108};
+inline constexpr Check kNameInUse{"name-in-use", 108};
+inline constexpr Check kNothingToReplace{"nothing-to-replace", 108};
+inline constexpr Check kOtherTool{"other-tool", 78};
+inline constexpr Check kUnreachable{"unreachable", 69};
+inline const std::vector<Check> kJoinChecks{kOfflineNodes, kGroupUnavailable, kOnlyCopy, kReserved};
+
+struct CreateOptions : NodeOptions {
+    std::string cluster_name;
+    bool with_etcd = false;
+    // The backup that provides the settings, or empty.
+    std::string backup;
+};
+
+enum class SetupStep { install, announce, start, bootstrap, catch_up, promote, finish };
+
+struct SetupPlan : TypedPlan<SetupStep> {
+    Installation installation;
+    pb::NodeIntent node;
+    // The node that leaves the nodelist when `node` gets its vote.
+    std::optional<pb::NodeIntent> replaced;
+};
+
+// `node` is this host, and `saved` has the files of the backup.
+SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const HostFiles& saved,
+                        const CreateOptions& options);
+Outcome create_cluster(const Session& session, const Consent& consent,
+                       const CreateOptions& options);
+
+// Records a new join token on this host, and returns its text.
+std::string issue_token(const Session& session, Seconds lifetime);
+
+struct JoinOptions : NodeOptions {
+    bool replaces_node = false;
+};
+
+struct JoinFacts {
+    HostFacts host;
+    // What the node that issued the token reports. `cluster.hosts` lists the nodes that are online.
+    ClusterFacts cluster;
+    HostFiles files;
+    bool has_backup_timer = false;
+    // This host with the ID 0, or its entry in the cluster's nodelist.
+    pb::NodeIntent local;
+    // The TLS identity of the token.
+    std::string token;
+    // The paths between this host and the nodes or the arbiters that do not work.
+    std::vector<std::string> probe_errors;
+};
+
+SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options);
+Outcome join_cluster(const Session& session, const Consent& consent, const Token& token,
+                     const JoinOptions& options);
+
+}  // namespace assent::admin

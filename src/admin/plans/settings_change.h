@@ -1,0 +1,82 @@
+// Changes the cluster's values: `config set`, `config apply`, and the commands for groups and
+// arbiters. The functions that take a Session block, and throw Failure on errors.
+#pragma once
+
+#include <optional>
+
+#include "admin/plans/connection.h"
+#include "admin/plans/facts.h"
+
+namespace assent::admin {
+
+inline constexpr Check kHostSetting{"host-setting", 78};
+inline constexpr Check kGroupExists{"group-exists", 108};
+inline constexpr Check kQuorumGroup{"quorum-group", 78};
+inline constexpr Check kGroupNeedsArbiter{"group-needs-arbiter", 106};
+inline constexpr Check kNotUpgraded{"not-upgraded", 78};
+inline constexpr Check kAbsentNodes{"absent-nodes"};
+inline constexpr Check kArbiterUnreachable{"arbiter-unreachable"};
+inline constexpr Check kArbiterOnNode{"arbiter-on-node"};
+inline constexpr Check kArbiterRepeated{"arbiter-repeated", 78};
+inline constexpr Check kTieBreaker{"tie-breaker"};
+inline constexpr Check kQuotaTooSmall{"quota-too-small"};
+inline constexpr Check kPortInUse{"port-in-use"};
+inline const std::vector<Check> kSettingsChecks{kPortInUse,     kAbsentNodes,        kReserved,
+                                                kQuotaTooSmall, kArbiterUnreachable, kArbiterOnNode,
+                                                kTieBreaker};
+
+struct SettingsStep {
+    enum Kind { send_key, write, bootstrap, await_arbiters } kind;
+    // The group or the arbiter.
+    std::string name{};
+};
+
+struct SettingsPlan : TypedPlan<SettingsStep> {
+    pb::ClusterSettings document;
+    // The next steps for the operator, each preceded by a newline.
+    std::string advice;
+};
+
+// The results of the tests of the new values.
+struct SettingsProbes {
+    // Why some node cannot reach a new arbiter.
+    std::vector<std::string> arbiter_problems{};
+    // The nodes on which a program already listens on the new client_port.
+    std::vector<uint32_t> nodes_using_port{};
+    // The new users and Unix groups that this host does not know.
+    std::set<std::string> unknown_names{};
+};
+
+// Plans to replace the cluster's values. Throws Failure if they are invalid. Performs no I/O.
+SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
+                                  const SettingsProbes& probes = {});
+
+// Edits the current values, or throws Failure.
+using EditValues = std::function<void(Section&)>;
+Outcome change_settings(const Session& session, const Consent& consent, const EditValues& edit);
+
+// Returns the values of arguments such as "KEY=VALUE", with `prefix` before each key.
+Section parse_assignments(const std::vector<std::string>& assignments, const std::string& prefix);
+// These functions implement `group add` and `group remove` as edits.
+void add_group_values(Section& values, const std::string& name, Section group_values);
+void remove_group_values(Section& values, const std::string& name);
+
+// Adds the arbiter `address` unless it is empty, and removes `removed` unless it is empty. Restores
+// the previous arbiters if the groups cannot use the new ones.
+Outcome change_arbiters(const Session& session, const Consent& consent, const std::string& address,
+                        const std::optional<Token>& token, const std::string& removed);
+
+// Waits until a group exists, and requests its bootstrap if necessary.
+void bootstrap_group(const Session& session, const std::string& group, bool omits_absent_nodes);
+// Bootstraps the groups in ClusterSettings.new_groups.
+void bootstrap_new_groups(const Session& session, bool omits_absent_nodes);
+// Bootstraps the settings if no node has any, as after the loss of all disks. Unless assent.conf
+// provides initial settings, the new cluster takes the settings and keys in `files`.
+void bootstrap_missing_settings(const Session& session, const HostFiles& files,
+                                bool omits_absent_nodes);
+// Adds a group with the values that it has in a backup, except for its permissions, which may have
+// been revoked since. Does not bootstrap the group.
+void add_group_from_backup(const Session& session, const std::string& group,
+                           const HostFiles& files);
+
+}  // namespace assent::admin

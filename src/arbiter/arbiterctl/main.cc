@@ -1,0 +1,193 @@
+// The entry point of assent-arbiterctl, which sends one request to the local assent-arbiterd.
+#include <fmt/format.h>
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <sys/un.h>
+#include <sysexits.h>
+
+#include <CLI/CLI.hpp>
+#include <cerrno>
+#include <cstdio>
+#include <cstring>
+#include <iostream>
+#include <string>
+#include <vector>
+
+#include "arbiter/arbiterctl/status_text.h"
+#include "common/base/clock.h"
+#include "common/base/descriptors.h"
+#include "common/base/failure.h"
+#include "common/base/fd.h"
+#include "common/base/version.h"
+#include "common/net/frames.h"
+
+namespace assent::arbiterctl {
+namespace {
+
+constexpr size_t kMaxReplyBytes = 256u << 20;
+constexpr time_t kReplyTimeoutSeconds = 20;
+
+constexpr const char* kCommandsHelp =
+    "Commands:\n"
+    "  status          show the clusters, their in-sync sets, and the effect of stopping the "
+    "arbiter\n"
+    "  token           print a token with which 'assentctl arbiter add' adds one cluster\n"
+    "  add -           add a cluster; reads the output of 'assentctl arbiter key' from standard "
+    "input\n"
+    "  remove CLUSTER  remove the cluster whose key starts with CLUSTER, as shown by status";
+
+struct Arguments {
+    std::string socket = "/run/assent-arbiter/assent-arbiterd.sock";
+    bool json = false;
+    bool is_forced = false;
+    std::vector<std::string> command;
+};
+
+// Exits after --help or --version. Throws Failure if an option is invalid. The command is parsed by
+// build_request(), because CLI11 would echo a key that was passed as an argument by mistake.
+Arguments parse_arguments(int argc, char** argv) {
+    Arguments arguments;
+    std::string format = "text";
+    CLI::App app("Inspects the local assent-arbiterd, and adds or removes clusters.",
+                 "assent-arbiterctl");
+    app.footer(kCommandsHelp);
+    app.set_help_flag("-h,--help", "print this help");
+    app.set_version_flag("-V,--version", fmt::format("assent-arbiterctl {}", software_version()),
+                         "print the version");
+    app.add_option("-o,--output", format, "output format: text (default) or json")
+        ->type_name("FORMAT")
+        ->take_last();
+    app.add_option("-s,--socket", arguments.socket,
+                   "the daemon's socket (/run/assent-arbiter/assent-arbiterd.sock)")
+        ->type_name("SOCKET")
+        ->take_last();
+    app.add_flag("--force", arguments.is_forced, "remove a cluster whose nodes are connected");
+    app.add_option("COMMAND", arguments.command, "one of the commands below")->type_name("");
+    try {
+        app.parse(argc, argv);
+    } catch (const CLI::Success& request) {
+        std::exit(app.exit(request));
+    } catch (const CLI::ParseError& error) {
+        throw Failure(fmt::format("{}; see 'assent-arbiterctl --help'", error.what()), EX_USAGE);
+    }
+    if (format != "text" && format != "json")
+        throw Failure(fmt::format("invalid output format '{}': expected text or json", format),
+                      EX_USAGE);
+    arguments.json = format == "json";
+    return arguments;
+}
+
+pb::ArbiterControl build_request(const std::vector<std::string>& command) {
+    pb::ArbiterControl request;
+    if (command == std::vector<std::string>{"status"}) {
+        request.set_status(true);
+    } else if (command == std::vector<std::string>{"token"}) {
+        request.set_token(true);
+    } else if (command == std::vector<std::string>{"add", "-"}) {
+        std::string line;
+        if (!std::getline(std::cin, line) || line.empty())
+            throw Failure(
+                "no key on standard input: expected the line that 'assentctl arbiter key' prints",
+                EX_DATAERR);
+        request.set_add(line);
+    } else if (command.size() == 2 && command[0] == "remove" && !command[1].empty()) {
+        request.set_remove(command[1]);
+    } else if (!command.empty() && command[0] == "add") {
+        throw Failure(
+            "pass the key on standard input with 'assent-arbiterctl add -', because other users "
+            "can see command-line arguments",
+            EX_USAGE);
+    } else {
+        throw Failure("missing or invalid command; see 'assent-arbiterctl --help'", EX_USAGE);
+    }
+    return request;
+}
+
+Fd connect_to(const std::string& path) {
+    sockaddr_un address{};
+    address.sun_family = AF_UNIX;
+    if (path.size() >= sizeof address.sun_path)
+        throw Failure(fmt::format("the socket path '{}' is too long", path), EX_USAGE);
+    path.copy(address.sun_path, path.size());
+    Fd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    if (::connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
+        const bool forbidden = errno == EACCES;
+        throw Failure(
+            fmt::format("cannot reach assent-arbiterd at {}: {}; {}", path, std::strerror(errno),
+                        forbidden
+                            ? "only root and members of the 'assent-arbiter' group may connect"
+                            : "run 'systemctl status assent-arbiterd' to check that it is running"),
+            forbidden ? EX_NOPERM : EX_UNAVAILABLE);
+    }
+    const timeval timeout{kReplyTimeoutSeconds, 0};
+    ::setsockopt(fd.get(), SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    return fd;
+}
+
+pb::ArbiterControlReply send_request(const std::string& socket, const pb::ArbiterControl& request) {
+    const Fd fd = connect_to(socket);
+    const std::string frame =
+        net::frame_length(request.ByteSizeLong()) + request.SerializeAsString();
+    if (::send(fd.get(), frame.data(), frame.size(), MSG_NOSIGNAL) != ssize_t(frame.size()))
+        throw Failure(fmt::format("cannot send the request to assent-arbiterd: {}",
+                                  std::strerror(errno)),
+                      EX_UNAVAILABLE);
+    net::FrameReader reader(kMaxReplyBytes);
+    std::string_view reply_frame;
+    while (!reader.next(reply_frame)) {
+        char bytes[65'536];
+        const ssize_t n = ::recv(fd.get(), bytes, sizeof bytes, 0);
+        if (n < 0 && errno == EINTR) continue;
+        if (n <= 0)
+            throw Failure(
+                n == 0 ? "assent-arbiterd closed the connection without a reply; retry the command"
+                       : "timed out waiting for assent-arbiterd; its disk may be stalled or full. "
+                         "Check the assent-arbiterd log",
+                n == 0 ? EX_UNAVAILABLE : EX_TEMPFAIL);
+        reader.feed({bytes, size_t(n)});
+    }
+    pb::ArbiterControlReply reply;
+    if (!reply.ParseFromArray(reply_frame.data(), int(reply_frame.size())))
+        throw Failure(
+            "received a malformed reply from assent-arbiterd; check that it has the same version "
+            "as assent-arbiterctl",
+            EX_UNAVAILABLE);
+    return reply;
+}
+
+int run(int argc, char** argv) {
+    const Arguments arguments = parse_arguments(argc, argv);
+    pb::ArbiterControl request = build_request(arguments.command);
+    request.set_force(arguments.is_forced);
+    const pb::ArbiterControlReply reply = send_request(arguments.socket, request);
+    if (reply.code() != 0) throw Failure(reply.reason(), int(reply.code()));
+    std::string text;
+    if (reply.has_status())
+        text = arguments.json ? status_json(reply.status())
+                              : status_text(reply.status(), wall_now_ms());
+    else if (request.token())
+        text = reply.token() + "\n";
+    else if (request.what_case() == pb::ArbiterControl::kAdd)
+        text = fmt::format("added: {}\n", display_name(reply.cluster().cluster()));
+    else
+        text = fmt::format(
+            "removed: {} ({} groups). If the cluster's configuration still lists this arbiter, "
+            "remove that entry.\n",
+            display_name(reply.cluster().cluster()), reply.cluster().groups_size());
+    if (std::fputs(text.c_str(), stdout) < 0 || std::fflush(stdout) != 0)
+        throw Failure(fmt::format("cannot write to standard output: {}", std::strerror(errno)));
+    return 0;
+}
+
+}  // namespace
+}  // namespace assent::arbiterctl
+
+int main(int argc, char** argv) {
+    if (!assent::reserve_standard_streams()) return 1;
+    try {
+        return assent::arbiterctl::run(argc, argv);
+    } catch (const assent::Failure& failure) {
+        fmt::print(stderr, "assent-arbiterctl: {}\n", failure.what());
+        return failure.exit_code();
+    }
+}

@@ -1,0 +1,244 @@
+// Renders the status of an arbiter as text and as JSON.
+#include "arbiter/arbiterctl/status_text.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <functional>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <set>
+
+#include "common/base/hex.h"
+#include "consensus/core/arbiters/arbiter_record.h"
+#include "common/text/encoding.h"
+#include "common/text/table.h"
+
+namespace assent::arbiterctl {
+
+namespace {
+
+using ctl::escape_text;
+using ctl::Json;
+
+constexpr size_t kShortIdDigits = 8;
+
+// Formats a count with a singular or plural noun, such as "2 clusters".
+std::string format_count(size_t n, const char* noun) {
+    return fmt::format("{} {}{}", n, noun, n == 1 ? "" : "s");
+}
+
+std::string format_age(uint64_t contact_ms, int64_t now_ms) {
+    if (contact_ms == 0) return "never";
+    const int64_t seconds = std::max<int64_t>(now_ms - int64_t(contact_ms), 0) / 1000;
+    if (seconds < 120) return fmt::format("{} s ago", seconds);
+    if (seconds < 7200) return fmt::format("{} min ago", seconds / 60);
+    if (seconds < 172'800) return fmt::format("{} h ago", seconds / 3600);
+    return fmt::format("{} days ago", seconds / 86'400);
+}
+
+template <typename Nodes> std::string format_node_ids(const Nodes& nodes) {
+    std::set<uint32_t> ids;
+    for (const auto& n : nodes) ids.insert(n.node());
+    return ids.empty() ? "-" : fmt::format("{}", fmt::join(ids, " "));
+}
+
+// Returns whether a forced recovery has replaced the group that this record belongs to.
+bool is_abandoned(const pb::ArbiterGroup& group) {
+    return std::max(group.ballot(), group.in_sync().epoch()) >= kAbandonedEpoch.value;
+}
+
+// Returns true if the group has an in-sync set but none of its members is connected to this
+// arbiter.
+bool lacks_in_sync_node(const pb::ArbiterClusterStatus& cluster, const pb::ArbiterGroup& group) {
+    const auto& set = group.in_sync().members();
+    return !is_abandoned(group) && !set.empty() &&
+           std::none_of(set.begin(), set.end(), [&cluster](const auto& m) {
+               return std::any_of(cluster.nodes().begin(), cluster.nodes().end(),
+                                  [&m](const auto& n) { return n.node() == m.node(); });
+           });
+}
+
+// Describes what happens to the group if this arbiter stops. The description is conditional,
+// because the arbiter does not know how many other arbiters the group has.
+std::string describe_effect_of_stop(const pb::ArbiterClusterStatus& cluster,
+                                    const pb::ArbiterGroup& group) {
+    const auto& set = group.in_sync();
+    if (is_abandoned(group)) return "no effect: the group was abandoned and bootstrapped again";
+    if (lacks_in_sync_node(cluster, group))
+        return fmt::format("no effect: in-sync {} {} {} not connected to this arbiter",
+                           set.members_size() == 1 ? "node" : "nodes",
+                           format_node_ids(set.members()), set.members_size() == 1 ? "is" : "are");
+    if (set.epoch() == 0) return "continues; no in-sync set is recorded yet";
+    if (set.members_size() == 1)
+        return fmt::format(
+            "continues on node {}; restarting that node will require a majority of the arbiters",
+            set.members(0).node());
+    return "continues; surviving a further node failure may require a majority of the arbiters";
+}
+
+size_t count_single_node_groups(const pb::ArbiterStatus& status) {
+    size_t n = 0;
+    for (const auto& entry : status.clusters())
+        n += size_t(std::count_if(entry.groups().begin(), entry.groups().end(),
+                                  [&entry](const auto& record) {
+                                      return record.in_sync().members_size() == 1 &&
+                                             !is_abandoned(record) &&
+                                             !lacks_in_sync_node(entry, record);
+                                  }));
+    return n;
+}
+
+// Returns the addresses under which each connected node has configured this arbiter.
+std::map<uint32_t, std::set<std::string>> addresses_by_node(
+    const pb::ArbiterClusterStatus& cluster) {
+    std::map<uint32_t, std::set<std::string>> addresses;
+    for (const auto& node : cluster.nodes()) addresses[node.node()].insert(node.arbiter_address());
+    return addresses;
+}
+
+std::string format_warnings(const pb::ArbiterClusterStatus& cluster) {
+    std::string text;
+    if (cluster.refused_clones_size() > 0) {
+        text += fmt::format(
+            "Refusing a clone of cluster {} at {}. Stop the clone, or disconnect it from this "
+            "arbiter.\n",
+            display_name(cluster.cluster()), fmt::join(cluster.refused_clones(), ", "));
+    }
+    for (const auto& [node, addresses] : addresses_by_node(cluster)) {
+        if (addresses.size() < 2) continue;
+        return text + fmt::format(
+                          "Cluster {} has configured this arbiter under several addresses ({}), "
+                          "but the arbiter has only one vote. Configure only one address.\n",
+                          display_name(cluster.cluster()),
+                          escape_text(fmt::format("{}", fmt::join(addresses, ", "))));
+    }
+    return text;
+}
+
+std::string format_summary(const pb::ArbiterStatus& status) {
+    size_t nodes = 0, disconnected_clusters = 0, groups = 0, groups_without_nodes = 0;
+    for (const auto& entry : status.clusters()) {
+        nodes += addresses_by_node(entry).size();
+        groups += size_t(
+            std::count_if(entry.groups().begin(), entry.groups().end(), std::not_fn(is_abandoned)));
+        groups_without_nodes += size_t(std::count_if(entry.groups().begin(), entry.groups().end(),
+                                                     [&entry](const auto& record) {
+                                                         return lacks_in_sync_node(entry, record);
+                                                     }));
+        disconnected_clusters += entry.nodes_size() == 0;
+    }
+    std::string text;
+    if (!status.trouble().empty())
+        text += fmt::format("This arbiter cannot write its records: {}\n",
+                            escape_text(status.trouble()));
+    for (const auto& entry : status.clusters()) text += format_warnings(entry);
+    text += fmt::format("This arbiter serves {} with {}; {} connected.\n",
+                        format_count(size_t(status.clusters_size()), "cluster"),
+                        format_count(groups, "group"),
+                        format_count(nodes, "node") + (nodes == 1 ? " is" : " are"));
+    if (disconnected_clusters > 0)
+        text += fmt::format("No node is connected from {}.\n",
+                            format_count(disconnected_clusters, "cluster"));
+    if (groups == 0)
+        return text +
+               "If this arbiter stops now, no group is affected, because it has no records.\n";
+    if (groups_without_nodes > 0)
+        text += fmt::format("No in-sync node is connected for {}.\n",
+                            format_count(groups_without_nodes, "group"));
+    if (groups_without_nodes == groups) return text;
+    text += fmt::format("If this arbiter stops now, every {}group continues",
+                        groups_without_nodes > 0 ? "other " : "");
+    if (const size_t n = count_single_node_groups(status))
+        text += fmt::format(
+            "; {} with only one in-sync node, which can then restart only if a majority of the "
+            "arbiters is reachable",
+            n);
+    return text + ".\n";
+}
+
+}  // namespace
+
+std::string display_name(const pb::ArbiterCluster& cluster) {
+    const std::string id = escape_text(cluster.identity().substr(0, kShortIdDigits));
+    return cluster.name().empty() ? id : escape_text(cluster.name()) + " (" + id + ")";
+}
+
+std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
+    std::string text = format_summary(status);
+    if (status.clusters().empty())
+        return text +
+               "\nTo add a cluster, run 'assentctl arbiter key' on one of its nodes and pipe the "
+               "output to:\n    assent-arbiterctl add -\n";
+    std::vector<ctl::TableRow> clusters{{"cluster", "key", "connected", "last contact"}};
+    std::vector<ctl::TableRow> groups{
+        {"group", "cluster", "in sync", "epoch", "if this arbiter stops"}};
+    for (const auto& entry : status.clusters()) {
+        const std::string name =
+            entry.cluster().name().empty() ? "-" : escape_text(entry.cluster().name());
+        clusters.push_back(
+            {name, escape_text(entry.cluster().identity().substr(0, kShortIdDigits)),
+             format_node_ids(entry.nodes()),
+             entry.nodes_size() > 0 ? "now" : format_age(entry.cluster().heard_ms(), now_ms)});
+        for (const auto& record : entry.groups()) {
+            const bool abandoned = is_abandoned(record);
+            ctl::TableRow row{escape_text(record.name()), display_name(entry.cluster()),
+                              abandoned ? "-" : format_node_ids(record.in_sync().members()),
+                              abandoned ? "-" : std::to_string(record.in_sync().epoch()),
+                              describe_effect_of_stop(entry, record)};
+            // Each restore of a group leaves one abandoned record.
+            if (!abandoned || !std::ranges::count(groups, row)) groups.push_back(std::move(row));
+        }
+    }
+    text += "\n" + ctl::format_table(clusters);
+    return groups.size() == 1 ? text : text + "\n" + ctl::format_table(groups);
+}
+
+std::string status_json(const pb::ArbiterStatus& status) {
+    Json json{{"schema", 1},
+              {"version", status.software()},
+              {"started_ms", status.started_ms()},
+              {"port", status.port()},
+              {"syncs", status.syncs()}};
+    json["problem"] = status.trouble().empty() ? Json() : Json(status.trouble());
+    json["clusters"] = Json::array();
+    for (const auto& entry : status.clusters()) {
+        Json cluster{{"key", entry.cluster().identity()},
+                     {"arbiter", format_hex(entry.cluster().arbiter())}};
+        ctl::add_bytes(cluster, "name", entry.cluster().name());
+        cluster["last_contact_ms"] =
+            entry.cluster().heard_ms() ? Json(entry.cluster().heard_ms()) : Json();
+        cluster["nodes"] = Json::array();
+        for (const auto& n : entry.nodes()) {
+            Json node{{"node", n.node()}, {"address", n.address()}, {"version", n.software()}};
+            ctl::add_bytes(node, "arbiter_address", n.arbiter_address());
+            cluster["nodes"].push_back(node);
+        }
+        cluster["refused_clones"] =
+            std::vector<std::string>(entry.refused_clones().begin(), entry.refused_clones().end());
+        cluster["groups"] = Json::array();
+        for (const auto& record : entry.groups()) {
+            Json group;
+            ctl::add_bytes(group, "name", record.name());
+            group["cluster_id"] =
+                format_hex(record.cluster_high()) + format_hex(record.cluster_low());
+            group["ballot"] = record.ballot();
+            group["voted_for"] =
+                record.voted_for().node() ? Json(record.voted_for().node()) : Json();
+            group["abandoned"] = is_abandoned(record);
+            group["epoch"] = is_abandoned(record) ? Json() : Json(record.in_sync().epoch());
+            group["generation"] = record.in_sync().generation();
+            group["in_sync"] = Json::array();
+            for (const auto& m : record.in_sync().members())
+                group["in_sync"].push_back(
+                    {{"node", m.node()}, {"ledger_id", format_hex(m.ledger())}});
+            group["effect_of_stop"] = describe_effect_of_stop(entry, record);
+            cluster["groups"].push_back(group);
+        }
+        json["clusters"].push_back(cluster);
+    }
+    return ctl::dump_json(json) + "\n";
+}
+
+}  // namespace assent::arbiterctl

@@ -1,0 +1,180 @@
+// Executes the requests of assent-arbiterctl.
+#include "arbiter/arbiterd/control_server.h"
+
+#include <fmt/format.h>
+#include <sysexits.h>
+
+#include <vector>
+
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/base/version.h"
+#include "common/net/token_key.h"
+
+namespace assent::arbiter {
+
+namespace {
+
+constexpr size_t kMaxSessions = 32;
+constexpr size_t kMaxRequestBytes = 4u << 10;
+constexpr size_t kMaxReplyBytes = 256u << 20;
+constexpr int64_t kSessionTimeoutUs = 30'000'000;
+constexpr size_t kIdentityDigits = 32;
+constexpr size_t kKeyBytes = 32;
+constexpr size_t kMinPrefixDigits = 4;
+
+pb::ArbiterControlReply make_error_reply(int code, const std::string& reason) {
+    pb::ArbiterControlReply reply;
+    reply.set_code(uint32_t(code));
+    reply.set_reason(reason);
+    return reply;
+}
+
+}  // namespace
+
+Result<net::TlsKey> parse_key_line(const std::string& line) {
+    const auto keys = net::parse_keys(line);
+    if (!keys) return Error{keys.error()};
+    const net::TlsKey key = keys->empty() ? net::TlsKey() : keys->front();
+    const bool is_valid_identity =
+        key.identity.size() == kIdentityDigits &&
+        key.identity.find_first_not_of("0123456789abcdef") == std::string::npos;
+    if (keys->size() != 1 || !is_valid_identity || key.secret.size() != kKeyBytes)
+        return Error{"invalid key: expected the single line that 'assentctl arbiter key' prints"};
+    return key;
+}
+
+ControlServer::ControlServer(Loop& loop, RecordStore& store, Server& server,
+                             const std::string& socket)
+    : loop_(loop), store_(store), server_(server), started_ms_(wall_now_ms()),
+      listener_(std::make_unique<net::Listener>(loop, socket, "assent-arbiter",
+                                                [this](Fd client, const net::Address&) {
+                                                    accept(std::move(client));
+                                                })) {
+    hook_ = loop_.on_batch_end([this] { send_durable_replies(); });
+}
+
+ControlServer::~ControlServer() {
+    loop_.remove_hook(hook_);
+    while (!sessions_.empty()) close_session(sessions_.begin()->first);
+}
+
+void ControlServer::accept(Fd socket) {
+    if (sessions_.size() >= kMaxSessions) close_session(sessions_.begin()->first);
+    const Id id = ++last_session_id_;
+    Session& session = sessions_[id];
+    session.timeout_timer = loop_.timer_once(kSessionTimeoutUs, [this, id] { close_session(id); });
+    session.stream = net::Stream::open(
+        loop_, std::move(socket), Priority::low,
+        {.frame = kMaxRequestBytes, .queue = kMaxReplyBytes},
+        [this, id](std::string_view frame) { handle_frame(id, frame); },
+        [this, id](const std::string&) { close_session(id); });
+}
+
+void ControlServer::close_session(Id id) {
+    const auto session = sessions_.extract(id);
+    if (session.empty()) return;
+    loop_.cancel(session.mapped().timeout_timer);
+    session.mapped().stream->close();
+}
+
+void ControlServer::handle_frame(Id id, std::string_view frame) {
+    Session& session = sessions_.at(id);
+    pb::ArbiterControl request;
+    if (session.has_request || !request.ParseFromArray(frame.data(), int(frame.size())))
+        return close_session(id);
+    session.has_request = true;
+    session.reply = execute_request(request).SerializeAsString();
+    session.batch = request.what_case() == pb::ArbiterControl::kStatus ? 0 : store_.latest_batch();
+}
+
+// Sends the replies whose changes have become durable. Runs at the end of every event loop
+// iteration.
+void ControlServer::send_durable_replies() {
+    std::vector<std::shared_ptr<net::Stream>> replied;
+    for (auto& [id, session] : sessions_) {
+        if (session.reply.empty() || session.batch > store_.durable_batch()) continue;
+        session.stream->push("", std::exchange(session.reply, {}));
+        replied.push_back(session.stream);
+    }
+    // This is a separate loop because finish() may remove the session.
+    for (const auto& stream : replied) stream->finish();
+}
+
+pb::ArbiterControlReply ControlServer::execute_request(const pb::ArbiterControl& request) {
+    if (!request.add().empty()) return add_cluster(request.add());
+    if (!request.remove().empty()) return remove_cluster(request.remove(), request.force());
+    pb::ArbiterControlReply reply;
+    if (request.token())
+        reply.set_token(net::format_key_line(server_.tokens().issue(raw_now_us())));
+    else
+        fill_status(reply.mutable_status());
+    return reply;
+}
+
+pb::ArbiterControlReply ControlServer::add_cluster(const std::string& line) {
+    const auto key = parse_key_line(line);
+    if (!key) return make_error_reply(EX_DATAERR, key.error());
+    const auto cluster = store_.add(*key);
+    if (!cluster) return make_error_reply(EXIT_FAILURE, cluster.error());
+    ASSENT_NOTICE("added the cluster with key {}", key->identity);
+    pb::ArbiterControlReply reply;
+    fill_status(**cluster, reply.mutable_cluster());
+    return reply;
+}
+
+pb::ArbiterControlReply ControlServer::remove_cluster(const std::string& identity, bool is_forced) {
+    const auto& clusters = store_.clusters();
+    const auto first = clusters.lower_bound(identity);
+    if (first == clusters.end() || !first->first.starts_with(identity))
+        return make_error_reply(EXIT_FAILURE,
+                                fmt::format("no cluster has a key that starts with {}; run "
+                                            "'assent-arbiterctl status' to list the keys",
+                                            identity));
+    const auto second = std::next(first);
+    if (identity.size() < kMinPrefixDigits ||
+        (second != clusters.end() && second->first.starts_with(identity)))
+        return make_error_reply(
+            EX_USAGE,
+            fmt::format(
+                "the key prefix {} is too short or ambiguous; specify more digits (at least {})",
+                identity, kMinPrefixDigits));
+    if (!is_forced && !server_.nodes(first->second).empty())
+        return make_error_reply(
+            EX_TEMPFAIL,
+            "nothing was changed, because the cluster's nodes are connected and may need this "
+            "arbiter. Run 'assentctl arbiter remove' on one of them first, or add --force");
+    pb::ArbiterControlReply reply;
+    fill_status(first->second, reply.mutable_cluster());
+    ASSENT_NOTICE("removed the cluster with key {}", first->first);
+    server_.disconnect_cluster(first->second);
+    store_.remove(*store_.find(first->first));
+    return reply;
+}
+
+void ControlServer::fill_status(const ClusterRecord& cluster, pb::ArbiterClusterStatus* to) const {
+    to_proto(cluster, to->mutable_cluster());
+    for (const Server::Node& connected : server_.nodes(cluster)) {
+        pb::ArbiterNodeStatus* node = to->add_nodes();
+        node->set_node(connected.node);
+        node->set_address(connected.address);
+        node->set_software(connected.software);
+        node->set_arbiter_address(connected.arbiter_address);
+    }
+    for (const std::string& ip : server_.refused_clone_addresses(cluster))
+        to->add_refused_clones(ip);
+    for (const auto& [id, group] : cluster.groups) to_proto(cluster, id, group, to->add_groups());
+}
+
+void ControlServer::fill_status(pb::ArbiterStatus* to) const {
+    to->set_software(software_version());
+    to->set_started_ms(uint64_t(started_ms_));
+    to->set_port(server_.port());
+    to->set_syncs(store_.syncs());
+    const std::string error = store_.last_error();
+    to->set_trouble(error.empty() ? store_.describe_disk_problem() : error);
+    for (const auto& [identity, cluster] : store_.clusters())
+        fill_status(cluster, to->add_clusters());
+}
+
+}  // namespace assent::arbiter

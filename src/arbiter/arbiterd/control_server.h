@@ -1,0 +1,59 @@
+// Serves the requests of assent-arbiterctl on a Unix socket: add a cluster, remove a cluster, and
+// report the status (proto/arbiterd.proto).
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "arbiter/arbiterd/server.h"
+
+namespace assent::arbiter {
+
+// Parses the line that `assentctl arbiter key` prints. An error message never contains the secret.
+Result<net::TlsKey> parse_key_line(const std::string& line);
+
+// Replies to an add or remove request only after the change is durable. Use it only on the loop's
+// thread.
+class ControlServer {
+  public:
+    // Throws Failure if it cannot listen on `socket`.
+    ControlServer(Loop& loop, RecordStore& store, Server& server, const std::string& socket);
+    ~ControlServer();
+    ControlServer(const ControlServer&) = delete;
+    ControlServer& operator=(const ControlServer&) = delete;
+
+  private:
+    using Id = uint64_t;
+    struct Session {
+        std::shared_ptr<net::Stream> stream;
+        Loop::TimerId timeout_timer = 0;
+        // Each session may send only one request.
+        bool has_request = false;
+        // The serialized reply. It is held here until it is queued on the stream.
+        std::string reply;
+        // The batch that must be durable before the reply is sent.
+        uint64_t batch = 0;
+    };
+
+    void accept(Fd socket);
+    void handle_frame(Id id, std::string_view frame);
+    pb::ArbiterControlReply execute_request(const pb::ArbiterControl& request);
+    pb::ArbiterControlReply add_cluster(const std::string& line);
+    pb::ArbiterControlReply remove_cluster(const std::string& identity, bool is_forced);
+    void fill_status(const ClusterRecord& cluster, pb::ArbiterClusterStatus* to) const;
+    void fill_status(pb::ArbiterStatus* to) const;
+    void close_session(Id id);
+    void send_durable_replies();
+
+    Loop& loop_;
+    RecordStore& store_;
+    Server& server_;
+    const int64_t started_ms_;
+    Id last_session_id_ = 0;
+    std::map<Id, Session> sessions_;
+    std::unique_ptr<net::Listener> listener_;
+    Loop::HookId hook_ = 0;
+};
+
+}  // namespace assent::arbiter

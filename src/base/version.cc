@@ -1,9 +1,0 @@
-#include "base/version.h"
-
-#include "base/version_string.h"
-
-namespace assent {
-
-const char* software_version() { return ASSENT_VERSION; }
-
-}  // namespace assent

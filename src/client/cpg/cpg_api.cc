@@ -1,0 +1,421 @@
+// The C interface of libassent-cpg. Each function validates its arguments, forwards the call, and
+// converts exceptions to error codes.
+#include <assent/cpg.h>
+#include <pthread.h>
+#include <syslog.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <charconv>
+#include <cstdlib>
+#include <map>
+#include <span>
+
+#include "client/cpg/participation.h"
+
+using namespace assent::cpg;
+
+namespace {
+
+constexpr auto kLogged = CpgError::Audience::administrator;
+
+// The object behind a cpg_handle_t.
+struct Connection {
+    Receiver receiver;
+    uint32_t node = 0;
+    std::atomic<void*> context = nullptr;
+    DeliveryQueue queue;
+    // Serializes cpg_join() and cpg_finalize(), which block, and protects `settings`.
+    std::mutex join_mutex;
+    Settings settings;
+    // Protects the result of the last cpg_join(), which is null before the first one.
+    std::mutex mutex;
+    std::shared_ptr<Participation> participation;
+
+    std::shared_ptr<Participation> find_participation() {
+        const std::lock_guard lock(mutex);
+        return participation;
+    }
+};
+
+// The open handles. The object is never destroyed, because threads may use it during exit().
+struct Registry {
+    std::mutex mutex;
+    std::map<cpg_handle_t, std::shared_ptr<Connection>> connections;
+    cpg_handle_t last_handle = 0;
+    std::string last_logged_error;
+    // The handles that had joined before fork(). Their threads do not exist in this process.
+    std::vector<std::shared_ptr<Connection>> inherited;
+};
+
+Registry& get_registry();
+
+void disown_joined_handles() {
+    Registry& registry = get_registry();
+    std::erase_if(registry.connections, [&registry](const auto& item) {
+        if (item.second->participation) registry.inherited.push_back(item.second);
+        return item.second->participation != nullptr;
+    });
+    forget_unsent_messages();
+    registry.mutex.unlock();
+}
+
+Registry& get_registry() {
+    static Registry* const registry = [] {
+        std::atexit(wait_for_unsent_messages);
+        ::pthread_atfork([] { get_registry().mutex.lock(); }, [] { get_registry().mutex.unlock(); },
+                         disown_joined_handles);
+        return new Registry;
+    }();
+    return *registry;
+}
+
+thread_local std::string last_error;
+
+// A daemon may have reused descriptor 2 for its data, so only a terminal receives the message.
+void log_error(const std::string& message) {
+    const std::lock_guard lock(get_registry().mutex);
+    if (std::exchange(get_registry().last_logged_error, message) == message) return;
+    if (::isatty(STDERR_FILENO)) {
+        std::fprintf(stderr, "libassent-cpg: %s\n", message.c_str());
+    } else {
+        ::syslog(LOG_ERR, "libassent-cpg: %s", message.c_str());
+    }
+}
+
+template <typename Work> cs_error_t run_cpg_call(Work&& work) {
+    try {
+        const cs_error_t error = work();
+        if (error == CS_ERR_TRY_AGAIN)
+            last_error = "the queue is full, the member is cut off, or no callback is pending";
+        return error;
+    } catch (const CpgError& error) {
+        last_error = error.what();
+        if (error.audience == CpgError::Audience::administrator) log_error(last_error);
+        return error.error;
+    } catch (const std::bad_alloc&) {
+        last_error = "out of memory";
+        return CS_ERR_NO_MEMORY;
+    } catch (const std::exception& error) {
+        last_error = error.what();
+        return CS_ERR_LIBRARY;
+    }
+}
+
+std::shared_ptr<Connection> require_connection(cpg_handle_t handle) {
+    Registry& registry = get_registry();
+    const std::lock_guard lock(registry.mutex);
+    if (const auto found = registry.connections.find(handle); found != registry.connections.end())
+        return found->second;
+    if (registry.inherited.empty())
+        throw CpgError(CS_ERR_BAD_HANDLE, "the handle does not exist or has been finalized");
+    throw CpgError(CS_ERR_BAD_HANDLE,
+                   "a child of fork() cannot use a handle that has joined. Join after the fork",
+                   kLogged);
+}
+
+// Calls `work` with the handle's connection. It throws CpgError for any error.
+template <typename Work> cs_error_t with_connection(cpg_handle_t handle, Work&& work) {
+    return run_cpg_call([&] { return work(*require_connection(handle)), CS_OK; });
+}
+
+void require_argument(bool is_valid, const char* detail = "a required argument is NULL") {
+    if (!is_valid) throw CpgError(CS_ERR_INVALID_PARAM, detail);
+}
+
+std::shared_ptr<Participation> require_joined(Connection& connection) {
+    std::shared_ptr<Participation> participation = connection.find_participation();
+    if (participation && participation->is_joined()) return participation;
+    throw CpgError(CS_ERR_NOT_EXIST, "the handle has not joined a group");
+}
+
+cs_error_t refuse_call(const char* detail) {
+    return run_cpg_call(
+        [detail]() -> cs_error_t { throw CpgError(CS_ERR_NOT_SUPPORTED, detail, kLogged); });
+}
+
+void require_subscriber_name(std::string_view name) {
+    if (!name.empty() && name.size() <= 64 &&
+        std::ranges::all_of(name, [](char byte) { return byte >= ' ' && byte <= '~'; }))
+        return;
+    throw CpgError(CS_ERR_INVALID_PARAM,
+                   "the name for redelivery must consist of 1 to 64 printable ASCII characters",
+                   kLogged);
+}
+
+Settings read_environment() {
+    const auto read = [](const char* name) {
+        const char* value = ::secure_getenv(name);
+        return std::string(value ? value : "");
+    };
+    Settings settings{read("ASSENT_CPG_SOCKET"), read("ASSENT_CPG_REDELIVERY")};
+    if (!settings.subscriber.empty()) require_subscriber_name(settings.subscriber);
+    const std::string timeout = read("ASSENT_CPG_TIMEOUT_MS");
+    const char* const end = timeout.data() + timeout.size();
+    const auto parsed = std::from_chars(timeout.data(), end, settings.member_timeout_ms);
+    if (parsed.ptr != end || (!timeout.empty() && parsed.ec != std::errc()) ||
+        settings.member_timeout_ms < 500 || settings.member_timeout_ms > 3'600'000)
+        throw CpgError(CS_ERR_INVALID_PARAM,
+                       "ASSENT_CPG_TIMEOUT_MS must be a number from 500 to 3600000", kLogged);
+    return settings;
+}
+
+// Every daemon has the group of the settings, and names its node at the start of a session.
+uint32_t fetch_local_node(const Settings& settings) {
+    assent_model_v1_data_t model{};
+    model.model = ASSENT_MODEL_V1;
+    model.size = sizeof model;
+    model.flags = ASSENT_FAIL_FAST;
+    model.address = settings.address.c_str();
+    model.group = "_settings";
+    assent_handle_t handle = 0;
+    if (assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, nullptr) != CS_OK)
+        throw CpgError(CS_ERR_LIBRARY, assent_error_detail(), kLogged);
+    const cs_error_t error = assent_identity_wait(handle, 0, nullptr);
+    const std::string detail = assent_error_detail();
+    assent_state_t state{};
+    state.size = sizeof state;
+    (void)assent_state_get(handle, &state);
+    (void)assent_finalize(handle);
+    if (state.node) return state.node;
+    throw CpgError(error == CS_ERR_ACCESS ? error : CS_ERR_LIBRARY, detail, kLogged);
+}
+
+cs_error_t send_message(cpg_handle_t handle, const iovec* parts, unsigned int count,
+                        const AckedCall* acked) {
+    return run_cpg_call([&] {
+        const std::shared_ptr<Connection> connection = require_connection(handle);
+        require_argument((parts || !count) && (!acked || acked->done));
+        const auto view = [](const iovec& part) {
+            require_argument(part.iov_base || !part.iov_len);
+            return std::string_view(static_cast<const char*>(part.iov_base), part.iov_len);
+        };
+        if (count == 1) return require_joined(*connection)->send(view(*parts), acked);
+        std::string message;
+        for (const iovec& part : std::span(parts, count)) message += view(part);
+        return require_joined(*connection)->send(message, acked);
+    });
+}
+
+}  // namespace
+
+// ---- Handles
+
+cs_error_t cpg_initialize(cpg_handle_t* handle, cpg_callbacks_t* callbacks) {
+    cpg_model_v1_data_t model{};
+    if (callbacks) {
+        model.cpg_deliver_fn = callbacks->cpg_deliver_fn;
+        model.cpg_confchg_fn = callbacks->cpg_confchg_fn;
+    }
+    return cpg_model_initialize(handle, CPG_MODEL_V1, reinterpret_cast<cpg_model_data_t*>(&model),
+                                nullptr);
+}
+
+cs_error_t cpg_model_initialize(cpg_handle_t* handle, cpg_model_t model, cpg_model_data_t* data,
+                                void* context) {
+    return run_cpg_call([&] {
+        require_argument(handle && model == CPG_MODEL_V1, "'handle' or 'model' is invalid");
+        const auto connection = std::make_shared<Connection>();
+        if (data) connection->receiver.model = *reinterpret_cast<cpg_model_v1_data_t*>(data);
+        require_argument(connection->receiver.model.flags <=
+                             CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF,
+                         "the model has an unknown flag");
+        connection->context = context;
+        connection->settings = read_environment();
+        connection->node = fetch_local_node(connection->settings);
+        Registry& registry = get_registry();
+        const std::lock_guard lock(registry.mutex);
+        *handle = connection->receiver.handle = ++registry.last_handle;
+        registry.connections.emplace(*handle, connection);
+        return CS_OK;
+    });
+}
+
+cs_error_t cpg_finalize(cpg_handle_t handle) {
+    return with_connection(handle, [&](Connection& connection) {
+        {
+            const std::lock_guard lock(get_registry().mutex);
+            get_registry().connections.erase(handle);
+        }
+        connection.queue.close();
+        const std::lock_guard lock(connection.join_mutex);
+        if (const auto participation = connection.find_participation()) participation->stop();
+    });
+}
+
+cs_error_t cpg_fd_get(cpg_handle_t handle, int* fd) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(fd);
+        *fd = connection.queue.fd();
+    });
+}
+
+cs_error_t cpg_context_get(cpg_handle_t handle, void** context) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(context);
+        *context = connection.context;
+    });
+}
+
+cs_error_t cpg_context_set(cpg_handle_t handle, void* context) {
+    return with_connection(handle, [&](Connection& connection) { connection.context = context; });
+}
+
+cs_error_t cpg_local_get(cpg_handle_t handle, unsigned int* node) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(node);
+        *node = connection.node;
+    });
+}
+
+cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t flags) {
+    return run_cpg_call([&] {
+        const std::shared_ptr<Connection> connection = require_connection(handle);
+        require_argument(flags >= CS_DISPATCH_ONE && flags <= CS_DISPATCH_ONE_NONBLOCKING,
+                         "the type of the dispatch is invalid");
+        return connection->queue.dispatch(flags);
+    });
+}
+
+const char* assent_cpg_error_detail(void) { return last_error.c_str(); }
+
+// ---- Groups
+
+cs_error_t assent_cpg_redelivery_enable(cpg_handle_t handle, const char* name) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_subscriber_name(name ? name : "");
+        const std::lock_guard lock(connection.join_mutex);
+        if (const auto current = connection.find_participation(); current && current->is_joined())
+            throw CpgError(CS_ERR_BAD_OPERATION, "enable redelivery before cpg_join()");
+        connection.settings.subscriber = name;
+    });
+}
+
+cs_error_t cpg_join(cpg_handle_t handle, const cpg_name* group) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(group);
+        const std::lock_guard join_lock(connection.join_mutex);
+        uint64_t last_number = 0;
+        if (const auto previous = connection.find_participation()) {
+            if (previous->is_joined())
+                throw CpgError(CS_ERR_EXIST, "the handle has already joined a group");
+            previous->stop();
+            if (previous->group() == to_group_name(*group)) last_number = previous->last_number();
+        }
+        Receiver receiver = connection.receiver;
+        receiver.group = *group;
+        receiver.wants_redelivery = !connection.settings.subscriber.empty();
+        const auto participation = std::make_shared<Participation>(connection.settings, receiver,
+                                                                   connection.queue, last_number);
+        // A callback in another thread may send before this function has returned.
+        {
+            const std::lock_guard lock(connection.mutex);
+            connection.participation = participation;
+        }
+        participation->wait_until_joined();
+    });
+}
+
+cs_error_t cpg_leave(cpg_handle_t handle, const cpg_name* group) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(group);
+        const auto participation = require_joined(connection);
+        if (participation->group() != to_group_name(*group))
+            throw CpgError(CS_ERR_NOT_EXIST, "the handle has joined another group");
+        participation->start_leaving();
+    });
+}
+
+cs_error_t cpg_membership_get(cpg_handle_t handle, cpg_name* group, cpg_address* members,
+                              int* count) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(group && members && count);
+        const auto participation = connection.find_participation();
+        if (!participation || !participation->is_joined() ||
+            participation->group() != to_group_name(*group))
+            throw CpgError(CS_ERR_NOT_SUPPORTED,
+                           "cpg_membership_get() supports only the group that the handle has "
+                           "joined. Use 'assentctl member list' for other groups",
+                           kLogged);
+        const std::vector<cpg_address> current = participation->list_members();
+        if (current.size() > CPG_MEMBERS_MAX)
+            throw CpgError(CS_ERR_TOO_BIG, "the group has more than CPG_MEMBERS_MAX members");
+        *count = int(std::ranges::copy(current, members).out - members);
+    });
+}
+
+// ---- Messages
+
+cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t, const iovec* parts,
+                            unsigned int count) {
+    return send_message(handle, parts, count, nullptr);
+}
+
+cs_error_t assent_cpg_mcast_acked(cpg_handle_t handle, const iovec* parts, unsigned int count,
+                                  const assent_acks_t* acks, uint32_t timeout_ms,
+                                  assent_cpg_acked_fn_t done, void* user) {
+    const AckedCall call{acks, timeout_ms, done, user};
+    return send_message(handle, parts, count, &call);
+}
+
+cs_error_t assent_cpg_delivery_get(cpg_handle_t handle, assent_cpg_delivery_t* delivery) {
+    return with_connection(handle, [&](Connection&) {
+        require_argument(delivery);
+        if (current_delivery.handle != handle)
+            throw CpgError(CS_ERR_BAD_OPERATION, "the caller is not the delivery callback");
+        *delivery = current_delivery.delivery;
+    });
+}
+
+// Programs ask before they join, so the function then returns a conservative limit.
+cs_error_t cpg_max_atomic_msgsize_get(cpg_handle_t handle, uint32_t* size) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(size);
+        const auto participation = connection.find_participation();
+        *size = participation ? participation->max_message_bytes() : 0;
+        if (!*size) *size = 1 << 20;
+    });
+}
+
+cs_error_t cpg_flow_control_state_get(cpg_handle_t handle, cpg_flow_control_state_t* state) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(state);
+        const auto participation = connection.find_participation();
+        const bool is_blocked =
+            participation && participation->is_joined() && !participation->can_send();
+        *state = is_blocked ? CPG_FLOW_CONTROL_ENABLED : CPG_FLOW_CONTROL_DISABLED;
+    });
+}
+
+// ---- Zero-copy buffers, which are ordinary memory here
+
+cs_error_t cpg_zcb_alloc(cpg_handle_t handle, size_t size, void** buffer) {
+    return with_connection(handle, [&](Connection&) {
+        require_argument(buffer);
+        if (!(*buffer = std::malloc(std::max<size_t>(size, 1)))) throw std::bad_alloc();
+    });
+}
+
+cs_error_t cpg_zcb_free(cpg_handle_t handle, void* buffer) {
+    return with_connection(handle, [&](Connection&) { std::free(buffer); });
+}
+
+cs_error_t cpg_zcb_mcast_joined(cpg_handle_t handle, cpg_guarantee_t, void* message, size_t size) {
+    const iovec part{message, size};
+    return send_message(handle, &part, 1, nullptr);
+}
+
+// ---- Iteration
+
+cs_error_t cpg_iteration_initialize(cpg_handle_t, cpg_iteration_type_t, const cpg_name*,
+                                    cpg_iteration_handle_t*) {
+    return refuse_call("iteration over groups is not supported. Use 'assentctl member list'");
+}
+
+cs_error_t cpg_iteration_next(cpg_iteration_handle_t, cpg_iteration_description_t*) {
+    return cpg_iteration_initialize(0, CPG_ITERATION_ALL, nullptr, nullptr);
+}
+
+cs_error_t cpg_iteration_finalize(cpg_iteration_handle_t) {
+    return cpg_iteration_initialize(0, CPG_ITERATION_ALL, nullptr, nullptr);
+}

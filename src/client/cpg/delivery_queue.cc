@@ -1,0 +1,89 @@
+#include "client/cpg/delivery_queue.h"
+
+#include <poll.h>
+
+#include <utility>
+
+#include "client/cpg/cpg_error.h"
+
+namespace assent::cpg {
+
+void DeliveryQueue::push(Item item) {
+    const std::lock_guard lock(mutex_);
+    items_.push_back(std::move(item));
+    if (items_.size() == 1) readable_.signal();
+}
+
+void DeliveryQueue::close() {
+    const std::lock_guard lock(mutex_);
+    is_closed_ = true;
+    readable_.signal();
+}
+
+bool DeliveryQueue::pop(Item& item) {
+    const std::lock_guard lock(mutex_);
+    if (items_.empty() || is_closed_) return false;
+    item = std::move(items_.front());
+    items_.pop_front();
+    if (items_.empty()) readable_.drain();
+    return true;
+}
+
+cs_error_t DeliveryQueue::dispatch(cs_dispatch_flags_t flags) {
+    // Bounds CS_DISPATCH_ALL, so that a fast sender cannot keep the program from its other work.
+    constexpr size_t kMaxCallbacks = 4'096;
+    if (is_dispatching_.exchange(true))
+        throw CpgError(CS_ERR_BUSY, "the handle is already being dispatched");
+    struct DispatchScope {
+        DeliveryQueue& queue;
+        ~DispatchScope() {
+            queue.send_acknowledgement();
+            queue.is_dispatching_ = false;
+        }
+    } const scope{*this};
+
+    const bool runs_one = flags == CS_DISPATCH_ONE || flags == CS_DISPATCH_ONE_NONBLOCKING;
+    for (size_t count = 0; !is_closed_ && (flags != CS_DISPATCH_ALL || count < kMaxCallbacks);) {
+        if (Item item; pop(item)) {
+            run(item);
+            ++count;
+            if (runs_one && item.run) break;
+            continue;
+        }
+        if (flags == CS_DISPATCH_ALL) break;
+        if (flags == CS_DISPATCH_ONE_NONBLOCKING) return count ? CS_OK : CS_ERR_TRY_AGAIN;
+        // The program may have polled the descriptor, and must then not be blocked.
+        if (runs_one && count) break;
+        send_acknowledgement();
+        pollfd descriptor{fd(), POLLIN, 0};
+        if (::poll(&descriptor, 1, -1) > 0 && (descriptor.revents & POLLNVAL))
+            throw CpgError(CS_ERR_LIBRARY, "the program has closed the handle's descriptor");
+    }
+    return CS_OK;
+}
+
+void DeliveryQueue::run(Item& item) {
+    constexpr size_t kMaxUnacknowledged = 64;
+    const auto record_delivery = [&] {
+        if (!item.index) return;
+        if (item.source != delivered_.source) send_acknowledgement();
+        delivered_ = {nullptr, item.source, item.index};
+        if (item.is_urgent || ++unacknowledged_count_ >= kMaxUnacknowledged) send_acknowledgement();
+    };
+    try {
+        if (item.run) item.run();
+    } catch (const CpgError&) {
+        record_delivery();
+        throw;
+    }
+    record_delivery();
+}
+
+// The call fails if the membership has ended, and the event then counts as unacknowledged.
+void DeliveryQueue::send_acknowledgement() {
+    unacknowledged_count_ = 0;
+    if (const uint64_t index = std::exchange(delivered_.index, 0))
+        (void)assent_acknowledge(delivered_.source, index, nullptr, 0);
+}
+
+}  // namespace assent::cpg

@@ -1,0 +1,118 @@
+// The C interface for members and acknowledgements.
+#include "assent/runtime.h"
+
+#include "client/libassent/calls.h"
+#include "common/codec/member_table.h"
+
+namespace {
+
+namespace api = assent::lib::calls;
+
+assent::pb::GroupMember describe_member(const assent_join_options_t& options) {
+    constexpr uint32_t kDefaultTimeoutMs = 3'000;
+    assent::pb::GroupMember member;
+    member.set_id(options.id);
+    member.set_name(options.name ? options.name : "");
+    member.set_timeout_ms(options.member_timeout_ms ? options.member_timeout_ms
+                                                    : kDefaultTimeoutMs);
+    member.set_is_subscriber(options.flags & ASSENT_JOIN_SUBSCRIBE);
+    member.set_keeps_position(member.is_subscriber() && !member.name().empty() &&
+                              !(options.flags & ASSENT_JOIN_START_NOW));
+    member.set_needs_keepalives(options.flags & ASSENT_JOIN_KEEPALIVE);
+    member.set_has_own_format(options.flags & ASSENT_JOIN_OWN_FORMAT);
+    member.set_is_application(options.flags & ASSENT_JOIN_APPLICATION);
+    return member;
+}
+
+cs_error_t make_acked_write(const void* data, size_t length, const assent_acks_t* acks,
+                            uint32_t timeout_ms, assent::pb::Request& request) {
+    constexpr size_t kMaxNodes = 255;
+    if (const cs_error_t error = api::check_request(data, length, timeout_ms); error != CS_OK)
+        return error;
+    request.mutable_write()->set_data(data ? data : "", length);
+    assent::pb::AckRequest& terms = *request.mutable_awaited_acks();
+    if (!acks) return CS_OK;
+    if (!assent::pb::AckRequest::Scope_IsValid(acks->scope))
+        return api::invalid_argument("the scope of the acknowledgements is invalid");
+    if ((acks->scope == ASSENT_ACKS_NODES) != (acks->node_count > 0) ||
+        acks->node_count > kMaxNodes || (acks->node_count && !acks->nodes))
+        return api::invalid_argument(
+            "ASSENT_ACKS_NODES needs 1 to 255 nodes, and the other scopes take none");
+    terms.set_scope(assent::pb::AckRequest::Scope(acks->scope));
+    terms.mutable_nodes()->Add(acks->nodes, acks->nodes + acks->node_count);
+    return CS_OK;
+}
+
+}  // namespace
+
+cs_error_t assent_write_acked(assent_handle_t handle, const void* data, size_t length,
+                              const assent_acks_t* acks, uint32_t timeout_ms,
+                              assent_reply_fn_t done, void* user) {
+    return api::with_handle(handle, [&](assent::lib::Handle& self) {
+        assent::pb::Request request;
+        const cs_error_t error = make_acked_write(data, length, acks, timeout_ms, request);
+        return error == CS_OK ? self.submit(std::move(request), timeout_ms, done, user) : error;
+    });
+}
+
+cs_error_t assent_write_acked_wait(assent_handle_t handle, const void* data, size_t length,
+                                   const assent_acks_t* acks, uint32_t timeout_ms,
+                                   assent_reply_t** reply) {
+    if (reply) *reply = nullptr;
+    return api::with_handle(handle, [&](assent::lib::Handle& self) {
+        assent::pb::Request request;
+        const cs_error_t error = make_acked_write(data, length, acks, timeout_ms, request);
+        return error == CS_OK ? api::call_and_wait(self, std::move(request), timeout_ms, reply)
+                              : error;
+    });
+}
+
+cs_error_t assent_join(assent_handle_t handle, const assent_join_options_t* options,
+                       assent_member_fn_t callback, void* user) {
+    constexpr uint32_t kKnownFlags = ASSENT_JOIN_SUBSCRIBE | ASSENT_JOIN_START_NOW |
+                                     ASSENT_JOIN_KEEPALIVE | ASSENT_JOIN_APPLICATION |
+                                     ASSENT_JOIN_OWN_FORMAT;
+    return api::with_handle(handle, [&](assent::lib::Handle& self) {
+        if (!options || options->size != sizeof *options || !callback)
+            return api::invalid_argument("'options' or 'callback' is NULL, or 'size' is wrong");
+        if (options->flags & ~kKnownFlags)
+            return api::invalid_argument("'flags' contains an unknown flag");
+        if (const cs_error_t error = api::check_request(nullptr, 0, options->timeout_ms);
+            error != CS_OK)
+            return error;
+        assent::pb::GroupMember member = describe_member(*options), checked = member;
+        checked.set_id(1);
+        if (const char* problem = assent::wire::explain_invalid_member(checked))
+            return api::invalid_argument(problem);
+        const cs_error_t error = self.join(std::move(member), options->timeout_ms, callback, user);
+        if (error == CS_ERR_EXIST) api::last_error_detail = "the handle is already a member";
+        if (error == CS_ERR_NOT_SUPPORTED)
+            api::last_error_detail = "a subscriber's only address must be the daemon's Unix socket";
+        return error;
+    });
+}
+
+cs_error_t assent_leave(assent_handle_t handle, uint32_t timeout_ms) {
+    return api::with_handle(handle, [&](assent::lib::Handle& self) {
+        cs_error_t error = api::check_request(nullptr, 0, timeout_ms);
+        if (error == CS_OK) error = self.leave(timeout_ms);
+        return error == CS_ERR_NOT_EXIST ? api::set_error(error, "the handle is not a member")
+                                         : error;
+    });
+}
+
+cs_error_t assent_acknowledge(assent_handle_t handle, uint64_t index, const void* result,
+                              size_t length) {
+    return api::with_handle(handle, [&](assent::lib::Handle& self) {
+        if (!api::is_valid_buffer(result, length))
+            return api::invalid_argument("'result' is NULL, but 'length' is not 0");
+        if (length > assent::wire::kMaxSubscriberResultBytes)
+            return api::set_error(CS_ERR_TOO_BIG, "the result exceeds 64 KiB");
+        const cs_error_t error =
+            self.acknowledge(index, {static_cast<const char*>(result ? result : ""), length});
+        if (error == CS_ERR_NOT_EXIST) api::last_error_detail = "the handle is not a member";
+        if (error == CS_ERR_INVALID_PARAM)
+            api::last_error_detail = "the event with this index has not been delivered yet";
+        return error;
+    });
+}

@@ -1,0 +1,527 @@
+#include "client/libassent/handle.h"
+
+#include <poll.h>
+#include <sys/epoll.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <stdexcept>
+
+#include "client/libassent/addresses.h"
+#include "client/libassent/member_views.h"
+#include "common/status/causes.h"
+
+namespace assent::lib {
+
+namespace {
+
+constexpr size_t kCallbacksPerIoPass = 64;
+
+}  // namespace
+
+Handle::Handle(assent_handle_t handle, const assent_model_v1_data_t& model, void* context)
+    : address_(model.address), group_(model.group), model_(model),
+      client_(io_reactor_, {address_,
+                            group_,
+                            model.program,
+                            {model.max_outstanding, model.max_queued_bytes, false,
+                             (model.flags & ASSENT_FAIL_FAST) != 0, true},
+                            key_file(model.key_file)}),
+      application_(model_, io_reactor_, events_, first_socket_path(address_), model.program,
+                   model.spool) {
+    owner_.handle = handle;
+    owner_.context = context;
+    client_.on_changed = [this](bool up) {
+        report_connection(up, up ? "" : client_.session.reason());
+    };
+    client_.requests.on_request_finished = [this] { wake_waiters(); };
+    client_.on_writable = [this] {
+        if (model_.writable)
+            events_.push([this] { model_.writable(owner_.handle, owner_.context); });
+    };
+    // A handle with application callbacks connects its client session only on first use, because it
+    // might never send a request.
+    if (!model.prepare) client_.session.start(Clock::now());
+    // Arm the timer now, because a program that only polls the descriptor would otherwise never
+    // connect.
+    flush_output();
+}
+
+BorrowedReactor Handle::lend_reactor(const std::shared_ptr<Handle>& handle) {
+    const Lock lock(handle->mutex_);
+    std::exchange(handle->callback_reactor_, &handle->io_reactor_)->set_readable(false);
+    handle->update_readable();
+    return {{handle, &handle->user_reactor_}, handle->io_reactor_.fd()};
+}
+
+// ---- I/O
+
+// Returns whether the program has closed the library's descriptors, as daemons often do at startup.
+// The handle is then permanently unusable. It never reads, writes or closes those descriptors
+// again, because their numbers may refer to the program's own files.
+bool Handle::detect_closed_descriptors() {
+    if (descriptors_lost_ || sentinel_.is_open()) return descriptors_lost_;
+    descriptors_lost_ = true;
+    client_.session.abandon();
+    application_.abandon();
+    for (Waiter* w : waiters_) w->wakeup.abandon();
+    io_reactor_.abandon();
+    user_reactor_.abandon();
+    sentinel_.abandon();
+    return true;
+}
+
+// Returns whether the handle has been finalized. Throws if the program has closed its descriptors.
+bool Handle::is_closed() const {
+    if (descriptors_lost_)
+        throw std::runtime_error(
+            "the program has closed file descriptors that belong to libassent; finalize the "
+            "handle");
+    return closed_;
+}
+
+void Handle::process_io() {
+    // Replies must not be processed after finalize(), because their callers may have returned.
+    if (closed_) return;
+    if (detect_closed_descriptors()) return;
+    io_reactor_.run_ready();
+    const Time now = Clock::now();
+    client_.tick(now);
+    application_.tick(now);
+    flush_output();
+}
+
+void Handle::flush_output() {
+    client_.flush(Clock::now());
+    application_.flush();
+    io_reactor_.wake_at(std::min(client_.next_tick(), application_.next_tick()));
+    // dispatch() usually runs all queued callbacks before it returns, so signalling them would only
+    // waste two system calls.
+    if (events_.empty() || !is_dispatching_thread()) update_readable();
+}
+
+void Handle::update_readable() { callback_reactor_->set_readable(!events_.empty() || closed_); }
+
+bool Handle::is_dispatching_thread() const {
+    return dispatching_ && dispatching_thread_ == std::this_thread::get_id();
+}
+
+// Flushes new output. Output from callbacks is left for dispatch(), which sends it in batches.
+void Handle::flush_unless_dispatching() {
+    if (is_dispatching_thread()) return;
+    if (!detect_closed_descriptors()) flush_output();
+}
+
+void Handle::wait(Lock& lock, int fd, const EventFd* other, Time until) {
+    pollfd poll_fds[2] = {{fd, POLLIN, 0}, {other ? other->fd() : -1, POLLIN, 0}};
+    const int ms = milliseconds_until(until);
+    lock.unlock();
+    (void)::poll(poll_fds, 2, ms);
+    lock.lock();
+}
+
+// ---- Dispatching
+
+bool Handle::run_next_callback(Lock& lock) {
+    while (!events_.empty()) {
+        const Event event = events_.pop();
+        if (event.begin && !event.begin()) continue;
+        lock.unlock();
+        event.run();
+        lock.lock();
+        return true;
+    }
+    return false;
+}
+
+cs_error_t Handle::dispatch(cs_dispatch_flags_t flags) {
+    Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (dispatching_) return CS_ERR_BUSY;
+    // Clears dispatching_ and signals the remaining callbacks, even if a C++ callback throws.
+    struct DispatchGuard {
+        Handle& handle;
+        Lock& lock;
+        ~DispatchGuard() {
+            if (!lock.owns_lock()) lock.lock();
+            handle.dispatching_ = false;
+            if (!handle.closed_ && !handle.descriptors_lost_) handle.update_readable();
+        }
+    } const dispatching{*this, lock};
+    dispatching_ = true;
+    dispatching_thread_ = std::this_thread::get_id();
+    const auto process_io_or_throw = [this] {
+        process_io();
+        (void)is_closed();
+    };
+    process_io_or_throw();
+    cs_error_t error = CS_OK;
+    size_t initially_pending = events_.size();
+    for (size_t calls = 1;; ++calls) {
+        const bool ran_callback = run_next_callback(lock);
+        if (closed_) {
+            error = finalizing_thread_ == dispatching_thread_ ? CS_OK : CS_ERR_BAD_HANDLE;
+            break;
+        }
+        if (flags == CS_DISPATCH_ALL && (!ran_callback || calls >= initially_pending)) break;
+        if (ran_callback && (flags == CS_DISPATCH_ONE || flags == CS_DISPATCH_ONE_NONBLOCKING))
+            break;
+        if (!ran_callback && flags == CS_DISPATCH_ONE_NONBLOCKING) {
+            error = CS_ERR_TRY_AGAIN;
+            break;
+        }
+        if (!ran_callback) {
+            (void)is_closed();
+            flush_output();
+            update_readable();
+            wait(lock, fd(), nullptr, kNever);
+        }
+        if (!ran_callback || calls % kCallbacksPerIoPass == 0) process_io_or_throw();
+    }
+    if (!closed_) flush_output();
+    return error;
+}
+
+void Handle::after_fork(bool in_child) {
+    if (in_child && !closed_ && !detect_closed_descriptors()) {
+        closed_ = true;
+        io_reactor_.close_in_child();
+        user_reactor_.close_in_child();
+        client_.session.stop();
+        application_.session().stop();
+    }
+    mutex_.unlock();
+}
+
+void Handle::finalize() {
+    const Lock lock(mutex_);
+    closed_ = true;
+    (void)detect_closed_descriptors();
+    finalizing_thread_ = std::this_thread::get_id();
+    const bool in_callback = dispatching_ && dispatching_thread_ == finalizing_thread_;
+    (void)application_.detach(!in_callback);
+    client_.session.stop();
+    events_.clear();
+    wake_waiters();
+    callback_reactor_->set_readable(true);
+}
+
+// ---- Client role
+
+// Marks a write as ordered, unless the caller chose its ID with assent_write_as(), and applies the
+// handle's settings.
+void Handle::set_write_options(pb::Request& request) const {
+    request.set_stamp(request.has_write() && (model_.flags & ASSENT_STAMP_WRITES));
+    if ((model_.flags & ASSENT_IDENTIFY_CALLER) && (request.has_write() || request.has_read()))
+        request.mutable_caller();
+    request.set_may_use_disk_reserve(request.has_write() && may_use_disk_reserve_);
+    request.set_ordered(request.has_write() && request.sequence() == 0);
+    if (request.ordered()) request.set_member(client_.membership.writer_id());
+}
+
+Time Handle::deadline(uint32_t timeout_ms) const {
+    return Clock::now() + std::chrono::milliseconds(timeout_ms ? timeout_ms : model_.timeout_ms);
+}
+
+cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t fn,
+                          void* user, ReplyDecoder explain, Admission admission) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (admission == Admission::bounded && !client_.requests.admit(request))
+        return CS_ERR_TRY_AGAIN;
+    client_.session.start(Clock::now());
+    const pb::Request::WhatCase request_type = request.what_case();
+    set_write_options(request);
+    client_.requests.submit(std::move(request), deadline(timeout_ms),
+                            [this, request_type, fn, user, explain](pb::Reply&& reply) {
+                                if (!fn) return;
+                                if (explain) explain(reply);
+                                client_.requests.reserve_slot();
+                                const auto release_slot = [this] {
+                                    client_.requests.release_slot();
+                                    return true;
+                                };
+                                events_.push({release_slot,
+                                              [this, request_type, fn, user, r = std::move(reply)] {
+                                                  const ReplyView view(r, request_type);
+                                                  fn(owner_.handle, &view, user);
+                                              },
+                                              0});
+                            });
+    flush_unless_dispatching();
+    return CS_OK;
+}
+
+cs_error_t Handle::wait_for_room(Lock& lock, Waiter& waiter, const pb::Request& request,
+                                 Time deadline) {
+    while (!client_.requests.admit(request, true)) {
+        if (Clock::now() >= deadline) return CS_ERR_TRY_AGAIN;
+        wait(lock, io_reactor_.fd(), &waiter.wakeup, deadline);
+        if (!detect_closed_descriptors()) waiter.wakeup.drain();
+        if (is_closed()) return CS_ERR_BAD_HANDLE;
+        process_io();
+    }
+    return CS_OK;
+}
+
+cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply) {
+    Lock lock(mutex_);
+    (void)detect_closed_descriptors();
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    // The waiter is shared with the reply callback, because this thread may be cancelled while it
+    // waits.
+    const auto shared_waiter = std::make_shared<Waiter>();
+    Waiter& waiter = *shared_waiter;
+    const Time until = deadline(timeout_ms);
+    client_.session.start(Clock::now());
+    const WaiterGuard waiting{*this, lock, &waiter};
+    waiters_.insert(&waiter);
+    cs_error_t error = wait_for_room(lock, waiter, request, until);
+    if (error == CS_OK) {
+        set_write_options(request);
+        client_.requests.submit(std::move(request), until, [shared_waiter](pb::Reply&& r) {
+            shared_waiter->reply = std::move(r);
+            shared_waiter->wakeup.signal();
+        });
+        process_io_until(lock, waiter, kNever, [&waiter] { return waiter.reply.has_value(); });
+        if (waiter.reply)
+            reply = std::move(*waiter.reply);
+        else
+            error = CS_ERR_BAD_HANDLE;
+    }
+    return error;
+}
+
+void Handle::process_io_until(Lock& lock, Waiter& waiter, Time until,
+                              const std::function<bool()>& done) {
+    flush_output();
+    while (!done() && !closed_ && !descriptors_lost_ && Clock::now() < until) {
+        // Pass the timeout to poll() as well, because the program may have closed the timer
+        // descriptor.
+        wait(lock, io_reactor_.fd(), &waiter.wakeup,
+             std::min({until, client_.next_tick(), application_.next_tick()}));
+        if (detect_closed_descriptors()) break;
+        waiter.wakeup.drain();
+        if (!closed_) process_io();
+    }
+}
+
+void Handle::wake_waiters() {
+    for (Waiter* w : waiters_) w->wakeup.signal();
+}
+
+cs_error_t Handle::watch(const WatchStart& start, assent_watch_fn_t fn, void* user,
+                         uint64_t& watch) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    client_.session.start(Clock::now());
+    watch = client_.watches.add(start, fn, user);
+    flush_unless_dispatching();
+    return watch ? CS_OK : CS_ERR_TRY_AGAIN;
+}
+
+cs_error_t Handle::unwatch(uint64_t watch) {
+    const Lock lock(mutex_);
+    if (closed_) return CS_ERR_BAD_HANDLE;
+    const bool existed = client_.watches.remove(watch);
+    flush_unless_dispatching();
+    return existed ? CS_OK : CS_ERR_NOT_EXIST;
+}
+
+// A member that may change its daemon or connect over TCP cannot rely on its session.
+cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn,
+                        void* user) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (split_addresses(address_).size() > 1 || !is_path(address_)) {
+        if (member.is_subscriber()) return CS_ERR_NOT_SUPPORTED;
+        member.set_needs_keepalives(true);
+    }
+    client_.session.start(Clock::now());
+    const cs_error_t error =
+        client_.membership.join(std::move(member), deadline(timeout_ms),
+                                [handle = owner_.handle, fn, user](const auto& event) {
+                                    fn(handle, &event, user);
+                                });
+    flush_unless_dispatching();
+    return error;
+}
+
+cs_error_t Handle::leave(uint32_t timeout_ms) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    const cs_error_t error = client_.membership.leave(deadline(timeout_ms));
+    flush_unless_dispatching();
+    return error;
+}
+
+// The acknowledgement is sent even from a callback, so that a crash in the next one repeats less.
+cs_error_t Handle::acknowledge(uint64_t index, std::string_view result) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    const cs_error_t error = client_.membership.acknowledge(index, result);
+    if (!detect_closed_descriptors()) flush_output();
+    return error;
+}
+
+// The callback receives the state at the time it runs, not the state at the time it was queued,
+// because a late report of "held" would break the claim's guarantee.
+cs_error_t Handle::claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    struct ReportedClaim {
+        uint64_t claim = 0;
+        ClaimState state;
+    };
+    const auto reported = std::make_shared<ReportedClaim>();
+    const auto refresh_stage = [this, reported] {
+        std::optional<ClaimState> current = client_.claims.state(reported->claim);
+        if (!current || current->stage == reported->state.stage) return false;
+        reported->state = std::move(*current);
+        return true;
+    };
+    const auto notify = [this, reported, fn, user] {
+        const assent_claim_state_t state = view_of(reported->state);
+        fn(owner_.handle, reported->claim, &state, user);
+    };
+    claim = reported->claim =
+        client_.claims.acquire(std::move(terms), [this, fn, refresh_stage, notify] {
+            if (fn) events_.push({refresh_stage, notify, 0});
+        });
+    client_.claims.tick(Clock::now());
+    flush_unless_dispatching();
+    return claim ? CS_OK : CS_ERR_TRY_AGAIN;
+}
+
+cs_error_t Handle::claim_wait(pb::KvOpen&& terms, uint32_t timeout_ms, uint64_t& claim,
+                              ClaimState& state) {
+    Lock lock(mutex_);
+    (void)detect_closed_descriptors();
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    Waiter waiter;
+    const WaiterGuard waiting{*this, lock, &waiter};
+    waiters_.insert(&waiter);
+    claim = client_.claims.acquire(std::move(terms), [this] { wake_waiters(); });
+    if (!claim) return CS_ERR_TRY_AGAIN;
+    client_.claims.tick(Clock::now());
+    process_io_until(lock, waiter, deadline(timeout_ms), [&] {
+        state = client_.claims.state(claim).value_or(ClaimState());
+        return state.stage == Holder::Stage::held || state.stage == Holder::Stage::ended;
+    });
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (state.stage == Holder::Stage::held) return CS_OK;
+    std::optional<pb::Request> release_request = client_.claims.release(std::exchange(claim, 0));
+    if (state.stage == Holder::Stage::ended) return CS_OK;
+    state.stage = Holder::Stage::waiting;
+    if (release_request && state.secret)
+        client_.requests.submit(std::move(*release_request), deadline(0), nullptr);
+    flush_output();
+    return CS_OK;
+}
+
+std::optional<ClaimState> Handle::check_claim(uint64_t claim) {
+    const Lock lock(mutex_);
+    process_io();
+    return is_closed() ? std::nullopt : client_.claims.state(claim);
+}
+
+std::optional<pb::Request> Handle::release(uint64_t claim) {
+    const Lock lock(mutex_);
+    return client_.claims.release(claim);
+}
+
+void Handle::report_connection(bool connected, const std::string& reason) {
+    if (connected == connected_ && reason == reported_reason_) return;
+    connected_ = connected;
+    reported_reason_ = reason;
+    if (!model_.connection) return;
+    events_.push([this, connected, reason] {
+        model_.connection(owner_.handle, connected, reason.c_str(), owner_.context);
+    });
+}
+
+// ---- Application role and state
+
+cs_error_t Handle::attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (!model_.prepare || !model_.confirm || !model_.query) return CS_ERR_INVALID_PARAM;
+    if (first_socket_path(address_).empty()) return CS_ERR_NOT_SUPPORTED;
+    const cs_error_t error =
+        application_.attach(group ? group : group_, applied, cluster, Clock::now());
+    flush_unless_dispatching();
+    return error;
+}
+
+void Handle::state(assent_state_t& state) {
+    const Lock lock(mutex_);
+    const ClientRequests& requests = client_.requests;
+    const bool knows_cluster = requests.cluster().high || requests.cluster().low;
+    state.connected = client_.session.up();
+    state.attached = application_.state();
+    state.master = application_.is_master();
+    state.node = requests.node();
+    state.outstanding = uint32_t(requests.outstanding());
+    state.max_outstanding = requests.rules().outstanding;
+    state.queued_bytes = uint32_t(std::min<size_t>(requests.bytes(), UINT32_MAX));
+    state.max_queued_bytes = uint32_t(requests.rules().bytes);
+    state.max_request_bytes = kMaxRequest;
+    state.cluster = knows_cluster ? requests.cluster() : application_.cluster();
+    state.delivered = application_.delivered();
+    state.applied = application_.applied_index();
+    state.connects = requests.connect_count();
+}
+
+ReplyView::ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type)
+    : assent_reply_t{}, receipts_(view_receipts(reply)) {
+    const bool is_write = request_type == pb::Request::kWrite,
+               is_outcome_request = request_type == pb::Request::kOutcome;
+    assent_reply_t& view = *this;
+    view.size = sizeof view;
+    view.receipts = receipts_.data();
+    view.receipt_count = receipts_.size();
+    view.error = to_cs_error(reply.code());
+    view.exit_code = reply.code();
+    view.index = reply.index();
+    view.epoch = reply.epoch();
+    if (is_write || is_outcome_request)
+        view.id = {reply.client().creation_index(), reply.client().random(), reply.sequence()};
+    if (request_type == pb::Request::kIdentity && reply.code() == pb::DONE)
+        view.id = {reply.client().creation_index(), reply.client().random(), 1};
+    const bool status = request_type == pb::Request::kStatus && reply.code() == pb::DONE;
+    if (status) view.exit_code = reply.write_availability();
+    const std::string& data = status ? reply.json() : reply.result();
+    view.data = data.empty() ? nullptr : data.data();
+    view.length = data.size();
+    view.reason = reply.reason().c_str();
+    view.cause = status::select_cause(view.exit_code, reply.cause());
+    if (reply.no_result()) {
+        view.error = CS_ERR_NOT_EXIST;
+        view.cause = ASSENT_CAUSE_RESULT_UNAVAILABLE;
+    }
+    if (!is_write && !is_outcome_request)
+        view.outcome = reply.code() == pb::DONE ? ASSENT_ANSWERED : ASSENT_NOT_DONE;
+    else if (reply.code() == pb::DONE || reply.code() == pb::COMPARE_FAILED ||
+             reply.code() == pb::NOT_ACKNOWLEDGED || reply.no_result())
+        view.outcome = ASSENT_CONFIRMED;
+    else
+        view.outcome = reply.code() == pb::CANCELLED ? ASSENT_CANCELLED
+                       : reply.code() == pb::UNKNOWN ? ASSENT_UNKNOWN
+                                                     : ASSENT_NOT_DONE;
+}
+
+assent_claim_state_t view_of(const ClaimState& state) {
+    assent_claim_state_t view{};
+    view.size = sizeof view;
+    view.stage = assent_claim_stage_t(state.stage);
+    view.fencing_number = state.stage == Holder::Stage::waiting ? 0 : state.number;
+    if (state.stage == Holder::Stage::held)
+        view.valid_for_ms =
+            uint32_t(std::max<int64_t>(state.good_until_us - boot_now_us(), 0) / 1000);
+    view.error = state.stage == Holder::Stage::ended ? to_cs_error(state.code) : CS_OK;
+    view.exit_code = state.code;
+    view.reason = state.reason.c_str();
+    return view;
+}
+
+}  // namespace assent::lib

@@ -1,0 +1,265 @@
+#include "client/libassent/subscriptions.h"
+
+#include <algorithm>
+
+namespace assent::lib {
+
+namespace {
+
+constexpr size_t kMaxWatches = 64;
+constexpr uint32_t kWatchWindowBytes = 1u << 20;
+constexpr std::chrono::milliseconds kWatchRetryDelay{200};
+
+assent_watched_t make_watch_event(assent_watch_event_t event) {
+    assent_watched_t notification{};
+    notification.size = sizeof notification;
+    notification.event = event;
+    notification.error = CS_OK;
+    notification.reason = "";
+    notification.position = "";
+    return notification;
+}
+
+}  // namespace
+
+uint64_t Subscriptions::add(const WatchStart& start, assent_watch_fn_t fn, void* user) {
+    if (table_.size() >= kMaxWatches) return 0;
+    Watch& watch = table_[++last_watch_id_];
+    watch.position = start.position;
+    watch.reports_positions = start.reports_positions;
+    watch.reports_deleted_keys = start.reports_deleted_keys;
+    watch.fn = fn;
+    watch.user = user;
+    watch.on_change = start.on_change;
+    if (session_.up()) send_watch_request(watch);
+    return last_watch_id_;
+}
+
+bool Subscriptions::remove(uint64_t id) {
+    const auto it = table_.find(id);
+    if (it == table_.end()) return false;
+    if (it->second.request) {
+        pb::ClientFrame frame;
+        frame.mutable_watch_stop()->set_id(it->second.request);
+        session_.push(frame);
+    }
+    table_.erase(it);
+    return true;
+}
+
+void Subscriptions::send_watch_request(Watch& watch) {
+    watch.request = requests_.next_request_id();
+    watch.retry_at = kNever;
+    watch.was_requested = true;
+    pb::ClientFrame frame;
+    pb::Request& request = *frame.mutable_request();
+    request.set_id(watch.request);
+    request.set_group(session_.group());
+    request.mutable_watch()->set_from(watch.position.from);
+    request.mutable_watch()->set_seen_from(watch.position.seen_from);
+    request.mutable_watch()->set_deleted_keys(watch.reports_deleted_keys);
+    request.mutable_watch()->set_window_bytes(kWatchWindowBytes);
+    pb::HistoryPoint& after = *request.mutable_watch()->mutable_after();
+    after.set_index(watch.position.index);
+    after.set_epoch(watch.position.epoch);
+    after.set_digest(watch.position.digest);
+    after.set_epoch_digest(watch.position.epoch_digest);
+    after.set_cluster(watch.position.cluster);
+    session_.push(frame);
+}
+
+void Subscriptions::on_up(const pb::HelloReply& hello) {
+    const std::pair cluster(hello.cluster_high(), hello.cluster_low());
+    const bool cluster_changed = cluster_ != std::pair<uint64_t, uint64_t>() && cluster_ != cluster;
+    cluster_ = cluster;
+    pb::Reply reply;
+    reply.set_code(pb::NO_SUCH_KEY);
+    reply.set_reason(
+        "the history changed: the cluster was bootstrapped again, so writes reported by this watch "
+        "may have been lost. Read the current state, then start a new watch after the index "
+        "returned by that read");
+    for (auto& [id, watch] : table_) {
+        if (cluster_changed && watch.was_requested && watch.position.from) {
+            report_end(id, watch, reply);
+        } else {
+            send_watch_request(watch);
+        }
+    }
+}
+
+void Subscriptions::on_down(bool is_permanent) {
+    pb::Reply reply;
+    reply.set_code(session_.code());
+    reply.set_reason(session_.reason());
+    for (auto& [id, watch] : table_) {
+        watch.request = 0;
+        watch.retry_at = kNever;
+        if (is_permanent) report_end(id, watch, reply);
+    }
+}
+
+Subscriptions::Table::iterator Subscriptions::find_request(uint64_t request) {
+    return std::find_if(table_.begin(), table_.end(),
+                        [&](const auto& item) { return item.second.request == request; });
+}
+
+void Subscriptions::on_watched(const pb::Watched& batch) {
+    const auto it = find_request(batch.id());
+    if (batch.id() == 0 || it == table_.end()) return;
+    Watch& watch = it->second;
+    WatchPosition& position = watch.position;
+    if (batch.has_point()) {
+        position.index = batch.point().index();
+        position.epoch = batch.point().epoch();
+        position.digest = batch.point().digest();
+        position.epoch_digest = batch.point().epoch_digest();
+        position.cluster = batch.point().cluster();
+    }
+    if (batch.point_only()) return;
+    if (!position.seen_from) position.seen_from = position.from;
+    if (watch.reports_deleted_keys && batch.has_deleted_keys())
+        report_deleted_keys(it->first, watch, batch.deleted_keys());
+    auto change = batch.changes().begin();
+    for (const pb::WatchedWrite& write : batch.writes()) {
+        for (; change != batch.changes().end() && change->changed_index() < write.index(); ++change)
+            report_change(it->first, watch, *change);
+        if (write.index() < position.from) continue;
+        position.advance_past(write.index());
+        report_write(it->first, watch, write);
+    }
+    for (; change != batch.changes().end(); ++change) report_change(it->first, watch, *change);
+    // A new session resumes from this position, so events that are already queued are not requested
+    // again.
+    position.advance_past(batch.upto());
+    report_progress(it->first, watch, batch.upto());
+}
+
+std::string Subscriptions::position_text(const Watch& watch) {
+    return watch.reports_positions ? watch.position.to_text() : std::string();
+}
+
+// Skips the keys that were reported before the watch was resumed.
+void Subscriptions::report_deleted_keys(uint64_t id, Watch& watch, const pb::WatchedKeys& deleted) {
+    if (deleted.index() != watch.position.from) return;
+    uint64_t count = deleted.skipped();
+    for (const std::string& key : deleted.keys()) {
+        if (++count <= watch.position.reported_key_count) continue;
+        watch.position.reported_key_count = count;
+        report_deletion(id, watch, ASSENT_WATCH_DELETED, key);
+    }
+    if (deleted.unknown()) report_deletion(id, watch, ASSENT_WATCH_DELETED_UNKNOWN, {});
+}
+
+// Queues an event about the write at the watch's position.
+void Subscriptions::report_deletion(uint64_t id, const Watch& watch, assent_watch_event_t kind,
+                                    const std::string& key) {
+    Event event;
+    event.bytes = key.size();
+    event.begin = [this, id] { return table_.count(id) != 0; };
+    event.run = [this, kind, key, index = watch.position.from, position = position_text(watch),
+                 fn = watch.fn, user = watch.user] {
+        assent_watched_t notification = make_watch_event(kind);
+        notification.index = index;
+        notification.data = key.empty() ? nullptr : key.data();
+        notification.length = key.size();
+        notification.position = position.c_str();
+        fn(events_.owner.handle, &notification, user);
+    };
+    events_.push(std::move(event));
+}
+
+void Subscriptions::report_write(uint64_t id, const Watch& watch, const pb::WatchedWrite& write) {
+    Event event;
+    event.bytes = write.data().size();
+    event.begin = [this, id] { return table_.count(id) != 0; };
+    event.run = [this, write, position = position_text(watch), fn = watch.fn, user = watch.user] {
+        assent_watched_t notification = make_watch_event(ASSENT_WATCH_WRITE);
+        notification.index = write.index();
+        notification.epoch = write.epoch();
+        notification.id = {write.client().creation_index(), write.client().random(),
+                           write.sequence()};
+        notification.data = write.data().empty() ? nullptr : write.data().data();
+        notification.length = write.data().size();
+        notification.position = position.c_str();
+        fn(events_.owner.handle, &notification, user);
+    };
+    events_.push(std::move(event));
+}
+
+void Subscriptions::report_change(uint64_t id, Watch& watch, const pb::MemberTable& change) {
+    if (!watch.on_change || change.changed_index() < watch.position.from) return;
+    events_.push({[this, id] { return table_.count(id) != 0; },
+                  [change, listener = watch.on_change] { listener(change); }});
+}
+
+void Subscriptions::report_progress(uint64_t id, const Watch& watch, uint64_t upto) {
+    Event event;
+    event.begin = [this, id, upto, request = watch.request] {
+        const auto it = table_.find(id);
+        if (it == table_.end()) return false;
+        if (it->second.request == request) {
+            pb::ClientFrame frame;
+            frame.mutable_watch_ack()->set_id(request);
+            frame.mutable_watch_ack()->set_upto(upto);
+            session_.push(frame);
+        }
+        return true;
+    };
+    event.run = [this, upto, position = position_text(watch), fn = watch.fn, user = watch.user] {
+        assent_watched_t notification = make_watch_event(ASSENT_WATCH_PROGRESS);
+        notification.index = upto;
+        notification.position = position.c_str();
+        fn(events_.owner.handle, &notification, user);
+    };
+    events_.push(std::move(event));
+}
+
+bool Subscriptions::on_reply(const pb::Reply& reply, Time now) {
+    const auto it = find_request(reply.id());
+    if (it == table_.end()) return false;
+    Watch& watch = it->second;
+    watch.request = 0;
+    switch (reply.code()) {
+        case pb::DONE:
+        case pb::BUSY:
+        case pb::NO_MAJORITY:
+        case pb::NO_MASTER:
+        case pb::TIMED_OUT:
+            watch.retry_at = now + kWatchRetryDelay;
+            reactor_.wake_at(watch.retry_at);
+            break;
+        default: report_end(it->first, watch, reply);
+    }
+    return true;
+}
+
+void Subscriptions::report_end(uint64_t id, const Watch& watch, const pb::Reply& reply) {
+    Event event;
+    event.begin = [this, id] { return table_.erase(id) != 0; };
+    event.run = [this, code = reply.code(), reason = reply.reason(), fn = watch.fn,
+                 user = watch.user] {
+        assent_watched_t notification = make_watch_event(ASSENT_WATCH_ENDED);
+        notification.exit_code = code;
+        notification.error = code == pb::USAGE || code == pb::BAD_REQUEST ? CS_ERR_INVALID_PARAM
+                             : code == pb::NOT_PERMITTED                  ? CS_ERR_ACCESS
+                             : code == pb::NO_SUCH_KEY                    ? CS_ERR_NOT_EXIST
+                                                                          : CS_ERR_LIBRARY;
+        notification.reason = reason.c_str();
+        fn(events_.owner.handle, &notification, user);
+    };
+    events_.push(std::move(event));
+}
+
+Time Subscriptions::next_tick() const {
+    Time next = kNever;
+    for (const auto& [id, watch] : table_) next = std::min(next, watch.retry_at);
+    return next;
+}
+
+void Subscriptions::tick(Time now) {
+    for (auto& [id, watch] : table_) {
+        if (watch.retry_at <= now && session_.up()) send_watch_request(watch);
+    }
+}
+
+}  // namespace assent::lib

@@ -1,0 +1,79 @@
+// The watches of one client. They resume after a reconnection, and report each confirmed write
+// exactly once.
+#pragma once
+
+#include <map>
+
+#include "client/libassent/events.h"
+#include "client/libassent/client_requests.h"
+#include "client/libassent/watch_position.h"
+
+namespace assent::lib {
+
+struct WatchStart {
+    WatchPosition position;
+    bool reports_positions = false;
+    bool reports_deleted_keys = false;
+    // Optional. Receives each element of Watched.changes, in index order among the writes.
+    std::function<void(const pb::MemberTable&)> on_change{};
+};
+
+class Subscriptions {
+  public:
+    Subscriptions(Reactor& reactor, DaemonSession& session, ClientRequests& requests,
+                  Events& events)
+        : reactor_(reactor), session_(session), requests_(requests), events_(events) {}
+
+    // Starts a watch and returns its ID, or 0 if the client has too many watches.
+    uint64_t add(const WatchStart& start, assent_watch_fn_t fn, void* user);
+    bool remove(uint64_t watch);
+    bool empty() const { return table_.empty(); }
+
+    void on_up(const pb::HelloReply& hello);
+    // Called when the session is lost. If `is_permanent` is true, ends all watches.
+    void on_down(bool is_permanent);
+    void on_watched(const pb::Watched& watched);
+    // Returns false if the reply does not belong to a watch.
+    bool on_reply(const pb::Reply& reply, Time now);
+    void tick(Time now);
+    Time next_tick() const;
+
+  private:
+    struct Watch {
+        // The position just after the last event that has been queued.
+        WatchPosition position;
+        bool reports_positions = false;
+        bool reports_deleted_keys = false;
+        // The ID of the watch request in the current session, or 0.
+        uint64_t request = 0;
+        // True once the watch has been sent to a daemon.
+        bool was_requested = false;
+        Time retry_at = kNever;
+        assent_watch_fn_t fn = nullptr;
+        void* user = nullptr;
+        std::function<void(const pb::MemberTable&)> on_change;
+    };
+    using Table = std::map<uint64_t, Watch>;
+
+    void send_watch_request(Watch& watch);
+    Table::iterator find_request(uint64_t request);
+    void report_write(uint64_t id, const Watch& watch, const pb::WatchedWrite& write);
+    void report_change(uint64_t id, Watch& watch, const pb::MemberTable& change);
+    void report_deleted_keys(uint64_t id, Watch& watch, const pb::WatchedKeys& deleted);
+    void report_deletion(uint64_t id, const Watch& watch, assent_watch_event_t kind,
+                         const std::string& key);
+    static std::string position_text(const Watch& watch);
+    void report_progress(uint64_t id, const Watch& watch, uint64_t upto);
+    void report_end(uint64_t id, const Watch& watch, const pb::Reply& reply);
+
+    Reactor& reactor_;
+    DaemonSession& session_;
+    ClientRequests& requests_;
+    Events& events_;
+    Table table_;
+    // The ID of the cluster to which the watch positions refer.
+    std::pair<uint64_t, uint64_t> cluster_;
+    uint64_t last_watch_id_ = 0;
+};
+
+}  // namespace assent::lib

@@ -1,0 +1,33 @@
+noinst_LIBRARIES += src/common/net/libassent_net.a
+net_sources = \
+	src/common/net/address.cc src/common/net/address.h \
+	src/arbiter/connection/arbiter_client.cc src/arbiter/connection/arbiter_client.h \
+	src/daemon/network/client_server.cc src/daemon/network/client_server.h \
+	src/daemon/network/client_session.h src/daemon/network/client_traffic.cc \
+	src/daemon/network/deltas.h \
+	src/daemon/network/handshake.cc src/daemon/network/handshake.h \
+	src/common/net/keys.cc src/common/net/keys.h \
+	src/daemon/network/peer_connections.cc src/daemon/network/peer_connections.h \
+	src/daemon/network/peer_connections_impl.h \
+	src/daemon/network/peer_connections_accepted.cc \
+	src/daemon/network/peer_connections_failback.cc \
+	src/daemon/network/peer_connection_state.h \
+	src/common/net/listener.cc src/common/net/listener.h \
+	src/daemon/network/quotas.cc src/daemon/network/quotas.h \
+	src/common/net/stream.cc src/common/net/stream.h
+nodist_src_common_net_libassent_net_a_SOURCES = src/common/net/libassent_net_a.parts.cc
+EXTRA_src_common_net_libassent_net_a_SOURCES = $(net_sources)
+
+# The subset that client programs need, including libassent.
+noinst_LTLIBRARIES += src/common/net/libassent_channel.la
+src_common_net_libassent_channel_la_CXXFLAGS = $(hidden_cxxflags)
+channel_sources = \
+	src/common/net/frames.cc src/common/net/frames.h \
+	src/common/net/key_file.cc src/common/net/key_file.h \
+	src/common/net/resolver.cc src/common/net/resolver.h \
+	src/common/net/tcp.cc src/common/net/tcp.h \
+	src/common/net/tls.cc src/common/net/tls.h \
+	src/common/net/token_key.cc src/common/net/token_key.h \
+	src/common/net/channel.cc src/common/net/channel.h
+nodist_src_common_net_libassent_channel_la_SOURCES = src/common/net/libassent_channel_la.parts.cc
+EXTRA_src_common_net_libassent_channel_la_SOURCES = $(channel_sources)

@@ -1,0 +1,192 @@
+#include "common/settings/config.h"
+
+#include <fmt/format.h>
+
+#include <set>
+
+#include "common/base/log.h"
+#include "common/settings/keys.h"
+
+namespace assent {
+namespace {
+
+using Problems = std::vector<std::string>;
+
+GroupConfig read_group(const Section& section, const std::string& name) {
+    const settings::Values values(section, name + ".");
+    const std::string kind = values.text("application");
+    return {name,
+            kind == "kv"            ? ApplicationKind::kv
+            : kind == "subscribers" ? ApplicationKind::subscribers
+                                    : ApplicationKind::attached,
+            values.text("user"),
+            uint32_t(values.number("priority")),
+            values.list("status"),
+            values.list("read"),
+            values.list("write"),
+            values.list("admin"),
+            uint32_t(values.number("digest_every"))};
+}
+
+void read_timers(const settings::Values& values, DaemonConfig& config, Problems& problems) {
+    config.lease_ms = values.number("lease_ms");
+    config.heartbeat_ms = values.number("heartbeat_ms");
+    config.master_timeout_ms = values.number("master_timeout_ms");
+    config.request_timeout_ms = values.number("request_timeout_ms");
+    config.remove_voter_after_ms = values.number("remove_voter_after_ms");
+    if (values.text("startup_wait_ms") != "forever")
+        config.startup_wait_ms = values.number("startup_wait_ms");
+    if (config.master_timeout_ms <= config.lease_ms)
+        problems.push_back(fmt::format("master_timeout_ms ({}) must be greater than lease_ms ({})",
+                                       config.master_timeout_ms, config.lease_ms));
+    if (config.master_timeout_ms < 2 * config.heartbeat_ms)
+        problems.push_back(
+            fmt::format("master_timeout_ms ({}) must be at least twice heartbeat_ms ({})",
+                        config.master_timeout_ms, config.heartbeat_ms));
+    if (config.lease_ms != 0 && config.lease_ms < 2 * config.heartbeat_ms)
+        problems.push_back(
+            fmt::format("lease_ms ({}) must be 0 or at least twice heartbeat_ms ({}), because "
+                        "heartbeats renew the read lease",
+                        config.lease_ms, config.heartbeat_ms));
+}
+
+void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& problems) {
+    // Each segment keeps a descriptor open. The systemd unit allows 16384, and clients need some.
+    constexpr uint64_t kMaxSegments = 8192;
+    const uint64_t segment = config.ledger_segment_bytes = values.number("ledger_segment_bytes");
+    config.ledger_retain_bytes = values.number("ledger_retain_bytes");
+    config.is_segment_size_default = !values.has("ledger_segment_bytes");
+    config.is_retention_default = !values.has("ledger_retain_bytes");
+    config.ledger_quota_bytes = values.number("ledger_quota_bytes");
+    config.kv_cache_bytes = values.number("kv_cache_bytes");
+    config.max_write_bytes = values.number("max_write_bytes");
+    config.max_attached_write_bytes = values.has("max_write_bytes")
+                                          ? config.max_write_bytes
+                                          : std::min<uint64_t>(2u << 20, segment / 2);
+    if (segment < 2 * config.max_write_bytes)
+        problems.emplace_back("ledger_segment_bytes must be at least twice max_write_bytes");
+    const uint64_t max_quota = kMaxSegments / config.groups.size() * segment;
+    if (!values.has("ledger_quota_bytes"))
+        config.ledger_quota_bytes = std::min(config.ledger_quota_bytes, max_quota);
+    // A full ledger can drop entries only after the next compaction point and after the store has
+    // flushed its memory. Both require further writes, for which the quota must leave room.
+    if (const uint64_t min_quota = config.ledger_retain_bytes + 6 * segment + (64u << 20);
+        config.ledger_quota_bytes < min_quota)
+        problems.push_back(
+            fmt::format("ledger_quota_bytes must be at least {} "
+                        "(ledger_retain_bytes plus six segments plus 64M)",
+                        min_quota));
+    if (config.ledger_quota_bytes > max_quota)
+        problems.push_back(fmt::format(
+            "ledger_quota_bytes must be at most {}, because assentd can keep only {} segments open "
+            "across all groups. Lower the quota, or raise ledger_segment_bytes",
+            max_quota, kMaxSegments));
+}
+
+void check_fence(const Section& section, const std::string& node, Problems& problems) {
+    // These fence agents report success although the host continues to run.
+    constexpr std::string_view kAgentsWithoutPowerControl[] = {
+        "aws_vpc_net", "brocade", "cisco_mds", "dummy", "heuristics_ping",
+        "ifmib",       "mpath",   "sanbox2",   "scsi"};
+    const std::string name = "assent-etcd.fence." + node;
+    const settings::Values values(section, name + ".");
+    const auto require = [&](bool condition, const char* rule) {
+        if (!condition) problems.push_back(name + ": " + rule);
+    };
+    const unsigned long id = std::strtoul(node.c_str(), nullptr, 10);
+    require(id && std::to_string(uint32_t(id)) == node, "the name must be a node ID");
+    require(values.has("addresses") &&
+                values.text("agent").empty() != values.text("pacemaker").empty(),
+            "the section needs addresses, and either agent or pacemaker");
+    // Any other action succeeds while the host continues to run.
+    const std::string action = values.text("parameters.action");
+    require(!values.has("parameters.action") || action == "off" || action == "reboot",
+            "the action must be reboot or off");
+    require(::strcasecmp(values.text("parameters.method").c_str(), "cycle") != 0,
+            "with the method cycle, an agent may succeed before the power is off; remove it");
+    std::string agent = values.text("agent");
+    agent.erase(0, agent.rfind('/') + 1);
+    if (agent.starts_with("fence_")) agent.erase(0, agent.find('_') + 1);
+    require(!std::ranges::count(kAgentsWithoutPowerControl, agent),
+            "the agent does not switch a host off, so the host's programs would continue to run; "
+            "use an agent that controls the power");
+}
+
+void check_sections(const Section& section, const DaemonConfig& config, Problems& problems) {
+    for (const auto& [key, value] : settings::select_cluster_settings(section)) {
+        const std::string group = key.substr(0, key.find('.'));
+        if (settings::find_setting(key)->name.starts_with('*') && !config.find_group(group))
+            problems.push_back(fmt::format("{}: {} is not in groups", key, group));
+    }
+    std::set<std::string> fenced_nodes;
+    for (const auto& [key, value] : section_of(section, "assent-etcd.fence"))
+        fenced_nodes.insert(key.substr(0, key.find('.')));
+    for (const std::string& node : fenced_nodes) check_fence(section, node, problems);
+}
+
+}  // namespace
+
+DaemonConfig parse_config(const Section& section, const std::string& source) {
+    settings::validate_settings(section, source);
+    const settings::Values values(section);
+    DaemonConfig config;
+    Problems problems;
+    for (const std::string& name : values.list("groups"))
+        config.groups.push_back(read_group(section, name));
+    config.quorum_group =
+        values.has("quorum_group") ? values.text("quorum_group") : config.groups.front().name;
+    if (!config.find_group(config.quorum_group))
+        problems.push_back(fmt::format("quorum_group: {} is not in groups", config.quorum_group));
+    config.admins = values.list("admins");
+    config.arbiters = values.list("arbiters");
+    config.last_man_standing = values.text("arbiter_votes") == "last_man";
+    config.listen = values.text("listen");
+    config.port = uint16_t(values.number("port"));
+    config.client_port = uint16_t(values.number("client_port"));
+    if (config.client_port == config.port || config.client_port == kAgentPort)
+        problems.emplace_back("client_port must differ from port and from the agent's port 5406");
+    config.client_tls = values.text("client_tls") == "on";
+    config.tls = values.text("tls") != "off";
+    if (values.text("tls").starts_with('/')) config.tls_keys = values.text("tls");
+    config.log_level = log_level_by_name(values.text("log_level"));
+    if (values.text("replication") == "cpg") config.replication = status::ReplicationMode::cpg;
+    if (values.text("replication") == "tcp") config.replication = status::ReplicationMode::tcp;
+    read_timers(values, config, problems);
+    read_sizes(values, config, problems);
+    check_sections(section, config, problems);
+    settings::reject_problems(std::move(problems), source);
+    return config;
+}
+
+std::string describe_encryption_problem(const DaemonConfig& config, bool encrypted) {
+    if (config.replication == status::ReplicationMode::cpg && !config.tls_keys.empty() &&
+        !encrypted) {
+        return "'replication: cpg' would send writes unencrypted, because corosync does not "
+               "encrypt its traffic and 'tls: FILE' protects only the TCP connections. Either set "
+               "crypto_cipher and crypto_hash in the 'totem' section of corosync.conf and restart "
+               "corosync, or use 'replication: auto'";
+    }
+    if (!config.tls || !config.tls_keys.empty() || encrypted) return {};
+    return "corosync does not encrypt its traffic, which carries the TLS keys for the connections "
+           "between nodes. To enable encryption, run corosync-keygen and copy "
+           "/etc/corosync/authkey to all nodes. Then set crypto_cipher: aes256 and crypto_hash: "
+           "sha256 in the 'totem' section of corosync.conf and restart corosync. Alternatively, "
+           "set 'tls: FILE' in assent.conf to use a key file, or 'tls: off' if the "
+           "network is dedicated to the cluster";
+}
+
+std::vector<std::string> list_critical_arbiters(const std::vector<std::string>& arbiters,
+                                                const std::vector<std::string>& host_addresses) {
+    std::vector<std::string> on_host;
+    for (const std::string& arbiter : arbiters) {
+        const auto is_its_host = [&arbiter](const std::string& address) {
+            return arbiter == address || arbiter.starts_with(address + ":") ||
+                   arbiter.starts_with("[" + address + "]");
+        };
+        if (std::ranges::any_of(host_addresses, is_its_host)) on_host.push_back(arbiter);
+    }
+    if (2 * on_host.size() < arbiters.size()) on_host.clear();
+    return on_host;
+}
+
+}  // namespace assent

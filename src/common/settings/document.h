@@ -1,0 +1,57 @@
+// Reads, validates and stores the settings of a cluster. See proto/settings.proto.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "common/base/failure.h"
+#include "proto/settings.pb.h"
+#include "common/settings/syntax.h"
+
+namespace assent::settings {
+
+// A release that adds a key or a value raises the level that its nodes report. A command writes such
+// a setting only if all nodes have its level. Version 0.11.0 has level 0.
+inline constexpr uint32_t kTcpModeLevel = 1;
+inline constexpr uint32_t kSupportedLevel = kTcpModeLevel;
+
+inline constexpr size_t kMaxDocumentBytes = 256u << 10;
+// The name of a node's copy in the state directory. No group can have this name.
+inline constexpr char kCopyName[] = "settings.copy";
+// The file in which the agent publishes its pb::HostInspection.
+inline constexpr char kInspectionPath[] = "/run/assent-agent/inspection";
+
+// Returns the values, except for the keys that only a later version knows.
+Section get_values(const pb::ClusterSettings& document);
+void set_values(pb::ClusterSettings& document, const Section& values);
+uint32_t get_generation(const pb::ClusterSettings& document, const std::string& group);
+// Returns null if no command has changed this node.
+const pb::NodeIntent* find_intent(const pb::ClusterSettings& document, uint32_t node);
+// Returns whether the removal of the node is final, although the nodelist may still contain it.
+bool has_left(const pb::ClusterSettings& document, uint32_t node);
+// Adds the intent, or replaces the one for the same node.
+void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent);
+// Makes every leaving node a member again, as a recovery requires. Returns whether there was one.
+bool cancel_removals(pb::ClusterSettings& document);
+
+// Returns the TLS identity of a key, which is "NAME" for the first key and "NAME/SERIAL" for the
+// later ones.
+std::string format_identity(const pb::ClientKey& key);
+// Adds a key with such an identity.
+void add_key(pb::ClusterSettings& document, const std::string& identity, const std::string& secret,
+             int64_t created_ms);
+
+// Check the bounds, and that no name or address can inject lines into corosync.conf. They throw
+// Failure with exit code 78.
+void validate_word(const std::string& word);
+void validate_intent(const pb::NodeIntent& intent);
+void validate_document(const pb::ClusterSettings& document);
+
+// Returns the contents of a file that consists of a format number, a checksum and `message`.
+std::string seal_message(const google::protobuf::MessageLite& message);
+// Parses such contents. Returns false if they are damaged or have another format.
+bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message);
+// Reads such a file. Returns false if it is missing, and an error if it is unusable.
+Result<bool> read_sealed_file(const std::string& path, google::protobuf::MessageLite& message);
+
+}  // namespace assent::settings

@@ -1,0 +1,88 @@
+#include "consensus/core/membership/cluster_view.h"
+
+#include <utility>
+
+#include "consensus/core/context.h"
+#include "consensus/core/membership/voter_sets.h"
+#include "consensus/core/quorum.h"
+#include "consensus/core/status/stale_flags.h"
+#include "consensus/core/storage/log.h"
+#include "consensus/core/update_builder.h"
+
+namespace assent::core {
+
+ClusterView::ClusterView(const Components& components)
+    : context_(components.context), log_(components.log), update_(components.update),
+      stale_(components.stale) {}
+
+uint32_t ClusterView::recent_ring_changes() const {
+    constexpr int64_t kMinuteUs = 60'000'000;
+    return uint32_t(std::count_if(ring_change_times_us_.begin(), ring_change_times_us_.end(),
+                                  [this](int64_t time_us) {
+                                      return context_.elapsed_us(time_us) < kMinuteUs;
+                                  }));
+}
+
+bool ClusterView::has_quorum() const {
+    if (is_quorate_ || log_.has_arbiters()) return true;
+    const bool is_restored =
+        log_.config_index() && log_.configs().front()->config->ancestor.cluster;
+    return is_restored && 2 * log_.config().voters.size() <= nodelist_.size();
+}
+
+bool ClusterView::is_group_member(const Header& header) const {
+    return find_voter(log_.config(), header.from, header.ledger) ||
+           find_by_node(nodelist_, header.from);
+}
+
+void ClusterView::set_view(const event::View& view) {
+    constexpr size_t kMaxRememberedRingChanges = 64;
+    changed_at_us_ = context_.now_us();
+    if (ring_ != view.ring) ring_change_times_us_.push_back(context_.now_us());
+    if (ring_change_times_us_.size() > kMaxRememberedRingChanges) ring_change_times_us_.pop_front();
+    ring_ = view.ring;
+    members_ = view.members;
+    ring_nodes_ = view.ring_nodes;
+    update_.log(LogEvent::view_changed,
+                {.node = ring_.representative, .number = ring_.sequence, .nodes = members_});
+    stale_.invalidate_availability();
+}
+
+void ClusterView::clear_members() {
+    if (!members_.empty()) update_.log(LogEvent::cpg_lost);
+    members_.clear();
+    stale_.invalidate_availability();
+}
+
+void ClusterView::set_quorate(bool is_quorate) {
+    if (is_quorate && !is_quorate_) update_.log(LogEvent::quorate);
+    if (!is_quorate && is_quorate_)
+        update_.log(log_.has_arbiters() ? LogEvent::not_quorate_with_arbiters
+                                        : LogEvent::not_quorate);
+    is_quorate_ = is_quorate;
+    stale_.invalidate_availability();
+}
+
+void ClusterView::set_nodelist(const event::NodeList& nodelist) {
+    nodelist_ = nodelist.nodes;
+    std::sort(nodelist_.begin(), nodelist_.end());
+    withheld_device_votes_ = nodelist.missing_device_votes;
+    is_removed_from_nodelist_ = nodelist.self_removed;
+    stale_.invalidate_status();
+}
+
+void ClusterView::set_connections(std::vector<NodeId> connections) {
+    connections_ = std::move(connections);
+    std::sort(connections_.begin(), connections_.end());
+    stale_.invalidate_status();
+    stale_.invalidate_availability();
+}
+
+void ClusterView::set_transport(const event::TransportReport& transport) {
+    if (transport.cpg_stalled && !transport_.cpg_stalled) update_.log(LogEvent::cpg_stalled);
+    if (!transport.cpg_stalled && transport_.cpg_stalled && !members_.empty())
+        update_.log(LogEvent::cpg_resumed);
+    transport_ = transport;
+}
+
+}  // namespace assent::core

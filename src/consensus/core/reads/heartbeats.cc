@@ -1,0 +1,155 @@
+#include "consensus/core/reads/heartbeats.h"
+
+#include <algorithm>
+
+#include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/context.h"
+#include "consensus/core/election/master_state.h"
+#include "consensus/core/membership/cluster_view.h"
+#include "consensus/core/options.h"
+#include "consensus/core/outbox.h"
+#include "consensus/core/quorum.h"
+#include "consensus/core/reads/read_lease.h"
+#include "consensus/core/reads/read_queue.h"
+#include "consensus/core/replication/outcome_tracker.h"
+#include "consensus/core/replication/progress_tracker.h"
+#include "consensus/core/replication/proposer.h"
+#include "consensus/core/storage/hard_state.h"
+#include "consensus/core/storage/log.h"
+#include "consensus/core/storage/storage.h"
+
+namespace assent::core {
+
+Heartbeats::Heartbeats(const Components& components)
+    : options_(components.options), context_(components.context), log_(components.log),
+      hard_state_(components.hard_state), storage_(components.storage),
+      outcomes_(components.outcomes), reads_(components.reads), view_(components.view),
+      in_sync_(components.in_sync), master_state_(components.master_state),
+      outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress),
+      read_lease_(components.read_lease) {}
+
+void Heartbeats::begin_mastership() {
+    last_id_ = 0;
+    proved_us_ = -1;
+    sent_heartbeats_.clear();
+    next_heartbeat_us_ = last_quorum_contact_us_ = context_.now_us();
+    announce_confirm_at_us_ = kNever;
+}
+
+uint64_t Heartbeats::quorum_acknowledged_id() const {
+    return highest_quorum_value<uint64_t>(in_sync_.quorum(),
+                                          [this](const Voter& voter) -> uint64_t {
+                                              const FollowerProgress* follower =
+                                                  progress_.find(voter);
+                                              return follower ? follower->last_heartbeat_id : 0;
+                                          });
+}
+
+int64_t Heartbeats::quorum_silence_us() const {
+    return context_.elapsed_us(last_quorum_contact_us_);
+}
+
+bool Heartbeats::is_established_in_ring() const {
+    return last_quorum_contact_us_ > view_.changed_at_us() && reads_.is_confirm_index_current();
+}
+
+int64_t Heartbeats::next_deadline_us() const {
+    const int64_t timeout_at_us = last_quorum_contact_us_ + options_.master_timeout_us;
+    return std::min({next_heartbeat_us_, announce_confirm_at_us_,
+                     timeout_at_us > context_.now_us() ? timeout_at_us : kNever});
+}
+
+void Heartbeats::send_if_due() {
+    if (context_.now_us() >= std::min(next_heartbeat_us_, announce_confirm_at_us_)) send();
+}
+
+void Heartbeats::send() {
+    constexpr size_t kMaxRememberedHeartbeats = 64;
+    ++last_id_;
+    sent_heartbeats_.push_back({last_id_, context_.clock(), outcomes_.unstored_bytes()});
+    if (sent_heartbeats_.size() > kMaxRememberedHeartbeats) sent_heartbeats_.pop_front();
+    next_heartbeat_us_ = context_.next_tick_us(options_.heartbeat_us);
+    announce_confirm_at_us_ = kNever;
+
+    Heartbeat heartbeat;
+    heartbeat.epoch = hard_state_.ballot();
+    heartbeat.id = last_id_;
+    heartbeat.lease_us = uint64_t(options_.read_lease_us);
+    heartbeat.lease_delegated = read_lease_.is_delegated();
+    heartbeat.last = log_.last();
+    heartbeat.announced = master_state_.announced_indexes();
+    heartbeat.durable = storage_.matched_durable_index();
+    heartbeat.accepted = storage_.matched_accepted_index();
+    heartbeat.ring_acknowledged = is_established_in_ring();
+    heartbeat.epoch_entry = log_.position_at(master_state_.epoch_entry_index());
+    for (NodeId node : view_.members()) {
+        if (node != options_.node) outbox_.send(node, heartbeat);
+    }
+
+    // The master is part of its own quorum, so it makes the same promise as its followers.
+    progress_.record_own_heartbeat(last_id_);
+    read_lease_.grant_to_self();
+    const bool is_quorum_by_itself = quorum_acknowledged_id() == last_id_;
+    if (is_quorum_by_itself) record_quorum_response(sent_heartbeats_.back(), 0);
+}
+
+bool Heartbeats::request_round() {
+    constexpr int64_t kMinRoundSpacingUs = 20'000;
+    const bool is_round_in_progress =
+        !sent_heartbeats_.empty() && quorum_acknowledged_id() < last_id_;
+    if (is_round_in_progress) {
+        const int64_t earliest_round_us =
+            sent_heartbeats_.back().sent_at.raw_us + kMinRoundSpacingUs;
+        if (context_.now_us() < earliest_round_us) {
+            next_heartbeat_us_ = std::min(next_heartbeat_us_, earliest_round_us);
+            return false;
+        }
+    }
+    send();
+    return true;
+}
+
+void Heartbeats::schedule_within(int64_t delay_us) {
+    next_heartbeat_us_ = std::min(next_heartbeat_us_, context_.now_us() + delay_us);
+}
+
+void Heartbeats::schedule_confirm_announcement(int64_t delay_us) {
+    announce_confirm_at_us_ = std::min(announce_confirm_at_us_, context_.now_us() + delay_us);
+}
+
+void Heartbeats::announce_confirm_now() {
+    if (master_state_.is_master() && announce_confirm_at_us_ != kNever) send();
+}
+
+void Heartbeats::handle_heartbeat_response(const Header& header,
+                                           const HeartbeatResponse& response) {
+    if (!master_state_.is_master()) return;
+    // IDs restart in each epoch, so a response from another epoch would be attributed to a
+    // heartbeat that the follower has never seen (rule R8).
+    if (response.epoch != hard_state_.ballot()) return;
+    const FollowerProgress* follower = progress_.record_heartbeat_response(header, response);
+    const SentHeartbeat* heartbeat = follower ? find_sent_heartbeat(response.id) : nullptr;
+    if (!heartbeat) return;
+    progress_.record_round_trip(header.from, context_.elapsed_us(heartbeat->sent_at.raw_us));
+    if (response.lease_granted)
+        read_lease_.record_grant(header.from, response.lease_delegated, response.id,
+                                 heartbeat->sent_at);
+    if (const SentHeartbeat* acknowledged = find_sent_heartbeat(quorum_acknowledged_id())) {
+        record_quorum_response(*acknowledged, follower->min_round_trip_us);
+    }
+}
+
+const Heartbeats::SentHeartbeat* Heartbeats::find_sent_heartbeat(uint64_t id) const {
+    const auto found = std::find_if(sent_heartbeats_.begin(), sent_heartbeats_.end(),
+                                    [id](const SentHeartbeat& sent) { return sent.id == id; });
+    return found == sent_heartbeats_.end() ? nullptr : &*found;
+}
+
+void Heartbeats::record_quorum_response(const SentHeartbeat& heartbeat, int64_t base_us) {
+    proved_us_ = std::max(proved_us_, heartbeat.sent_at.raw_us);
+    if (heartbeat.sent_at.raw_us <= last_quorum_contact_us_) return;
+    last_quorum_contact_us_ = heartbeat.sent_at.raw_us;
+    proposer_.record_heartbeat_round_trip(heartbeat.unstored_bytes, quorum_silence_us(), base_us);
+}
+
+}  // namespace assent::core

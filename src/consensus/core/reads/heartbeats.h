@@ -1,0 +1,107 @@
+// Sends the master's heartbeats and evaluates the responses. A heartbeat keeps followers from
+// starting an election, announces the confirm index, and requests a read lease. Responses from a
+// quorum prove that this node was still master when it sent the heartbeat (rule R8).
+//
+// Rule numbers refer to doc/internals/protocol.md.
+#pragma once
+
+#include <deque>
+
+#include "consensus/core/components.h"
+#include "consensus/core/message.h"
+#include "consensus/core/types.h"
+#include "consensus/core/update.h"
+
+namespace assent::core {
+
+class Heartbeats {
+  public:
+    explicit Heartbeats(const Components& components);
+
+    // Returns the ID of the latest heartbeat. IDs start at 1 in each epoch.
+    uint64_t last_id() const { return last_id_; }
+    // Returns the ID of the newest heartbeat to which a quorum has responded, or 0 if there is
+    // none.
+    uint64_t quorum_acknowledged_id() const;
+    // Returns the time since the newest heartbeat acknowledged by a quorum was sent. If there is no
+    // such heartbeat, returns the time since this node became master.
+    int64_t quorum_silence_us() const;
+    // Returns whether a quorum has responded to a heartbeat that was sent at or after `since_us`.
+    bool has_proved_quorum_since(int64_t since_us) const { return proved_us_ >= since_us; }
+    // Returns whether this master can serve reads, and a quorum has responded to a heartbeat that
+    // was sent after the last change of corosync's view.
+    bool is_established_in_ring() const;
+    // Returns when the next heartbeat is due or the wait for a quorum times out, whichever is
+    // earlier.
+    int64_t next_deadline_us() const;
+
+    // Sends a heartbeat to all nodes in the view if one is due.
+    void send_if_due();
+    // Sends a heartbeat to all nodes in the view.
+    void send();
+    // Starts a heartbeat round on behalf of waiting reads. If the previous round is recent and
+    // still incomplete, schedules the round instead. Returns whether a heartbeat was sent.
+    bool request_round();
+    // Ensures that the next heartbeat is sent within `delay_us`.
+    void schedule_within(int64_t delay_us);
+    // Ensures that followers learn the new confirm index within `delay_us`, by a heartbeat if no
+    // proposal is sent first.
+    void schedule_confirm_announcement(int64_t delay_us);
+    // Sends the heartbeat that is scheduled to announce the confirm index, if there is one.
+    void announce_confirm_now();
+    // Cancels the heartbeat that was scheduled to announce the confirm index, because a proposal
+    // has announced it.
+    void cancel_confirm_announcement() { announce_confirm_at_us_ = kNever; }
+    // Records a follower's response, which may extend the read lease and complete a round.
+    void handle_heartbeat_response(const Header& header, const HeartbeatResponse& response);
+
+    // Resets all state for a new epoch.
+    void begin_mastership();
+
+  private:
+    struct SentHeartbeat {
+        uint64_t id;
+        // The clocks as they were read before the heartbeat was sent.
+        Now sent_at;
+        // The number of bytes that a quorum had not stored yet when the heartbeat was sent.
+        uint64_t unstored_bytes;
+    };
+
+    // Returns the heartbeat with the given ID, or null if it is too old to be remembered.
+    const SentHeartbeat* find_sent_heartbeat(uint64_t id) const;
+    // Records that a quorum has responded to `heartbeat`. `base_us` is the shortest round-trip time
+    // to the node whose response completed the quorum.
+    void record_quorum_response(const SentHeartbeat& heartbeat, int64_t base_us);
+
+    // Components that this class reads but does not modify.
+    const Options& options_;
+    const Context& context_;
+    const Log& log_;
+    const HardState& hard_state_;
+    const Storage& storage_;
+    const OutcomeTracker& outcomes_;
+    const ReadQueue& reads_;
+    const ClusterView& view_;
+    const InSyncTracker& in_sync_;
+    const MasterState& master_state_;
+    // Components that this class modifies.
+    Outbox& outbox_;
+    Proposer& proposer_;
+    ProgressTracker& progress_;
+    ReadLease& read_lease_;
+
+    // The ID of the latest heartbeat.
+    uint64_t last_id_ = 0;
+    // The most recent heartbeats, oldest first.
+    std::deque<SentHeartbeat> sent_heartbeats_;
+    // When the next periodic heartbeat is due.
+    int64_t next_heartbeat_us_ = 0;
+    // When a heartbeat must announce the confirm index, or kNever.
+    int64_t announce_confirm_at_us_ = kNever;
+    // The send time of the newest heartbeat that a quorum has acknowledged.
+    int64_t last_quorum_contact_us_ = 0;
+    // The same, but -1 until a quorum has responded in this epoch.
+    int64_t proved_us_ = -1;
+};
+
+}  // namespace assent::core

@@ -1,0 +1,63 @@
+// Builds the read-only descriptions of a replica that the status output, the invariant checks and
+// the tests use.
+#pragma once
+
+#include <utility>
+#include <vector>
+
+#include "consensus/core/arbiters/node_report.h"
+#include "consensus/core/components.h"
+#include "consensus/core/types.h"
+#include "consensus/core/view.h"
+
+namespace assent::core {
+
+class Reporter {
+  public:
+    explicit Reporter(const Components& components);
+
+    // Returns the replica's role and indexes.
+    ReplicaView make_view() const;
+    // Returns the view together with the health of all nodes and arbiters. This is expensive.
+    ReplicaStatus make_status() const;
+    // See Replica::readiness() and Replica::list_serving_nodes().
+    GroupReadiness make_readiness() const;
+    std::vector<NodeId> list_serving_nodes() const;
+
+  private:
+    // Returns one row for each voter and for each other known node in the view, sorted by node ID.
+    std::vector<Progress> list_nodes() const;
+    // Fills in the fields of `row` that describe the node's presence, disk and application.
+    void describe_health(Progress& row) const;
+    // Fills in the in-sync set and the state of each arbiter.
+    void describe_arbiters(ReplicaStatus& status) const;
+    // Returns the pairs of nodes that are not connected to each other although a third node is
+    // connected to both. This indicates a network problem rather than a failed node.
+    std::vector<std::pair<NodeId, NodeId>> find_broken_links() const;
+
+    // Components that this class reads but does not modify.
+    const Options& options_;
+    const LossDetector& losses_;
+    const StartupWait& startup_wait_;
+    const Context& context_;
+    const Log& log_;
+    const Durability& durability_;
+    const HardState& hard_state_;
+    const Storage& storage_;
+    const Follower& follower_;
+    const ProgressTracker& progress_;
+    const OutcomeTracker& outcomes_;
+    const LocalApplication& application_;
+    const Election& election_;
+    const Suitability& suitability_;
+    const ReadLease& read_lease_;
+    const ClusterView& view_;
+    const PeerTable& peers_;
+    const ArbiterClient& arbiters_;
+    const InSyncTracker& in_sync_;
+    const VoterHealth& voter_health_;
+    const AvailabilityMonitor& availability_;
+    const MasterState& master_state_;
+};
+
+}  // namespace assent::core

@@ -1,0 +1,35 @@
+// String formatting for the core's types. These functions are too slow for the write path.
+#pragma once
+
+#include <fmt/format.h>
+
+#include <ostream>
+
+#include "consensus/core/types.h"
+
+namespace assent {
+
+template <typename Tag, typename Rep>
+std::ostream& operator<<(std::ostream& out, const Number<Tag, Rep>& n) {
+    return out << n.value;
+}
+inline std::ostream& operator<<(std::ostream& out, const Position& p) {
+    return out << to_string(p);
+}
+
+}  // namespace assent
+
+// Formats an Epoch, Index, NodeId or any other Number like its underlying integer.
+template <typename Tag, typename Rep>
+struct fmt::formatter<assent::Number<Tag, Rep>> : fmt::formatter<Rep> {
+    auto format(const assent::Number<Tag, Rep>& number, fmt::format_context& context) const {
+        return fmt::formatter<Rep>::format(number.value, context);
+    }
+};
+
+// Formats a Position like to_string() does.
+template <> struct fmt::formatter<assent::Position> : fmt::formatter<fmt::string_view> {
+    auto format(const assent::Position& position, fmt::format_context& context) const {
+        return fmt::formatter<fmt::string_view>::format(assent::to_string(position), context);
+    }
+};

@@ -1,0 +1,341 @@
+#include "consensus/transport/transport.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "consensus/core/options.h"
+
+namespace assent {
+
+using status::ReplicationMode;
+using status::ReplicationPath;
+using status::TcpReason;
+
+namespace {
+
+uint64_t total_bytes(const std::vector<EntryPtr>& entries) {
+    uint64_t bytes = 0;
+    for (const EntryPtr& e : entries) bytes += accounted_bytes(*e);
+    return bytes;
+}
+
+}  // namespace
+
+// Incoming events.
+
+bool Transport::observe(const Event& event, int64_t now_us) {
+    const auto* received = std::get_if<event::MessageReceived>(&event);
+    is_handling_heartbeat_ = received && std::holds_alternative<Heartbeat>(received->message);
+    if (received) return receive(*received, now_us);
+    if (const auto* view = std::get_if<event::View>(&event)) {
+        set_members(view->members, now_us);
+    } else if (const auto* connections = std::get_if<event::Connections>(&event)) {
+        connections_ = connections->peers;
+        std::sort(connections_.begin(), connections_.end());
+    } else if (std::holds_alternative<event::CpgLost>(event)) {
+        members_.clear();
+        last_delivered_sequence_ = last_sent_sequence_;
+        timed_message_.reset();
+        cpg_stalled_ = false;
+    }
+    return true;
+}
+
+bool Transport::receive(const event::MessageReceived& received, int64_t now_us) {
+    const Header& header = received.header;
+    if (header.from == options_.node) {
+        if (header.incarnation == options_.incarnation && received.via_cpg &&
+            header.sequence > last_delivered_sequence_)
+            record_own_delivery(header.sequence, now_us);
+        return false;
+    }
+    if (std::holds_alternative<Propose>(received.message))
+        follows_master_until_us_ = received.via_cpg ? 0 : now_us + kFollowMasterUs;
+    const auto member = members_.find(header.from);
+    if (member == members_.end()) return true;
+    if (const auto* response = std::get_if<HeartbeatResponse>(&received.message)) {
+        if (response->epoch == epoch_)
+            member->second = {now_us, proposed_bytes_, response->declines_proposals};
+    } else if (const auto* status = std::get_if<Status>(&received.message)) {
+        has_reverse_connection_[header.from] =
+            std::count(status->connections.begin(), status->connections.end(), options_.node);
+    }
+    return true;
+}
+
+void Transport::set_members(const std::vector<NodeId>& members, int64_t now_us) {
+    const auto has_left = [&members](const auto& message) {
+        return !std::binary_search(members.begin(), members.end(), message.first);
+    };
+    std::erase_if(members_, has_left);
+    std::erase_if(has_reverse_connection_, has_left);
+    for (NodeId n : members) members_.try_emplace(n, MemberState{now_us, proposed_bytes_});
+}
+
+// Outgoing messages.
+
+Route Transport::route(OutgoingMessage& out, const QuorumRule& rule, int64_t now_us) {
+    auto* propose = std::get_if<Propose>(&out.message);
+    const bool had_entries = propose && !propose->entries.empty();
+    if (had_entries) {
+        // A large entry is not charged in full, because CPG would only announce it.
+        const uint64_t bytes = has_large_entry(*propose) ? options_.cpg_inline_entry_bytes
+                                                         : total_bytes(propose->entries);
+        ring_->budget.record_proposal(bytes, now_us);
+    }
+    Route route = out.header.to ? route_unicast(out, now_us)
+                  : propose     ? route_proposal(*propose, rule, now_us)
+                                : route_multicast();
+    if (!can_use_cpg(out.message)) route.cpg = false;
+    if (had_entries && propose->entries.empty()) {
+        ++counters_.proposals.tcp;
+        ++counters_.fallbacks.too_large;
+    } else if (had_entries) {
+        count_message(counters_.proposals, route, explain_direct_proposal());
+    } else if (std::holds_alternative<Ack>(out.message) && !is_handling_heartbeat_) {
+        count_message(counters_.acks, route, explain_direct_ack(out.header.to, now_us));
+    }
+    if (!route.cpg) return route;
+    if (last_sent_sequence_ == last_delivered_sequence_) last_progress_us_ = now_us;
+    out.header.sequence = ++last_sent_sequence_;
+    last_header_ = out.header;
+    if (!timed_message_) timed_message_ = {last_sent_sequence_, now_us};
+    return route;
+}
+
+// CPG delivers a unicast message to all members. Every member except the recipient ignores it.
+Route Transport::route_unicast(const OutgoingMessage& out, int64_t now_us) const {
+    const Message& message = out.message;
+    // An ack that accompanies a heartbeat response must arrive before the response, because a
+    // master that was rolled back must detect that before the response allows it to serve a read.
+    const bool prefers_cpg = std::holds_alternative<Vote>(message) ||
+                             (std::holds_alternative<Ack>(message) && !is_handling_heartbeat_ &&
+                              explain_direct_ack(out.header.to, now_us) == TcpReason::none);
+    if (is_connected(out.header.to) && (!prefers_cpg || cpg_stalled_))
+        return {false, {out.header.to}};
+    const auto* entries = std::get_if<Entries>(&message);
+    return {!entries || entries->entries.empty() ||
+            entries->entries.front()->data.size() <= options_.cpg_max_entry_bytes};
+}
+
+// A multicast is sent on CPG even while CPG is stalled, because its delivery shows that CPG has
+// resumed.
+Route Transport::route_multicast() const {
+    Route route{true};
+    if (!cpg_stalled_) return route;
+    std::copy_if(connections_.begin(), connections_.end(), std::back_inserter(route.connections),
+                 [this](NodeId n) { return members_.contains(n); });
+    return route;
+}
+
+Route Transport::route_proposal(Propose& propose, const QuorumRule& rule, int64_t now_us) {
+    // Reset the timers in a new epoch, because the new master has not sent any heartbeats yet.
+    if (std::exchange(epoch_, propose.epoch) != propose.epoch) {
+        for (auto& [node, member_state] : members_) member_state = {now_us, proposed_bytes_};
+    }
+    if (should_propose_directly(rule, now_us)) {
+        const auto accepts_proposals = [&](NodeId n) {
+            const auto member = members_.find(n);
+            return member != members_.end() && !member->second.declines_proposals &&
+                   !is_unresponsive(n, now_us);
+        };
+        Route route;
+        std::copy_if(connections_.begin(), connections_.end(),
+                     std::back_inserter(route.connections), accepts_proposals);
+        return route;
+    }
+    // A large entry is only announced on CPG, and the followers fetch it over their connections.
+    if (has_large_entry(propose) && has_connected_quorum(rule)) propose.entries.clear();
+    proposed_bytes_ += total_bytes(propose.entries);
+    return route_multicast();
+}
+
+bool Transport::has_large_entry(const Propose& propose) const {
+    return propose.entries.size() == 1 &&
+           propose.entries.front()->data.size() > options_.cpg_inline_entry_bytes;
+}
+
+uint64_t Transport::max_entry_bytes(NodeId to, uint64_t requested_bytes) const {
+    return is_connected(to) ? requested_bytes : options_.cpg_batch_bytes;
+}
+
+// Availability of the paths.
+
+bool Transport::is_connected(NodeId node) const {
+    return std::binary_search(connections_.begin(), connections_.end(), node);
+}
+
+bool Transport::is_unresponsive(NodeId node, int64_t now_us) const {
+    const auto member = members_.find(node);
+    return node != options_.node && member != members_.end() &&
+           now_us - member->second.last_response_us > kResponseTimeoutUs;
+}
+
+// A stalled corosync queues the messages of all programs together, and refuses or loses further
+// messages when that queue is full. The messages of elections are exempt, because they are small
+// and rare, and because a delivery must end the stall even if the earlier messages were lost.
+bool Transport::can_use_cpg(const Message& message) const {
+    if (members_.empty()) return false;
+    if (!cpg_stalled_ || last_sent_sequence_ - last_delivered_sequence_ < kMaxStalledMessages)
+        return true;
+    return std::holds_alternative<Status>(message) ||
+           std::holds_alternative<VoteRequest>(message) || std::holds_alternative<Vote>(message) ||
+           std::holds_alternative<StepDown>(message) || std::holds_alternative<Transfer>(message);
+}
+
+// If there is a reason to avoid CPG, the peer connections carry the proposals provided that they
+// reach every responsive member. Reaching a quorum is sufficient if CPG is stalled or slow, or has
+// queued too much data for an unresponsive member.
+bool Transport::should_propose_directly(const QuorumRule& rule, int64_t now_us) const {
+    const auto is_reachable = [&](NodeId n) {
+        return n == options_.node || (is_connected(n) && !is_unresponsive(n, now_us));
+    };
+    bool reaches_all = true;
+    bool cpg_queue_full = false;
+    for (const auto& [node, member_state] : members_) {
+        if (is_unresponsive(node, now_us)) {
+            cpg_queue_full |= proposed_bytes_ - member_state.proposed_bytes_at_response >
+                              options_.max_cpg_backlog_bytes;
+        } else {
+            reaches_all &= is_reachable(node);
+        }
+    }
+    const bool cpg_is_unusable =
+        cpg_queue_full || cpg_stalled_ || tcp_reason_ == TcpReason::backlogged;
+    if (tcp_reason_ == TcpReason::none && !cpg_is_unusable) return false;
+    return reaches_all || (cpg_is_unusable &&
+                           is_quorum(rule, [&](const Voter& v) { return is_reachable(v.node); }));
+}
+
+// Fetching an announced entry needs a connection in each direction, for the request and the
+// response.
+bool Transport::has_connected_quorum(const QuorumRule& rule) const {
+    return is_quorum(rule, [this](const Voter& v) {
+        const auto reverse = has_reverse_connection_.find(v.node);
+        return v.node == options_.node ||
+               (is_connected(v.node) &&
+                (reverse == has_reverse_connection_.end() || reverse->second));
+    });
+}
+
+// Measuring the ring.
+
+void Transport::record_own_delivery(uint64_t sequence, int64_t now_us) {
+    last_delivered_sequence_ = sequence;
+    last_progress_us_ = now_us;
+    cpg_stalled_ = false;
+    check_timed_message(now_us);
+    if (!timed_message_ || sequence < timed_message_->sequence) return;
+    ring_->monitor.record_delivery(timed_message_->sent_us, now_us);
+    timed_message_.reset();
+}
+
+void Transport::check_timed_message(int64_t now_us) {
+    if (timed_message_ && now_us - timed_message_->sent_us >= kCpgStallTimeoutUs)
+        ring_->monitor.record_stall(timed_message_->sent_us, now_us);
+}
+
+int64_t Transport::stall_deadline_us() const {
+    return cpg_stalled_ || last_sent_sequence_ == last_delivered_sequence_
+               ? kNever
+               : last_progress_us_ + kCpgStallTimeoutUs;
+}
+
+// A probe is useful only if nothing but the ring's speed would keep this group from using CPG.
+int64_t Transport::probe_deadline_us() const {
+    const bool can_probe = options_.mode == ReplicationMode::automatic &&
+                           !ring_->would_expose_writes && !members_.empty() && last_header_.from &&
+                           last_sent_sequence_ == last_delivered_sequence_;
+    if (!can_probe) return kNever;
+    return std::max({ring_->monitor.next_probe_us(), ring_->budget.exceeded_until_us(),
+                     follows_master_until_us_});
+}
+
+// A probe is addressed to its sender, so the other nodes ignore it whatever their version.
+std::optional<OutgoingMessage> Transport::take_probe(int64_t now_us) {
+    if (now_us < probe_deadline_us()) return {};
+    ring_->monitor.record_probe(now_us);
+    OutgoingMessage probe{last_header_, HeartbeatResponse{}};
+    probe.header.to = options_.node;
+    return probe;
+}
+
+// The reasons to avoid CPG.
+
+TcpReason Transport::choose_tcp_reason(int64_t now_us) const {
+    if (options_.mode == ReplicationMode::tcp) return TcpReason::configured;
+    if (ring_->would_expose_writes) return TcpReason::unencrypted;
+    if (cpg_stalled_ || members_.empty()) return TcpReason::silent;
+    if (ring_->monitor.has_stalled_recently(now_us)) return TcpReason::backlogged;
+    if (options_.mode == ReplicationMode::cpg) return TcpReason::none;
+    if (now_us < ring_->budget.exceeded_until_us()) return TcpReason::over_budget;
+    return ring_->monitor.is_slow() ? TcpReason::backlogged : TcpReason::none;
+}
+
+// Assumes that proposals use the peer connections. Without another reason, a member that has
+// stopped reading is the cause.
+TcpReason Transport::explain_direct_proposal() const {
+    return tcp_reason_ == TcpReason::none ? TcpReason::backlogged : tcp_reason_;
+}
+
+// Returns `none` if acks should use CPG. They follow the master's proposals to TCP, because only
+// the master knows its budget and whether a member has stopped reading.
+TcpReason Transport::explain_direct_ack(NodeId master, int64_t now_us) const {
+    if (tcp_reason_ != TcpReason::none) return tcp_reason_;
+    if (master && !members_.contains(master)) return TcpReason::silent;
+    return now_us < follows_master_until_us_ ? TcpReason::follows_master : TcpReason::none;
+}
+
+void Transport::count_message(status::Replication::Paths& counts, const Route& route,
+                              TcpReason reason) {
+    if (!route.cpg && route.connections.empty()) return;
+    const auto path = route.connections.empty() ? ReplicationPath::cpg : ReplicationPath::tcp;
+    const ReplicationPath previous = std::exchange(counters_.path, path);
+    if (previous != ReplicationPath::unknown && previous != path) ++counters_.path_changes;
+    ++(path == ReplicationPath::cpg ? counts.cpg : counts.tcp);
+    if (path == ReplicationPath::cpg) return;
+    switch (reason) {
+        case TcpReason::silent: ++counters_.fallbacks.silent; break;
+        case TcpReason::backlogged: ++counters_.fallbacks.backlogged; break;
+        case TcpReason::over_budget: ++counters_.fallbacks.over_budget; break;
+        case TcpReason::follows_master: ++counters_.fallbacks.follows_master; break;
+        default: break;
+    }
+}
+
+// Reports.
+
+status::Replication Transport::report_replication(NodeId master, int64_t now_us) const {
+    status::Replication result = counters_;
+    result.mode = options_.mode;
+    result.reason = TcpReason::none;
+    if (master == options_.node) {
+        if (last_report_ && last_report_->direct) result.reason = explain_direct_proposal();
+    } else if (!master || is_connected(master)) {
+        result.reason = explain_direct_ack(master, now_us);
+    }
+    result.path = result.reason == TcpReason::none ? ReplicationPath::cpg : ReplicationPath::tcp;
+    return result;
+}
+
+std::optional<event::TransportReport> Transport::report(const QuorumRule& rule, int64_t now_us) {
+    if (now_us >= stall_deadline_us()) cpg_stalled_ = true;
+    check_timed_message(now_us);
+    tcp_reason_ = choose_tcp_reason(now_us);
+    event::TransportReport current;
+    current.cpg_stalled = cpg_stalled_;
+    current.direct = should_propose_directly(rule, now_us);
+    current.congested =
+        !current.direct && !cpg_stalled_ &&
+        last_sent_sequence_ - last_delivered_sequence_ >= options_.max_cpg_messages_in_flight;
+    current.batch_bytes = current.direct ? options_.max_tcp_batch_bytes : options_.cpg_batch_bytes;
+    if (!has_connected_quorum(rule)) current.entry_bytes = options_.cpg_max_entry_bytes;
+    if (last_report_ == current) return {};
+    return last_report_ = current;
+}
+
+int64_t Transport::deadline_us() const {
+    return std::min(stall_deadline_us(), probe_deadline_us());
+}
+
+}  // namespace assent

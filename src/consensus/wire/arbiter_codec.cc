@@ -1,0 +1,247 @@
+#include "consensus/wire/arbiter_codec.h"
+
+#include <algorithm>
+#include <fmt/format.h>
+
+#include "proto/arbiter.pb.h"
+#include "consensus/wire/entry_codec.h"
+
+namespace assent::wire {
+
+namespace {
+
+constexpr size_t kMaxGroupNameBytes = 64;
+constexpr size_t kMaxRefusalBytes = 1024;
+
+template <typename Members> std::vector<Member> members_of(const Members& from) {
+    std::vector<Member> members;
+    for (const pb::Member& m : from) members.push_back(member_of(m));
+    return members;
+}
+
+bool is_too_large(const EpochEnd& end) {
+    return end.final_entries.size() > EpochEnd::kMaxFinalEntries ||
+           std::ranges::any_of(end.final_entries, [](const EpochEntry& entry) {
+               return entry.data.size() > EpochEntry::kMaxDataBytes;
+           });
+}
+
+void fill_epoch_end(const EpochEnd& from, pb::EpochEnd* to) {
+    to->set_last_index(from.last_index.value);
+    for (const EpochEntry& entry : from.final_entries) {
+        pb::EpochEnd::EpochEntry* encoded = to->add_final_entries();
+        encoded->set_epoch(entry.epoch.value);
+        encoded->set_fencing_number(entry.fencing_number);
+        encoded->set_data(entry.data);
+    }
+}
+
+EpochEnd epoch_end_of(const pb::EpochEnd& from) {
+    EpochEnd end{Index(from.last_index()), {}};
+    for (const pb::EpochEnd::EpochEntry& entry : from.final_entries())
+        end.final_entries.push_back({Epoch(entry.epoch()), entry.fencing_number(), entry.data()});
+    return end;
+}
+
+const char* validate(const InSyncSet& set) {
+    if (set.end && is_too_large(*set.end)) return "the end of the epoch is too large";
+    if (set.members.size() > kMaxArbiterMembers) return "the in-sync set is too large";
+    if (std::adjacent_find(set.members.begin(), set.members.end(), std::greater_equal<>()) !=
+        set.members.end())
+        return "the in-sync set is not sorted";
+    return set.epoch && set.members.empty() ? "the in-sync set is empty" : nullptr;
+}
+
+void fill_node_report(const NodeReport& from, pb::NodeReport* to) {
+    for (const GroupReadiness& group : from) {
+        pb::NodeReport::Group* encoded = to->add_groups();
+        encoded->set_cluster_high(group.cluster.high);
+        encoded->set_cluster_low(group.cluster.low);
+        encoded->set_ledger(group.ledger.value);
+        encoded->set_is_ready(group.is_ready);
+        encoded->set_is_preferred(group.is_preferred);
+        if (group.confirmed) wire::fill(group.confirmed, encoded->mutable_confirmed());
+        encoded->set_epoch_digest(group.epoch_digest);
+    }
+}
+
+NodeReport node_report_of(const pb::NodeReport& from) {
+    NodeReport report;
+    for (const pb::NodeReport::Group& group : from.groups()) {
+        report.push_back({{group.cluster_high(), group.cluster_low()},
+                          LedgerId(group.ledger()),
+                          group.is_ready(),
+                          group.is_preferred(),
+                          entry_id_of(group.confirmed()),
+                          group.epoch_digest()});
+    }
+    return report;
+}
+
+Error malformed_arbiter_message(const char* reason) {
+    return Error{fmt::format("malformed arbiter message: {}", reason)};
+}
+
+}  // namespace
+
+void fill(const Member& from, pb::Member* to) {
+    to->set_node(from.node.value);
+    to->set_ledger(from.ledger.value);
+}
+
+Member member_of(const pb::Member& from) { return {NodeId(from.node()), LedgerId(from.ledger())}; }
+
+void fill(const InSyncSet& from, pb::InSyncSet* to) {
+    to->set_epoch(from.epoch.value);
+    to->set_generation(from.generation);
+    for (const Member& m : from.members) fill(m, to->add_members());
+    to->set_digest(from.digest);
+    if (from.end) fill_epoch_end(*from.end, to->mutable_end());
+}
+
+InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
+    return {Epoch(from.epoch()), from.generation(), members_of(from.members()), from.digest(),
+            from.has_end() ? std::optional(epoch_end_of(from.end())) : std::nullopt};
+}
+
+std::string encode(const ArbiterRequestFrame& frame) {
+    pb::ArbiterQuestion encoded;
+    encoded.set_id(frame.id);
+    encoded.set_probe_reply(frame.probe_reply);
+    encoded.set_cluster_high(frame.cluster.high);
+    encoded.set_cluster_low(frame.cluster.low);
+    encoded.set_group(frame.group);
+    encoded.set_is_overdue(frame.is_overdue);
+    if (frame.report) {
+        fill_node_report(*frame.report, encoded.mutable_report());
+        encoded.mutable_report()->set_loss_percent(frame.loss_percent);
+    } else if (const auto* bid = std::get_if<ArbiterBid>(&frame.request)) {
+        pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
+        for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
+    } else if (const auto* vote = std::get_if<ArbiterVoteRequest>(&frame.request)) {
+        pb::VoteFor* v = encoded.mutable_vote();
+        v->set_epoch(vote->epoch.value);
+        fill(vote->candidate, v->mutable_candidate());
+        for (const Member& m : vote->voters) fill(m, v->add_voters());
+        v->set_last_epoch(vote->last_epoch.value);
+        v->set_last_index(vote->last_index.value);
+    } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
+        fill(*set, encoded.mutable_record());
+    } else if (const auto* retirement = std::get_if<ArbiterRetirement>(&frame.request)) {
+        fill(retirement->confirmed, encoded.mutable_retirement());
+    }
+    // A query is never refused, so it needs no outline.
+    if (!std::holds_alternative<ArbiterQuery>(frame.request))
+        fill(frame.requester.outline, encoded.mutable_outline());
+    encoded.set_has_proved_quorum(frame.requester.has_proved_quorum);
+    encoded.set_startup_wait_us(uint64_t(frame.requester.startup_wait_us));
+    return encoded.SerializeAsString();
+}
+
+std::string encode(const ArbiterResponseFrame& frame) {
+    pb::ArbiterAnswer encoded;
+    encoded.set_id(frame.id);
+    encoded.set_yes(frame.granted);
+    encoded.set_refused(frame.refused);
+    encoded.set_disk_problem(frame.disk_problem.substr(0, kMaxRefusalBytes));
+    for (const ClusterId& cluster : frame.retired) {
+        pb::ArbiterAnswer::Group& group = *encoded.add_retired();
+        group.set_cluster_high(cluster.high);
+        group.set_cluster_low(cluster.low);
+    }
+    if (frame.notice) {
+        encoded.mutable_notice()->set_probe(frame.notice->probe);
+        encoded.mutable_notice()->set_refused_clones(frame.notice->refused_clones);
+    }
+    if (!frame.refused.empty()) return encoded.SerializeAsString();
+    encoded.set_ballot(frame.record.ballot.value);
+    fill(frame.record.voted_for, encoded.mutable_voted_for());
+    fill(frame.record.in_sync, encoded.mutable_in_sync());
+    if (frame.record.confirmed) fill(frame.record.confirmed, encoded.mutable_confirmed());
+    encoded.set_is_waiting(frame.is_waiting);
+    return encoded.SerializeAsString();
+}
+
+// GCC 12 wrongly reports that the inactive alternatives of the moved request are used
+// uninitialized.
+#pragma GCC diagnostic push
+#ifndef __clang__
+#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"
+#endif
+Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
+    pb::ArbiterQuestion encoded;
+    if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
+        return malformed_arbiter_message("truncated or corrupt data");
+    if (encoded.group().size() > kMaxGroupNameBytes)
+        return malformed_arbiter_message("the group name is too long");
+    ArbiterRequestFrame frame{encoded.id(),
+                              {encoded.cluster_high(), encoded.cluster_low()},
+                              encoded.group(),
+                              ArbiterQuery{},
+                              encoded.probe_reply(),
+                              encoded.is_overdue()};
+    if (!frame.cluster && !frame.probe_reply && !encoded.has_report())
+        return malformed_arbiter_message("the cluster ID is missing");
+    std::optional<LedgerOutline> outline = outline_of(encoded.outline());
+    if (!outline) return malformed_arbiter_message("the ledger's outline is too long");
+    frame.requester = {std::move(*outline), encoded.has_proved_quorum(),
+                       int64_t(std::min<uint64_t>(encoded.startup_wait_us(), INT64_MAX))};
+    if (encoded.has_vote()) {
+        const pb::VoteFor& v = encoded.vote();
+        if (size_t(v.voters_size()) > kMaxArbiterMembers)
+            return malformed_arbiter_message("the list of voters is too long");
+        frame.request =
+            ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()), members_of(v.voters()),
+                               Epoch(v.last_epoch()), Index(v.last_index())};
+    } else if (encoded.has_record()) {
+        InSyncSet set = in_sync_set_of(encoded.record());
+        if (const char* reason = set.epoch ? validate(set) : "the in-sync set has epoch 0")
+            return malformed_arbiter_message(reason);
+        frame.request = std::move(set);
+    } else if (encoded.has_bid()) {
+        if (size_t(encoded.bid().members_size()) > kMaxArbiterMembers)
+            return malformed_arbiter_message("the bid has too many members");
+        frame.request = ArbiterBid{members_of(encoded.bid().members())};
+    } else if (encoded.has_retirement()) {
+        frame.request = ArbiterRetirement{entry_id_of(encoded.retirement())};
+    } else if (encoded.has_report()) {
+        if (size_t(encoded.report().groups_size()) > kMaxReportedGroups)
+            return malformed_arbiter_message("the report has too many groups");
+        frame.report = node_report_of(encoded.report());
+        frame.loss_percent = std::min(encoded.report().loss_percent(), 100u);
+    }
+    return frame;
+}
+#pragma GCC diagnostic pop
+
+Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
+    pb::ArbiterAnswer encoded;
+    if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
+        return malformed_arbiter_message("truncated or corrupt data");
+    if (encoded.refused().size() > kMaxRefusalBytes)
+        return malformed_arbiter_message("the reason for the refusal is too long");
+    ArbiterResponseFrame frame{encoded.id(),
+                               encoded.yes(),
+                               {Epoch(encoded.ballot()), member_of(encoded.voted_for()),
+                                in_sync_set_of(encoded.in_sync()),
+                                entry_id_of(encoded.confirmed())},
+                               encoded.refused()};
+    if (const char* reason = validate(frame.record.in_sync))
+        return malformed_arbiter_message(reason);
+    if (encoded.disk_problem().size() > kMaxRefusalBytes)
+        return malformed_arbiter_message("the description of the disk problem is too long");
+    frame.disk_problem = encoded.disk_problem();
+    frame.is_waiting = encoded.is_waiting();
+    if (size_t(encoded.retired_size()) > kMaxReportedGroups)
+        return malformed_arbiter_message("the list of retired groups is too long");
+    for (const pb::ArbiterAnswer::Group& group : encoded.retired())
+        frame.retired.push_back({group.cluster_high(), group.cluster_low()});
+    if (encoded.has_notice()) {
+        if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)
+            return malformed_arbiter_message("the list of rejected cluster clones is too long");
+        frame.notice = ArbiterNotice{encoded.notice().probe(), encoded.notice().refused_clones()};
+    }
+    return frame;
+}
+
+}  // namespace assent::wire

@@ -1,0 +1,32 @@
+#include "daemon/app/reader_thread.h"
+
+#include <algorithm>
+
+namespace assent {
+
+void ReaderThread::submit(uint64_t requester, Job job) {
+    {
+        const std::lock_guard guard(mutex_);
+        const auto existing = std::find_if(jobs_.begin(), jobs_.end(), [&](const auto& queued) {
+            return queued.first == requester;
+        });
+        if (existing == jobs_.end()) {
+            jobs_.emplace_back(requester, std::move(job));
+        } else {
+            existing->second = std::move(job);
+        }
+    }
+    worker_.wake();
+}
+
+void ReaderThread::run_next_job() {
+    std::unique_lock lock(mutex_);
+    if (jobs_.empty()) return;
+    const Job job = std::move(jobs_.front().second);
+    jobs_.pop_front();
+    if (!jobs_.empty()) worker_.wake();
+    lock.unlock();
+    post_(lifetime_.wrap(job()));
+}
+
+}  // namespace assent

@@ -1,0 +1,492 @@
+#include "daemon/assentd/client_service.h"
+
+#include <assent/causes.h>
+#include <fmt/ranges.h>
+
+#include "common/base/clock.h"
+#include "common/base/descriptors.h"
+#include "common/base/log.h"
+#include "common/base/users.h"
+#include "common/base/version.h"
+#include "common/net/token_key.h"
+#include "daemon/assentd/arbiter_connections.h"
+#include "daemon/assentd/memfd_lease_page.h"
+#include "daemon/assentd/memfd_progress_page.h"
+#include "daemon/assentd/processes.h"
+#include "daemon/assentd/sessions.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
+
+namespace assent {
+namespace {
+
+// Returns the permission that a request needs. The user of a group's application may move the
+// master, because the application can already attract it with assent_prefer_master(). Only that
+// user and administrators may join as the application.
+Permission select_permission(const net::SessionInfo& session, HostedGroup& group,
+                             const pb::Request& request) {
+    if (request.has_move_master() || request.join().member().is_application()) {
+        const bool is_application = session.local && group.application_user() == session.uid;
+        return is_application ? Permission::write : Permission::admin;
+    }
+    return group->reveals_secrets(request) ? Permission::admin : required_permission(request);
+}
+
+pb::Reply make_refusal(pb::Code code, assent_cause_t cause, const std::string& reason) {
+    pb::Reply reply;
+    reply.set_code(code);
+    reply.set_cause(cause);
+    reply.set_reason(reason);
+    return reply;
+}
+
+pb::Reply refuse_permission(const net::SessionInfo& session, Permission needed,
+                            const std::string& group) {
+    return make_refusal(pb::NOT_PERMITTED, ASSENT_CAUSE_NOT_PERMITTED,
+                        describe_missing_permission(session, needed, group));
+}
+
+template <typename Reply> void copy_refusal(const pb::Reply& refusal, Reply& reply) {
+    reply.set_code(refusal.code());
+    reply.set_cause(refusal.cause());
+    reply.set_reason(refusal.reason());
+}
+
+net::ClientServerOptions make_server_options(const std::string& socket) {
+    net::ClientServerOptions options;
+    options.path = socket;
+    options.quotas = net::QuotaLimits::for_descriptor_limit(raise_descriptor_limit());
+    return options;
+}
+
+// Returns the parts of the settings that the programs need.
+pb::ClusterSettings select_program_settings(const NodeSettings& all, bool is_etcd_user) {
+    pb::ClusterSettings part;
+    part.set_version(all.document.version());
+    Section values = settings::get_values(all.document);
+    std::erase_if(values, [is_etcd_user](const auto& item) {
+        const settings::Setting& setting = *settings::find_setting(item.first);
+        return setting.program() == "assentd" || (setting.is_secret && !is_etcd_user);
+    });
+    settings::set_values(part, values);
+    const auto gateway_keys = settings::Values(values).list("assent-gateway.keys");
+    for (pb::ClientKey key : all.document.keys()) {
+        key.set_secret(net::digest_secret(key.secret()));
+        if (std::ranges::count(gateway_keys, key.name())) *part.add_keys() = std::move(key);
+    }
+    return part;
+}
+
+std::string explain_wrong_format(const HostedGroup& group, const pb::Request& request) {
+    if (request.format() == pb::Request::KEY_VALUE &&
+        group.application() == ApplicationKind::subscribers) {
+        return fmt::format("group '{}' has subscribers instead of keys. Use 'assentctl send'",
+                           request.group());
+    }
+    if ((request.format() == pb::Request::MESSAGE || request.join().member().has_own_format()) &&
+        group.application() == ApplicationKind::kv) {
+        return fmt::format(
+            "group '{}' is a key-value store, and carries no messages. Select a "
+            "group that was added with 'application=subscribers'",
+            request.group());
+    }
+    return {};
+}
+
+}  // namespace
+
+ClientService::ClientService(Loop& loop, const std::string& socket, SettingsKeeper& keeper,
+                             GroupSet& groups, Hooks hooks)
+    : loop_(loop), keeper_(keeper), groups_(groups), hooks_(std::move(hooks)),
+      server_(loop, make_server_options(socket), make_handlers()),
+      granted_(list_grants(keeper.config())) {
+    apply_permissions(ResolvedPermissions(granted_));
+}
+
+// ---- Keys and permissions
+
+void ClientService::apply_settings() {
+    std::optional<std::vector<net::TlsKey>> keys;
+    if (keeper_.config().client_tls && keeper_.config().client_port) {
+        keys.emplace();
+        for (const pb::ClientKey& key : keeper_.settings().document.keys())
+            keys->push_back({settings::format_identity(key), key.secret()});
+    }
+    server_.set_keys(keys);
+    if (!keeper_.accepts_keys() || !keeper_.config().client_port)
+        server_.close_if([](const auto& session) { return !session.local; }, pb::BUSY,
+                         "this node no longer accepts remote clients");
+    const auto previous = std::exchange(granted_, list_grants(keeper_.config()));
+    if (previous == granted_) {
+        // The reload may follow the creation of a user.
+        next_lookup_us_ = 0;
+        return retry_unknown_names();
+    }
+    for (const GroupConfig& group : granted_)
+        if (!std::ranges::count(previous, group.name, &GroupConfig::name))
+            permissions_.reset_group(group.name);
+    permissions_changed_ = true;
+    const bool is_polling = permission_lookup_.is_running();
+    permission_lookup_.start(granted_);
+    if (!is_polling) poll_permission_lookup();
+}
+
+// A package may create a user later, and a directory service may be unreachable during a boot.
+void ClientService::retry_unknown_names() {
+    if (unknown_names_.empty() || permission_lookup_.is_running() || raw_now_us() < next_lookup_us_)
+        return;
+    permission_lookup_.start(granted_);
+    poll_permission_lookup();
+}
+
+void ClientService::poll_permission_lookup() {
+    loop_.timer_once(10'000, [this] {
+        auto resolved = permission_lookup_.take_result();
+        if (!resolved) return poll_permission_lookup();
+        constexpr int64_t kRetryIntervalUs = 30'000'000;
+        next_lookup_us_ = raw_now_us() + kRetryIntervalUs;
+        // Unless the settings have changed, use the result only if it resolves more names. A user
+        // must not lose permissions because the directory service is temporarily unreachable.
+        if (std::exchange(permissions_changed_, false) ||
+            resolved->unknown_names.size() < unknown_names_.size())
+            apply_permissions(std::move(*resolved));
+        hooks_.on_permissions_applied();
+    });
+}
+
+void ClientService::apply_permissions(ResolvedPermissions resolved) {
+    const Permissions previous = std::exchange(permissions_, std::move(resolved.permissions));
+    for (const std::string& text : resolved.unknown_names) {
+        if (std::find(unknown_names_.begin(), unknown_names_.end(), text) == unknown_names_.end())
+            ASSENT_WARNING("configuration: {}", text);
+    }
+    if (resolved.unknown_names.empty() && !unknown_names_.empty())
+        ASSENT_NOTICE(
+            "all users and Unix groups in the permission settings now exist on this host");
+    unknown_names_ = std::move(resolved.unknown_names);
+    server_.set_world_accessible(permissions_.has_additional_local_users());
+    // Close the sessions that lost a permission, so that long-running operations such as
+    // watches end too. Sessions of attached applications are exempt, because they need no
+    // permission.
+    server_.close_if(
+        [&](const auto& session) {
+            return !applications_.contains(session.id) &&
+                   previous.is_reduced_by(permissions_, session);
+        },
+        pb::NOT_PERMITTED,
+        "the client's permissions were reduced by a change to the settings or to the user "
+        "accounts on this host");
+}
+
+// ---- Sessions
+
+net::ClientServer::Handlers ClientService::make_handlers() {
+    net::ClientServer::Handlers handlers;
+    handlers.on_hello = [this](const auto& session, const auto& hello, auto& reply) {
+        on_hello(session, hello, reply);
+    };
+    handlers.on_request = [this](const auto& session, pb::Request&& message) {
+        on_request(session, std::move(message));
+    };
+    handlers.on_closed = [this](net::SessionId session) { on_closed(session); };
+    handlers.on_attach = [this](const auto& session, const pb::Attach& attach,
+                                pb::AttachReply& reply) { on_attach(session, attach, reply); };
+    handlers.on_attached = [this](net::SessionId session) {
+        applications_.at(session)->handle_attached(session);
+    };
+    handlers.on_application = [this](net::SessionId session, const pb::FromApplication& message) {
+        const auto found = applications_.find(session);
+        if (found != applications_.end())
+            found->second->handle_application_message(session, message);
+    };
+    // Only one group recognizes the frame, because request IDs are unique within a session.
+    handlers.on_continuation = [this](net::SessionId session, const pb::ClientFrame& frame) {
+        for (auto& [name, group] : groups_) (*group)->on_request_frame(session, frame);
+    };
+    handlers.is_urgent = [this](const pb::Request& request) {
+        HostedGroup* group = groups_.find(request.group());
+        return group && (*group)->is_renewal(request);
+    };
+    return handlers;
+}
+
+std::string ClientService::explain_closed_group(const std::string& name) const {
+    return hooks_.get_node() ? groups_.explain_closed_group(name) : hooks_.explain_startup_delay();
+}
+
+pb::Reply ClientService::reject_unknown_group(const std::string& name) const {
+    // Clients treat an unknown group as a permanent error, but a node that has lost its disk or has
+    // been offline may lack groups. The default group is exempt, because assentctl relies on its
+    // rejection to select another group, also during an outage.
+    HostedGroup* settings = groups_.find(kSettingsGroup);
+    const bool awaits_copy =
+        keeper_.settings().is_provisional && (!settings || (*settings)->cluster());
+    if (awaits_copy || (!keeper_.is_current() && name != "kv"))
+        return make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
+                            fmt::format("this node does not know the group '{}', but has not "
+                                        "received the cluster's current settings yet. Check the "
+                                        "name, and run 'assentctl -g _settings status'",
+                                        name));
+    pb::Reply reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_UNKNOWN_GROUP, "");
+    for (const GroupConfig& group : keeper_.config().groups) reply.add_available_groups(group.name);
+    reply.set_reason(fmt::format(
+        "unknown group '{}' (available: {}). Check the name, or see 'assentctl group add'", name,
+        fmt::join(reply.available_groups(), ", ")));
+    return reply;
+}
+
+void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
+                             pb::HelloReply& reply) {
+    reply.set_version(software_version());
+    if (!session.local && !keeper_.accepts_keys())
+        return copy_refusal(
+            make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
+                         "this node accepts no remote clients until a quorum has confirmed its "
+                         "keys. Use another node, or run 'assentctl key trust-local' on this node"),
+            reply);
+    // Accept the session anyway. Each of its requests is then rejected with this reason.
+    if (const std::string delay = explain_closed_group(hello.group()); !delay.empty())
+        return reply.set_reason(delay);
+    if (permissions_.highest_permission_of(session) == Permission::none) {
+        const bool is_pending = keeper_.settings().is_provisional || permissions_changed_;
+        return copy_refusal(
+            make_refusal(is_pending ? pb::BUSY : pb::NOT_PERMITTED,
+                         is_pending ? ASSENT_CAUSE_SETTINGS_NOT_CURRENT
+                                    : ASSENT_CAUSE_NOT_PERMITTED,
+                         fmt::format("{} has no permission in any group. Grant access with the "
+                                     "'status', 'read', 'write' or 'admin' setting; see "
+                                     "assent.conf(5)",
+                                     session.peer_description)),
+            reply);
+    }
+    reply.set_node(hooks_.get_node().value);
+    if (session.local) {
+        reply.set_boot(current_boot().id);
+        reply.set_pid_namespace(current_boot().pid_namespace);
+        reply.set_pid(uint32_t(session.pid));
+    }
+    for (const GroupConfig& group : keeper_.config().groups) reply.add_groups(group.name);
+    if (hello.group().empty()) return;
+    HostedGroup* hosted = groups_.find(hello.group());
+    if (!hosted) return copy_refusal(reject_unknown_group(hello.group()), reply);
+    hosted->sessions().insert(session.id);
+    reply.set_cluster_high((*hosted)->cluster().high);
+    reply.set_cluster_low((*hosted)->cluster().low);
+    ClientId id = (*hosted)->create_client_id();
+    reply.mutable_client()->set_creation_index(id.created_at.value);
+    reply.mutable_client()->set_random(id.random);
+}
+
+void ClientService::on_request(const net::SessionInfo& session, pb::Request&& request) {
+    const std::string& name = request.group();
+    HostedGroup* hosted = groups_.find(name);
+    std::optional<pb::Reply> reply;
+    if (request.has_settings()) {
+        reply = answer_settings_request(session, request.settings().trusts_local_copy());
+    } else if (const std::string delay = hosted ? "" : explain_closed_group(name); !delay.empty()) {
+        reply = make_refusal(hooks_.get_node() ? pb::BUSY : pb::NO_MAJORITY,
+                             ASSENT_CAUSE_GROUP_NOT_OPEN, delay);
+    } else if ((reply = answer_host_request(session, request))) {
+    } else if (!hosted) {
+        reply = reject_unknown_group(name);
+    } else if (const Permission needed = select_permission(session, *hosted, request);
+               permissions_.permission_of(session, name) < needed) {
+        reply = refuse_permission(session, needed, name);
+    } else if (name == kSettingsGroup &&
+               (request.has_restore() || request.has_snapshot_restore())) {
+        reply =
+            make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
+                         "the settings can be restored only into a new cluster, because revoked "
+                         "keys would return. See 'assentctl cluster create --from'");
+    } else if (request.has_restore() &&
+               settings::has_left(keeper_.settings().document, hooks_.get_node().value)) {
+        reply = make_refusal(pb::NOT_PERMITTED, ASSENT_CAUSE_REMOVED_FROM_NODELIST,
+                             "this host was removed from the cluster, whose arbiters a restore "
+                             "would disable. Run the command on a node, or first run 'assentctl "
+                             "cluster leave' and 'assentctl cluster create' here");
+    } else if (const pb::GroupMember& member = request.join().member();
+               request.has_join() && !session.local &&
+               (member.is_subscriber() || !member.needs_keepalives())) {
+        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
+                             "a remote client cannot subscribe, and must send keepalives. Connect "
+                             "to the Unix socket of a node instead");
+    } else if (const std::string problem = explain_wrong_format(*hosted, request);
+               !problem.empty()) {
+        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
+    } else if (request.recover().follows_other_node()) {
+        reply = follow_recovery(*hosted, request.recover().cluster_id());
+    } else {
+        // Every node that takes part in a recovery first receives the request for its plan.
+        if (name == kSettingsGroup && (request.has_recover() || request.has_accept_loss()))
+            keeper_.expect_loss();
+        if (request.recover().force() &&
+            permissions_.permission_of(session, kSettingsGroup) == Permission::admin)
+            hooks_.on_recovery();
+        hosted->sessions().insert(session.id);
+        if (request.has_caller()) *request.mutable_caller() = identify_caller(session, *hosted);
+        if (request.stamp() || request.member() || request.has_join() ||
+            (*hosted)->serves_subscribers())
+            request.set_pid(session.reported_pid);
+        return (*hosted)->on_request(session.id, std::move(request));
+    }
+    reply->set_id(request.id());
+    server_.reply(session.id, *reply);
+}
+
+std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionInfo& session,
+                                                            const pb::Request& request) {
+    pb::Reply reply;
+    const std::string& quorum_group = keeper_.config().quorum_group;
+    if (request.has_members() && request.group().empty()) {
+        if (permissions_.highest_permission_of(session) < Permission::status)
+            return refuse_permission(session, Permission::status, quorum_group);
+        pb::Hosts hosts = hooks_.list_hosts();
+        const bool is_admin =
+            permissions_.permission_of(session, kSettingsGroup) == Permission::admin;
+        for (pb::Host& host : *hosts.mutable_hosts()) {
+            if (pb::HostState state; !is_admin && state.ParseFromString(host.state())) {
+                state.clear_key_sessions();
+                host.set_state(state.SerializeAsString());
+            }
+            for (pb::GroupReport& report : *host.mutable_groups()) {
+                if (!groups_.find(report.group()) ||
+                    permissions_.permission_of(session, report.group()) < Permission::status)
+                    report.Clear();
+            }
+        }
+        reply.set_result(hosts.SerializeAsString());
+    } else if (request.has_sessions()) {
+        if (permissions_.highest_permission_of(session) < Permission::admin)
+            return refuse_permission(session, Permission::admin, quorum_group);
+        std::map<net::SessionId, std::string> applications;
+        for (const auto& [id, group] : applications_) applications[id] = (*group)->name();
+        reply.set_json(sessions_json(server_, permissions_, applications, raw_now_us()));
+    } else if (request.has_arbiter_key()) {
+        // The key protects the records of all groups.
+        if (permissions_.permission_of(session, kSettingsGroup) < Permission::admin)
+            return refuse_permission(session, Permission::admin, kSettingsGroup);
+        if (HostedGroup* group = groups_.find(quorum_group))
+            reply.set_result(arbiter_key_line((*group)->arbiter_key()));
+        if (reply.result().empty())
+            return make_refusal(pb::BUSY, ASSENT_CAUSE_BUSY,
+                                fmt::format("group {} has no arbiter key yet. The key will be "
+                                            "created as soon as the cluster has a master",
+                                            quorum_group));
+    } else {
+        return std::nullopt;
+    }
+    return reply;
+}
+
+pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session,
+                                                 bool trusts_local_copy) {
+    const NodeSettings& all = keeper_.settings();
+    const Permission permission = permissions_.permission_of(session, kSettingsGroup);
+    const Permission needed =
+        trusts_local_copy || !session.local ? Permission::admin : Permission::status;
+    if (permission < needed) return refuse_permission(session, needed, kSettingsGroup);
+    if (trusts_local_copy && !keeper_.trust_local_copy())
+        return make_refusal(pb::NO_MAJORITY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
+                            "this node has no copy of the settings. Start the other nodes");
+    HostedGroup* etcd = groups_.find(settings::Values(all.values).text("assent-etcd.group"));
+    const GroupConfig* config =
+        all.config.find_group(settings::Values(all.values).text("assent-etcd.group"));
+    const bool is_etcd_user = etcd && etcd->application_user() == session.uid;
+    // The program must not start without its secrets merely because the group is still closed.
+    if (permission < Permission::admin && config && !etcd)
+        return make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN,
+                            explain_closed_group(config->name));
+    pb::LocalSettings local;
+    *local.mutable_settings() =
+        permission == Permission::admin ? all.document : select_program_settings(all, is_etcd_user);
+    local.set_is_current(keeper_.is_current());
+    local.set_accepts_keys(keeper_.accepts_keys());
+    local.set_is_provisional(all.is_provisional);
+    local.set_node(hooks_.get_node().value);
+    local.set_has_secrets(permission == Permission::admin);
+    pb::Reply reply;
+    reply.set_result(local.SerializeAsString());
+    return reply;
+}
+
+pb::Reply ClientService::follow_recovery(HostedGroup& group, const std::string& cluster_id) {
+    if (cluster_id != format_cluster_id(group->cluster()) || group->replica().master())
+        return make_refusal(pb::CANCELLED, ASSENT_CAUSE_CANCELLED,
+                            "the group has a master or belongs to another cluster by now");
+    loop_.defer([this, name = group->name()] {
+        groups_.reset(name, "another node has recovered the group");
+    });
+    return {};
+}
+
+pb::Caller ClientService::identify_caller(const net::SessionInfo& session, HostedGroup& group) {
+    const auto [principal, is_new] = principals_.try_emplace(session.id, "anonymous");
+    if (is_new && session.local) principal->second = make_user_principal(session.uid);
+    if (is_new && !session.identity.empty())
+        principal->second = "key:" + net::get_principal(session.identity);
+    pb::Caller caller;
+    caller.set_principal(principal->second);
+    caller.set_is_privileged(permissions_.permission_of(session, group->name()) >=
+                                 Permission::admin ||
+                             (session.local && group.application_user() == session.uid));
+    return caller;
+}
+
+void ClientService::on_attach(const net::SessionInfo& session, const pb::Attach& attach,
+                              pb::AttachReply& reply) {
+    if (const std::string delay = explain_closed_group(attach.group()); !delay.empty())
+        return copy_refusal(make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN, delay), reply);
+    HostedGroup* hosted = groups_.find(attach.group());
+    if (!hosted) {
+        copy_refusal(reject_unknown_group(attach.group()), reply);
+        if (reply.code() != pb::BUSY) reply.set_code(pb::BAD_CONFIGURATION);
+        return;
+    }
+    hosted->handle_attach({session.id, session.pid,
+                           session.program + ", " + session.peer_description,
+                           hosted->describe_attach_denial(session.uid)},
+                          attach, reply);
+    if (reply.code() == pb::BAD_CONFIGURATION) reply.set_cause(ASSENT_CAUSE_INVALID_STORE);
+    if (reply.code() != pb::DONE) return;
+    applications_[session.id] = hosted;
+    hosted->sessions().insert(session.id);
+}
+
+std::unique_ptr<ports::LeasePage> ClientService::share_lease_page(uint64_t session) {
+    try {
+        auto page = std::make_unique<MemfdLeasePage>();
+        server_.send_descriptor(session, page->take_descriptor());
+        return page;
+    } catch (const Failure& failure) {
+        ASSENT_WARNING(
+            "cannot delegate the read lease to an application, because {}. Its reads will be "
+            "slower; restart the application to try again",
+            failure.what());
+        return nullptr;
+    }
+}
+
+std::unique_ptr<ports::ProgressPage> ClientService::share_progress_page(uint64_t session) {
+    try {
+        auto page = std::make_unique<MemfdProgressPage>();
+        server_.send_descriptor(session, page->take_descriptor());
+        return page;
+    } catch (const Failure& failure) {
+        ASSENT_WARNING(
+            "cannot create a progress page for an application: {}. If the application crashes, the "
+            "status cannot name the step; restart the application to try again",
+            failure.what());
+        return nullptr;
+    }
+}
+
+void ClientService::on_closed(net::SessionId session) {
+    applications_.erase(session);
+    principals_.erase(session);
+    for (auto& [name, group] : groups_) {
+        group->sessions().erase(session);
+        group->handle_session_closed(session);
+    }
+}
+
+}  // namespace assent

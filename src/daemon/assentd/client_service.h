@@ -1,0 +1,107 @@
+// Serves clients and attached applications. Each request is checked against the session's
+// permissions, and is then either handled here or passed to its group. Use it on the loop's thread
+// only.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "daemon/network/client_server.h"
+#include "daemon/assentd/group_set.h"
+#include "daemon/assentd/permission_lookup.h"
+#include "daemon/assentd/settings_keeper.h"
+
+namespace assent {
+
+class ClientService : public ports::Clients {
+  public:
+    struct Hooks {
+        // Returns why no group is open yet, or an empty string.
+        std::function<std::string()> explain_startup_delay;
+        // Returns this node's ID, or 0 before the groups are open.
+        std::function<NodeId()> get_node;
+        std::function<pb::Hosts()> list_hosts;
+        // Called when has_applied_permissions() has become true.
+        std::function<void()> on_permissions_applied;
+        // Called before a group receives an administrator's request to perform a recovery.
+        std::function<void()> on_recovery;
+    };
+
+    // Resolves the names in the permissions, which can block. Throws Failure if the socket cannot
+    // be created.
+    ClientService(Loop& loop, const std::string& socket, SettingsKeeper& keeper, GroupSet& groups,
+                  Hooks hooks);
+
+    net::ClientServer& server() { return server_; }
+    // Applies the keeper's keys at once, and its permissions when their names have been resolved.
+    void apply_settings();
+    bool has_applied_permissions() const { return !permissions_changed_; }
+    // Retries the names that are unknown on this host. Must be called periodically.
+    void retry_unknown_names();
+
+    void reply(uint64_t session, const pb::Reply& reply) override {
+        if (session == SettingsKeeper::kSession) return keeper_.handle_reply(reply);
+        server_.reply(session, reply);
+    }
+    void send(uint64_t session, uint64_t request, const pb::ServerFrame& frame) override {
+        server_.send(session, request, frame);
+    }
+    void send(uint64_t session, uint64_t request,
+              const std::shared_ptr<const std::string>& watched) override {
+        server_.send(session, request, watched);
+    }
+    void send(uint64_t session, pb::ToApplication&& message) override {
+        server_.send(session, std::move(message));
+    }
+    size_t queued_bytes(uint64_t session) const override { return server_.queued_bytes(session); }
+    ports::User user_of(uint64_t session) const override {
+        const net::SessionInfo* info = server_.find(session);
+        return info ? ports::User{info->user, info->trusted} : ports::User();
+    }
+    void close(uint64_t session, pb::Code code, const std::string& reason) override {
+        server_.close(session, code, reason);
+    }
+    std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
+    std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
+
+  private:
+    net::ClientServer::Handlers make_handlers();
+    void on_hello(const net::SessionInfo& session, const pb::Hello& hello, pb::HelloReply& reply);
+    void on_request(const net::SessionInfo& session, pb::Request&& request);
+    // Returns the reply to a request that concerns no single group, or nothing for other requests.
+    std::optional<pb::Reply> answer_host_request(const net::SessionInfo& session,
+                                                 const pb::Request& request);
+    pb::Reply answer_settings_request(const net::SessionInfo& session, bool trusts_local_copy);
+    pb::Reply follow_recovery(HostedGroup& group, const std::string& cluster_id);
+    pb::Caller identify_caller(const net::SessionInfo& session, HostedGroup& group);
+    void on_attach(const net::SessionInfo& session, const pb::Attach& attach,
+                   pb::AttachReply& reply);
+    void on_closed(net::SessionId session);
+    std::string explain_closed_group(const std::string& name) const;
+    pb::Reply reject_unknown_group(const std::string& name) const;
+    void poll_permission_lookup();
+    void apply_permissions(ResolvedPermissions resolved);
+
+    Loop& loop_;
+    SettingsKeeper& keeper_;
+    GroupSet& groups_;
+    const Hooks hooks_;
+    net::ClientServer server_;
+    // The groups whose permissions are in effect or are being resolved.
+    std::vector<GroupConfig> granted_;
+    Permissions permissions_;
+    // A warning for each user or Unix group in the settings that is unknown on this host.
+    std::vector<std::string> unknown_names_;
+    PermissionLookup permission_lookup_;
+    // True while the names in changed permission settings are being resolved.
+    bool permissions_changed_ = false;
+    // The earliest time for the next lookup of `unknown_names_`.
+    int64_t next_lookup_us_ = 0;
+    // The group of each session that belongs to an attached application.
+    std::map<net::SessionId, HostedGroup*> applications_;
+    // The principal of each session that has asked to be named.
+    std::map<net::SessionId, std::string> principals_;
+};
+
+}  // namespace assent

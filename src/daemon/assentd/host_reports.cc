@@ -1,0 +1,159 @@
+#include "daemon/assentd/host_reports.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "common/base/clock.h"
+#include "common/base/crc32c.h"
+#include "common/base/failure.h"
+#include "common/base/version.h"
+#include "corosync/cmap_adapter.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
+
+namespace assent {
+
+namespace {
+
+constexpr size_t kMaxVersionLength = 64;
+constexpr int kMaxReportedGroups = 256;
+// pb::Host::config_digests covers three sections of corosync.conf, and assent.conf.
+constexpr int kSectionCount = 4;
+
+// Returns a checksum of the parsed keys and values, so whitespace and comments do not affect it.
+uint32_t digest(const Section& section) {
+    uint32_t sum = 0;
+    for (const auto& [key, value] : section) sum = crc32c(key + ":" + value + "\n", sum);
+    return sum;
+}
+
+// Returns nothing unless the agent is running and has inspected the host recently. The file is in
+// memory, so reading it does not block.
+std::optional<pb::HostInspection> read_inspection() {
+    constexpr int64_t kMaxAgeSeconds = 60;
+    pb::HostInspection inspection;
+    struct stat status {};
+    if (::stat(settings::kInspectionPath, &status) != 0 ||
+        std::abs(wall_now_ms() / 1000 - status.st_mtime) > kMaxAgeSeconds)
+        return std::nullopt;
+    const Result<bool> read = settings::read_sealed_file(settings::kInspectionPath, inspection);
+    if (!read || !*read || (::kill(pid_t(inspection.agent_pid()), 0) != 0 && errno == ESRCH))
+        return std::nullopt;
+    return inspection;
+}
+
+// Returns false only if `node` is definitely not in the file. An entry whose ID corosync generates
+// from a host name could be any node, because that ID is unknown here.
+bool might_contain_node(const Section& keys, NodeId node) {
+    const Cluster cluster = parse_nodelist(section_of(keys, "nodelist"), section_of(keys, "totem"));
+    return cluster.nodes.empty() || !cluster.unidentified.empty() || cluster.has_node(node);
+}
+
+// Moves each group's status from `previous` to `current` if the new report does not include one.
+void carry_over_statuses(pb::Host& previous, pb::Host& current) {
+    auto& earlier = *previous.mutable_groups();
+    for (pb::GroupReport& report : *current.mutable_groups()) {
+        const auto found = std::find_if(earlier.begin(), earlier.end(), [&](const auto& other) {
+            return other.group() == report.group();
+        });
+        if (!report.status().empty() || found == earlier.end()) continue;
+        report.mutable_status()->swap(*found->mutable_status());
+        report.set_status_ms(found->status_ms());
+    }
+}
+
+}  // namespace
+
+bool FileWatch::take_change() {
+    struct stat status {};
+    ::stat(path_.c_str(), &status);  // All fields stay zero if the file is missing.
+    const std::array<int64_t, 4> metadata{int64_t(status.st_ino), status.st_size,
+                                          status.st_ctim.tv_sec, status.st_ctim.tv_nsec};
+    return std::exchange(last_seen_, metadata) != metadata;
+}
+
+HostReports::HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send)
+    : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)) {
+    begin_run();
+    local_report_.set_node(self.value);
+    local_report_.set_version(software_version());
+}
+
+void HostReports::begin_run() { run_ = uint64_t(wall_now_ms()) << 20 ^ uint64_t(raw_now_us()); }
+
+void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState state) {
+    reload_digests();
+    state.set_run(run_);
+    if (auto inspection = read_inspection()) *state.mutable_inspection() = std::move(*inspection);
+    local_report_.set_state(state.SerializeAsString());
+    pb::Host previous;
+    previous.mutable_groups()->Swap(local_report_.mutable_groups());
+    for (pb::GroupReport& report : groups) *local_report_.add_groups() = std::move(report);
+    for (const NodeId node : connected_) send_report(node);
+    carry_over_statuses(previous, local_report_);
+}
+
+void HostReports::send_report(NodeId to) {
+    local_report_.set_wall_ms(uint64_t(wall_now_ms()));
+    send_(to, local_report_);
+    local_report_.clear_wall_ms();
+}
+
+void HostReports::reload_digests() try {
+    const bool conf_changed = conf_watch_.take_change();
+    if (!assent_conf_watch_.take_change() && !conf_changed) return;
+    local_report_.clear_config_digests();
+    is_in_conf_file_ = true;
+    const Section keys = parse_corosync_conf(read_conf_text(conf_));
+    if (keys.empty()) return;
+    is_in_conf_file_ = might_contain_node(keys, NodeId(local_report_.node()));
+    const Section file = read_assent_conf(assent_conf_);
+    for (const char* name : {"totem", "nodelist", "quorum"})
+        local_report_.add_config_digests(digest(section_of(keys, name)));
+    // These are the only keys in assent.conf that must be equal on all nodes.
+    const settings::Values values(file);
+    local_report_.add_config_digests(digest({{values.text("port"), values.text("tls")}}));
+} catch (const Failure&) {
+    // Ignore the error, because `assentctl check` on this host reports it.
+}
+
+void HostReports::on_connections(const std::vector<NodeId>& up) {
+    for (const NodeId node : up) {
+        if (std::find(connected_.begin(), connected_.end(), node) == connected_.end())
+            send_report(node);
+    }
+    connected_ = up;
+}
+
+void HostReports::on_report(NodeId from, const std::string& bytes) {
+    pb::Host host;
+    const bool is_valid =
+        host.ParseFromString(bytes) &&
+        (host.config_digests_size() == 0 || host.config_digests_size() == kSectionCount);
+    if (!is_valid || host.groups_size() > kMaxReportedGroups ||
+        host.version().size() > kMaxVersionLength)
+        return;
+    host.set_node(from.value);
+    host.set_clock_offset_ms(host.wall_ms() ? int64_t(host.wall_ms() - uint64_t(wall_now_ms()))
+                                            : 0);
+    host.clear_wall_ms();
+    carry_over_statuses(peer_reports_[from], host);
+    peer_reports_[from] = std::move(host);
+}
+
+pb::Hosts HostReports::current_reports(bool lists_missing) const {
+    pb::Hosts hosts;
+    *hosts.add_hosts() = local_report_;
+    for (const NodeId node : connected_) {
+        const auto received = peer_reports_.find(node);
+        if (received != peer_reports_.end())
+            *hosts.add_hosts() = received->second;
+        else if (lists_missing)
+            hosts.add_hosts();
+    }
+    return hosts;
+}
+
+}  // namespace assent

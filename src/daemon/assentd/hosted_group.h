@@ -1,0 +1,177 @@
+// Connects a Group to this host's resources: its ledger, its application thread, its CPG group and
+// the daemon's event loop. The constructor and the destructor wait for the disk, and may run on any
+// thread. All other functions must be called on the loop's thread.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <unordered_set>
+
+#include "daemon/app/reader_thread.h"
+#include "daemon/app/runner.h"
+#include "common/base/loop.h"
+#include "consensus/core/options.h"
+#include "corosync/corosync.h"
+#include "daemon/assentd/processes.h"
+#include "daemon/assentd/store_rescue.h"
+#include "daemon/group/group.h"
+#include "daemon/kv/value_cache.h"
+#include "consensus/ledger/ledger.h"
+#include "common/settings/config.h"
+
+namespace assent {
+
+struct HostedGroupOptions {
+    std::string name;
+    // The group's own directory, which must exist.
+    std::string state_dir;
+    // The file in the run directory that holds the ledger's watermark (rule R25).
+    std::string watermark_file;
+    ApplicationKind application = ApplicationKind::kv;
+    status::ReplicationMode replication = status::ReplicationMode::automatic;
+    // The user that the attached application runs as. If empty, it is the daemon's user.
+    std::string user;
+    uint64_t digest_interval = 0;
+    NodeId node;
+    uint64_t ledger_segment_bytes = 64ull << 20;
+    uint64_t ledger_retain_bytes = 256ull << 20;
+    // Whether the segments are made smaller on a small volume.
+    bool fits_segments_to_volume = false;
+    // If not 0, the retention is at most the size of the volume divided by this number.
+    uint64_t retention_divisor = 0;
+    uint64_t ledger_quota_bytes = 8ull << 30;
+    uint64_t max_write_bytes = 1 << 20;
+    // The cache that all kv groups share. If it is null, the store creates its own.
+    std::shared_ptr<kv::ValueCache> kv_cache;
+    int64_t request_timeout_us = 5'000'000;
+    // HostedGroup fills in the node, the incarnation and the random seeds.
+    Options core;
+    // Implements ports::Ledger::retire().
+    std::function<void(const std::string& record)> retire;
+    // Called on the loop's thread if a stored entry cannot be read. The group must then be closed,
+    // because other nodes could otherwise wait indefinitely for an entry that only this node has.
+    std::function<void(const std::string& reason)> on_damage;
+
+    bool is_attached() const { return application == ApplicationKind::attached; }
+};
+
+// Thrown if the built-in application has applied entries that the ledger has lost.
+struct StoreAheadOfLedger : Failure {
+    StoreAheadOfLedger(const std::string& message, Index applied)
+        : Failure(message), applied(applied) {}
+    Index applied;
+};
+
+class HostedGroup : private ports::Ledger, private ports::Multicast, private ports::Clock {
+  public:
+    // Opens the ledger and the built-in application, and recovers their state. Throws Failure if
+    // either is unusable.
+    HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options);
+    // A group that has been started must be stopped first.
+    ~HostedGroup() override;
+    HostedGroup(const HostedGroup&) = delete;
+    HostedGroup& operator=(const HostedGroup&) = delete;
+
+    // Creates the Group and connects it to the event loop. The arguments must outlive stop().
+    void start(Corosync& corosync, SharedRing& ring, ports::Clients& clients, ports::Peers& peers,
+               ports::Arbiters& arbiters);
+    // Destroys the Group. Must not be called while the Group is handling an input.
+    void stop(Corosync& corosync);
+
+    // Returns the IDs of the client sessions that have used this group. The caller maintains them.
+    std::unordered_set<uint64_t>& sessions() { return sessions_; }
+
+    std::shared_ptr<ledger::Ledger> share_ledger() const { return ledger_; }
+
+    // The Group exists between start() and stop().
+    Group& operator*() { return *group_; }
+    Group* operator->() { return group_.get(); }
+
+    // These functions pass the events of an application's session to the Group, unless the session
+    // first has to save the application's state with quarantined data.
+    void handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+                       pb::AttachReply& reply);
+    void handle_attached(uint64_t session);
+    void handle_application_message(uint64_t session, const pb::FromApplication& message);
+    void handle_session_closed(uint64_t session);
+
+    // Returns the user that an attached application must run as. Returns nullopt if the application
+    // is built in or the user does not exist.
+    std::optional<uid_t> application_user() const;
+    ApplicationKind application() const { return options_.application; }
+    // Returns the reason why a process that runs as `uid` is not allowed to attach as the
+    // application, or an empty string if it is allowed.
+    std::string describe_attach_denial(uid_t uid) const;
+
+  private:
+    void submit(Persist&& unit) override { ledger_->submit(std::move(unit)); }
+    void read(ports::Reader reader, Index from, Index upto, uint64_t max_bytes,
+              ReadFn done) override;
+    Index first() const override { return ledger_->first(); }
+    void release(Index applied) override { ledger_->release(applied); }
+    void record_divergence(const std::string& reason) override;
+    bool record_invalid_from(Index from) override;
+    void record_gap(const ports::WriteGap& gap) override;
+    ports::WriteGap recorded_gap() const override { return write_gap_; }
+    void list_kept_directories() const;
+    void request_quarantine(const std::string& reason,
+                            const std::optional<NodeState>& rejoin_state) override;
+    void retire(const std::string& record) override { options_.retire(record); }
+    void record_retirement(const std::string& record) override;
+    void record_backup(int64_t wall_ms) override;
+    ports::LedgerStats stats() const override;
+    void send(std::string message) override { cpg_->send(std::move(message)); }
+    Now now() const override;
+    int64_t raw_us() const override;
+    int64_t wall_ms() const override;
+    int64_t wall_us() const override;
+    void wake_at(int64_t raw_us) override;
+    void wake_now() override {
+        loop_.defer([] {});
+    }
+
+    void join_cpg_group(Corosync& corosync);
+    void on_ledger_event();
+    std::string diverged_file() const { return options_.state_dir + "/diverged"; }
+    std::string last_backup_file() const { return options_.state_dir + "/last-backup"; }
+
+    Loop& loop_;
+    ledger::Env& env_;
+    const HostedGroupOptions options_;
+    std::shared_ptr<ledger::Ledger> ledger_;
+    LedgerId ledger_id_;
+    ports::WriteGap write_gap_;
+    // True if the last attempt to store write_gap_ failed. Suppresses repeated warnings.
+    bool write_gap_failed_ = false;
+    // Reads for peers have their own thread, so that they never wait behind other reads.
+    std::optional<ReaderThread> peer_reader_;
+    std::optional<ReaderThread> reader_;
+    // Null unless the application is built in.
+    std::unique_ptr<ApplicationRunner> application_;
+    std::unique_ptr<StepObserver> invariant_checker_;
+    // The state that the constructor has recovered from the disk. start() passes it to the Group.
+    GroupOptions group_options_;
+    TransportOptions transport_options_;
+    std::unique_ptr<Replica> replica_;
+    std::unordered_set<uint64_t> sessions_;
+    std::optional<Processes> processes_;
+    std::unique_ptr<Group> group_;
+    // Whether start() must create rescue_.
+    bool has_pending_rescue_ = false;
+    std::optional<StoreRescue> rescue_;
+    Cpg* cpg_ = nullptr;
+    // The earliest time at which another undecodable CPG message is logged.
+    int64_t next_drop_warning_us_ = 0;
+    DiskSpace disk_space_ = DiskSpace::sufficient;
+    // The directories with quarantined data, and with the data that restores have replaced. New
+    // ones are created only by the constructor.
+    mutable std::vector<std::string> quarantine_directories_;
+    mutable std::vector<std::string> replaced_directories_;
+    Loop::HookId batch_end_hook_ = 0;
+    Loop::TimerId timer_ = 0;
+    // The cached ID of the application's user, once the lookup has succeeded.
+    mutable std::optional<uid_t> application_uid_;
+};
+
+}  // namespace assent

@@ -1,0 +1,3 @@
+#include "daemon/assentd/program.h"
+
+int main(int argc, char** argv) { return assent::assentd_main(argc, argv); }

@@ -1,0 +1,198 @@
+// Hosts an application that runs as a separate process and attaches over a socket (see
+// doc/reference/application-protocol.md). At most one session exists at a time. Entries that the
+// application missed while it was detached are replayed from the ledger.
+#pragma once
+
+#include "daemon/group/attached/attachment.h"
+#include "daemon/group/attached/checkpoint_schedule.h"
+#include "daemon/group/attached/crash_tracker.h"
+#include "daemon/group/attached/query_table.h"
+#include "daemon/group/attached/store_validity.h"
+#include "daemon/group/attached/write_results.h"
+#include "proto/peer.pb.h"
+
+namespace assent::attached {
+
+struct AttachedOptions {
+    std::string group;
+    NodeId node;
+    uint64_t max_write_bytes = 1 << 20;
+    // The application is considered hung if it does not respond to a Ping within this time, and
+    // slow if it completes none of its pending work within this time.
+    int64_t hang_timeout_us = 1'000'000;
+    SessionLimits session;
+    // Returns whether a restore has replaced the cluster (rule R22).
+    std::function<bool(const ClusterId&)> is_retired = [](const ClusterId&) { return false; };
+    // The number of entries whose write results one digest covers. 0 disables these digests.
+    uint64_t results_digest_span = 0;
+    // The size of one ledger read when the application is catching up.
+    uint64_t read_bytes = 1 << 20;
+    // The description of a divergence that was recorded before the daemon started, or empty if
+    // there is none.
+    std::string divergence;
+    // See ports::Ledger::record_invalid_from().
+    Index invalid_from;
+    // The maximum number and total size of the write results that are cached for retried requests.
+    size_t max_results = 65'536;
+    uint64_t max_result_bytes = 16 << 20;
+};
+
+class AttachedHost final : public ApplicationHost {
+  public:
+    AttachedHost(AttachedOptions options, const DecidedEntryCache& cache, const Ports& ports,
+                 Core& core, HostListener& listener);
+
+    // Handles an Attach request and fills in `reply`. Any code other than DONE is a refusal. If the
+    // request is accepted, the caller must queue the reply and then call activate().
+    void attach(const AttachingProcess& process, const pb::Attach& attach, pb::AttachReply& reply);
+    // Starts using the session after its AttachReply has been queued.
+    void activate(uint64_t session);
+    // Handles a message from the application. Closes the session on a protocol violation.
+    void handle_message(uint64_t session, const pb::FromApplication& message);
+    void handle_session_closed(uint64_t session);
+    // Records that a client of this node has sent a write or a read. Confirmations are then urgent,
+    // because such a client usually waits until this node's application has applied an entry.
+    void note_request();
+    // Records this node's role. The application is notified of the role once it has caught up.
+    void set_role(bool master, Epoch epoch);
+    // Handles the loss of the decided entries from index `from` on. If the application may have
+    // applied any of them, marks its store as invalid and disconnects it.
+    void handle_undone_entries(Index from);
+    // Invalidates a state that has passed the target of a SKIP entry which the core has added or
+    // removed (rule R20). Must be called before that change is written to the ledger. Throws
+    // Failure if the invalidation cannot be made durable.
+    void track_skip_entries();
+    // Returns whether the application has applied the write at `index`, and where it has stopped.
+    pb::WriteProgress report_write_progress(Index index) const;
+    // Also disconnects the application.
+    void set_diverged(const std::string& reason) override;
+    // Records that the application's recent write results differ from the majority's. The
+    // application stays attached, because its state may still be correct. An empty `reason` clears
+    // the condition.
+    void set_result_mismatch(const std::string& reason);
+    // Returns the time that the application needs per write, or 0 if it has no backlog.
+    uint64_t write_cost_us() const {
+        return attachment_ ? uint64_t(attachment_->write_cost.cost_us()) : 0;
+    }
+    // Must be called at each tick. See LoneSlowness.
+    void sample_slowness(bool is_slower_than_others, int64_t now_us) {
+        if (attachment_) attachment_->lone_slowness.sample(is_slower_than_others, now_us);
+    }
+    // See StoreValidity::unchecked_index(). `history_end` is the master's reply to the check.
+    Index unchecked_store_index() const { return store_.unchecked_index(); }
+    void check_store_index(Index applied, Index history_end) {
+        store_.check_index(applied, history_end, attachment_.has_value());
+    }
+    // Updates the application's delegated read lease, if it has asked for one (rule R17). Must be
+    // called after each step of the core, before the step's messages and replies are sent.
+    void publish_lease();
+    // Ends the delegated read lease until the next call of publish_lease().
+    void revoke_lease() {
+        if (attachment_ && attachment_->lease) attachment_->lease->revoke();
+    }
+
+    const char* kind() const override { return "attached"; }
+    Result<WriteTraits> inspect_write(std::string_view request) const override;
+    void withdraw(Index from) override;
+    void prepare(std::vector<EntryPtr> entries) override;
+    void on_decided(Index upto) override;
+    void query(Token token, Index after, const std::string& request, uint64_t) override {
+        queries_.add(token, after, request);
+    }
+    void describe_query(Token token, const pb::Caller& caller, bool is_watch) override;
+    bool is_running_query(Token token) const override;
+    void look_up_result(Token token, Index index) override;
+    void forget(Token token) override;
+    bool needs_snapshot() const override;
+    void compare_at(Index index) override;
+    // Returns Attach.version of the most recent session.
+    uint32_t application_version() const { return version_; }
+    // Returns Attach.has_common_digests of the most recent session.
+    bool has_common_digests() const { return has_common_digests_; }
+    // Returns the value of assent_longest_lease_set(3) in the latest session.
+    uint64_t longest_lease_ms() const { return longest_lease_ms_; }
+    void flush() override;
+    void tick(int64_t now_us) override;
+    void maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) override;
+    using ApplicationHost::status;
+
+  private:
+    // ---- ApplicationHost
+    ApplicationSession* session() override { return attachment_ ? &socket() : nullptr; }
+    const ApplicationSession* session() const override { return attachment_ ? &socket() : nullptr; }
+    Refusal check_save() const override;
+    bool can_test_snapshots() const override {
+        return is_announced() && attachment_->request.tests_snapshots();
+    }
+    Refusal check_restore(Snapshots::Restore& restore) const override;
+    void on_loaded(Index index) override;
+    void on_load_failed() override;
+    HostStatus status(int64_t now_us) const override;
+    std::string describe_divergence() const override { return store_.describe_divergence(); }
+    int log_level() const override { return log_.level(LOG_NOTICE); }
+    bool admit_write(Index index) override;
+
+    // socket() requires an attachment.
+    SocketSession& socket() { return attachment_->session; }
+    const SocketSession& socket() const { return attachment_->session; }
+    bool is_active() const { return attachment_ && attachment_->is_active; }
+    bool is_announced() const { return attachment_ && attachment_->is_announced; }
+    bool is_current_session(uint64_t id) const {
+        return attachment_ && attachment_->process.session == id;
+    }
+    bool is_retired(const pb::Attach& attach) const {
+        return options_.is_retired({attach.cluster_high(), attach.cluster_low()});
+    }
+    Refusal check_attach(const AttachingProcess& process, const pb::Attach& attach) const;
+    void maybe_record_gap(int64_t now_us);
+    bool withdraw_for_restore();
+    void end_session(bool has_crashed);
+    void set_preference(uint32_t weight);
+    void handle_store_replaced(Index index);
+    void disconnect(const std::string& reason, pb::Code code = pb::BAD_CONFIGURATION);
+    void handle_skip_change(Index target);
+    bool is_beyond_store(Index index) const;
+    bool can_replay_up_to(Index index) const;
+    pb::WriteProgress::State classify_write(Index index) const;
+    void note_waiting_reader(int64_t now_us);
+    void report_waiting_readers(int64_t now_us);
+    void announce_session();
+    void process_replies();
+    void record_prepare_latency(const Replies& replies);
+    void process_results(const std::vector<AppliedResult>& results);
+    void send_pending_work();
+    bool is_in_current_epoch(Index index) const;
+    void send_role_if_changed();
+    void send_validity_if_known();
+    void send_prepares();
+    void send_queries();
+
+    const AttachedOptions options_;
+    std::optional<Attachment> attachment_;
+    StoreValidity store_{core_, cache_, ports_.ledger, options_.divergence, options_.invalid_from};
+    QueryTable queries_;
+    WriteResults results_{options_.max_results, options_.max_result_bytes};
+    CrashTracker crashes_;
+    CheckpointSchedule checkpoints_;
+    AttachLog log_;
+
+    // The values that the most recent session has reported.
+    uint64_t longest_lease_ms_ = 0;
+    uint32_t version_ = 0;
+    bool has_common_digests_ = false;
+    bool is_master_ = false;
+    Epoch epoch_;
+    int64_t last_ping_us_ = 0;
+    int64_t next_gap_check_us_ = 0;
+    // When a reader was last seen, or 0 if the core has been told that no readers are waiting.
+    int64_t last_reader_us_ = 0;
+    // The last decided entry at the time when a reader was last seen.
+    Index last_reader_index_;
+    // The core's HISTORY and SKIP entries at the last call of track_skip_entries().
+    std::vector<EntryPtr> known_directives_ = core_.directives();
+    // The cached results that have been looked up, but not reported yet.
+    std::vector<Replies::QueryResponse> local_responses_;
+    bool no_snapshots_warning_logged_ = false;
+};
+
+}  // namespace assent::attached

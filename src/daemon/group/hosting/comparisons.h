@@ -1,0 +1,112 @@
+// Compares this node's application with those of the other nodes, and records a divergence.
+#pragma once
+
+#include "daemon/group/attached/attached.h"
+#include "daemon/group/hosting/comparison_schedule.h"
+#include "daemon/group/hosting/digests.h"
+#include "daemon/group/status/status.h"
+
+namespace assent {
+
+class Comparisons {
+  public:
+    // The applications are compared every `interval` entries, or never if that is 0.
+    Comparisons(const std::string& group, NodeId self, uint64_t interval, ApplicationHost& host,
+                const Ports& ports, const Core& core)
+        : group_(group), host_(host), ports_(ports), core_(core),
+          states_(0, group, self, ports.peers, core),
+          results_(interval, group, self, ports.peers, core), schedule_(interval) {}
+
+    std::optional<Mismatch> mismatch() const { return states_.mismatch(); }
+    // Returns whether the state matched the master's in the last comparison since this process
+    // started, or comparisons are disabled.
+    bool agrees_with_master() const {
+        return !schedule_.is_enabled() || states_.agrees_with(core_.master());
+    }
+    // A newly connected node may have restarted with a different store.
+    void request() { schedule_.request(); }
+    void handle_connections(const std::vector<NodeId>& connected) {
+        states_.on_connections(connected);
+        if (attached_) results_.on_connections(connected);
+    }
+    // Compares at `last`, the end of the master's ledger, because no node has applied more yet.
+    void start_if_due(const std::vector<NodeId>& nodes, Index last, int64_t now_us) {
+        if (nodes.empty() || host_.is_computing_digest() || !schedule_.is_due(now_us, last)) return;
+        pb::Forwarded forwarded;
+        forwarded.set_group(group_);
+        forwarded.set_compare_at(last.value);
+        forwarded.set_comparison_id(uint64_t(now_us));
+        for (NodeId node : nodes) ports_.peers.forward(node, forwarded.SerializeAsString());
+        join(last, forwarded.comparison_id());
+    }
+    // Returns false if the message does not concern a comparison.
+    bool handle_forwarded(NodeId from, const pb::Forwarded& message) {
+        if (message.compare_at()) {
+            if (from == core_.master()) join(Index(message.compare_at()), message.comparison_id());
+            return true;
+        }
+        if (!message.digests_size() && !message.result_digests_size() && !message.store_replaced())
+            return false;
+        if (message.store_replaced()) schedule_.request();
+        record_divergence(states_.add_remote(from, message));
+        const std::string reason = attached_ ? results_.add_remote(from, message) : "";
+        if (!reason.empty()) attached_->set_result_mismatch(reason);
+        return true;
+    }
+    // Returns whether the digest has revealed a divergence.
+    bool add_state_digest(Index index, uint64_t digest) {
+        const uint32_t version = attached_ ? attached_->application_version() : 0;
+        const bool is_common = attached_ && attached_->has_common_digests();
+        return record_divergence(states_.add_local(index, digest, version, is_common));
+    }
+    void add_results_digest(Index index, uint64_t digest) {
+        attached_->set_result_mismatch(results_.add_local(index, digest));
+    }
+    void record_duration(int64_t us) { schedule_.record_duration(ports_.clock.raw_us(), us); }
+    // Discards the digests of the results that the previous process has produced.
+    void handle_attach() { results_.clear_local(); }
+    void handle_store_replaced() {
+        schedule_.request();
+        states_.announce_store_replaced();
+        states_.clear_local();
+        results_.clear_local();
+        ports_.ledger.record_divergence("");
+        ports_.ledger.record_invalid_from(Index());
+    }
+    // Logs a mismatch when it appears and when it disappears.
+    void log_mismatch() {
+        const std::optional<Mismatch> current = mismatch();
+        if (std::exchange(has_logged_mismatch_, bool(current)) == bool(current)) return;
+        if (current) {
+            ASSENT_ERROR("group {}: {}", group_, describe_mismatch(*current));
+        } else {
+            ASSENT_NOTICE("group {}: the connected replicas no longer report a mismatch", group_);
+        }
+    }
+
+  private:
+    void join(Index index, uint64_t id) {
+        if (!schedule_.is_enabled()) return;
+        schedule_.record_start(ports_.clock.raw_us(), index);
+        states_.begin_comparison(index, id);
+        host_.compare_at(index);
+    }
+    bool record_divergence(const std::string& reason) {
+        if (reason.empty()) return false;
+        ports_.ledger.record_divergence(reason);
+        host_.set_diverged(reason);
+        return true;
+    }
+
+    const std::string group_;
+    ApplicationHost& host_;
+    attached::AttachedHost* const attached_ = dynamic_cast<attached::AttachedHost*>(&host_);
+    const Ports ports_;
+    const Core& core_;
+    // The digests of the state, and those of an attached application's write results.
+    Digests states_, results_;
+    ComparisonSchedule schedule_;
+    bool has_logged_mismatch_ = false;
+};
+
+}  // namespace assent

@@ -1,0 +1,418 @@
+#include "daemon/group/members/local_members.h"
+
+#include <assent/causes.h>
+#include <fmt/format.h>
+
+#include "daemon/group/history.h"
+
+namespace assent {
+
+namespace {
+
+constexpr size_t kMaxLocalSubscribers = 256;
+constexpr size_t kMaxFormerSubscribers = 64;
+// No events are added while at least this many bytes are queued for the session.
+constexpr size_t kMaxSubscriberQueueBytes = 1 << 20;
+// How long a join that its client has abandoned may still appear in the roster.
+constexpr int64_t kAbandonedJoinUs = 60'000'000;
+
+pb::Reply make_member_reply(pb::Code code, assent_cause_t cause, const std::string& reason) {
+    pb::Reply reply;
+    reply.set_code(code);
+    reply.set_cause(cause);
+    reply.set_reason(reason);
+    return reply;
+}
+
+pb::Reply make_end_reply(const std::string& cause) {
+    return make_member_reply(pb::CANCELLED, ASSENT_CAUSE_MEMBERSHIP_ENDED,
+                             "the membership has ended, because " + cause + ". Join again");
+}
+
+}  // namespace
+
+// ---- Input from the sessions
+
+void LocalMembers::join(uint64_t session, const pb::Request& request) {
+    pb::GroupMember member = request.join().member();
+    member.set_node(options_.node.value);
+    member.set_pid(request.pid());
+    if (std::optional<pb::Reply> refusal = check_join(member)) {
+        refusal->set_id(request.id());
+        return ports_.clients.reply(session, *refusal);
+    }
+    const auto previous = std::ranges::find_if(members_, [&](const auto& item) {
+        return item.second.member.id() == member.id();
+    });
+    if (previous != members_.end())
+        end_request(Key(previous->first), make_end_reply("another session has taken it over"));
+    // A new session can withdraw a departure that the master has not received yet.
+    departures_.erase(member.id());
+    Local& local = members_[{session, request.id()}];
+    local.member = std::move(member);
+    if (local.member.join_index()) local.resumption = request.join();
+    is_review_due_ = is_report_due_ = true;
+    next_alive_report_us_ = 0;
+}
+
+std::optional<pb::Reply> LocalMembers::check_join(const pb::GroupMember& member) const {
+    if (const char* problem = wire::explain_invalid_member(member))
+        return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
+    size_t subscribers = 0;
+    for (const auto& [key, local] : members_) {
+        subscribers += local.member.is_subscriber();
+        const bool is_resumed = has_same_identity(local.member, member) ||
+                                // The new application of a node replaces a hung one.
+                                (member.is_application() && local.member.is_application());
+        if (!is_resumed &&
+            (local.member.id() == member.id() || wire::is_same_role(local.member, member))) {
+            return make_member_reply(
+                pb::COMPARE_FAILED, ASSENT_CAUSE_NAME_IN_USE,
+                fmt::format("process {} on this node is already a member under the name '{}'. Stop "
+                            "that process first",
+                            local.member.pid(), local.member.name()));
+        }
+    }
+    const pb::MemberTable& table = roster_.table();
+    const bool is_new = !member.join_index() && !wire::find_member(table, member.id());
+    if ((member.is_subscriber() && subscribers >= kMaxLocalSubscribers) ||
+        members_.size() >= size_t(wire::kMaxMembers) ||
+        (is_new && table.members_size() >= wire::kMaxMembers)) {
+        return make_member_reply(pb::BUSY, ASSENT_CAUSE_OVERLOADED,
+                                 fmt::format("the group has reached its limit of {} members, or of "
+                                             "{} subscribers on one node. Stop some of them",
+                                             wire::kMaxMembers, kMaxLocalSubscribers));
+    }
+    if (member.keeps_position() && table.positions_size() >= wire::kMaxSubscriberPositions &&
+        !wire::find_position(table, member.node(), member.name())) {
+        return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_OVERLOADED,
+                                 fmt::format("the group already keeps {} positions. Discard unused "
+                                             "ones with 'assentctl member forget'",
+                                             wire::kMaxSubscriberPositions));
+    }
+    return std::nullopt;
+}
+
+void LocalMembers::handle_update(uint64_t session, const pb::MemberUpdate& update) {
+    const Key key(session, update.id());
+    const auto found = members_.find(key);
+    if (found == members_.end()) return;
+    Local& local = found->second;
+    if (local.resumption && update.acknowledged() > local.resumption->acknowledged())
+        local.resumption->set_acknowledged(update.acknowledged());
+    if (local.subscription && update.acknowledged()) {
+        local.subscription->acknowledge(Index(update.acknowledged()), update.result());
+        has_progress_ = true;
+        last_acknowledged_ =
+            std::max(last_acknowledged_, local.subscription->acknowledged().last());
+        if (local.member.keeps_position())
+            cursors_[local.member.name()].acknowledged = local.subscription->acknowledged().last();
+        is_review_due_ |= !find_row(local.member);
+    }
+    if (update.is_keepalive()) {
+        local.has_sent_keepalive = true;
+        pb::ServerFrame frame;
+        frame.mutable_member_events()->set_answers_keepalive(true);
+        frame.mutable_member_events()->set_outage(
+            (local.member.is_subscriber() || !local.member.join_index()) && is_ledger_blocked()
+                ? "this node receives no messages, because its ledger's disk is full"
+                : options_.explain_outage());
+        frame.mutable_member_events()->set_cluster_high(core_.cluster().high);
+        frame.mutable_member_events()->set_cluster_low(core_.cluster().low);
+        send(key, frame);
+    }
+    if (!update.wants_to_leave()) return;
+    local.wants_to_leave = is_report_due_ = true;
+    if (!local.member.join_index()) end_request(key, {}, pb::GroupMember::LEFT);
+}
+
+// A member that sends keepalives may continue through another node.
+void LocalMembers::handle_session_closed(uint64_t session) {
+    for (auto it = members_.lower_bound({session, 0});
+         it != members_.end() && it->first.first == session;) {
+        const auto& [key, local] = *it++;
+        remove(Key(key), local.wants_to_leave              ? pb::GroupMember::LEFT
+                         : local.member.needs_keepalives() ? pb::GroupMember::NONE
+                                                           : pb::GroupMember::DISCONNECTED);
+    }
+}
+
+void LocalMembers::remove(const Key& key, pb::GroupMember::Reason reason) {
+    Local local = std::move(members_.extract(key).mapped());
+    if (local.subscription) {
+        free_feeds_.push_back(&local.subscription->feed());
+        free_feeds_.back()->restart(Index(UINT64_MAX));
+        if (former_subscribers_.size() == kMaxFormerSubscribers) former_subscribers_.pop_front();
+        former_subscribers_.push_back({local.member, local.subscription->acknowledged()});
+    }
+    if (!reason || departures_.size() >= size_t(wire::kMaxMembers)) return;
+    local.member.set_reason(reason);
+    departures_[local.member.id()] = {local.member, key.first, ports_.clock.raw_us()};
+    is_report_due_ = true;
+}
+
+void LocalMembers::end_request(const Key& key, pb::Reply reply, pb::GroupMember::Reason reason) {
+    remove(key, reason);
+    reply.set_id(key.second);
+    ports_.clients.reply(key.first, reply);
+}
+
+// ---- Following the roster
+
+const pb::GroupMember* LocalMembers::find_row(const pb::GroupMember& member) const {
+    const pb::GroupMember* row = wire::find_member(roster_.table(), member.id());
+    if (!row || !has_same_identity(*row, member)) return nullptr;
+    if (member.join_index()) return row->join_index() == member.join_index() ? row : nullptr;
+    return has_outlived_cluster(core_, *row) ? nullptr : row;
+}
+
+std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
+    if (local.resumption) {
+        std::optional<pb::Reply> failure = verify_resumption(local);
+        if (failure || local.resumption) return failure;
+    }
+    const pb::GroupMember* row = find_row(local.member);
+    if (!local.member.join_index()) {
+        if (row && row->timeout_ms() == local.member.timeout_ms()) finish_join(key, local, *row);
+        return std::nullopt;
+    }
+    if (row) return std::nullopt;
+    // The request stays open until a subscriber has acknowledged everything before its departure.
+    if (const Subscription* events = local.subscription.get()) {
+        const bool has_sent_all =
+            events->has_sent_departure() || events->sent_index() >= roster_.index();
+        if (!has_sent_all || events->has_unacknowledged_events()) return std::nullopt;
+    }
+    return describe_departure(local);
+}
+
+pb::Reply LocalMembers::describe_departure(const Local& local) const {
+    if (local.wants_to_leave) return {};
+    for (const pb::GroupMember& left : roster_.table().left()) {
+        if (left.id() == local.member.id() && left.reason() == pb::GroupMember::REPLACED)
+            return make_end_reply("another process has joined in its place");
+    }
+    return make_end_reply("the master has lost contact with this process");
+}
+
+std::optional<pb::Reply> LocalMembers::verify_resumption(Local& local) {
+    const pb::HistoryPoint& point = local.resumption->after();
+    const HistoryMatch match = match_history(core_, cache_.last(), point);
+    if (match == HistoryMatch::undetermined) {
+        // An idle group that was rolled back would never reach the point.
+        const int64_t now_us = ports_.clock.raw_us();
+        if (!local.behind_since_us || !core_.can_accept_renewals() ||
+            cache_.last() < core_.highest_known_confirmed())
+            local.behind_since_us = now_us;
+        if (now_us - local.behind_since_us <= int64_t(local.member.timeout_ms()) * 1000)
+            return std::nullopt;
+    }
+    if (match != HistoryMatch::same)
+        return make_end_reply("the group has lost entries that this process had received");
+    if (local.member.keeps_position() && !catch_up_for(local)) return std::nullopt;
+    if (local.member.is_subscriber()) {
+        const Index after(point.index());
+        subscribe(local, {.member = local.member,
+                          .next = next(after),
+                          .acknowledged = std::min(after, Index(local.resumption->acknowledged())),
+                          // A successor may have received anything that this member has missed.
+                          .repeated_upto = find_row(local.member) || !local.member.keeps_position()
+                                               ? Index()
+                                               : cache_.last(),
+                          .received_from = Index(local.resumption->received_from()),
+                          .has_departed = local.resumption->has_departed()});
+    }
+    local.resumption.reset();
+    is_report_due_ = true;
+    return std::nullopt;
+}
+
+bool LocalMembers::catch_up_for(Local& local) const {
+    if (!local.catch_up_index && core_.can_accept_renewals())
+        local.catch_up_index = core_.highest_known_confirmed();
+    return local.catch_up_index && cache_.last() >= *local.catch_up_index;
+}
+
+bool LocalMembers::is_ledger_blocked() const {
+    return cache_.last() < core_.highest_known_confirmed() &&
+           ports_.ledger.stats().is_space_exhausted;
+}
+
+void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMember& row) {
+    local.member = row;
+    Index first(row.join_index());
+    bool has_lost_position = false;
+    if (row.keeps_position()) {
+        const pb::SubscriberPosition* kept =
+            wire::find_position(roster_.table(), row.node(), row.name());
+        Cursor& cursor = cursors_[row.name()];
+        // An earlier run of the daemon may have sent any event from before this join.
+        if (!std::exchange(cursor.covers_earlier_runs, true)) cursor.sent = prior(first);
+        const Index position = std::max(Index(kept ? kept->index() : 0), cursor.acknowledged);
+        first = next(position);
+        has_lost_position = !position;
+    } else if (row.is_subscriber()) {
+        cursors_.erase(row.name());
+    }
+    pb::ServerFrame frame;
+    pb::MemberEvents& events = *frame.mutable_member_events();
+    *events.mutable_joined() = row;
+    events.set_max_write_bytes(options_.max_write_bytes);
+    *events.mutable_point() = history_point(core_, Index(row.join_index()));
+    if (row.is_subscriber()) {
+        subscribe(local, {row, first, prior(first), {}, has_lost_position});
+        // The gap accompanies the join, because a resumed subscriber could not request it.
+        if (has_lost_position) local.subscription->add_events(events);
+        record_sent_events(local, events);
+    }
+    send(key, frame);
+}
+
+// ---- Subscribers
+
+void LocalMembers::subscribe(Local& local, Subscription::Start start) {
+    if (start.member.keeps_position()) {
+        Cursor& cursor = cursors_[start.member.name()];
+        if (!cursor.covers_earlier_runs)
+            cursor.sent = std::max(
+                {cursor.sent, start.repeated_upto, prior(Index(start.member.join_index()))});
+        cursor.acknowledged = std::max(cursor.acknowledged, start.acknowledged);
+        cursor.sent = std::max(cursor.sent, prior(start.next));
+        start.repeated_upto = cursor.sent;
+    }
+    if (free_feeds_.empty()) {
+        const auto reader =
+            ports::Reader(uint64_t(ports::Reader::first_subscriber) + feeds_.size());
+        feeds_.push_back(
+            std::make_unique<DecidedEntryFeed>(cache_, ports_.ledger, 1 << 20, reader));
+        free_feeds_.push_back(feeds_.back().get());
+    }
+    local.subscription =
+        std::make_unique<Subscription>(start, *free_feeds_.back(), cache_, core_, options_.redact);
+    free_feeds_.pop_back();
+    last_acknowledged_ = std::max(last_acknowledged_, start.acknowledged);
+}
+
+void LocalMembers::send_events(const Key& key, Local& local) {
+    if (!local.subscription || !local.subscription->can_send() ||
+        ports_.clients.queued_bytes(key.first) >= kMaxSubscriberQueueBytes)
+        return;
+    pb::ServerFrame frame;
+    pb::MemberEvents& events = *frame.mutable_member_events();
+    if (local.subscription->add_events(events)) ports_.clock.wake_now();
+    if (events.events().empty()) return;
+    record_sent_events(local, events);
+    send(key, frame);
+}
+
+void LocalMembers::record_sent_events(const Local& local, pb::MemberEvents& events) {
+    const Index sent = local.subscription->sent_index();
+    *events.mutable_point() = history_point(core_, sent);
+    if (!local.member.keeps_position()) return;
+    Cursor& cursor = cursors_[local.member.name()];
+    cursor.sent = std::max(cursor.sent, sent);
+}
+
+void LocalMembers::send(const Key& key, pb::ServerFrame& frame) {
+    frame.mutable_member_events()->set_id(key.second);
+    ports_.clients.send(key.first, key.second, frame);
+}
+
+bool LocalMembers::have_all_acknowledged(Index index) const {
+    return std::ranges::all_of(members_, [index](const auto& item) {
+        const Subscription* subscription = item.second.subscription.get();
+        return !subscription || subscription->acknowledged().last() >= index;
+    });
+}
+
+std::vector<pb::Receipt> LocalMembers::list_receipts(Index index) const {
+    std::vector<pb::Receipt> receipts;
+    const auto add = [&](const pb::GroupMember& member, const AcknowledgedWrites& writes) {
+        if (auto receipt = writes.find_receipt(member, index))
+            receipts.push_back(std::move(*receipt));
+    };
+    for (const auto& [key, local] : members_) {
+        if (local.subscription) add(local.member, local.subscription->acknowledged());
+    }
+    for (const FormerSubscriber& former : former_subscribers_)
+        add(former.member, former.acknowledged);
+    return receipts;
+}
+
+// ---- Periodic work
+
+void LocalMembers::tick() {
+    if (members_.empty() && departures_.empty() && cursors_.empty()) return;
+    for (const auto& feed : feeds_) feed->retry();
+    is_review_due_ = is_report_due_ = true;
+}
+
+void LocalMembers::flush() {
+    if (std::exchange(is_review_due_, false)) {
+        // The replies are collected first, because a reply may close a session.
+        std::vector<std::pair<Key, pb::Reply>> ended;
+        for (auto& [key, local] : members_) {
+            if (auto reply = review(key, local)) ended.emplace_back(key, std::move(*reply));
+        }
+        for (const auto& [key, reply] : ended) {
+            if (members_.contains(key)) end_request(key, reply);
+        }
+    }
+    if (has_subscribers()) {
+        for (auto& [key, local] : members_) send_events(key, local);
+    }
+    if (!std::exchange(is_report_due_, false)) return;
+    pb::MemberReport report = make_report();
+    if (!report.ByteSizeLong()) return;
+    *report.mutable_decided() = history_point(core_, cache_.last());
+    options_.send_report(std::move(report));
+}
+
+pb::MemberReport LocalMembers::make_report() {
+    const int64_t now_us = ports_.clock.raw_us();
+    const bool are_all_due = now_us >= next_alive_report_us_;
+    if (are_all_due) next_alive_report_us_ = kNever;
+    pb::MemberReport report;
+    const bool is_blocked = is_ledger_blocked();
+    const auto add_departure = [&report](const pb::GroupMember& row,
+                                         pb::GroupMember::Reason reason) {
+        pb::GroupMember& leaving = *report.add_leaving();
+        leaving.set_id(row.id());
+        leaving.set_join_index(row.join_index());
+        leaving.set_reason(reason);
+    };
+    for (auto& [key, local] : members_) {
+        const pb::GroupMember& member = local.member;
+        const pb::GroupMember* row = find_row(member);
+        if (!member.needs_keepalives())
+            next_alive_report_us_ =
+                std::min(next_alive_report_us_, now_us + int64_t(member.timeout_ms()) * 1000 / 4);
+        if (!member.join_index() && !is_blocked) *report.add_joining() = member;
+        // A member counts as alive while this node catches up with the member's join.
+        if (!row && Index(member.join_index()) <= cache_.last()) continue;
+        if (row && local.wants_to_leave) add_departure(*row, pb::GroupMember::LEFT);
+        if (is_blocked && member.is_subscriber()) continue;
+        if (std::exchange(local.has_sent_keepalive, false) ||
+            (are_all_due && !member.needs_keepalives()))
+            report.add_alive(member.id());
+    }
+    std::erase_if(departures_, [&](const auto& item) {
+        const auto& [member, session, time_us] = item.second;
+        const pb::GroupMember* row = find_row(member);
+        // The writes that a process has sent before its exit precede its departure.
+        if (row && !options_.has_pending_writes(session)) add_departure(*row, member.reason());
+        const bool has_left = member.join_index() && Index(member.join_index()) <= cache_.last();
+        return !row && (has_left || now_us - time_us >= kAbandonedJoinUs);
+    });
+    for (const pb::SubscriberPosition& kept : roster_.table().positions()) {
+        const auto cursor = cursors_.find(kept.name());
+        if (kept.node() != options_.node.value || cursor == cursors_.end() ||
+            cursor->second.acknowledged.value <= kept.index())
+            continue;
+        pb::SubscriberPosition& position = *report.add_positions() = kept;
+        position.set_index(cursor->second.acknowledged.value);
+    }
+    return report;
+}
+
+}  // namespace assent

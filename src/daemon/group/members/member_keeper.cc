@@ -1,0 +1,215 @@
+#include "daemon/group/members/member_keeper.h"
+
+#include "daemon/group/history.h"
+
+namespace assent {
+
+namespace {
+
+// How long the lease clock runs after a tick. A longer gap means that the daemon was not running.
+constexpr int64_t kMemberClockRunUs = 300'000;
+// A node repeats its report at each tick, so an older one comes from a node that was cut off.
+constexpr int64_t kReportLifetimeUs = 1'000'000;
+constexpr int64_t kPositionIntervalUs = 1'000'000;
+// Limits the size of an entry. The next entry removes the remaining members.
+constexpr int kMaxDeparturesPerEntry = 512;
+
+// Returns whether the group has ever lost confirmed entries, in a restore, a forced recovery or a
+// rollback. A name without a position may then have had one.
+bool may_have_lost_positions(const Core& core) {
+    const auto has_ancestor = [](const EntryPtr& entry) {
+        return bool(entry->config->ancestor.cluster);
+    };
+    const auto reports_loss = [](const EntryPtr& entry) { return entry->kind != EntryKind::skip; };
+    return std::ranges::any_of(core.configs(), has_ancestor) ||
+           std::ranges::any_of(core.directives(), reports_loss);
+}
+
+}  // namespace
+
+// Builds the table of the entry at `index` from the previous table.
+class MemberKeeper::TableEditor {
+  public:
+    TableEditor(const pb::MemberTable& previous, Index index) : index_(index.value) {
+        for (const pb::GroupMember& member : previous.members()) members_[member.id()] = member;
+        for (const pb::SubscriberPosition& position : previous.positions())
+            positions_[{position.node(), position.name()}] = position.index();
+        result_.set_changed_index(previous.changed_index());
+    }
+
+    bool has_changed_members() const { return has_changed_members_; }
+    bool has_changed_positions() const { return has_changed_positions_; }
+    const pb::GroupMember* find(uint64_t id) const {
+        const auto found = members_.find(id);
+        return found == members_.end() ? nullptr : &found->second;
+    }
+
+    // Returns false if the departure must wait for the next entry.
+    bool remove(const pb::GroupMember& member, pb::GroupMember::Reason reason) {
+        const auto found = members_.find(member.id());
+        if (found == members_.end() || found->second.join_index() != member.join_index())
+            return true;
+        if (result_.left_size() >= kMaxDeparturesPerEntry || member.join_index() == index_)
+            return false;
+        pb::GroupMember& left = *result_.add_left() = std::move(found->second);
+        left.set_reason(reason);
+        members_.erase(found);
+        record_change();
+        return true;
+    }
+
+    void add(pb::GroupMember member, bool is_position_lost) {
+        const std::pair key(member.node(), member.name());
+        const bool needs_position = member.keeps_position() && !positions_.contains(key);
+        if (members_.size() >= size_t(wire::kMaxMembers) ||
+            (needs_position && positions_.size() >= size_t(wire::kMaxSubscriberPositions)))
+            return;
+        const auto predecessor = std::ranges::find_if(members_, [&member](const auto& item) {
+            return wire::is_same_role(item.second, member);
+        });
+        if (predecessor != members_.end() &&
+            !remove(pb::GroupMember(predecessor->second), pb::GroupMember::REPLACED))
+            return;
+        if (needs_position) positions_[key] = is_position_lost ? 0 : index_ - 1;
+        if (member.is_subscriber() && !member.keeps_position()) positions_.erase(key);
+        member.set_join_index(index_);
+        member.clear_reason();
+        members_[member.id()] = member;
+        record_change();
+    }
+
+    void set_timeout(uint64_t id, uint32_t timeout_ms) {
+        pb::GroupMember& member = members_.at(id);
+        has_changed_members_ |= member.timeout_ms() != timeout_ms;
+        member.set_timeout_ms(timeout_ms);
+    }
+
+    void advance_position(NodeId node, const std::string& name, uint64_t index) {
+        const auto found = positions_.find({node.value, name});
+        if (found == positions_.end() || index <= found->second || index >= index_) return;
+        found->second = index;
+        has_changed_positions_ = true;
+    }
+
+    pb::MemberTable finish() {
+        for (auto& [id, member] : members_) *result_.add_members() = std::move(member);
+        for (const auto& [key, index] : positions_) {
+            pb::SubscriberPosition& position = *result_.add_positions();
+            position.set_node(key.first);
+            position.set_name(key.second);
+            position.set_index(index);
+        }
+        return std::move(result_);
+    }
+
+  private:
+    void record_change() {
+        has_changed_members_ = true;
+        result_.set_changed_index(index_);
+    }
+
+    const uint64_t index_;
+    std::map<uint64_t, pb::GroupMember> members_;
+    std::map<std::pair<uint32_t, std::string>, uint64_t> positions_;
+    pb::MemberTable result_;
+    bool has_changed_members_ = false;
+    bool has_changed_positions_ = false;
+};
+
+// The indexes in a report mean nothing unless the sender's ledger is a prefix of this one.
+void MemberKeeper::handle_report(NodeId from, pb::MemberReport report) {
+    if (!core_.is_master() || !ledger_contains(core_, report.decided())) return;
+    const int64_t now_us = read_lease_clock_us();
+    for (const uint64_t id : report.alive()) {
+        const pb::GroupMember* member = wire::find_member(roster_.table(), id);
+        if (member && !has_outlived_cluster(core_, *member))
+            last_reported_us_[{id, member->join_index()}] = now_us;
+    }
+    report.clear_alive();
+    if (report.joining().empty() && report.leaving().empty() && report.positions().empty())
+        return void(reports_.erase(from));
+    reports_[from] = {std::move(report), clock_.raw_us()};
+    is_review_due_ = true;
+}
+
+void MemberKeeper::handle_master_change() {
+    last_reported_us_.clear();
+    reports_.clear();
+    has_silent_member_ = false;
+}
+
+void MemberKeeper::tick() {
+    const int64_t raw_us = clock_.raw_us();
+    if (!core_.is_master()) return;
+    lease_clock_.run_for(core_.can_accept_renewals() ? kMemberClockRunUs : 0, raw_us);
+    std::erase_if(reports_, [raw_us](const auto& item) {
+        return raw_us - item.second.time_us >= kReportLifetimeUs;
+    });
+    std::erase_if(last_reported_us_, [this](const auto& item) {
+        const pb::GroupMember* member = wire::find_member(roster_.table(), item.first.first);
+        return !member || member->join_index() != item.first.second;
+    });
+    const int64_t now_us = read_lease_clock_us();
+    has_silent_member_ = false;
+    for (const pb::GroupMember& member : roster_.table().members()) {
+        const int64_t reported_us =
+            last_reported_us_.try_emplace({member.id(), member.join_index()}, now_us).first->second;
+        has_silent_member_ |= now_us - reported_us > int64_t(member.timeout_ms()) * 1000;
+    }
+    is_review_due_ = true;
+}
+
+void MemberKeeper::flush(Index index) {
+    if (!std::exchange(is_review_due_, false) || (reports_.empty() && !has_silent_member_) ||
+        !core_.is_master() || !core_.can_accept_renewals())
+        return;
+    TableEditor editor(roster_.table(), index);
+    for (const auto& [node, report] : reports_) {
+        for (const pb::SubscriberPosition& position : report.message.positions())
+            editor.advance_position(node, position.name(), position.index());
+        for (const pb::GroupMember& member : report.message.leaving())
+            editor.remove(member, member.reason());
+    }
+    remove_silent_members(editor);
+    for (const auto& [node, report] : reports_) add_members(node, report.message, editor);
+
+    const int64_t raw_us = clock_.raw_us();
+    const bool are_positions_due = editor.has_changed_positions() && raw_us >= next_positions_us_;
+    if (!editor.has_changed_members() && !are_positions_due) return;
+    next_positions_us_ = raw_us + kPositionIntervalUs;
+    const pb::MemberTable table = editor.finish();
+    core_.run(event::ProposeMembers{index, table.SerializeAsString(), wire::list_member_ids(table),
+                                    uint64_t(std::max<int64_t>(clock_.wall_us(), 1))});
+}
+
+void MemberKeeper::remove_silent_members(TableEditor& editor) const {
+    const int64_t now_us = read_lease_clock_us();
+    for (const pb::GroupMember& member : roster_.table().members()) {
+        const auto reported = last_reported_us_.find({member.id(), member.join_index()});
+        if (reported == last_reported_us_.end() ||
+            now_us - reported->second <= int64_t(member.timeout_ms()) * 1000)
+            continue;
+        editor.remove(member, member.needs_keepalives() ? pb::GroupMember::UNRESPONSIVE
+                                                        : pb::GroupMember::NODE_LOST);
+    }
+}
+
+void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
+                               TableEditor& editor) const {
+    // A node that has missed a departure could request the join of a member that has already left.
+    if (Index(report.decided().index()) < roster_.last_departure(node)) return;
+    for (pb::GroupMember member : report.joining()) {
+        member.set_node(node.value);
+        if (wire::explain_invalid_member(member)) continue;
+        const pb::GroupMember* known = wire::find_member(roster_.table(), member.id());
+        if (known && has_outlived_cluster(core_, *known) && has_same_identity(*known, member))
+            editor.remove(*known, pb::GroupMember::REPLACED);
+        if (const pb::GroupMember* current = editor.find(member.id()); !current) {
+            editor.add(std::move(member), may_have_lost_positions(core_));
+        } else if (has_same_identity(*current, member)) {
+            editor.set_timeout(member.id(), member.timeout_ms());
+        }
+    }
+}
+
+}  // namespace assent

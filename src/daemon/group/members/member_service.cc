@@ -1,0 +1,154 @@
+#include "daemon/group/members/member_service.h"
+
+#include <fmt/format.h>
+
+namespace assent {
+
+MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
+                             const DecidedEntryCache& cache, Host& host, Core& core,
+                             const Ports& ports)
+    : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
+      roster_(last_entry), keeper_(roster_, core, ports.clock),
+      local_(connect(options.members), roster_, cache, core, ports),
+      receipts_(options.waits.counts_subscribers ? &local_ : nullptr, host, core, ports.clock,
+                std::bind_front(&MemberService::send_receipts, this)),
+      waits_(connect(options.waits), roster_, cache, core, ports) {}
+
+LocalMembers::Options MemberService::connect(LocalMembers::Options options) {
+    options.send_report = std::bind_front(&MemberService::send_report, this);
+    return options;
+}
+
+AckWaits::Options MemberService::connect(AckWaits::Options options) {
+    options.send_query = std::bind_front(&MemberService::send_query, this);
+    return options;
+}
+
+// ---- Input
+
+bool MemberService::handle_request(uint64_t session, const pb::Request& request) {
+    if (request.has_join()) {
+        local_.join(session, request);
+    } else if (request.has_acks()) {
+        waits_.start(session, request);
+    } else if (request.has_member_table()) {
+        pb::Reply reply;
+        reply.set_id(request.id());
+        reply.set_index(roster_.index().value);
+        reply.set_result(roster_.table().SerializeAsString());
+        ports_.clients.reply(session, reply);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool MemberService::refuse_unknown_node(uint64_t session, const pb::Request& write) {
+    const Config& config = core_.config();
+    for (const uint32_t node : write.awaited_acks().nodes()) {
+        if (config.voters.empty() || std::ranges::count(core_.members(), NodeId(node)) ||
+            std::ranges::count(config.voters, NodeId(node), &Voter::node))
+            continue;
+        pb::Reply reply;
+        reply.set_id(write.id());
+        reply.set_code(pb::BAD_REQUEST);
+        reply.set_reason(fmt::format("cannot wait for node {}, because the group lacks it", node));
+        ports_.clients.reply(session, reply);
+        return true;
+    }
+    return false;
+}
+
+bool MemberService::handle_forwarded(NodeId from, const pb::Forwarded& forwarded) {
+    if (!forwarded.member_report().empty()) {
+        if (pb::MemberReport report; report.ParseFromString(forwarded.member_report()))
+            keeper_.handle_report(from, std::move(report));
+    } else if (!forwarded.receipt_query().empty()) {
+        if (pb::ReceiptQuery query; query.ParseFromString(forwarded.receipt_query()))
+            receipts_.handle_query(from, query);
+    } else if (!forwarded.receipt_report().empty()) {
+        if (pb::ReceiptReport report; report.ParseFromString(forwarded.receipt_report()))
+            waits_.handle_report(from, report);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool MemberService::handle_query_response(Token token, const Result<std::string>& response) {
+    if (ReceiptSource::owns(token)) receipts_.handle_result(token, response);
+    return ReceiptSource::owns(token);
+}
+
+void MemberService::handle_session_closed(uint64_t session) {
+    local_.handle_session_closed(session);
+    waits_.handle_session_closed(session);
+}
+
+void MemberService::handle_decided(const Entry& entry) {
+    roster_.add(entry);
+    local_.schedule_review();
+    keeper_.schedule_review();
+}
+
+void MemberService::handle_ledger_reset(const EntryPtr& last_entry) {
+    roster_.restart(last_entry);
+    local_.schedule_review();
+}
+
+// ---- Periodic work
+
+void MemberService::tick() {
+    local_.tick();
+    keeper_.tick();
+    receipts_.tick();
+    waits_.tick();
+}
+
+void MemberService::flush(Index next_index) {
+    local_.flush();
+    keeper_.flush(next_index);
+    receipts_.flush();
+    waits_.flush();
+}
+
+uint64_t MemberService::longest_timeout_ms() const {
+    uint32_t timeout_ms = 0;
+    for (const pb::GroupMember& member : roster_.table().members()) {
+        if (member.needs_keepalives()) timeout_ms = std::max(timeout_ms, member.timeout_ms());
+    }
+    return timeout_ms;
+}
+
+// ---- Messages to other nodes
+
+pb::Forwarded MemberService::make_envelope() const {
+    pb::Forwarded forwarded;
+    forwarded.set_group(group_);
+    return forwarded;
+}
+
+// The report overtakes queued writes, so that a busy link does not make members time out.
+void MemberService::send_report(pb::MemberReport report) {
+    if (core_.is_master()) return keeper_.handle_report(node_, std::move(report));
+    if (!core_.master() || core_.master() == node_) return;
+    pb::Forwarded forwarded = make_envelope();
+    report.SerializeToString(forwarded.mutable_member_report());
+    ports_.peers.forward_urgent(core_.master(), forwarded.SerializeAsString());
+}
+
+void MemberService::send_query(NodeId to, const pb::ReceiptQuery& query) {
+    if (to == node_) return receipts_.handle_query(node_, query);
+    pb::Forwarded forwarded = make_envelope();
+    query.SerializeToString(forwarded.mutable_receipt_query());
+    ports_.peers.forward(to, forwarded.SerializeAsString());
+}
+
+void MemberService::send_receipts(NodeId to, const pb::ReceiptReport& report) {
+    if (to == node_) return waits_.handle_report(node_, report);
+    pb::Forwarded forwarded = make_envelope();
+    report.SerializeToString(forwarded.mutable_receipt_report());
+    ports_.peers.forward(to, forwarded.SerializeAsString());
+}
+
+}  // namespace assent

@@ -1,0 +1,75 @@
+// Combines the parts of a group that concern members, subscribers and acknowledgements (rules R28
+// and R29), and carries their messages between the nodes.
+#pragma once
+
+#include "daemon/group/members/ack_waits.h"
+#include "daemon/group/members/local_members.h"
+#include "daemon/group/members/member_keeper.h"
+#include "daemon/group/members/receipt_source.h"
+#include "proto/peer.pb.h"
+
+namespace assent {
+
+class MemberService {
+  public:
+    struct Options {
+        std::string group;
+        // The functions that send messages are ignored.
+        LocalMembers::Options members;
+        AckWaits::Options waits;
+    };
+
+    // `last_entry` is the last decided MEMBERS entry, or null. The objects that the references and
+    // `ports` refer to must outlive this object.
+    MemberService(const Options& options, const EntryPtr& last_entry,
+                  const DecidedEntryCache& cache, Host& host, Core& core, const Ports& ports);
+
+    // These functions return false if the input is meant for another part of the group.
+    bool handle_request(uint64_t session, const pb::Request& request);
+    bool handle_forwarded(NodeId from, const pb::Forwarded& forwarded);
+    bool handle_query_response(Token token, const Result<std::string>& response);
+
+    // Refuses a write that would wait for a node outside the group, and then returns true.
+    bool refuse_unknown_node(uint64_t session, const pb::Request& write);
+
+    void handle_update(uint64_t session, const pb::MemberUpdate& update) {
+        local_.handle_update(session, update);
+    }
+    void handle_session_closed(uint64_t session);
+    void handle_master_change() { keeper_.handle_master_change(); }
+    // Must receive every decided MEMBERS entry in order.
+    void handle_decided(const Entry& entry);
+    // Continues after `last_entry`, because the ledger was reset to a compaction point.
+    void handle_ledger_reset(const EntryPtr& last_entry);
+
+    // Must be called every Host::kTickUs.
+    void tick();
+    // Must be called at the end of each batch, and at deadline_us(). `next_index` is the index that
+    // the ledger's next entry will get.
+    void flush(Index next_index);
+    int64_t deadline_us() const { return waits_.deadline_us(); }
+
+    bool has_subscribers() const { return local_.has_subscribers(); }
+    // Returns the longest time for which a client may rely on its membership without contact.
+    uint64_t longest_timeout_ms() const;
+
+  private:
+    LocalMembers::Options connect(LocalMembers::Options options);
+    AckWaits::Options connect(AckWaits::Options options);
+    void send_report(pb::MemberReport report);
+    void send_query(NodeId to, const pb::ReceiptQuery& query);
+    void send_receipts(NodeId to, const pb::ReceiptReport& report);
+    pb::Forwarded make_envelope() const;
+
+    const std::string group_;
+    const NodeId node_;
+    Core& core_;
+    const Ports ports_;
+    Roster roster_;
+    MemberKeeper keeper_;
+    LocalMembers local_;
+    ReceiptSource receipts_;
+    AckWaits waits_;
+};
+
+}  // namespace assent

@@ -1,0 +1,59 @@
+#include "daemon/group/members/roster.h"
+
+#include "daemon/group/history.h"
+
+namespace assent {
+
+void Roster::restart(const EntryPtr& entry) {
+    table_.Clear();
+    if (entry) table_.ParseFromString(entry->data);
+    index_ = entry ? entry->index : Index();
+    unknown_upto_ = Index(table_.changed_index());
+    departures_.clear();
+    history_.clear();
+    record_subscribers();
+}
+
+void Roster::add(const Entry& entry) {
+    table_.ParseFromString(entry.data);
+    index_ = entry.index;
+    for (const pb::GroupMember& member : table_.left()) departures_[NodeId(member.node())] = index_;
+    if (table_.changed_index() == index_.value) record_subscribers();
+}
+
+void Roster::record_subscribers() {
+    constexpr size_t kMaxChanges = 64;
+    if (history_.size() == kMaxChanges) history_.pop_front();
+    Subscribers& subscribers =
+        history_.emplace_back(Subscribers{Index(table_.changed_index()), {}});
+    std::ranges::copy_if(table_.members(), std::back_inserter(subscribers.members),
+                         &pb::GroupMember::is_subscriber);
+}
+
+const std::vector<pb::GroupMember>* Roster::find_subscribers_at(Index index) const {
+    for (auto it = history_.rbegin(); it != history_.rend(); ++it) {
+        if (it->since <= index) return &it->members;
+    }
+    return nullptr;
+}
+
+Index Roster::last_departure(NodeId node) const {
+    const auto found = departures_.find(node);
+    return found == departures_.end() ? unknown_upto_ : found->second;
+}
+
+bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b) {
+    const auto identify = [](const pb::GroupMember& member) {
+        return std::tuple(member.id(), std::string_view(member.name()), member.is_application(),
+                          member.is_subscriber(), member.keeps_position(),
+                          member.needs_keepalives());
+    };
+    return identify(a) == identify(b);
+}
+
+bool has_outlived_cluster(const Core& core, const pb::GroupMember& member) {
+    return member.needs_keepalives() && !member.is_application() &&
+           find_cluster_id(core, Index(member.join_index())) != core.cluster();
+}
+
+}  // namespace assent

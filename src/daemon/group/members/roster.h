@@ -1,0 +1,55 @@
+// The members of a group according to the decided entries of this node (rule R28).
+#pragma once
+
+#include <deque>
+#include <map>
+#include <vector>
+
+#include "daemon/group/core.h"
+#include "common/codec/member_table.h"
+
+namespace assent {
+
+class Roster {
+  public:
+    // `entry` is the last decided MEMBERS entry, or null if there is none.
+    explicit Roster(const EntryPtr& entry) { restart(entry); }
+
+    // Starts again from `entry`, because the entries before it were not delivered.
+    void restart(const EntryPtr& entry);
+    // Adopts the next decided MEMBERS entry.
+    void add(const Entry& entry);
+
+    const pb::MemberTable& table() const { return table_; }
+    // Returns the index of the entry that contains table(), or 0.
+    Index index() const { return index_; }
+    // Returns the subscribers that were members at the decided entry `index`, or null if this node
+    // no longer knows them.
+    const std::vector<pb::GroupMember>* find_subscribers_at(Index index) const;
+    // Returns an index that is at least that of every departure of a member of `node`.
+    Index last_departure(NodeId node) const;
+
+  private:
+    struct Subscribers {
+        Index since;
+        std::vector<pb::GroupMember> members;
+    };
+    void record_subscribers();
+
+    pb::MemberTable table_;
+    Index index_;
+    // The most recent sets of subscribers, oldest first.
+    std::deque<Subscribers> history_;
+    std::map<NodeId, Index> departures_;
+    // The departures up to this index are missing from `departures_`.
+    Index unknown_upto_;
+};
+
+// Returns whether the two describe the same process, apart from the values that the group assigns.
+bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b);
+
+// Returns whether `member` is a client from before a forced recovery. Such a membership can only
+// expire, because it may have ended in an entry that was lost (compare rule R22).
+bool has_outlived_cluster(const Core& core, const pb::GroupMember& member);
+
+}  // namespace assent

@@ -1,0 +1,132 @@
+#include "daemon/group/members/subscription.h"
+
+#include "daemon/group/history.h"
+#include "common/codec/member_table.h"
+
+namespace assent {
+
+namespace {
+
+// The limits for the events that are sent but not acknowledged.
+constexpr size_t kSubscriberWindowEvents = 4'096;
+constexpr uint64_t kSubscriberWindowBytes = 4 << 20;
+// The size of the entries that one frame covers, so that a subscriber does not delay writes.
+constexpr uint64_t kSubscriberFrameBytes = 256 << 10;
+constexpr size_t kMaxKeptSubscriberResults = 4'096;
+constexpr size_t kMaxKeptSubscriberResultBytes = 256 << 10;
+
+// Returns whether confirmed writes may have been lost before `entry`.
+bool reports_lost_writes(const Core& core, const Entry& entry) {
+    return entry.kind == EntryKind::history || entry.loss ||
+           (entry.config && entry.config->ancestor.cluster &&
+            find_cluster_id(core, prior(entry.index)) != entry.config->cluster);
+}
+
+}  // namespace
+
+void AcknowledgedWrites::add(Index index, const std::string& result) {
+    last_ = index;
+    if (result.empty()) return;
+    results_[index] = result;
+    result_bytes_ += result.size();
+    while (results_.size() > kMaxKeptSubscriberResults ||
+           result_bytes_ > kMaxKeptSubscriberResultBytes) {
+        discarded_upto_ = results_.begin()->first;
+        result_bytes_ -= results_.begin()->second.size();
+        results_.erase(results_.begin());
+    }
+}
+
+std::optional<pb::Receipt> AcknowledgedWrites::find_receipt(const pb::GroupMember& member,
+                                                            Index index) const {
+    if (index < first_ || index > last_) return std::nullopt;
+    pb::Receipt receipt;
+    receipt.set_pid(member.pid());
+    receipt.set_member(member.id());
+    receipt.set_name(member.name());
+    receipt.set_no_result(index <= discarded_upto_);
+    if (const auto found = results_.find(index); found != results_.end())
+        receipt.set_result(found->second);
+    return receipt;
+}
+
+Subscription::Subscription(const Start& start, DecidedEntryFeed& feed,
+                           const DecidedEntryCache& cache, const Core& core, const Redactor& redact)
+    : start_(start), feed_(feed), cache_(cache), core_(core), redact_(redact),
+      next_index_(start.next) {
+    feed_.restart(next_index_);
+    acknowledged_.restart(start.received_from ? start.received_from : next_index_);
+    acknowledged_.add_without_results(start.acknowledged);
+}
+
+bool Subscription::can_send() const {
+    return next_index_ <= cache_.last() && !has_sent_departure_ &&
+           unacknowledged_.size() < kSubscriberWindowEvents &&
+           unacknowledged_bytes_ < kSubscriberWindowBytes;
+}
+
+bool Subscription::add_events(pb::MemberEvents& frame) {
+    if (start_.has_lost_position && next_index_ == start_.next)
+        add_gap(frame, Index(start_.member.join_index()));
+    for (uint64_t bytes = 0; can_send(); next_index_ = next(next_index_), feed_.pop()) {
+        if (bytes >= kSubscriberFrameBytes) return true;
+        if (const Index first = std::min(core_.first(), cache_.first()); next_index_ < first)
+            add_gap(frame, first);
+        const DecidedEntry* decided = feed_.front();
+        if (!decided) break;
+        bytes += accounted_bytes(*decided->entry);
+        if (!decided->cancel) add_entry(frame, *decided->entry);
+    }
+    return false;
+}
+
+pb::MemberEvents::Event& Subscription::add_event(pb::MemberEvents& frame, Index index,
+                                                 uint64_t bytes) {
+    unacknowledged_.push_back({index, bytes});
+    unacknowledged_bytes_ += bytes;
+    pb::MemberEvents::Event& event = *frame.add_events();
+    event.set_index(index.value);
+    event.set_may_be_repeated(index <= start_.repeated_upto);
+    return event;
+}
+
+void Subscription::add_gap(pb::MemberEvents& frame, Index resume_index) {
+    add_event(frame, prior(resume_index), 0).set_gap_from(next_index_.value);
+    next_index_ = resume_index;
+    feed_.restart(next_index_);
+    acknowledged_.restart(next_index_);
+}
+
+void Subscription::add_entry(pb::MemberEvents& frame, const Entry& entry) {
+    if (reports_lost_writes(core_, entry))
+        add_event(frame, entry.index, 0).set_gap_from(entry.index.value);
+    if (!is_for_application(entry.kind)) return;
+    std::optional<pb::MemberTable> change;
+    if (entry.kind == EntryKind::members) {
+        change = wire::decode_change(entry.data);
+        if (change->changed_index() != entry.index.value) return;
+        const pb::GroupMember* self = wire::find_member(*change, start_.member.id());
+        has_sent_departure_ = entry.index.value > start_.member.join_index() &&
+                              (!self || self->join_index() != start_.member.join_index());
+    }
+    pb::MemberEvents::Event& event = add_event(frame, entry.index, accounted_bytes(entry));
+    event.set_epoch(entry.epoch.value);
+    event.set_fencing_number(entry.fencing_number);
+    if (change) return void(*event.mutable_change() = std::move(*change));
+    std::optional<std::string> redacted = redact_(entry.data);
+    redacted ? event.set_write(std::move(*redacted)) : event.set_write(entry.data);
+    if (!entry.stamp) return;
+    event.set_node(entry.stamp->node.value);
+    event.set_pid(entry.stamp->pid);
+    event.set_member(entry.stamp->member);
+}
+
+void Subscription::acknowledge(Index index, const std::string& result) {
+    if (index <= acknowledged_.last() || index > sent_index()) return;
+    acknowledged_.add(index, result.substr(0, wire::kMaxSubscriberResultBytes));
+    for (; !unacknowledged_.empty() && unacknowledged_.front().index <= index;
+         unacknowledged_.pop_front())
+        unacknowledged_bytes_ -= unacknowledged_.front().bytes;
+}
+
+}  // namespace assent

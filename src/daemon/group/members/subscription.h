@@ -1,0 +1,98 @@
+// Streams the confirmed writes and the changes of the members to one subscriber, at its own pace
+// (rule R28). No event is buffered for a slow subscriber, because the ledger has them.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <map>
+#include <optional>
+
+#include "daemon/group/core.h"
+#include "daemon/group/hosting/feed.h"
+#include "proto/client.pb.h"
+
+namespace assent {
+
+// The writes that a subscriber has acknowledged, with the most recent of their results.
+class AcknowledgedWrites {
+  public:
+    // Covers only the writes from `first` on, because the subscriber has not seen the earlier ones.
+    void restart(Index first) { first_ = first; }
+    void add(Index index, const std::string& result);
+    void add_without_results(Index upto) { last_ = discarded_upto_ = upto; }
+    Index last() const { return last_; }
+    // Returns the receipt of `member` if it has acknowledged the write at `index`.
+    std::optional<pb::Receipt> find_receipt(const pb::GroupMember& member, Index index) const;
+
+  private:
+    Index first_;
+    Index last_;
+    // The non-empty results above `discarded_upto_`.
+    std::map<Index, std::string> results_;
+    size_t result_bytes_ = 0;
+    Index discarded_upto_;
+};
+
+class Subscription {
+  public:
+    struct Start {
+        // The member, which must have joined.
+        pb::GroupMember member;
+        // The first index to send.
+        Index next;
+        // The last event that the subscriber has already acknowledged.
+        Index acknowledged;
+        // The events up to this index are marked as possible repetitions.
+        Index repeated_upto;
+        // The subscriber's position is unknown, so everything before its join is a gap.
+        bool has_lost_position = false;
+        // In earlier sessions, the subscriber has received the events from this index on, if any.
+        Index received_from{};
+        // In an earlier session, the subscriber has received its own departure.
+        bool has_departed = false;
+    };
+    // Returns the form of a write that clients may see, or nothing if it needs no change.
+    using Redactor = std::function<std::optional<std::string>(std::string_view)>;
+
+    // Restarts `feed`. The references must outlive this object.
+    Subscription(const Start& start, DecidedEntryFeed& feed, const DecidedEntryCache& cache,
+                 const Core& core, const Redactor& redact);
+
+    // Returns whether add_events() may have anything to add.
+    bool can_send() const;
+    // Appends the next events to `frame`. Returns true if it has stopped only because of the size
+    // of the frame.
+    bool add_events(pb::MemberEvents& frame);
+    // Ignores an index that has not been sent.
+    void acknowledge(Index index, const std::string& result);
+
+    // Returns the index up to which all events have been sent.
+    Index sent_index() const { return prior(next_index_); }
+    bool has_unacknowledged_events() const { return !unacknowledged_.empty(); }
+    // Returns whether the subscriber's own departure has been sent, which is its last event.
+    bool has_sent_departure() const { return has_sent_departure_; }
+    const AcknowledgedWrites& acknowledged() const { return acknowledged_; }
+    DecidedEntryFeed& feed() const { return feed_; }
+
+  private:
+    struct SentEvent {
+        Index index;
+        uint64_t bytes = 0;
+    };
+    pb::MemberEvents::Event& add_event(pb::MemberEvents& frame, Index index, uint64_t bytes);
+    void add_gap(pb::MemberEvents& frame, Index resume_index);
+    void add_entry(pb::MemberEvents& frame, const Entry& entry);
+
+    const Start start_;
+    DecidedEntryFeed& feed_;
+    const DecidedEntryCache& cache_;
+    const Core& core_;
+    const Redactor& redact_;
+    Index next_index_;
+    bool has_sent_departure_ = start_.has_departed;
+    std::deque<SentEvent> unacknowledged_;
+    uint64_t unacknowledged_bytes_ = 0;
+    AcknowledgedWrites acknowledged_;
+};
+
+}  // namespace assent

@@ -1,0 +1,41 @@
+#include "daemon/group/requests/operator_requests.h"
+
+#include <fmt/format.h>
+
+#include "consensus/core/fencing_number.h"
+
+namespace assent {
+
+Result<void> validate_operator_request(const pb::Request& request, bool is_attached) {
+    if (request.has_skip() && !is_attached)
+        return Error{
+            "writes to the built-in store cannot be skipped. Select the group of an attached "
+            "application with -g"};
+    const uint64_t minimum =
+        std::max({request.restore().min_fencing_number(), request.recover().min_fencing_number(),
+                  request.new_history().min_fencing_number()});
+    if (minimum > kMaxRequestedFencingNumber)
+        return Error{fmt::format("invalid minimum fencing number {}: expected at most {}", minimum,
+                                 kMaxRequestedFencingNumber)};
+    if (request.restore().snapshot().point().fencing_number() >> 53)
+        return Error{"the snapshot's fencing number is invalid. Restore another snapshot"};
+    return {};
+}
+
+Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms) {
+    switch (request.what_case()) {
+        case pb::Request::kBootstrap: return event::Bootstrap{token, request.bootstrap().force()};
+        case pb::Request::kRecover:
+            return event::Recover{token, request.recover().force(),
+                                  request.recover().min_fencing_number()};
+        case pb::Request::kNewHistory:
+            return event::NewHistory{token, wall_ms, request.new_history().min_fencing_number()};
+        case pb::Request::kAcceptLoss:
+            return event::AcceptLoss{token, request.accept_loss().is_confirmed()};
+        case pb::Request::kSkip:
+            return event::Skip{token, {Index(request.skip().index()), request.skip().step()}};
+        default: return event::MoveMaster{token, NodeId(request.move_master().node())};
+    }
+}
+
+}  // namespace assent

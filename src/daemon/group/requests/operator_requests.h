@@ -1,0 +1,19 @@
+// Translates the requests with which an operator changes the group into events for the core.
+#pragma once
+
+#include <string>
+
+#include "common/base/failure.h"
+#include "consensus/core/event.h"
+#include "proto/client.pb.h"
+#include "common/codec/request_kinds.h"
+
+namespace assent {
+
+// Returns an error if an operator's request is invalid. `is_attached` is false if the group runs
+// the built-in application.
+Result<void> validate_operator_request(const pb::Request& request, bool is_attached);
+// Returns the event for such a request. `wall_ms` is the time in milliseconds since 1970.
+Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms);
+
+}  // namespace assent

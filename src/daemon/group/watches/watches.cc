@@ -1,0 +1,537 @@
+#include "daemon/group/watches/watches.h"
+
+#include <algorithm>
+#include <iterator>
+
+#include "consensus/core/digest.h"
+#include "consensus/core/text.h"
+#include "common/codec/member_table.h"
+
+namespace assent {
+
+namespace {
+
+// Fixed overhead in bytes that is charged against the window for each frame, write and deleted key,
+// on top of the size of its data.
+constexpr uint64_t kFrameCost = 64;
+constexpr uint64_t kWriteCost = 64;
+constexpr uint64_t kKeyCost = 64;
+constexpr unsigned kMaxReadFailures = 20;
+// The per-session queue limit is divided by 1 + (number of watches / kWatchesPerQueueReduction).
+constexpr size_t kWatchesPerQueueReduction = 64;
+constexpr uint64_t kCancelCheckBytes = 64 << 10;
+constexpr int64_t kHistoryEndIntervalUs = 1'000'000;
+
+uint64_t window_cost(const DecidedEntry& decided) {
+    return decided.entry->kind == EntryKind::write && !decided.cancel
+               ? kWriteCost + decided.entry->data.size()
+               : 0;
+}
+
+void add_change(pb::Watched& watched, const Entry& entry) {
+    const pb::MemberTable table = wire::decode_change(entry.data);
+    if (table.changed_index() != entry.index.value) return;
+    pb::MemberTable& change = *watched.add_changes();
+    change.set_changed_index(entry.index.value);
+    *change.mutable_left() = table.left();
+    for (const pb::GroupMember& member : table.members()) {
+        if (member.join_index() == entry.index.value) *change.add_members() = member;
+    }
+}
+
+void extend_horizon(Position& horizon, const Entry& entry) {
+    if (entry.index >= horizon.index) horizon = entry.position();
+}
+
+}  // namespace
+
+// The client's secret is hashed, so that a watcher can identify the writer but cannot write as it.
+// Recent hashes are cached, because most writes come from few clients.
+void Watches::add_write(pb::Watched& watched, const Entry& entry) {
+    pb::WatchedWrite& write = *watched.add_writes();
+    write.set_index(entry.index.value);
+    write.set_epoch(entry.epoch.value);
+    write.mutable_client()->set_creation_index(entry.client.created_at.value);
+    auto& [client, client_hash] = client_hashes_[entry.client.random % client_hashes_.size()];
+    if (client != entry.client.random) {
+        client = entry.client.random;
+        client_hash = options_.one_way_hash(client);
+    }
+    write.mutable_client()->set_random(client_hash);
+    write.set_sequence(entry.sequence);
+    const auto visible_data =
+        options_.built_in ? options_.built_in->redact_secrets(entry.data, options_.one_way_hash)
+                          : std::nullopt;
+    write.set_data(visible_data ? *visible_data : entry.data);
+}
+
+// ---- Starting and ending watches
+
+void Watches::start_watch(uint64_t session, const pb::Request& request) {
+    const Key key(session, request.id());
+    const Index from(request.watch().from());
+    const ports::User user = ports_.clients.user_of(session);
+    const std::string refusal = check_limits(session, user);
+    // Request IDs are unique within a session, so this creates a new watch.
+    Watch& watch = watches_[key];
+    watch.user = user.name;
+    watch.number = ++last_watch_number_;
+    watch.next = from ? from : next(cache_.last());
+    watch.window =
+        request.watch().window_bytes()
+            ? std::min<uint64_t>(request.watch().window_bytes(), options_.max_window_bytes)
+            : options_.window_bytes;
+    if (!refusal.empty()) return end_watch(key, pb::BUSY, refusal);
+    needs_flush_ = true;
+    watch.wants_history_points = request.watch().has_after();
+    watch.resume_point = request.watch().after();
+    watch.wants_deleted_keys = request.watch().deleted_keys() && options_.built_in;
+    if (watch.resume_point.index()) {
+        watch.horizon.index = Index(watch.resume_point.index());
+        watch.horizon.epoch = Epoch(watch.resume_point.epoch());
+        watch.horizon.digest = watch.resume_point.digest();
+        // The built-in application accepts every write, so its ledger has no cancelled writes.
+        watch.seen_from = options_.built_in ? Index() : Index(request.watch().seen_from());
+        if (watch.seen_from && watch.seen_from < from)
+            watch.cancel_check_index = next(watch.horizon.index);
+        watch.is_verified = false;
+        has_unverified_watches_ = true;
+    } else if (!from || (watch.wants_history_points && from > Index(1))) {
+        send_start(key, watch, bool(from));
+    }
+}
+
+// Reports where the watch starts, so that the client can resume from there if it loses its session
+// before the first write.
+void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
+    const Index start = std::min(prior(watch.next), cache_.last());
+    pb::Watched watched;
+    if (watch.wants_history_points)
+        *watched.mutable_point() = with_cluster_id(history_point(core_, start));
+    if (point_only) {
+        watched.set_point_only(true);
+        return ports_.clients.send(key.first, key.second,
+                                   std::make_shared<std::string>(watched.SerializeAsString()));
+    }
+    watched.set_upto(start.value);
+    send(key, watch, std::make_shared<std::string>(watched.SerializeAsString()), 0);
+}
+
+// ---- Resuming a watch in the same history
+
+pb::HistoryPoint Watches::with_cluster_id(pb::HistoryPoint point) const {
+    point.set_cluster(core_.cluster().high ^ core_.cluster().low);
+    return point;
+}
+
+HistoryMatch Watches::match_resume_point(const Watch& watch) const {
+    // A CANCEL entry that has determined a write's outcome is final, even if the CANCEL entry
+    // itself has not been decided yet.
+    const bool is_final = watch.resume_point.index() <= cache_.delivered().stored.value &&
+                          ledger_contains(core_, watch.resume_point);
+    const HistoryMatch match =
+        is_final ? HistoryMatch::same : match_history(core_, cache_.last(), watch.resume_point);
+    if (match != HistoryMatch::same) return match;
+    // Compare the cluster IDs too, because a cluster that was bootstrapped from a snapshot has no
+    // digests for the entries in that snapshot.
+    return digests_agree(watch.resume_point.cluster(), with_cluster_id({}).cluster())
+               ? HistoryMatch::same
+               : HistoryMatch::different;
+}
+
+// Starts the watches whose resume point matches the decided history, and ends those whose resume
+// point contradicts it.
+void Watches::verify_resume_points() {
+    if (!std::exchange(has_unverified_watches_, false)) return;
+    std::vector<Key> contradicted_watches;
+    for (auto& [key, watch] : watches_) {
+        if (watch.is_verified) continue;
+        switch (match_resume_point(watch)) {
+            case HistoryMatch::same: watch.is_verified = true; break;
+            case HistoryMatch::different: contradicted_watches.push_back(key); break;
+            case HistoryMatch::undetermined: has_unverified_watches_ = true; break;
+        }
+    }
+    for (const Key& key : contradicted_watches) end_watch_on_history_change(key);
+}
+
+// Searches the ledger for a CANCEL entry that contradicts what the watch has already reported.
+//
+// A matching digest does not prove that the outcomes match, because a CANCEL comes after the write
+// that it cancels. If a backup contained a write but not its outcome, the restored cluster decides
+// the write again. The resume point covers every CANCEL that the watch has relied on, so a later
+// CANCEL of a reported write is a contradiction.
+void Watches::read_cancels(const Key& key, const Watch& watch) {
+    ports_.ledger.read(ports::Reader::watchers, watch.cancel_check_index, last_possible_cancel(),
+                       kCancelCheckBytes,
+                       [this, key, number = watch.number](Result<std::vector<EntryPtr>>&& entries) {
+                           is_reading_ = false;
+                           check_cancels(key, number, entries);
+                           read();
+                       });
+}
+
+void Watches::check_cancels(const Key& key, uint64_t number,
+                            const Result<std::vector<EntryPtr>>& entries) {
+    const auto found = watches_.find(key);
+    if (found == watches_.end() || found->second.number != number) return;
+    Watch& watch = found->second;
+    watch.is_read_pending = false;
+    if (!entries) return handle_read_error(key, watch, entries.error());
+    if (entries->empty())
+        return handle_read_error(key, watch,
+                                 fmt::format("the ledger has no entry {}",
+                                             watch.cancel_check_index));
+    watch.read_failure_count = 0;
+    needs_flush_ = true;
+    for (const EntryPtr& entry : *entries) {
+        const Index cancelled = entry->kind == EntryKind::cancel ? entry->cancel.index : Index();
+        const bool cancels_reported_write = cancelled >= watch.seen_from && cancelled < watch.next;
+        const bool history_differs = entry->index == next(watch.horizon.index) &&
+                                     !extends_digest(watch.resume_point.digest(), *entry);
+        if (cancels_reported_write || history_differs) return end_watch_on_history_change(key);
+        // Once an entry announces that the reported writes are decided, no later CANCEL can refer
+        // to them.
+        if (next(entry->announced.confirm) >= watch.next) {
+            watch.cancel_check_index = Index();
+            return;
+        }
+        watch.cancel_check_index = next(entry->index);
+    }
+}
+
+// Returns the highest index at which there can be a CANCEL of a decided write. After a restart, the
+// stored index on which earlier decisions were based is unknown, so every CANCEL in the ledger must
+// be considered.
+Index Watches::last_possible_cancel() const {
+    return std::max(cache_.delivered().stored, core_.durable());
+}
+
+// A client can be ahead of this node because the node lags, or because confirmed entries were lost.
+// Only the master can distinguish the two cases.
+void Watches::handle_history_end(const pb::Reply& reply) {
+    const uint64_t last_covered_watch = std::exchange(last_watch_at_history_request_, 0);
+    next_history_request_us_ = ports_.clock.raw_us() + kHistoryEndIntervalUs;
+    if (reply.code() != pb::DONE) return;
+    std::vector<Key> watches_beyond_end;
+    for (const auto& [key, watch] : watches_) {
+        if (!watch.is_verified && watch.number <= last_covered_watch &&
+            watch.resume_point.index() > reply.index())
+            watches_beyond_end.push_back(key);
+    }
+    for (const Key& key : watches_beyond_end) end_watch_on_history_change(key);
+}
+
+void Watches::end_watch_on_history_change(const Key& key) {
+    const auto found = watches_.find(key);
+    if (found == watches_.end()) return;
+    end_watch(
+        key, pb::NO_SUCH_KEY,
+        fmt::format("the history changed: the group's entries up to index {} no longer match those "
+                    "that this watch has seen. This happens after a restore from backup. Read the "
+                    "current state, and start a new watch after the index that the read returns",
+                    found->second.resume_point.index()));
+}
+
+std::string Watches::check_limits(uint64_t session, const ports::User& user) const {
+    const auto describe_usage = [](const std::string& owner, size_t watches) {
+        return fmt::format("{} already has {} watches on this group", owner, watches);
+    };
+    if (watches_.size() >= options_.max_watches - (user.is_trusted ? 0 : options_.reserved_watches))
+        return describe_usage("this node", watches_.size()) + "; try again";
+    const auto first = watches_.lower_bound({session, 0});
+    const auto last = watches_.lower_bound({session + 1, 0});
+    if (size_t(std::distance(first, last)) >= options_.max_watches_per_session)
+        return describe_usage("this session", options_.max_watches_per_session);
+    const auto belongs_to_user = [&](const auto& watch) { return watch.second.user == user.name; };
+    if (!user.is_trusted && size_t(std::count_if(watches_.begin(), watches_.end(),
+                                                 belongs_to_user)) >= options_.max_watches_per_user)
+        return describe_usage(user.name, options_.max_watches_per_user) +
+               ", which is the limit per user: stop some of them, or try again later";
+    return {};
+}
+
+void Watches::handle_ack(uint64_t session, const pb::WatchAck& ack) {
+    const auto found = watches_.find({session, ack.id()});
+    // The watch may have ended while the acknowledgement was in flight.
+    if (found == watches_.end()) return;
+    Watch& watch = found->second;
+    while (!watch.unacked_frames.empty() && watch.unacked_frames.front().upto.value <= ack.upto()) {
+        const SentFrame frame = watch.unacked_frames.front();
+        watch.unacked_bytes -= frame.bytes;
+        watch.unacked_frames.pop_front();
+        // Frames with deleted keys repeat `upto`, and are acknowledged one at a time.
+        if (frame.upto.value == ack.upto()) break;
+    }
+    needs_flush_ = true;
+}
+
+void Watches::stop(uint64_t session, const pb::WatchStop& stop) {
+    end_watch({session, stop.id()}, pb::DONE, "");
+}
+
+void Watches::end_watch(const Key& key, pb::Code code, const std::string& reason) {
+    const auto found = watches_.find(key);
+    if (found == watches_.end()) return;
+    remove_watch(found);
+    pb::Reply reply;
+    reply.set_id(key.second);
+    reply.set_code(code);
+    reply.set_reason(reason);
+    ports_.clients.reply(key.first, reply);
+}
+
+void Watches::on_session_closed(uint64_t session) {
+    for (auto it = watches_.lower_bound({session, 0});
+         it != watches_.end() && it->first.first == session;)
+        remove_watch(it++);
+}
+
+void Watches::remove_watch(WatchTable::iterator watch) { watches_.erase(watch); }
+
+// ---- Keys that were deleted with their leases
+
+void Watches::handle_applied(Index upto, const std::vector<LeaseChange>& changes) {
+    if (upto != deleted_keys_.applied()) stalled_ticks_ = 0;
+    deleted_keys_.record(upto, changes);
+    if (std::exchange(any_waiting_for_keys_, false)) needs_flush_ = true;
+}
+
+// Returns whether the watch must send deleted keys, or wait for them, before it sends this write.
+bool Watches::has_unreported_keys(const Watch& watch, const DecidedEntry& decided) const {
+    if (!watch.wants_deleted_keys || !window_cost(decided) ||
+        !options_.built_in->is_lease_end(decided.entry->data))
+        return false;
+    if (watch.keys.index == decided.entry->index && watch.keys.is_done) return false;
+    return deleted_keys_.state_at(decided.entry->index) != DeletedKeys::State::none;
+}
+
+bool Watches::is_waiting_for_keys(const Watch& watch) const {
+    return watch.keys.index == watch.next && !watch.keys.is_done &&
+           stalled_ticks_ < options_.max_stalled_ticks &&
+           deleted_keys_.state_at(watch.next) == DeletedKeys::State::pending;
+}
+
+// Sends one frame with keys that `entry` deleted, and returns the frame's cost. Sends nothing while
+// the watch is waiting for the application.
+uint64_t Watches::send_deleted_keys(const Key& key, Watch& watch, const Entry& entry) {
+    KeyCursor& cursor = watch.keys;
+    if (cursor.index != entry.index) cursor = {entry.index};
+    if (is_waiting_for_keys(watch)) {
+        any_waiting_for_keys_ = true;
+        if (options_.request_apply) options_.request_apply(cache_.last());
+        return 0;
+    }
+    pb::Watched watched;
+    pb::WatchedKeys& deleted = *watched.mutable_deleted_keys();
+    deleted.set_index(entry.index.value);
+    deleted.set_skipped(cursor.count);
+    uint64_t bytes = 0;
+    if (deleted_keys_.state_at(entry.index) == DeletedKeys::State::known) {
+        const PackedKeys& keys = deleted_keys_.keys_at(entry.index);
+        const uint64_t available_bytes =
+            std::min(options_.frame_bytes, watch.window - watch.unacked_bytes);
+        while (cursor.offset < keys.bytes() && bytes < available_bytes) {
+            const std::string_view name = keys.read(cursor.offset);
+            deleted.add_keys(name.data(), name.size());
+            bytes += kKeyCost + name.size();
+            ++cursor.count;
+        }
+        cursor.is_done = cursor.offset >= keys.bytes();
+    } else {
+        deleted.set_unknown(true);
+        cursor.is_done = true;
+    }
+    watched.set_upto(prior(entry.index).value);
+    extend_horizon(watch.horizon, entry);
+    if (watch.wants_history_points)
+        *watched.mutable_point() = with_cluster_id(history_point(core_, watch.horizon));
+    return send(key, watch, std::make_shared<std::string>(watched.SerializeAsString()), bytes);
+}
+
+// ---- Sending writes
+
+void Watches::tick() {
+    const bool has_backlog = options_.built_in && deleted_keys_.applied() < cache_.last();
+    stalled_ticks_ = has_backlog ? std::min(stalled_ticks_ + 1, options_.max_stalled_ticks) : 0;
+    if (watches_.empty()) return;
+    needs_flush_ = true;
+    ports_.clock.wake_now();
+    const bool can_request_history_end =
+        !last_watch_at_history_request_ && ports_.clock.raw_us() >= next_history_request_us_;
+    if (has_unverified_watches_ && can_request_history_end && options_.request_history_end) {
+        last_watch_at_history_request_ = last_watch_number_;
+        options_.request_history_end();
+    }
+}
+
+// Serves the watches in round-robin order with a budget, so that a watch with a large backlog
+// delays neither the other watches nor the event loop.
+void Watches::flush() {
+    if (!std::exchange(needs_flush_, false)) return;
+    verify_resume_points();
+    uint64_t budget = options_.batch_bytes;
+    size_t frames = options_.max_frames_per_batch;
+    for (size_t n = watches_.size(); n > 0 && budget > 0 && frames > 0; --n) {
+        auto it = watches_.upper_bound(last_served_key_);
+        if (it == watches_.end()) it = watches_.begin();
+        last_served_key_ = it->first;
+        const uint64_t used = advance(it->first, it->second, budget);
+        budget -= std::min(budget, used);
+        frames -= used > 0;
+    }
+    encoded_frames_.clear();
+    if (budget > 0 && frames > 0) return;
+    needs_flush_ = true;
+    ports_.clock.wake_now();
+}
+
+bool Watches::has_room(const Key& key, const Watch& watch) const {
+    const uint64_t share =
+        options_.max_session_queue_bytes / (1 + watches_.size() / kWatchesPerQueueReduction);
+    return watch.unacked_bytes < watch.window && ports_.clients.queued_bytes(key.first) < share;
+}
+
+uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
+    uint64_t used = 0;
+    if (watch.cancel_check_index) {
+        if (!watch.is_verified || prior(watch.next) > cache_.last()) return 0;
+        if (watch.cancel_check_index <= last_possible_cancel()) {
+            request_read(key, watch);
+            return 0;
+        }
+        watch.cancel_check_index = Index();
+    }
+    while (watch.is_verified && used < budget && watch.next <= cache_.last() &&
+           has_room(key, watch)) {
+        if (is_waiting_for_keys(watch)) {
+            any_waiting_for_keys_ = true;
+            break;
+        }
+        if (watch.next >= cache_.first()) {
+            used += send_frame(key, watch, cache_.at(watch.next), cache_.end());
+            continue;
+        }
+        request_read(key, watch);
+        break;
+    }
+    return used;
+}
+
+// Sends one frame and returns its cost. The frame covers either deleted keys or at least one
+// decided entry.
+template <typename It> uint64_t Watches::send_frame(const Key& key, Watch& watch, It from, It end) {
+    if (has_unreported_keys(watch, *from)) return send_deleted_keys(key, watch, *from->entry);
+    const uint64_t available_bytes =
+        std::min(options_.frame_bytes, watch.window - std::min(watch.window, watch.unacked_bytes));
+    uint64_t bytes = 0;
+    It upto = from;
+    for (; upto != end; ++upto) {
+        const uint64_t entry_cost = window_cost(*upto);
+        if (upto != from &&
+            (bytes + entry_cost > available_bytes || has_unreported_keys(watch, *upto)))
+            break;
+        bytes += entry_cost;
+        if (upto->cancel) extend_horizon(watch.horizon, *upto->cancel);
+    }
+    extend_horizon(watch.horizon, *std::prev(upto)->entry);
+    watch.next = next(std::prev(upto)->entry->index);
+    return send(key, watch,
+                encode(from, upto, watch.wants_history_points ? watch.horizon : Position()), bytes);
+}
+
+template <typename It>
+std::shared_ptr<const std::string> Watches::encode(It from, It end, const Position& point) {
+    const Index first = from->entry->index;
+    const Index last = std::prev(end)->entry->index;
+    for (const EncodedFrame& e : encoded_frames_) {
+        if (e.from == first && e.upto == last && e.point == point.index) return e.watched;
+    }
+    pb::Watched watched;
+    for (It v = from; v != end; ++v) {
+        if (window_cost(*v)) add_write(watched, *v->entry);
+        if (v->entry->kind == EntryKind::members) add_change(watched, *v->entry);
+    }
+    watched.set_upto(last.value);
+    if (point.index) *watched.mutable_point() = with_cluster_id(history_point(core_, point));
+    return encoded_frames_
+        .emplace_back(EncodedFrame{first, last, point.index,
+                                   std::make_shared<std::string>(watched.SerializeAsString())})
+        .watched;
+}
+
+uint64_t Watches::send(const Key& key, Watch& watch,
+                       const std::shared_ptr<const std::string>& watched, uint64_t bytes) {
+    bytes += kFrameCost;
+    watch.unacked_frames.push_back({prior(watch.next), bytes});
+    watch.unacked_bytes += bytes;
+    ports_.clients.send(key.first, key.second, watched);
+    return bytes;
+}
+
+// ---- Reading from the ledger, for one watch at a time
+
+void Watches::request_read(const Key& key, Watch& watch) {
+    if (!std::exchange(watch.is_read_pending, true)) read_queue_.push_back(key);
+    read();
+}
+
+void Watches::read() {
+    while (!is_reading_ && !read_queue_.empty()) {
+        const Key key = read_queue_.front();
+        read_queue_.pop_front();
+        const auto found = watches_.find(key);
+        if (found == watches_.end() || !found->second.is_read_pending) continue;
+        const Watch& watch = found->second;
+        is_reading_ = true;
+        if (watch.cancel_check_index) return read_cancels(key, watch);
+        const DecidedIndexes delivered{cache_.last(), last_possible_cancel()};
+        loader_.load(watch.next, prior(cache_.first()), delivered,
+                     std::clamp(watch.window, std::min<uint64_t>(options_.read_bytes, 4096),
+                                options_.read_bytes),
+                     [this, key, number = watch.number](const DecidedEntryLoader::Batch& batch) {
+                         is_reading_ = false;
+                         handle_read(key, number, batch);
+                         read();
+                     });
+    }
+}
+
+void Watches::handle_read(const Key& key, uint64_t number, const DecidedEntryLoader::Batch& batch) {
+    const auto found = watches_.find(key);
+    if (found == watches_.end() || found->second.number != number) return;
+    Watch& watch = found->second;
+    watch.is_read_pending = false;
+    if (!batch.error.empty()) return handle_read_error(key, watch, batch.error);
+    watch.read_failure_count = 0;
+    // Entries that do not fit into the window are discarded and read again later.
+    const Index first = batch.entries.front().entry->index;
+    // The core keeps only the most recent digests, so an older digest is verified against the entry
+    // that follows it.
+    const uint64_t successor_offset = watch.resume_point.index() + 1 - first.value;
+    if (successor_offset < batch.entries.size() &&
+        !extends_digest(watch.resume_point.digest(), *batch.entries[successor_offset].entry))
+        return end_watch_on_history_change(key);
+    while (has_room(key, watch) && !is_waiting_for_keys(watch) &&
+           watch.next <= batch.entries.back().entry->index)
+        send_frame(key, watch,
+                   batch.entries.begin() + std::ptrdiff_t(watch.next.value - first.value),
+                   batch.entries.end());
+    needs_flush_ = true;
+}
+
+// A read can fail temporarily while the end of the ledger is being truncated, so it is retried on
+// the following ticks.
+void Watches::handle_read_error(const Key& key, Watch& watch, const std::string& error) {
+    if (watch.next < core_.first()) {
+        return end_watch(
+            key, pb::NO_SUCH_KEY,
+            fmt::format("this node's ledger begins at index {}: read the current state, and start "
+                        "a new watch after the index that the read returns",
+                        core_.first()));
+    }
+    if (++watch.read_failure_count < kMaxReadFailures) return;
+    end_watch(key, pb::OTHER_ERROR, "cannot read the confirmed writes: " + error);
+}
+
+}  // namespace assent

@@ -1,0 +1,195 @@
+// Streams the confirmed writes of one group to watching clients, each at its own pace. Recent
+// writes come from the in-memory cache, and older ones from the ledger. No writes are buffered for
+// a slow watcher; only its position is kept.
+#pragma once
+
+#include <array>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "daemon/group/core.h"
+#include "daemon/group/history.h"
+#include "daemon/group/hosting/decided_entry_cache.h"
+#include "daemon/group/hosting/decided_entry_loader.h"
+#include "daemon/group/hosting/host.h"
+#include "daemon/group/watches/deleted_keys.h"
+
+namespace assent {
+
+struct WatchOptions {
+    // Hashes a secret before it is shown to watchers. See GroupOptions.
+    std::function<uint64_t(uint64_t)> one_way_hash;
+    // The host of the built-in application, which redacts the secrets in its writes. Null if the
+    // application is attached.
+    const Host* built_in = nullptr;
+    // Sends a HistoryEndRequest to the master. The reply must go to Watches::handle_history_end().
+    std::function<void()> request_history_end = {};
+    // Makes the built-in application apply the entries up to an index without batching them.
+    std::function<void(Index)> request_apply = {};
+    // The maximum size of the history of keys that were deleted with their leases.
+    uint64_t deleted_keys_bytes = 32 << 20;
+    // If the application applies none of its backlog for this many ticks, watches stop waiting for
+    // deleted keys and report them as unknown.
+    unsigned max_stalled_ticks = 100;
+    // The maximum number of watches of the group on this node.
+    size_t max_watches = 1024;
+    // How many of the max_watches slots are reserved for trusted users.
+    size_t reserved_watches = 64;
+    // The maximum number of watches of one untrusted user.
+    size_t max_watches_per_user = 512;
+    size_t max_watches_per_session = 64;
+    // The default limit on bytes that are sent but not acknowledged with WatchAck.
+    uint64_t window_bytes = 1 << 20;
+    uint64_t max_window_bytes = 8 << 20;
+    // The maximum size of one ledger read.
+    uint64_t read_bytes = 1 << 20;
+    uint64_t frame_bytes = 256 << 10;
+    // The maximum number of bytes and frames that are sent in one batch of the event loop, so that
+    // watchers do not delay writes.
+    uint64_t batch_bytes = 512 << 10;
+    size_t max_frames_per_batch = 16;
+    // No frames are added while at least this many bytes are queued for the session.
+    size_t max_session_queue_bytes = 1 << 20;
+};
+
+class Watches {
+  public:
+    Watches(const WatchOptions& options, const DecidedEntryCache& cache, const Ports& ports,
+            const Core& core)
+        : options_(options), cache_(cache), ports_(ports), core_(core),
+          loader_(ports.ledger, ports::Reader::watchers),
+          deleted_keys_(options.built_in ? options.built_in->durable_applied() : Index(),
+                        options.deleted_keys_bytes) {}
+
+    bool empty() const { return watches_.empty(); }
+    // Notifies the watches that more entries have been decided.
+    void on_decided() { needs_flush_ = needs_flush_ || !watches_.empty(); }
+
+    // Starts a watch, or refuses it if a limit has been reached.
+    void start_watch(uint64_t session, const pb::Request& request);
+    // Handles a client's acknowledgement, which frees space in the watch's window.
+    void handle_ack(uint64_t session, const pb::WatchAck& ack);
+    void stop(uint64_t session, const pb::WatchStop& stop);
+    void on_session_closed(uint64_t session);
+    void handle_history_end(const pb::Reply& reply);
+    // Records that the built-in application has applied the entries up to `upto`.
+    void handle_applied(Index upto, const std::vector<LeaseChange>& changes);
+
+    // Sends as many writes as the windows and the batch limits allow. Called at the end of a batch.
+    void flush();
+    // Schedules a flush, because a session whose queue was full may have room again. Called
+    // periodically.
+    void tick();
+
+  private:
+    using Key = std::pair<uint64_t, uint64_t>;  // session and request
+    struct SentFrame {
+        Index upto;
+        uint64_t bytes;
+    };
+    // A watch's progress within the deleted keys of one write.
+    struct KeyCursor {
+        Index index;
+        size_t offset = 0;
+        uint64_t count = 0;
+        bool is_done = false;
+    };
+    struct Watch {
+        std::string user;
+        // Distinguishes this watch from an earlier one with the same key.
+        uint64_t number = 0;
+        // The index of the next entry to send.
+        Index next;
+        uint64_t window = 0;
+        // The frames that were sent but not acknowledged yet.
+        std::deque<SentFrame> unacked_frames;
+        uint64_t unacked_bytes = 0;
+        bool is_read_pending = false;
+        // The number of consecutive failed ledger reads.
+        unsigned read_failure_count = 0;
+        bool wants_history_points = false;
+        // The history point after which the client wants to resume. Nothing is sent until it has
+        // been verified.
+        pb::HistoryPoint resume_point;
+        bool is_verified = true;
+        // The last entry that the outcomes reported so far depend on. It is sent to the client as
+        // the history point to resume from.
+        Position horizon;
+        // See WatchRequest.seen_from.
+        Index seen_from;
+        // The next entry to check for a CANCEL of a reported write, or 0 if the check is complete.
+        // Nothing is sent until the check is complete.
+        Index cancel_check_index;
+        bool wants_deleted_keys = false;
+        KeyCursor keys;
+    };
+    using WatchTable = std::map<Key, Watch>;
+    // A frame that was encoded in the current batch and can be reused for watches at the same
+    // position.
+    struct EncodedFrame {
+        Index from;
+        Index upto;
+        Index point;  // 0: none
+        std::shared_ptr<const std::string> watched;
+    };
+
+    void add_write(pb::Watched& watched, const Entry& entry);
+    std::string check_limits(uint64_t session, const ports::User& user) const;
+    void send_start(const Key& key, Watch& watch, bool point_only);
+    pb::HistoryPoint with_cluster_id(pb::HistoryPoint point) const;
+    HistoryMatch match_resume_point(const Watch& watch) const;
+    void verify_resume_points();
+    void read_cancels(const Key& key, const Watch& watch);
+    void check_cancels(const Key& key, uint64_t number,
+                       const Result<std::vector<EntryPtr>>& entries);
+    Index last_possible_cancel() const;
+    bool has_unreported_keys(const Watch& watch, const DecidedEntry& decided) const;
+    bool is_waiting_for_keys(const Watch& watch) const;
+    uint64_t send_deleted_keys(const Key& key, Watch& watch, const Entry& entry);
+    void end_watch_on_history_change(const Key& key);
+    bool has_room(const Key& key, const Watch& watch) const;
+    uint64_t advance(const Key& key, Watch& watch, uint64_t budget);
+    template <typename It> uint64_t send_frame(const Key& key, Watch& watch, It from, It end);
+    template <typename It>
+    std::shared_ptr<const std::string> encode(It from, It end, const Position& point);
+    uint64_t send(const Key& key, Watch& watch, const std::shared_ptr<const std::string>& watched,
+                  uint64_t bytes);
+    void request_read(const Key& key, Watch& watch);
+    void read();
+    void handle_read(const Key& key, uint64_t number, const DecidedEntryLoader::Batch& batch);
+    void handle_read_error(const Key& key, Watch& watch, const std::string& error);
+    void end_watch(const Key& key, pb::Code code, const std::string& reason);
+    void remove_watch(WatchTable::iterator watch);
+
+    const WatchOptions options_;
+    const DecidedEntryCache& cache_;
+    const Ports ports_;
+    const Core& core_;
+    WatchTable watches_;
+    // A direct-mapped cache of client secrets and their hashes.
+    std::array<std::pair<uint64_t, uint64_t>, 256> client_hashes_{};
+    // The watch that was served last in the round-robin order.
+    Key last_served_key_;
+    uint64_t last_watch_number_ = 0;
+    bool needs_flush_ = false;
+    // The frames that were encoded in the current batch.
+    std::vector<EncodedFrame> encoded_frames_;
+    std::deque<Key> read_queue_;
+    bool is_reading_ = false;
+    // The number of the newest watch that existed when the HistoryEndRequest in flight was sent, or
+    // 0 if no request is in flight.
+    uint64_t last_watch_at_history_request_ = 0;
+    int64_t next_history_request_us_ = 0;
+    bool has_unverified_watches_ = false;
+    DecidedEntryLoader loader_;
+    DeletedKeys deleted_keys_;
+    bool any_waiting_for_keys_ = false;
+    unsigned stalled_ticks_ = 0;
+};
+
+}  // namespace assent

@@ -1,0 +1,237 @@
+// The entry point and the command line of assent-etcd.
+#include <signal.h>
+#include <sysexits.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <iostream>
+
+#include "client/services/local_settings.h"
+#include "common/base/descriptors.h"
+#include "common/base/failure.h"
+#include "common/base/log.h"
+#include "common/base/service_manager.h"
+#include "common/base/version.h"
+#include "etcd/program/migration.h"
+#include "etcd/program/serve.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
+
+namespace assent::etcd {
+namespace {
+
+struct Arguments : MigrationOptions {
+    // If not empty, this file provides all settings.
+    std::string config_path;
+    bool is_test = false;
+    bool is_verbose = false;
+    // The subcommand, or empty to run the server.
+    std::string command;
+    int64_t minimum_revision = 0;
+};
+
+void add_connection_options(CLI::App& command, const std::string& prefix, const std::string& server,
+                            ConnectionOptions& options) {
+    const auto add = [&](const char* name, std::string& value, const char* description) {
+        return command.add_option(prefix + name, value, description + server)->type_name("FILE");
+    };
+    add("cacert", options.ca, "the authorities that verify ");
+    CLI::Option* certificate = add("cert", options.certificate, "the client certificate for ");
+    CLI::Option* key = add("key", options.key, "the client's private key for ");
+    certificate->needs(key);
+    key->needs(certificate);
+    add("user", options.user, "ask for this user's password for ")->type_name("NAME");
+}
+
+void add_local_options(CLI::App& command, Arguments& arguments) {
+    command
+        .add_option("--local", arguments.local.url,
+                    "the URL of assent-etcd (the first address of listen)")
+        ->type_name("URL");
+    add_connection_options(command, "--local-", "assent-etcd", arguments.local);
+}
+
+void add_subcommands(CLI::App& app, Arguments& arguments) {
+    CLI::App* in = app.add_subcommand("import", "copy all data from etcd or from its snapshot");
+    CLI::App* source = in->add_option_group("Source")->require_option(1);
+    source->add_option("--endpoint", arguments.etcd.url, "the URL of a running etcd")
+        ->type_name("URL");
+    source->add_option("--snapshot", arguments.snapshot_path, "a snapshot file of etcd")
+        ->type_name("FILE");
+    in->add_flag("--skip-hash-check", arguments.skips_hash_check,
+                 "accept a file from etcd's data directory");
+    in->add_flag("--dry-run", arguments.is_dry_run, "only check that the import can finish");
+    add_connection_options(*in, "--", "etcd", arguments.etcd);
+
+    CLI::App* out = app.add_subcommand("export", "write all data to a snapshot file for etcd");
+    out->add_option("--snapshot", arguments.snapshot_path, "the file to create")
+        ->type_name("FILE")
+        ->required();
+    for (CLI::App* copy : {in, out}) {
+        add_local_options(*copy, arguments);
+        copy->add_flag("--force", arguments.force,
+                       "accept a target that is not empty and a source that changes");
+    }
+
+    CLI::App* bump =
+        app.add_subcommand("bump-revision", "raise the revision and compact all earlier ones");
+    bump->add_option("--minimum", arguments.minimum_revision, "the lowest acceptable revision")
+        ->type_name("N")
+        ->check(CLI::Range(int64_t{0}, int64_t{1} << 62).description(""));
+    add_local_options(*bump, arguments);
+}
+
+// Exits after --help or --version. Throws Failure if an option is invalid.
+Arguments parse_arguments(int argc, char** argv) {
+    Arguments arguments;
+    CLI::App app("Serves etcd's API from a group of assent. See assent-etcd(8).", "assent-etcd");
+    app.option_defaults()->take_last();
+    app.fallthrough();
+    app.require_subcommand(0, 1);
+    app.set_help_flag("-h,--help", "print this help");
+    app.set_version_flag("-V,--version", fmt::format("assent-etcd {}", software_version()),
+                         "print the version");
+    app.add_option("-c,--config", arguments.config_path,
+                   "take all settings from this file instead of assent.conf and the cluster")
+        ->type_name("FILE");
+    app.add_flag("-t,--test", arguments.is_test, "check the configuration and exit");
+    app.add_flag("-v,--verbose", arguments.is_verbose, "also log connections that fail");
+    add_subcommands(app, arguments);
+    try {
+        app.parse(argc, argv);
+    } catch (const CLI::Success& request) {
+        std::exit(app.exit(request));
+    } catch (const CLI::ParseError& error) {
+        throw Failure(fmt::format("{}; see 'assent-etcd --help'", error.what()), EX_USAGE);
+    }
+    for (const CLI::App* command : app.get_subcommands()) arguments.command = command->get_name();
+    if (arguments.is_test && !arguments.command.empty())
+        throw Failure("--test cannot be combined with a subcommand", EX_USAGE);
+    return arguments;
+}
+
+// Reads one line from the terminal without echo, or else from standard input.
+std::string read_password(const std::string& user) {
+    std::string password;
+    if (!::isatty(STDIN_FILENO)) {
+        std::getline(std::cin, password);
+    } else if (const char* typed = ::getpass(fmt::format("Password of {}: ", user).c_str())) {
+        password = typed;
+    }
+    return password;
+}
+
+// The defaults could admit clients that the file of version 0.10.0 has excluded. The package
+// managers keep that file under another name if it was edited.
+void refuse_unconverted_file(const Section& values) {
+    if (!section_of(values, "assent-etcd").empty()) return;
+    for (const char* suffix : {"", ".dpkg-bak", ".rpmsave"}) {
+        const std::string path = fmt::format("/etc/assent-etcd/assent-etcd.conf{}", suffix);
+        if (::access(path.c_str(), F_OK) == 0)
+            throw Failure(fmt::format("{} is no longer read. Move its settings as assent-etcd(8) "
+                                      "describes, and delete the file",
+                                      path),
+                          kExitConfig);
+    }
+}
+
+Config read_config(const Arguments& arguments) {
+    if (const std::string& path = arguments.config_path; !path.empty()) {
+        if (::access(path.c_str(), F_OK) != 0)
+            throw Failure(fmt::format("cannot read {}: {}", path, std::strerror(errno)),
+                          kExitConfig);
+        return check_settings(read_assent_conf(path), path);
+    }
+    const Section file = read_assent_conf(kAssentConfPath);
+    settings::validate_settings(file, kAssentConfPath);
+    const std::string socket = settings::Values(file).text("assent-etcd.socket");
+    if (arguments.is_test) {
+        if (const auto local = admin::fetch_local_settings(socket);
+            !local || local->is_provisional()) {
+            fmt::print("checking only {}, because the cluster's settings are unavailable: {}\n",
+                       kAssentConfPath, local ? "this node has no copy yet" : local.error());
+            return check_settings(file, kAssentConfPath);
+        }
+    }
+    const auto report_delay = [&arguments](const std::string& text) {
+        if (arguments.is_test || !arguments.command.empty()) throw Failure(text, EX_UNAVAILABLE);
+        ASSENT_NOTICE("{}", text);
+        // A node that is not ready must not delay the boot of the host.
+        notify_service_manager("READY=1");
+    };
+    const Section values = admin::wait_for_program_settings(file, socket, report_delay);
+    refuse_unconverted_file(values);
+    Config config =
+        check_settings(values, fmt::format("{} or the cluster's settings", kAssentConfPath));
+    config.follows_cluster = true;
+    return config;
+}
+
+void run_client_command(Arguments arguments) {
+    if (arguments.local.url.empty()) {
+        const Config config = read_config(arguments);
+        if (config.listen.empty())
+            throw Failure("listen has no address; specify the URL of assent-etcd with --local",
+                          EX_USAGE);
+        arguments.local.url = "http://" + config.listen[0].to_string();
+        arguments.local_directory = config.directory;
+    }
+    for (ConnectionOptions* options : {&arguments.etcd, &arguments.local}) {
+        if (!options->user.empty()) options->password = read_password(options->user);
+    }
+    if (arguments.command == "import") {
+        import_from_etcd(arguments);
+    } else if (arguments.command == "export") {
+        export_to_etcd(arguments);
+    } else {
+        bump_revision(arguments.local, arguments.minimum_revision);
+    }
+}
+
+void run_server(const Arguments& arguments) {
+    std::vector<Fd> inherited_sockets = take_inherited_sockets();
+    raise_descriptor_limit();
+    log_open({.name = "assent-etcd",
+              .foreground = true,
+              .level = arguments.is_verbose ? LOG_DEBUG : LOG_INFO});
+    serve(read_config(arguments), std::move(inherited_sockets));
+}
+
+void run_command(const Arguments& arguments) {
+    if (!arguments.command.empty()) {
+        run_client_command(arguments);
+    } else if (arguments.is_test) {
+        check_referenced_files(read_config(arguments));
+        fmt::print("the settings are valid\n");
+    } else {
+        run_server(arguments);
+    }
+}
+
+int report_fatal_error(const std::string& message, int exit_code) {
+    log_close();
+    // fmt::print() is not used, because it throws if standard error is a broken pipe.
+    std::fputs(fmt::format("assent-etcd: {}\n", message).c_str(), stderr);
+    return exit_code;
+}
+
+}  // namespace
+}  // namespace assent::etcd
+
+int main(int argc, char** argv) {
+    using namespace assent::etcd;
+    if (!assent::reserve_standard_streams()) return 1;
+    ::signal(SIGPIPE, SIG_IGN);
+    // If the parent ignored SIGCHLD, the exit status of a fence agent would be lost.
+    ::signal(SIGCHLD, SIG_DFL);
+    try {
+        run_command(parse_arguments(argc, argv));
+        assent::log_close();
+        return 0;
+    } catch (const assent::Failure& failure) {
+        return report_fatal_error(failure.what(), failure.exit_code());
+    } catch (const std::exception& error) {
+        return report_fatal_error(fmt::format("internal error: {}", error.what()), 1);
+    }
+}

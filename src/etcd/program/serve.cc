@@ -1,0 +1,219 @@
+#include "etcd/program/serve.h"
+
+#include <signal.h>
+
+#include <charconv>
+#include <future>
+#include <list>
+
+#include "client/services/local_settings.h"
+#include "common/base/log.h"
+#include "common/base/service_manager.h"
+#include "common/base/users.h"
+#include "common/base/version.h"
+#include "etcd/api/etcd_service.h"
+#include "etcd/http/server.h"
+#include "etcd/program/client_urls.h"
+#include "etcd/program/fencer.h"
+#include "common/settings/document.h"
+
+namespace assent::etcd {
+namespace {
+
+constexpr int64_t kReloadIntervalUs = 2'000'000;
+constexpr int64_t kAnnouncementIntervalUs = 250'000;
+constexpr int64_t kAnnouncementTimeoutUs = 2'000'000;
+constexpr int64_t kWatchdogIntervalUs = 2'000'000;
+constexpr int64_t kStopTimeoutUs = 5'000'000;
+
+// Unknown users are skipped, because PostgreSQL may be installed later.
+std::set<uid_t> look_up_local_users(const Config& config) {
+    std::set<uid_t> uids;
+    for (const std::string& name : config.local_users) {
+        uid_t number = 0;
+        const auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), number);
+        if (const auto uid = error == std::errc() && !*end ? number : uid_of(name))
+            uids.insert(*uid);
+    }
+    return uids;
+}
+
+AccessPolicy make_access_policy(const Config& config) {
+    return {look_up_local_users(config),
+            {config.tls_client_names.begin(), config.tls_client_names.end()},
+            config.trusted_networks};
+}
+
+TlsFiles select_tls_files(const Config& config) {
+    if (config.tls_listen.empty()) return {};
+    TlsFiles files;
+    files.certificate = config.tls_certificate;
+    files.key = config.tls_key;
+    files.client_ca = config.tls_client_ca;
+    files.allows_tls_1_2 = config.tls_min_version == "1.2";
+    files.allows_tls_1_3 = config.tls_max_version == "1.3";
+    check_tls_files(files);
+    return files;
+}
+
+// Reads the access rules and looks up their users regularly, on `worker`, because assentd and a
+// directory service can block.
+void keep_access_policy_current(Loop& loop, Worker& worker, const Config& config,
+                                EtcdService& service) {
+    loop.timer_once(kReloadIntervalUs, [&] {
+        const auto policy = std::make_shared<std::optional<AccessPolicy>>();
+        worker.submit(
+            [&config, policy] {
+                if (!config.follows_cluster) {
+                    *policy = make_access_policy(config);
+                } else if (const auto local = admin::fetch_local_settings(config.socket);
+                           local && !local->is_provisional()) {
+                    *policy = make_access_policy(
+                        convert_settings(settings::get_values(local->settings())));
+                }
+            },
+            [&, policy] {
+                if (*policy) service.set_access_policy(std::move(**policy));
+                keep_access_policy_current(loop, worker, config, service);
+            });
+    });
+}
+
+// Replicates this node's URLs whenever the store has others, as it does after a restore.
+void keep_urls_announced(Loop& loop, AttachedReplica& replica, const Config& config) {
+    const auto check_again = [&] {
+        loop.timer_once(kAnnouncementIntervalUs,
+                        [&] { keep_urls_announced(loop, replica, config); });
+    };
+    const ClusterStatus& cluster = replica.cluster();
+    const std::vector<std::string> urls = choose_client_urls(config, cluster);
+    const auto& members = replica.store().metadata().members();
+    const auto stored = std::ranges::find(members, cluster.node, &pb::Member::id);
+    const bool is_current =
+        stored == members.end() ? urls.empty() : std::ranges::equal(stored->clienturls(), urls);
+    if (is_current || !replica.state().is_serving || !cluster.find_member(cluster.node))
+        return check_again();
+    pb::Command command;
+    command.mutable_announce()->set_id(cluster.node);
+    command.mutable_announce()->mutable_clienturls()->Add(urls.begin(), urls.end());
+    replica.write(std::move(command), kAnnouncementTimeoutUs,
+                  [check_again](const Status&, pb::CommandResult&) { check_again(); });
+}
+
+// Keeps systemd from timing out the start of the service during the object's lifetime.
+class StartTimeoutExtension {
+  public:
+    StartTimeoutExtension() {
+        const ScopedSignalBlock blocked_signals;
+        thread_ = std::thread([finished = finished_.get_future()] {
+            while (finished.wait_for(std::chrono::seconds(2)) == std::future_status::timeout)
+                notify_service_manager("EXTEND_TIMEOUT_USEC=30000000");
+        });
+    }
+    ~StartTimeoutExtension() {
+        finished_.set_value();
+        thread_.join();
+    }
+
+  private:
+    std::promise<void> finished_;
+    std::thread thread_;
+};
+
+std::unique_ptr<AttachedReplica> load_replica(Loop& loop, const Config& config,
+                                              AttachedReplica::FatalFn on_fatal) {
+    ReplicaOptions options;
+    options.group = config.group;
+    options.socket = config.socket;
+    options.other_daemons = config.other_daemons;
+    options.other_daemons_key = config.other_daemons_key;
+    options.directory = config.directory;
+    options.quota_bytes = uint64_t(config.quota_bytes);
+    options.history_retention_s = config.history_retention_s;
+    // A restart in the middle of a long replay would only make the replay start again.
+    options.on_progress = [] { notify_service_manager("WATCHDOG=1"); };
+    const StartTimeoutExtension extension;
+    return AttachedReplica::create(loop, options, std::move(on_fatal));
+}
+
+ServiceOptions make_service_options(const Config& config, AbandonedLeases& abandoned_leases) {
+    ServiceOptions options;
+    options.json_timeout_us = config.timeout_ms * 1000;
+    options.grpc_timeout_us = config.grpc_timeout_ms * 1000;
+    options.watch_progress_interval_us = config.watch_progress_ms * 1000;
+    options.limits = {size_t(config.max_request_bytes), int(config.max_txn_ops)};
+    options.has_configured_urls = !config.tls_urls.empty();
+    options.on_local_lease_holder = [&abandoned_leases](uid_t uid) {
+        abandoned_leases.note_holder(uid);
+    };
+    return options;
+}
+
+void feed_watchdog(Loop& loop) {
+    notify_service_manager("WATCHDOG=1");
+    loop.timer_once(kWatchdogIntervalUs, [&loop] { feed_watchdog(loop); });
+}
+
+}  // namespace
+
+void check_referenced_files(const Config& config) { select_tls_files(config); }
+
+void serve(const Config& config, std::vector<Fd> inherited_sockets) {
+    const TlsFiles tls_files = select_tls_files(config);
+    std::vector<Endpoint> endpoints;
+    std::vector<Transport> transports;
+    for (const auto& [list, transport] : {std::pair(&config.listen, Transport::plain),
+                                          std::pair(&config.tls_listen, Transport::tls),
+                                          std::pair(&config.metrics_listen, Transport::monitor)}) {
+        endpoints.insert(endpoints.end(), list->begin(), list->end());
+        transports.resize(endpoints.size(), transport);
+    }
+    std::vector<Fd> listeners = open_listeners(endpoints, std::move(inherited_sockets));
+
+    Loop loop;
+    std::optional<Failure> fatal_error;
+    const auto replica = load_replica(loop, config, [&](const Failure& failure) {
+        if (!fatal_error) fatal_error = failure;
+        loop.stop();
+    });
+    const int64_t timeout_us = config.timeout_ms * 1000;
+    LeaderKeys leaders(loop, *replica, config.leader_keys);
+    AbandonedLeases abandoned_leases(loop, *replica, leaders, timeout_us);
+    // Outside corosync, only another node's daemon can accept the write.
+    if (!config.other_daemons.empty()) abandoned_leases.watch_membership();
+    std::list<Fencer> fencers;
+    for (const FenceConfig& fence : config.fences)
+        fencers.emplace_back(loop, *replica, leaders, fence, config.fence_delay_ms * 1000,
+                             timeout_us);
+
+    const ServiceOptions options = make_service_options(config, abandoned_leases);
+    const auto service =
+        EtcdService::create(loop, *replica, *replica, options, make_access_policy(config));
+    Worker user_worker(loop);
+    keep_access_policy_current(loop, user_worker, config, *service);
+    keep_urls_announced(loop, *replica, config);
+    Server server(loop, *service, tls_files, {options.limits, options.statistics});
+    std::string addresses;
+    for (size_t i = 0; i < endpoints.size(); ++i) {
+        server.listen(std::move(listeners[i]), transports[i]);
+        addresses.append(" ").append(endpoints[i].to_string());
+    }
+
+    bool is_stopping = false;
+    for (const int signal_number : {SIGTERM, SIGINT}) {
+        loop.on_signal(signal_number, [&] {
+            if (std::exchange(is_stopping, true)) return;
+            notify_service_manager("STOPPING=1");
+            loop.timer_once(kStopTimeoutUs, [&loop] { loop.stop(); });
+            abandoned_leases.expire("assent-etcd is stopping", [&loop] { loop.stop(); });
+        });
+    }
+    ASSENT_INFO("version {} is listening on{} for the group {}", software_version(), addresses,
+                config.group);
+    notify_service_manager("READY=1");
+    feed_watchdog(loop);
+    loop.run();
+    if (fatal_error) throw Failure(*fatal_error);
+}
+
+}  // namespace assent::etcd

@@ -1,0 +1,190 @@
+#include "machine/gateway/group_service.h"
+
+#include <fmt/format.h>
+
+#include "machine/calls/json.h"
+#include "machine/runtime/protocol.h"
+#include "machine/gateway/openapi.h"
+#include "machine/gateway/responses.h"
+
+namespace assent::gateway {
+namespace {
+
+constexpr std::chrono::seconds kDescriptionLifetime(1);
+// The read of a watch can outlive its connection, for example during an outage.
+constexpr size_t kMaxWatchReads = 4000;
+
+// The draft of the IETF puts the key in quotation marks, but most clients omit them.
+std::string unquote_key(const std::string& key) {
+    return key.size() >= 2 && key.front() == '"' && key.back() == '"'
+               ? key.substr(1, key.size() - 2)
+               : key;
+}
+
+Result<std::string> encode_request_arguments(const http::Request& request,
+                                             const calls::Method& method) {
+    if (request.body.empty()) return calls::encode_arguments(request.parameters, *method.types);
+    if (!request.parameters.empty()) return Error{"they are both in the URL and in the body"};
+    return calls::encode_arguments(request.body, *method.types);
+}
+
+}  // namespace
+
+struct GroupService::Watch {
+    Visit visit;
+    calls::WatchCursor cursor;
+    EventStyle style;
+    bool is_streaming = false;
+};
+
+GroupService::GroupService(lib::Reactor& reactor, const std::string& socket, std::string group)
+    : group_(std::move(group)), calls_(reactor, {socket, group_, "assent-gateway"}),
+      watches_(reactor, {socket, group_, "assent-gateway"}) {
+    for (lib::Client* client : {&calls_, &watches_}) client->session.start(lib::Clock::now());
+}
+
+lib::Time GroupService::tick(lib::Time now) {
+    for (lib::Client* client : {&calls_, &watches_}) client->tick(now);
+    for (lib::Client* client : {&calls_, &watches_}) client->flush(now);
+    return std::min(calls_.next_tick(), watches_.next_tick());
+}
+
+void GroupService::serve(const Visit& visit) {
+    await_description({visit.deadline, [this, visit](const calls::Outcome* failure) {
+                           failure ? visit.exchange->respond(make_response(*failure))
+                                   : dispatch(visit);
+                       }});
+}
+
+void GroupService::await_description(Waiter waiter) {
+    if (lib::Clock::now() < description_expiry_) return waiter.done(nullptr);
+    waiting_.push_back(std::move(waiter));
+    if (waiting_.size() == 1) refresh_description(waiting_.front().deadline);
+}
+
+// The methods change when the application is upgraded.
+void GroupService::refresh_description(lib::Time deadline) {
+    calls_.requests.submit(calls::make_describe_request(pb::LEVEL_MASTER), deadline,
+                           [this](pb::Reply&& reply) {
+                               auto decoded = calls::decode_description(reply, group_);
+                               const auto* failure = std::get_if<calls::Outcome>(&decoded);
+                               if (!failure) {
+                                   description_ = std::get<calls::Description>(std::move(decoded));
+                                   description_expiry_ = lib::Clock::now() + kDescriptionLifetime;
+                               }
+                               for (Waiter& waiter : std::exchange(waiting_, {})) {
+                                   if (failure && machine::is_temporary_failure(failure->code) &&
+                                       lib::Clock::now() < waiter.deadline) {
+                                       await_description(std::move(waiter));
+                                   } else {
+                                       waiter.done(failure);
+                                   }
+                               }
+                           });
+}
+
+void GroupService::dispatch(const Visit& visit) {
+    http::Exchange& exchange = *visit.exchange;
+    const http::Request& request = exchange.request();
+    if (visit.name == "openapi.json")
+        return exchange.respond({200, kJsonType, generate_openapi(group_, *description_)});
+    const calls::Method* method = description_->find_method(visit.name);
+    const bool has_watch_path = !method && visit.name.ends_with(kWatchSuffix);
+    if (has_watch_path)
+        method = description_->find_method(visit.name.substr(0, visit.name.rfind('/')));
+    if (!method)
+        return exchange.respond(
+            make_refusal(404, description_->explain_unknown_method(group_, visit.name).message));
+    if (has_watch_path && !method->is_query())
+        return exchange.respond(
+            make_refusal(404, fmt::format("cannot watch '{}', because it is not a query",
+                                          method->properties.name())));
+    if (!method->is_query() && request.method != "POST") {
+        http::Response response =
+            make_refusal(405, fmt::format("'{}' is a command, so it needs POST", visit.name));
+        response.headers.emplace_back("Allow", "POST");
+        return exchange.respond(std::move(response));
+    }
+    Result<std::string> arguments = encode_request_arguments(request, *method);
+    if (!arguments)
+        return exchange.respond(
+            make_refusal(400, "cannot parse the arguments: " + arguments.error()));
+    pb::MachineCall encoded;
+    encoded.set_method(method->properties.name());
+    encoded.set_arguments(std::move(*arguments));
+    encoded.set_on_behalf_of(visit.user);
+    const bool accepts_events =
+        request.find_header("accept").value_or("").find(kEventStreamType) != std::string::npos;
+    if (!method->is_query() || !(has_watch_path || accepts_events))
+        return call(visit, std::move(encoded), *method);
+    if (watches_.requests.outstanding() >= kMaxWatchReads)
+        return exchange.respond(make_refusal(503, "the gateway has too many watches. Retry later"));
+    read_change(
+        std::make_shared<Watch>(Watch{visit,
+                                      {std::move(encoded), *method},
+                                      has_watch_path ? EventStyle::wrapped : EventStyle::named}));
+}
+
+void GroupService::call(const Visit& visit, pb::MachineCall call, const calls::Method& method) {
+    if (const auto key = visit.exchange->request().find_header("idempotency-key");
+        key && !method.is_query()) {
+        call.set_idempotency_key(unquote_key(*key));
+        if (call.idempotency_key().empty())
+            return visit.exchange->respond(
+                make_refusal(400, "the header Idempotency-Key is empty"));
+    }
+    send_call(visit, call, method);
+}
+
+void GroupService::send_call(const Visit& visit, const pb::MachineCall& call,
+                             const calls::Method& method) {
+    auto handle_reply = [this, visit, call, method](pb::Reply&& reply) {
+        const calls::Outcome outcome = calls::decode_call_reply(reply, method);
+        if (!outcome.is_paused) return visit.exchange->respond(make_response(outcome));
+        auto resume = [this, visit, call, method, outcome](pb::Reply&& resumed) {
+            if (resumed.code() == pb::DONE || machine::can_resend_after_pause(visit.deadline))
+                return send_call(visit, call, method);
+            visit.exchange->respond(make_response(outcome));
+        };
+        calls_.requests.submit(calls::make_resumption_request(), visit.deadline, std::move(resume));
+    };
+    calls_.requests.submit(calls::make_call_request(call, method, pb::LEVEL_MASTER), visit.deadline,
+                           std::move(handle_reply));
+}
+
+void GroupService::read_change(const std::shared_ptr<Watch>& watch) {
+    constexpr std::chrono::milliseconds kTimeout(machine::kWatchReadTimeoutMs);
+    watches_.requests.submit(watch->cursor.make_request(),
+                             watch->is_streaming ? lib::Clock::now() + kTimeout
+                                                 : watch->visit.deadline,
+                             [this, watch](pb::Reply&& reply) { send_change(watch, reply); });
+}
+
+// After a failure, the read occupies its place until it expires.
+void GroupService::cancel_read(const Watch& watch) {
+    watches_.requests.submit(
+        watch.cursor.make_cancel_request(),
+        lib::Clock::now() + std::chrono::milliseconds(machine::kMaxWatchWaitMs), [](pb::Reply&&) {},
+        lib::ClientRequests::AllowRetry::no);
+}
+
+// The next read starts only when the client has received this result, so a slow client costs
+// nothing. The keepalive comment reveals a client whose host has failed.
+void GroupService::send_change(const std::shared_ptr<Watch>& watch, const pb::Reply& reply) {
+    http::Exchange& exchange = *watch->visit.exchange;
+    std::optional<calls::WatchCursor::Change> change = watch->cursor.consume_reply(reply);
+    if (!watch->visit.is_permitted())
+        change = {{ASSENT_CALL_NOT_DONE, pb::NOT_PERMITTED, "the key has been revoked"},
+                  false,
+                  true};
+    const std::string text = change ? format_events(*change, watch->style) : ": keepalive\n\n";
+    const bool is_final = change && change->is_final;
+    if (std::exchange(watch->is_streaming, true))
+        return is_final ? exchange.finish(text) : exchange.append(text);
+    if (is_final) return exchange.respond(make_response(change->outcome));
+    exchange.start_stream(
+        {200, kEventStreamType, text, {{"X-Accel-Buffering", "no"}}},
+        [this, watch] { read_change(watch); }, [this, watch] { cancel_read(*watch); });
+}
+
+}  // namespace assent::gateway

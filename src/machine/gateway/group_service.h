@@ -1,0 +1,65 @@
+// Serves the HTTP requests for one group through the local assentd. Not thread-safe.
+#pragma once
+
+#include <chrono>
+
+#include "machine/calls/requests.h"
+#include "common/http/server.h"
+#include "client/libassent/client.h"
+
+namespace assent::gateway {
+
+// An authenticated request.
+struct Visit {
+    std::shared_ptr<http::Exchange> exchange;
+    // The part of the path that follows the group.
+    std::string name;
+    std::string user;
+    // Returns whether the user's key is still valid.
+    std::function<bool()> is_permitted;
+    lib::Time deadline;
+};
+
+class GroupService {
+  public:
+    struct Waiter {
+        lib::Time deadline;
+        // Receives the reason why the group has not answered, or null.
+        std::function<void(const calls::Outcome* failure)> done;
+    };
+
+    GroupService(lib::Reactor& reactor, const std::string& socket, std::string group);
+
+    // Responds to the request by its deadline, or starts a watch.
+    void serve(const Visit& visit);
+    // Calls the waiter as soon as the master's replica has described its methods, or at once if it
+    // has done so within the last second.
+    void await_description(Waiter waiter);
+    // Handles timeouts and sends pending requests. Returns when it must be called again.
+    lib::Time tick(lib::Time now);
+    // Returns whether a request that is not a watch is waiting for its reply.
+    bool is_busy() const { return calls_.requests.has_pending(); }
+
+  private:
+    struct Watch;
+
+    void refresh_description(lib::Time deadline);
+    void dispatch(const Visit& visit);
+    void call(const Visit& visit, pb::MachineCall call, const calls::Method& method);
+    // Sends a call, and sends it again if a switch of the version has paused it.
+    void send_call(const Visit& visit, const pb::MachineCall& call, const calls::Method& method);
+    void read_change(const std::shared_ptr<Watch>& watch);
+    void cancel_read(const Watch& watch);
+    void send_change(const std::shared_ptr<Watch>& watch, const pb::Reply& reply);
+
+    const std::string group_;
+    // Watches have a session of their own, so that they cannot use up the limits of calls.
+    lib::Client calls_;
+    lib::Client watches_;
+    std::optional<calls::Description> description_;
+    lib::Time description_expiry_;
+    // The requests that wait for a new description.
+    std::vector<Waiter> waiting_;
+};
+
+}  // namespace assent::gateway

@@ -1,0 +1,27 @@
+// Converts the outcomes of calls to HTTP responses and server-sent events. See assent-gateway(8).
+#pragma once
+
+#include "machine/calls/requests.h"
+#include "common/http/server.h"
+
+namespace assent::gateway {
+
+inline constexpr const char* kJsonType = "application/json";
+inline constexpr const char* kEventStreamType = "text/event-stream";
+// Follows the name of a query in the path of its watch.
+inline constexpr std::string_view kWatchSuffix = "/watch";
+
+enum class EventStyle {
+    // Every event other than a result has a name.
+    named,
+    // The data is an object that contains the name, because generated clients discard the names of
+    // server-sent events.
+    wrapped
+};
+
+http::Response make_response(const calls::Outcome& outcome);
+// Returns the response to a request that the gateway itself refuses.
+http::Response make_refusal(unsigned status, const std::string& message);
+std::string format_events(const calls::WatchCursor::Change& change, EventStyle style);
+
+}  // namespace assent::gateway

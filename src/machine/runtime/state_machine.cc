@@ -1,0 +1,883 @@
+#include "machine/runtime/state_machine.h"
+
+#include <algorithm>
+#include <ctime>
+
+#include "machine/runtime/fatal_error.h"
+#include "machine/runtime/framing.h"
+#include "machine/runtime/hash.h"
+#include "machine/runtime/protocol.h"
+
+namespace assent::machine {
+
+namespace {
+
+// The C++ test kit would attribute a reading of any other clock to the author's method.
+std::chrono::nanoseconds read_stopwatch() {
+    timespec now{};
+    ::clock_gettime(CLOCK_MONOTONIC_RAW, &now);
+    return std::chrono::seconds(now.tv_sec) + std::chrono::nanoseconds(now.tv_nsec);
+}
+
+// Returns the principal of `call`. `buffer` stores it if it differs from the sender's. A sender who
+// has not asked to be named must not pass for a timer, whose principal is empty.
+const std::string& select_principal(const pb::MachineCall& call, const Sender& sender,
+                                    std::string& buffer) {
+    static const std::string kAnonymous = "anonymous";
+    const std::string& principal = sender.principal.empty() ? kAnonymous : sender.principal;
+    if (call.on_behalf_of().empty()) return principal;
+    return buffer = principal + ':' + make_printable(call.on_behalf_of());
+}
+
+// Returns why the options of a call are invalid, or null.
+const char* check_call_options(const pb::MachineCall& call) {
+    if (call.idempotency_key().size() > kMaxIdempotencyKeyBytes)
+        return "the idempotency key exceeds 255 bytes";
+    const std::string& user = call.on_behalf_of();
+    if (!user.empty() && (user.size() > kMaxNameBytes || make_printable(user) != user))
+        return "the name of the user must consist of at most 64 printable ASCII characters";
+    return nullptr;
+}
+
+// Returns why a control operation is not acceptable, or an empty string.
+std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
+    const bool has_control = write.control_case() != pb::MachineWrite::CONTROL_NOT_SET;
+    if ((has_control || write.has_program()) && !sender.is_privileged) return kNeedsAdminPermission;
+    if (write.has_program()) schema::Schema{write.program().schema()};
+    return {};
+} catch (const schema::EncodingError& error) {
+    return fmt::format("the announced schema is invalid: {}", make_printable(error.what()));
+}
+
+// Runs a callback of `type`, and returns its status.
+template <typename Callback, typename... Args>
+assent_call_status_t run_callback(const assent_machine_type_t& type, Callback callback,
+                                  Args... args) {
+    if (!type.status) return callback(args...);
+    *type.status = ASSENT_CALL_FATAL;
+    callback(args...);
+    return *type.status;
+}
+
+// The message is left out, because a new version may reword it.
+uint64_t hash_outcome(const pb::MachineResult& result, uint64_t previous) {
+    return hash_bytes(result.status() == ASSENT_CALL_OK ? result.value() : result.error_name(),
+                      previous + result.status());
+}
+
+void require_parameter(bool is_valid, const std::string& message) {
+    if (!is_valid) throw FatalError(message, CS_ERR_INVALID_PARAM);
+}
+
+void set_unsupported(pb::MachineResult& result, std::string_view name, uint32_t since,
+                     const Versions& versions) {
+    set_failure(result, ASSENT_CALL_UNSUPPORTED,
+                fmt::format("the call of '{}' needs version {} of the application, but the group "
+                            "is at version {}. {}",
+                            make_printable(name), since, versions.group_version(),
+                            versions.is_upgrade_held()
+                                ? "Permit the switch with 'assentctl machine upgrade'"
+                                : "Start the new version on all voters, and wait for the switch"));
+}
+
+}  // namespace
+
+StateMachine::StateMachine(const assent_machine_type_t& type, void* object,
+                           FailureListener on_failure)
+    : type_(type), object_(object), on_failure_(std::move(on_failure)), versions_(type),
+      counters_(type.method_count) {
+    type_.version = std::max(type.version, 1u);
+    type_.methods = nullptr;
+    require_parameter(type.validate && type.execute && type.save && type.load &&
+                          (type.methods || !type.method_count),
+                      "the state machine's type lacks its methods or a required callback");
+    for (size_t i = 0; i < type.method_count; ++i) {
+        const assent_method_t& source = type.methods[i];
+        const std::string name = source.name ? source.name : "";
+        require_parameter(!name.empty() && name.size() <= kMaxNameBytes,
+                          fmt::format("the method name '{}' must have 1 to {} bytes", name,
+                                      kMaxNameBytes));
+        require_parameter(methods_by_name_.emplace(name, i).second,
+                          fmt::format("two methods have the name '{}'", name));
+        require_parameter(source.kind >= ASSENT_METHOD_COMMAND &&
+                              source.kind <= ASSENT_METHOD_INTERNAL,
+                          fmt::format("the method '{}' has an invalid kind", name));
+        require_parameter(!(source.flags & ~kKnownMethodFlags),
+                          fmt::format("the method '{}' has an unknown flag", name));
+        require_parameter(source.since <= type_.version,
+                          fmt::format("the method '{}' needs version {}, but the application "
+                                      "declares version {}. Raise the application's version",
+                                      name, source.since, type_.version));
+        pb::MachineMethod& method = methods_.emplace_back();
+        method.set_name(name);
+        method.set_kind(source.kind);
+        method.set_flags(source.flags);
+        method.set_since(std::max(source.since, 1u));
+        if (source.signature) method.set_signature(source.signature);
+    }
+}
+
+// ---- Methods
+
+std::optional<size_t> StateMachine::find_method(std::string_view name) const {
+    const auto found = methods_by_name_.find(name);
+    return found == methods_by_name_.end() ? std::nullopt : std::optional(found->second);
+}
+
+std::optional<size_t> StateMachine::resolve_call(std::string_view name, assent_method_kind_t kind,
+                                                 uint32_t version,
+                                                 pb::MachineResult& result) const {
+    const std::optional<size_t> method = find_method(name);
+    if (!method || methods_[*method].kind() == ASSENT_METHOD_INTERNAL) {
+        set_failure(result, ASSENT_CALL_INVALID,
+                    fmt::format("version {} of the application has no method '{}' for clients. {}",
+                                type_.version, make_printable(name), kUpgradeHint));
+    } else if (methods_[*method].kind() != uint32_t(kind)) {
+        set_failure(result, ASSENT_CALL_INVALID,
+                    fmt::format("the method '{}' is not a {}", name,
+                                kind == ASSENT_METHOD_QUERY ? "query" : "command"));
+    } else if (methods_[*method].since() > version) {
+        set_unsupported(result, name, methods_[*method].since(), versions_);
+    } else {
+        return method;
+    }
+    return std::nullopt;
+}
+
+void StateMachine::describe(pb::MachineReply& reply) const {
+    for (const pb::MachineMethod& method : methods_) {
+        if (method.kind() != ASSENT_METHOD_INTERNAL) *reply.add_methods() = method;
+    }
+}
+
+void StateMachine::blame_version(const pb::MachineCall& call, uint32_t version,
+                                 pb::MachineResult& result) const {
+    if (result.status() == ASSENT_CALL_INVALID && call.version() > version)
+        set_unsupported(result, call.method(), call.version(), versions_);
+}
+
+CallContext StateMachine::make_context(uint64_t client, uint32_t node) const {
+    CallContext context{};
+    context.size = sizeof(assent_context_t);
+    context.version = versions_.group_version();
+    context.principal = "";
+    context.time_us = time_us_;
+    context.index = applied_index_;
+    context.sender = client;
+    context.sender_node = node;
+    context.is_sender_member = members_.contains(client);
+    context.members = member_views_.data();
+    context.member_count = member_views_.size();
+    return context;
+}
+
+CallContext StateMachine::make_command_context(uint64_t client, uint32_t node) {
+    CallContext context = make_context(client, node);
+    ++step_count_;
+    context.seed = next_random(seed_state_);
+    context.machine = this;
+    return context;
+}
+
+void StateMachine::execute(size_t method, std::string_view arguments, const CallContext& context,
+                           pb::MachineResult& result) {
+    const std::chrono::nanoseconds start = read_stopwatch();
+    const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
+    if (completed) arguments = *completed;
+    const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
+    if (imported) arguments = *imported;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.execute, object_, method, arguments.data(),
+                               arguments.size(), &context, &output));
+    Counters& counters = counters_[method];
+    ++counters.calls;
+    if (result.status() != ASSENT_CALL_OK) {
+        ++counters.errors;
+    } else if (auto exported = versions_.export_result(method, result.value())) {
+        result.set_value(std::move(*exported));
+    }
+    constexpr std::string_view kNil = "\xc0";
+    if (context.machine && result.value() != kNil)
+        step_results_.push_back({method, hash_outcome(result, applied_index_)});
+    counters.duration += read_stopwatch() - start;
+}
+
+void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
+                             pb::MachineResult& result, Dependencies* dependencies) {
+    if (const char* problem = check_call_options(call))
+        return set_failure(result, ASSENT_CALL_INVALID, problem);
+    // A query cannot make the replicas differ, so it need not wait for the other voters' versions.
+    if (const auto method =
+            resolve_call(call.method(), ASSENT_METHOD_QUERY, type_.version, result)) {
+        CallContext context = make_context(client, 0);
+        std::string buffer;
+        context.principal = select_principal(call, sender, buffer).c_str();
+        context.dependencies = dependencies;
+        if (dependencies && methods_[*method].flags() & ASSENT_METHOD_SHARE_WATCHES)
+            dependencies->scope = ASSENT_ANY_CALLER;
+        uint64_t seed_state = time_us_ ^ client;
+        context.seed = next_random(seed_state);
+        execute(*method, call.arguments(), context, result);
+        result.set_is_from_newer_version(versions_.is_result_newer(*method, call.version()));
+    }
+    blame_version(call, type_.version, result);
+}
+
+// ---- Writes
+
+std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
+                                                  const WriteStamp& stamp) {
+    if (write.format() != kFormat || write.calls_size() > kMaxCallsPerRequest)
+        return "the write is not a request to a state machine; use 'assentctl call' or upgrade the "
+               "client's libassent";
+    if (!stamp.time_us) return "the write has no time stamp; upgrade assentd on all nodes";
+    if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
+    // This replica may not have applied all earlier writes yet, so the version is only a forecast.
+    // If it is too high, run_command() reports the call as unsupported on all replicas.
+    const uint32_t version = std::max(versions_.choose_version(stamp.version), switch_.version());
+    pb::MachineResult result;
+    for (int i = 0; i < write.calls_size(); ++i) {
+        validate_call(write.calls(i), version, result);
+        if (result.status() == ASSENT_CALL_OK) continue;
+        // The daemon would cut a longer reason in the middle of a character.
+        constexpr size_t kMaxReasonBytes = 256;
+        const CallRejection rejection{size_t(i), parse_status(result.status()), result.message()};
+        return truncate_text(format_rejection(rejection).c_str(), kMaxReasonBytes);
+    }
+    return std::nullopt;
+}
+
+void StateMachine::validate_call(const pb::MachineCall& call, uint32_t version,
+                                 pb::MachineResult& result) {
+    if (const char* problem = check_call_options(call))
+        return set_failure(result, ASSENT_CALL_INVALID, problem);
+    const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, version, result);
+    if (method) {
+        const std::optional<std::string> imported =
+            versions_.import_arguments(*method, call.arguments());
+        const std::string& arguments = imported ? *imported : call.arguments();
+        assent_output output(result);
+        output.finish(run_callback(type_, type_.validate, object_, *method, arguments.data(),
+                                   arguments.size(), &output));
+    }
+    blame_version(call, type_.version, result);
+    if (result.status() == ASSENT_CALL_OK && version == versions_.group_version()) {
+        std::string reason =
+            versions_.explain_unsupported(call.method(), method, call.arguments(), false);
+        if (!reason.empty()) set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(reason));
+    }
+    if (!method || result.status() == ASSENT_CALL_OK) return;
+    ++counters_[*method].calls;
+    ++counters_[*method].errors;
+}
+
+void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
+                         pb::MachineReply& reply) {
+    if (write.format() != kFormat || !stamp.time_us) {
+        throw FatalError(
+            fmt::format("the confirmed write at index {} is not a request that this library can "
+                        "apply. Check that the group belongs to this application, and see NEWS "
+                        "if you have changed the version of libassent",
+                        stamp.index));
+    }
+    advance_clocks(stamp);
+    applied_index_ = stamp.index;
+    seed_state_ = stamp.seed;
+    step_count_ = 0;
+    skipped_steps_ = stamp.skipped_steps;
+    notified_topics_.clear();
+    step_results_.clear();
+    history_.input_hash = hash_number(stamp.seed, hash_number(stamp.index, history_.input_hash));
+    for (const uint32_t step : skipped_steps_)
+        history_.input_hash = hash_number(step, history_.input_hash);
+
+    apply_control(write, stamp);
+    advance_switch(write, stamp);
+    if (switch_.pauses_commands()) return defer_write(write, stamp, reply);
+    apply_deferred_change();
+    kept_results_.expire(clock_.timer_us());
+    run_due_timers();
+    if (stamp.members) update_members(*stamp.members, stamp.cluster);
+
+    constexpr size_t kMaxBytesOfAllResults = 32 << 20;
+    const char* const fence = check_fence(write, stamp);
+    size_t result_bytes = 0;
+    for (const pb::MachineCall& call : write.calls()) {
+        pb::MachineResult& result = *reply.add_results();
+        apply_call(call, write.client(), stamp, fence, result);
+        record_result(result);
+        if (result_bytes + result.value().size() > kMaxBytesOfAllResults) {
+            set_failure(result, ASSENT_CALL_NO_RESULT,
+                        "the command ran, but the results of the client's outstanding commands "
+                        "exceed 32 MiB. Start fewer such commands at a time");
+        }
+        result_bytes += result.value().size();
+    }
+}
+
+void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    if (write.has_program()) versions_.announce(write.program(), stamp.node);
+    if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
+    if (write.has_key_limits()) kept_results_.change_limits(write.key_limits());
+    if (write.has_clear_faults()) faults_ = Faults();
+    for (const std::string& method : write.differing_results().methods()) {
+        const std::string name = make_printable(method);
+        faults_.record(ASSENT_FAULT_RESULTS_DIFFER, name,
+                       fmt::format("the command '{}' has returned another result on node {} than "
+                                   "on the master",
+                                   name, stamp.node),
+                       applied_index_);
+    }
+    // The daemon forwards a write to whichever node is master by then. The epoch therefore shows
+    // whether the sender's node was still master when the write entered the ledger.
+    if (write.has_lead() && write.lead().epoch() == stamp.epoch) {
+        // The state can have a higher number if it comes from a snapshot file that records none.
+        fencing_number_ = std::max(fencing_number_ + 1, stamp.fencing_number);
+        fencing_epoch_ = stamp.epoch;
+    }
+}
+
+void StateMachine::record_result(const pb::MachineResult& result) {
+    history_.result_hash = hash_outcome(result, history_.result_hash);
+}
+
+// A refusal is no fault, because the author has raised it deliberately.
+void StateMachine::report_failure(assent_fault_kind_t kind, const std::string& source,
+                                  const pb::MachineResult& result) {
+    on_failure_(source, result);
+    if (result.status() != ASSENT_CALL_FAILED) return;
+    faults_.record(kind, source, fmt::format("{} failed: {}", source, result.message()),
+                   applied_index_);
+}
+
+// A client from an earlier cluster does not count, because it may have left in a lost entry.
+bool StateMachine::is_current_member(uint64_t client, uint64_t cluster) const {
+    const auto found = members_.find(client);
+    return found != members_.end() &&
+           (found->second.replica() || found->second.cluster() == cluster);
+}
+
+const char* StateMachine::check_fence(const pb::MachineWrite& write,
+                                      const WriteStamp& stamp) const {
+    if (write.as_member() && !is_current_member(write.client(), stamp.cluster))
+        return "the client is no longer a member, because the master did not hear from it in time. "
+               "Join again";
+    const bool is_current =
+        write.fencing_number() == fencing_number_ && stamp.epoch == fencing_epoch_;
+    if (write.fencing_number() && !is_current)
+        return "the client's fencing number is no longer current, because mastership has changed";
+    return nullptr;
+}
+
+template <typename Work>
+bool StateMachine::run_step(std::string_view kind, const char* name, pb::MachineResult& result,
+                            const Work& work) {
+    const auto describe_step = [&] {
+        return fmt::format("the {} '{}'", kind, make_printable(name));
+    };
+    if (std::ranges::count(skipped_steps_, step_count_)) {
+        set_failure(result, ASSENT_CALL_FAILED, "it was skipped at the operator's request");
+        on_failure_(describe_step(), result);
+        return false;
+    }
+    if (on_step_) on_step_(applied_index_, step_count_, name);
+    try {
+        work();
+        return true;
+    } catch (const FatalError& error) {
+        throw FatalError(
+            fmt::format("{} at index {} stopped the replica: {}. Restart the replica. If every "
+                        "replica stops here, repair the program, or skip this step with "
+                        "'assentctl -g GROUP repair skip {}.{}'",
+                        describe_step(), applied_index_, error.what(), applied_index_, step_count_),
+            error.error());
+    }
+}
+
+void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
+                              const char* fence, pb::MachineResult& result) {
+    std::string buffer;
+    const std::string& principal = select_principal(call, stamp.sender, buffer);
+    std::optional<KeptResults::Id> key;
+    if (!call.idempotency_key().empty()) key = KeptResults::identify(principal, call);
+    if (key && kept_results_.find_result(principal, *key, result)) return;
+    if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
+    if (key && !kept_results_.check_room(principal, result)) return;
+    CallContext context = make_command_context(client, stamp.node);
+    context.principal = principal.c_str();
+    context.sender_pid = stamp.pid;
+    if (run_command(call, context, result) && key)
+        kept_results_.add(principal, *key, clock_.timer_us(), result);
+}
+
+// All replicas know the group's schema, so they agree on the calls that it does not support. Any
+// other command must run, because skipping it would silently leave this replica with another state.
+bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& context,
+                               pb::MachineResult& result) {
+    std::optional<size_t> method;
+    std::string unsupported;
+    const bool has_run = run_step("command", call.method().c_str(), result, [&] {
+        method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, context.version, result);
+        if (!method) return;
+        unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), false);
+        if (unsupported.empty()) execute(*method, call.arguments(), context, result);
+        result.set_is_from_newer_version(versions_.is_result_newer(*method, call.version()));
+    });
+    const bool has_failed =
+        result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
+    if (has_failed)
+        unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), true);
+    if (!unsupported.empty()) {
+        set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(unsupported));
+        return false;
+    }
+    if (!has_failed) return has_run;
+    throw FatalError(fmt::format("this program cannot run the confirmed command at index {}: {}. "
+                                 "Start the same version of the application as on the other nodes",
+                                 applied_index_, result.message()),
+                     CS_ERR_NOT_SUPPORTED);
+}
+
+// ---- Upgrades
+
+void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    // A replica that announces itself may run another build than the one that has voted.
+    if (switch_.is_active() && (write.has_program() || versions_.is_upgrade_held())) switch_ = {};
+    if (write.has_program() ? !versions_.has_newer_replica()
+                            : write.has_hold_upgrade() && !write.hold_upgrade())
+        faults_.clear(ASSENT_FAULT_SWITCH_FAILED);
+    const uint32_t version = versions_.choose_version(stamp.version);
+    if (!switch_.is_active() && version == versions_.group_version()) return;
+
+    SwitchAttempt::Start now;
+    now.set_index(applied_index_);
+    now.set_time_us(time_us_);
+    now.set_timer_us(clock_.timer_us());
+    now.set_seed(next_random(seed_state_));
+    // A new group has no earlier program with which it could continue.
+    if (!versions_.has_group_schema()) return switch_version(version, now);
+    if (!switch_.is_active()) return void(switch_ = {versions_.find_announcement(version), now});
+    // The results of calls would be lost on a replica that fails the commit.
+    if (!write.calls().empty()) return;
+    if (write.has_vote()) switch_.add_vote(stamp.node, write.vote());
+    const SwitchAttempt::Decision decision = switch_.advance(now, list_running_nodes());
+    if (decision.kind == SwitchAttempt::Decision::commit) commit_switch();
+    if (decision.kind == SwitchAttempt::Decision::abort) abort_switch(decision.error);
+}
+
+std::set<uint32_t> StateMachine::list_running_nodes() const {
+    std::set<uint32_t> nodes;
+    const auto add = [&nodes](const pb::MachineState::Member& member) {
+        if (member.replica()) nodes.insert(member.node());
+    };
+    if (deferred_change_) {
+        for (const auto& member : deferred_change_->members()) add(member);
+    } else {
+        for (const auto& [client, member] : members_) add(member);
+    }
+    return nodes;
+}
+
+void StateMachine::commit_switch() {
+    const SwitchAttempt attempt = std::exchange(switch_, {});
+    versions_.require_program_version(attempt.version());
+    try {
+        switch_version(attempt.version(), attempt.start());
+    } catch (const std::exception& error) {
+        throw SwitchFailure(error.what());
+    }
+}
+
+// The hold keeps the group from repeating the attempt, and from pausing its commands each time.
+void StateMachine::abort_switch(const std::string& error) {
+    const uint32_t version = std::exchange(switch_, {}).version();
+    versions_.set_upgrade_held(true);
+    pb::MachineResult result;
+    set_failure(result, ASSENT_CALL_FAILED, error);
+    report_failure(ASSENT_FAULT_SWITCH_FAILED, fmt::format("the switch to version {}", version),
+                   result);
+}
+
+// The final round omits the slow checks where it can, because the commands are waiting for it.
+uint64_t StateMachine::run_switch_round() {
+    const SwitchAttempt attempt = switch_;
+    const bool has_migration = type_.upgrade && type_.newest_upgrade > versions_.group_version();
+    commit_switch();
+    if (attempt.pauses_commands() && !has_migration) return 0;
+    StreamHash hash;
+    std::string object;
+    save_object([&](std::string_view bytes) {
+        hash.add(bytes);
+        if (!attempt.pauses_commands()) object += bytes;
+    });
+    if (has_migration && !save_warning_.empty())
+        throw FatalError("the migrated state is invalid: " + save_warning_);
+    if (!attempt.pauses_commands()) load_object(object);
+    uint64_t digest = hash.value();
+    for (const auto& [name, timer] : timers_.by_name())
+        digest = hash_bytes(timer.arguments,
+                            hash_bytes(name, hash_number(timer.due_us, digest + timer.period_us)));
+    return digest;
+}
+
+void StateMachine::decide_switch_alone() {
+    std::string saved;
+    save([&saved](std::string_view bytes) { saved += bytes; });
+    try {
+        commit_switch();
+    } catch (const SwitchFailure& error) {
+        load(saved, applied_index_);
+        abort_switch(error.what());
+    }
+}
+
+// The new fields must have their default values, because a replica that was running the old program
+// until recently has no others.
+void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& start) {
+    const uint32_t previous = versions_.group_version();
+    versions_.require_program_version(version);
+    std::optional<std::string> exported;
+    if (versions_.converts_state() && !reset_new_fields()) exported = export_object();
+    versions_.switch_to(version);
+    if (exported) load_object(*exported);
+    timers_.change_arguments([this](size_t method, std::string& arguments) {
+        arguments = versions_.import_arguments(method, arguments).value_or(arguments);
+        arguments = versions_.export_arguments(method, arguments).value_or(arguments);
+    });
+    if (type_.upgrade) run_migration(previous, start);
+}
+
+bool StateMachine::reset_new_fields() {
+    if (!type_.reset_new_fields) return false;
+    const std::string& schema = versions_.group_schema().bytes();
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.reset_new_fields, object_, schema.data(), schema.size(),
+                               &output));
+    if (result.status() == ASSENT_CALL_UNSUPPORTED) return false;
+    if (result.status() != ASSENT_CALL_OK) throw FatalError(result.message());
+    return true;
+}
+
+// The migration is not a step, because skipping it would leave the new version with the old data.
+// It sees the clocks of the round's start, so that the commit repeats what the replicas voted on.
+void StateMachine::run_migration(uint32_t previous_version, const SwitchAttempt::Start& start) {
+    CallContext context = make_context(0, 0);
+    context.index = start.index();
+    context.time_us = start.time_us();
+    context.seed = start.seed();
+    context.machine = this;
+    const uint64_t timer_us = clock_.timer_us();
+    clock_.set_timer_us(start.timer_us());
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.upgrade, object_, previous_version, &context, &output));
+    if (result.status() != ASSENT_CALL_OK)
+        throw FatalError("the migration stopped: " + result.message());
+    clock_.set_timer_us(timer_us);
+}
+
+// A client that joins and leaves within the pause causes no event, and has run no command.
+void StateMachine::defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
+                               pb::MachineReply& reply) {
+    reply.set_is_paused(true);
+    for (int i = 0; i < write.calls_size(); ++i)
+        set_failure(*reply.add_results(), ASSENT_CALL_NOT_DONE, kCommandsArePaused);
+    if (!stamp.members) return;
+    if (!deferred_change_) deferred_change_.emplace();
+    deferred_change_->mutable_members()->Assign(stamp.members->members.begin(),
+                                                stamp.members->members.end());
+    for (const auto& [client, reason] : stamp.members->reasons)
+        if (members_.contains(client))
+            deferred_change_->mutable_reasons()->insert({client, reason});
+    deferred_change_->set_cluster(stamp.cluster);
+}
+
+void StateMachine::apply_deferred_change() {
+    if (!deferred_change_) return;
+    const pb::MachineState::DeferredChange deferred = *std::exchange(deferred_change_, {});
+    MemberChange change{{deferred.members().begin(), deferred.members().end()}, {}};
+    for (const auto& [client, reason] : deferred.reasons())
+        change.reasons[client] = assent_member_reason_t(reason);
+    update_members(change, deferred.cluster());
+}
+
+// ---- Timers
+
+void StateMachine::advance_clocks(const WriteStamp& stamp) {
+    // The time stands still across the usual differences between hosts. A larger step back is the
+    // correction of a clock that was wrong, which the time must follow.
+    constexpr uint64_t kMaxHiddenStepUs = 60'000'000;
+    if (stamp.time_us > time_us_ || time_us_ - stamp.time_us > kMaxHiddenStepUs)
+        time_us_ = stamp.time_us;
+
+    // A restored group reuses epoch numbers, so the value can also decrease within one epoch.
+    const uint64_t counted_us = stamp.epoch == clock_.epoch() ? clock_.elapsed_us() : 0;
+    if (stamp.elapsed_us > counted_us)
+        clock_.set_timer_us(clock_.timer_us() + stamp.elapsed_us - counted_us);
+    clock_.set_epoch(stamp.epoch);
+    clock_.set_elapsed_us(stamp.elapsed_us);
+}
+
+void StateMachine::adapt_to_test_kit() {
+    versions_.set_upgrade_held(false);
+    versions_.forget_announcements();
+    switch_ = {};
+    clock_.set_epoch(1);
+    clock_.set_elapsed_us(time_us_);
+}
+
+void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::string_view command,
+                             std::string_view arguments, bool is_periodic) {
+    const std::optional<size_t> method = find_method(command);
+    const uint32_t version = versions_.group_version();
+    if (!method || methods_[*method].kind() == ASSENT_METHOD_QUERY ||
+        methods_[*method].since() > version) {
+        throw FatalError(fmt::format("cannot set a timer, because '{}' is not a command in the "
+                                     "group's version {}",
+                                     make_printable(command), version),
+                         CS_ERR_INVALID_PARAM);
+    }
+    std::string exported =
+        versions_.export_arguments(*method, arguments).value_or(std::string(arguments));
+    if (const std::string reason = versions_.explain_unsupported(command, method, exported, false);
+        !reason.empty())
+        throw FatalError("cannot set a timer, because " + reason, CS_ERR_INVALID_PARAM);
+    // The minimum delay defers the timer to a later write, so that a timer which sets itself again
+    // cannot keep run_due_timers() from returning.
+    delay_us = std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
+    timers_.set(name, {clock_.timer_us() + delay_us, *method, std::move(exported),
+                       is_periodic ? delay_us : 0});
+}
+
+void StateMachine::run_due_timers() {
+    while (const std::optional<Timer> timer = timers_.take_due(clock_.timer_us())) {
+        pb::MachineResult result;
+        const CallContext context = make_command_context(0, 0);
+        const std::string& name = method_name(timer->method);
+        const bool has_run = run_step("timer command", name.c_str(), result, [&] {
+            execute(timer->method, timer->arguments, context, result);
+            // The version that set the timer can run it, so continuing would make replicas differ.
+            if (result.status() == ASSENT_CALL_INVALID)
+                throw FatalError(result.message(), CS_ERR_NOT_SUPPORTED);
+        });
+        record_result(result);
+        if (has_run && result.status() != ASSENT_CALL_OK)
+            report_failure(ASSENT_FAULT_TIMER_FAILED, fmt::format("the timer command '{}'", name),
+                           result);
+    }
+}
+
+// ---- Members
+
+// The lists are compared, because a restored state has members whose departures no entry reports.
+void StateMachine::update_members(const MemberChange& change, uint64_t cluster) {
+    std::map<uint64_t, uint64_t> join_indexes;
+    for (const auto& member : change.members) join_indexes[member.client()] = member.join_index();
+    for (auto it = members_.begin(); it != members_.end();) {
+        const auto current = it++;
+        const auto listed = join_indexes.find(current->first);
+        if (listed != join_indexes.end() && listed->second == current->second.join_index())
+            continue;
+        const auto reason = change.reasons.find(current->first);
+        report_event(members_.extract(current).mapped(),
+                     reason == change.reasons.end() ? ASSENT_MEMBER_UNRESPONSIVE : reason->second);
+    }
+    for (const pb::MachineState::Member& member : change.members) {
+        const auto [added, is_new] = members_.try_emplace(member.client(), member);
+        if (!is_new) continue;
+        added->second.set_cluster(cluster);
+        report_event(member, ASSENT_MEMBER_JOINED);
+    }
+}
+
+void StateMachine::report_event(const pb::MachineState::Member& member,
+                                assent_member_reason_t reason) {
+    const bool has_joined = reason == ASSENT_MEMBER_JOINED;
+    const assent_event_t event = member.replica()
+                                     ? (has_joined ? ASSENT_NODE_JOINED : ASSENT_NODE_LEFT)
+                                     : (has_joined ? ASSENT_CLIENT_JOINED : ASSENT_CLIENT_LEFT);
+    update_member_views();
+    // The context is created even without a handler, because it consumes a seed. Versions with and
+    // without a handler must pass the same seeds to the calls that follow.
+    CallContext context = make_command_context(member.client(), member.node());
+    context.sender_pid = member.pid();
+    context.reason = reason;
+    if (!type_.handle_event) return;
+    pb::MachineResult result;
+    constexpr const char* kNames[] = {"", "client joined", "client left", "node joined",
+                                      "node left"};
+    const bool has_run = run_step("event", kNames[event], result, [&] {
+        assent_output output(result);
+        output.finish(run_callback(type_, type_.handle_event, object_, event, &context, &output));
+    });
+    if (has_run && result.status() != ASSENT_CALL_OK)
+        report_failure(ASSENT_FAULT_HANDLER_FAILED,
+                       fmt::format("the handler of the event '{}'", kNames[event]), result);
+}
+
+void StateMachine::update_member_views() {
+    member_views_.clear();
+    for (const auto& [client, member] : members_)
+        member_views_.push_back({client, member.node(), member.replica()});
+}
+
+// ---- Saving and loading
+
+pb::MachineState StateMachine::export_tables(bool includes_results) const {
+    pb::MachineState state;
+    for (const auto& [client, member] : members_) *state.add_members() = member;
+    for (const auto& [name, timer] : timers_.by_name()) {
+        pb::MachineState::Timer& saved = *state.add_timers();
+        saved.set_name(name);
+        saved.set_due_us(timer.due_us);
+        saved.set_period_us(timer.period_us);
+        saved.mutable_call()->set_method(method_name(timer.method));
+        saved.mutable_call()->set_arguments(timer.arguments);
+    }
+    if (includes_results) {
+        kept_results_.save(state);
+    } else {
+        state.set_key_digest(kept_results_.digest());
+    }
+    return state;
+}
+
+void StateMachine::save_object(const Sink& sink) {
+    pb::MachineResult result;
+    assent_output output(result, &sink);
+    output.finish(run_callback(type_, type_.save, object_, &output));
+    if (result.status() != ASSENT_CALL_OK)
+        throw FatalError("the application cannot save its state: " + result.message());
+    save_warning_ = result.message();
+}
+
+std::string StateMachine::export_object() try {
+    std::string bytes;
+    save_object([&bytes](std::string_view piece) { bytes += piece; });
+    std::string lost_field;
+    bytes = versions_.export_state(bytes, lost_field);
+    if (lost_field.empty() || !protects_new_fields_) return bytes;
+    throw FatalError(fmt::format(
+        "a command has changed the new field {} before the switch, so a checkpoint would lose its "
+        "value. Deploy a build that tests the context's version, or the previous program",
+        make_printable(lost_field)));
+} catch (const schema::EncodingError& error) {
+    throw FatalError(fmt::format("the application has saved a malformed state: {}", error.what()));
+}
+
+void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
+    // The sink may pace its writes, so it receives pieces.
+    const auto write_pieces = [&sink](std::string_view bytes) {
+        constexpr size_t kPieceBytes = 64 << 10;
+        for (size_t offset = 0; offset < bytes.size(); offset += kPieceBytes)
+            sink(bytes.substr(offset, kPieceBytes));
+    };
+    write_pieces(frame_message(state));
+    if (!versions_.converts_state()) return save_object(sink);
+    write_pieces(export_object());
+}
+
+void StateMachine::save(const Sink& sink) {
+    pb::MachineState state = export_tables(true);
+    state.set_format(kStateFormat);
+    versions_.save(state);
+    faults_.save(state);
+    if (switch_.is_active()) *state.mutable_pending_switch() = switch_.state();
+    if (deferred_change_) *state.mutable_deferred_change() = *deferred_change_;
+    state.set_input_hash(history_.input_hash);
+    state.set_result_hash(history_.result_hash);
+    state.set_time_us(time_us_);
+    *state.mutable_clock() = clock_;
+    state.set_fencing_number(fencing_number_);
+    state.set_fencing_epoch(fencing_epoch_);
+    save_with(state, sink);
+}
+
+StateMachine::Digest StateMachine::compute_digest() {
+    StreamHash hash;
+    uint64_t size = 0;
+    save_with(export_tables(false), [&](std::string_view bytes) {
+        hash.add(bytes);
+        size += bytes.size();
+    });
+    return {hash.value(), size};
+}
+
+pb::MachineState StateMachine::read_tables(std::string_view bytes) {
+    pb::MachineState state;
+    return take_message(bytes, state) ? state : pb::MachineState();
+}
+
+void StateMachine::load(std::string_view bytes, uint64_t index) {
+    pb::MachineState state;
+    if (!take_message(bytes, state) || state.format() < kMinStateFormat ||
+        state.format() > kStateFormat)
+        throw FatalError("the saved state has an unknown format. Upgrade libassent");
+    versions_.load(state);
+    faults_.load(state);
+    switch_ = SwitchAttempt(state.pending_switch());
+    deferred_change_.reset();
+    if (state.has_deferred_change()) deferred_change_ = state.deferred_change();
+    timers_ = Timers();
+    for (const pb::MachineState::Timer& timer : state.timers()) {
+        const std::optional<size_t> method = find_method(timer.call().method());
+        if (!method) {
+            throw FatalError(fmt::format("the saved state has a timer for the command '{}', which "
+                                         "this program lacks. Start a version that has the command",
+                                         make_printable(timer.call().method())),
+                             CS_ERR_NOT_SUPPORTED);
+        }
+        require_valid_timer(*method, timer.call().arguments());
+        timers_.set(timer.name(), {timer.due_us(), *method, timer.call().arguments(),
+                                   std::min<uint64_t>(timer.period_us(), INT64_MAX)});
+    }
+    members_.clear();
+    for (const pb::MachineState::Member& member : state.members())
+        members_[member.client()] = member;
+    update_member_views();
+    kept_results_.load(state);
+    history_ = {state.input_hash(), state.result_hash()};
+    time_us_ = state.time_us();
+    clock_ = state.clock();
+    if (!state.has_clock()) clock_.set_timer_us(time_us_);
+    fencing_number_ = state.fencing_number();
+    fencing_epoch_ = state.fencing_epoch();
+    applied_index_ = index;
+    load_object(bytes);
+}
+
+// The mistake would otherwise stop all replicas at once when the timer is due.
+void StateMachine::require_valid_timer(size_t method, std::string_view arguments) {
+    if (!versions_.has_other_parameters(method)) return;
+    const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
+    if (imported) arguments = *imported;
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.validate, object_, method, arguments.data(),
+                               arguments.size(), &output));
+    if (result.status() != ASSENT_CALL_INVALID) return;
+    throw FatalError(fmt::format("this program cannot run a saved timer: {}. Add a new command "
+                                 "instead of changing the parameters of '{}'. The data is intact",
+                                 result.message(), method_name(method)),
+                     CS_ERR_NOT_SUPPORTED);
+}
+
+void StateMachine::load_object(std::string_view bytes) try {
+    const std::optional<std::string> imported = versions_.import_state(bytes);
+    if (imported) bytes = *imported;
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type_, type_.load, object_, bytes.data(), bytes.size(), &output));
+    if (result.status() == ASSENT_CALL_OK) return;
+    throw FatalError(
+        fmt::format("the application cannot load the saved state: {}. Check that this program's "
+                    "fields are compatible with those of the program that saved it, and that it "
+                    "declares renamed and dropped fields",
+                    result.message()),
+        CS_ERR_NOT_SUPPORTED);
+} catch (const schema::EncodingError& error) {
+    throw FatalError(fmt::format("the saved state is malformed: {}", error.what()));
+}
+
+}  // namespace assent::machine

@@ -1,4 +1,0 @@
-// The main function of assentctl. It is separate so that tests can link the rest of the program.
-#include "programs/assentctl/program.h"
-
-int main(int argc, char** argv) { return assent::ctl::run_assentctl(argc, argv, PKGLIBEXECDIR); }

@@ -1,3 +1,0 @@
-#include "programs/assentd/program.h"
-
-int main(int argc, char** argv) { return assent::assentd_main(argc, argv); }
