@@ -119,7 +119,7 @@ include tests/unit/local.mk
 include tests/lincheck/local.mk
 include tests/regress/local.mk
 include tests/sim/local.mk
-include tests/model/local.mk
+include tests/sim/model/local.mk
 include tests/fuzz/local.mk
 include tests/cluster/local.mk
 include bench/local.mk
@@ -151,7 +151,7 @@ unit_programs = $(foreach program,$(check_PROGRAMS) $(script_tests), \
 	$(if $(strip $(foreach word,$(UNIT),$(findstring $(word),$(program)))),$(program)))
 # The slowest targets come first, so that all cores stay busy until the end of the build.
 everything: $(slowest_targets) all $(unit_programs)
-slowest_tests = tests/regress/test_regress tests/unit/kv/test_kv_full
+slowest_tests = tests/regress/test_regress tests/unit/daemon/kv/test_kv_full
 unit-tests: $(addsuffix .log,$(filter $(slowest_tests),$(unit_programs)) $(unit_programs))
 
 # The programs that ./demo runs.

@@ -62,7 +62,7 @@ simulations = 400 450,ARBITERS=1 350,ATTACHED=1 50,STAMPS=1 200,CLAIMS=1 \
 	100,DELEGATED=1 50,DELEGATED=1,ARBITERS=1 60,INCIDENTS=1 40,INCIDENTS=1,ARBITERS=1 \
 	30,BACKUPS=1 30,BACKUPS=1,CLAIMS=1,ARBITERS=1 100,DISKS=1 100,DISKS=1,ARBITERS=1 \
 	100,SUBSCRIBERS=1 50,SUBSCRIBERS=1,ATTACHED=1,ARBITERS=1
-check-ledger-crashes: tests/unit/ledger/test_ledger
+check-ledger-crashes: tests/unit/consensus/ledger/test_ledger
 	LEDGER_SEEDS=2000 $< --gtest_filter='LedgerCrash.*'
 .PHONY: check-ledger-crashes
 check-simulations: $(sim_program) check-ledger-crashes
@@ -124,7 +124,7 @@ check-pip: src/client/libassent/libassent.la
 
 # The other stages run the tests, so two of them suffice to show that the tarball's build works.
 check-dist: check-pip
-	$(MAKE) $(AM_MAKEFLAGS) distcheck TESTS='tests/unit/core/test_core tests/unit/wire/test_wire' \
+	$(MAKE) $(AM_MAKEFLAGS) distcheck TESTS='tests/unit/consensus/core/test_core tests/unit/consensus/wire/test_wire' \
 	    DISTCHECK_CONFIGURE_FLAGS="CXX='$(CXX)' CXXFLAGS='$(CXXFLAGS)' LDFLAGS='$(LDFLAGS)'"
 
 # Builds the Debian packages in the source directory and tests them. This target regenerates

@@ -12,7 +12,7 @@ $(all_objects): export GLIBC_TUNABLES ?= glibc.malloc.hugetlb=1:glibc.malloc.top
 if WITH_TESTS
 # These tests run for longer than they compile, so they use -O1.
 busy_tests = planted/% %.planted.$(OBJEXT) tests/sim/lib% tests/sim/main.% tests/lincheck/lib% \
-	tests/model/% tests/support/%
+	tests/sim/model/% tests/support/%
 # The simulator also spends much of its time in these libraries.
 busy_libraries = src/common/base/libassent_base% src/consensus/wire/% proto/libothers% \
 	proto/libclient%
@@ -23,11 +23,11 @@ optimized_objects = $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),, \
 
 # All other tests are not optimized, which halves their compile time. The load generators and the
 # fuzz targets keep the configured level.
-brief_tests = tests/unit/% tests/regress/% tests/scenario/% tests/sim/test_% examples/% \
+brief_tests = tests/unit/% tests/regress/% tests/sim/scenario/% tests/sim/test_% examples/% \
 	tests/cluster/%_probe.$(OBJEXT) tests/cluster/history.% tests/cluster/claims.% \
 	tests/cluster/allocator.% tests/cluster/machine.% tests/cluster/ledger_dump.% \
 	tests/cluster/switch/test_fabric.%
-unoptimized_objects = $(filter-out $(optimized_objects) tests/unit/kv/bench_kv%, \
+unoptimized_objects = $(filter-out $(optimized_objects) tests/unit/daemon/kv/bench_kv%, \
 	$(filter $(if $(is_unoptimized),%,$(brief_tests)),$(all_objects)))
 
 $(optimized_objects): CXXFLAGS := $(call with_optimization,-O1)

@@ -8,7 +8,7 @@
 #include "input.h"
 #include "daemon/network/peer_connections.h"
 #include "proto/peer.pb.h"
-#include "tests/unit/net/connection_support.h"
+#include "tests/unit/daemon/network/connection_support.h"
 #include "consensus/wire/message_codec.h"
 
 namespace {

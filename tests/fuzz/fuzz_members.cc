@@ -1,7 +1,7 @@
 // Fuzzes the service for members and acknowledgements with arbitrary requests and updates from
 // clients, and arbitrary reports from other nodes. Every proposed table must be valid, because no
 // node could decode its entry otherwise.
-#include "tests/unit/group/fake_environment.h"
+#include "tests/unit/daemon/group/fake_environment.h"
 #include "consensus/core/assert.h"
 #include "input.h"
 #include "daemon/group/members/member_service.h"

@@ -13,6 +13,6 @@ noinst_PROGRAMS += tests/lincheck/lincheck
 tests_lincheck_lincheck_SOURCES = tests/lincheck/main.cc
 tests_lincheck_lincheck_LDADD = tests/lincheck/liblincheck.a
 
-check_PROGRAMS += tests/unit/lincheck/test_lincheck
-tests_unit_lincheck_test_lincheck_SOURCES = tests/unit/lincheck/test_lincheck.cc
-tests_unit_lincheck_test_lincheck_LDADD = tests/lincheck/liblincheck.a $(GTEST_LIBS)
+check_PROGRAMS += tests/lincheck/test_lincheck
+tests_lincheck_test_lincheck_SOURCES = tests/lincheck/test_lincheck.cc
+tests_lincheck_test_lincheck_LDADD = tests/lincheck/liblincheck.a $(GTEST_LIBS)

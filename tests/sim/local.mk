@@ -183,38 +183,38 @@ tests_sim_test_disk_LDADD = tests/support/libmemory_env.a \
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
 	$(GTEST_LIBS)
 
-# Golden scenarios. `tests/scenario/scenario_test --rewrite` updates their expected output for
+# Golden scenarios. `tests/sim/scenario/scenario_test --rewrite` updates their expected output for
 # review.
-check_PROGRAMS += tests/scenario/scenario_test
-tests_scenario_scenario_test_SOURCES = tests/scenario/runner.cc
-tests_scenario_scenario_test_LDADD = tests/sim/libworld.a src/daemon/group/libassent_group.a \
+check_PROGRAMS += tests/sim/scenario/scenario_test
+tests_sim_scenario_scenario_test_SOURCES = tests/sim/scenario/runner.cc
+tests_sim_scenario_scenario_test_LDADD = tests/sim/libworld.a src/daemon/group/libassent_group.a \
 	$(group_dependencies) src/consensus/transport/libassent_transport.a \
 	src/consensus/repair/libassent_repair.a src/consensus/core/libassent_invariants.a \
 	src/consensus/core/libassent_core.a src/consensus/ledger/libassent_ledger.a $(sim_world_libs)
 EXTRA_DIST += \
-	tests/scenario/alone.txt \
-	tests/scenario/bootstrap.txt \
-	tests/scenario/bootstrap_forced.txt \
-	tests/scenario/conflict.txt \
-	tests/scenario/deposed_master.txt \
-	tests/scenario/freshest_ledger.txt \
-	tests/scenario/gap.txt \
-	tests/scenario/handover.txt \
-	tests/scenario/host_gone.txt \
-	tests/scenario/hung_applications.txt \
-	tests/scenario/hung_attached.txt \
-	tests/scenario/hung_disk.txt \
-	tests/scenario/large_without_connections.txt \
-	tests/scenario/left_and_joined.txt \
-	tests/scenario/lost_and_repeated.txt \
-	tests/scenario/older_copy.txt \
-	tests/scenario/older_copy_of_master.txt \
-	tests/scenario/quorum_first.txt \
-	tests/scenario/refused_by_all.txt \
-	tests/scenario/rejected.txt \
-	tests/scenario/rejected_by_one.txt \
-	tests/scenario/rejected_handover.txt \
-	tests/scenario/restart.txt \
-	tests/scenario/slow_disks.txt \
-	tests/scenario/slow_voters.txt \
-	tests/scenario/view_first.txt
+	tests/sim/scenario/alone.txt \
+	tests/sim/scenario/bootstrap.txt \
+	tests/sim/scenario/bootstrap_forced.txt \
+	tests/sim/scenario/conflict.txt \
+	tests/sim/scenario/deposed_master.txt \
+	tests/sim/scenario/freshest_ledger.txt \
+	tests/sim/scenario/gap.txt \
+	tests/sim/scenario/handover.txt \
+	tests/sim/scenario/host_gone.txt \
+	tests/sim/scenario/hung_applications.txt \
+	tests/sim/scenario/hung_attached.txt \
+	tests/sim/scenario/hung_disk.txt \
+	tests/sim/scenario/large_without_connections.txt \
+	tests/sim/scenario/left_and_joined.txt \
+	tests/sim/scenario/lost_and_repeated.txt \
+	tests/sim/scenario/older_copy.txt \
+	tests/sim/scenario/older_copy_of_master.txt \
+	tests/sim/scenario/quorum_first.txt \
+	tests/sim/scenario/refused_by_all.txt \
+	tests/sim/scenario/rejected.txt \
+	tests/sim/scenario/rejected_by_one.txt \
+	tests/sim/scenario/rejected_handover.txt \
+	tests/sim/scenario/restart.txt \
+	tests/sim/scenario/slow_disks.txt \
+	tests/sim/scenario/slow_voters.txt \
+	tests/sim/scenario/view_first.txt

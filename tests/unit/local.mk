@@ -1,37 +1,37 @@
 # Each layer has its own fragment, which adds its test programs to check_PROGRAMS.
-include tests/unit/base/local.mk
-include tests/unit/core/local.mk
-include tests/unit/wire/local.mk
-include tests/unit/ledger/local.mk
-include tests/unit/settings/local.mk
+include tests/unit/common/base/local.mk
+include tests/unit/consensus/core/local.mk
+include tests/unit/consensus/wire/local.mk
+include tests/unit/consensus/ledger/local.mk
+include tests/unit/common/settings/local.mk
 include tests/unit/corosync/local.mk
-include tests/unit/net/local.mk
-include tests/unit/app/local.mk
-include tests/unit/kv/local.mk
-include tests/unit/group/local.mk
-include tests/unit/assentd/local.mk
-include tests/unit/arbiterd/local.mk
-include tests/unit/admin/local.mk
-include tests/unit/assentctl/local.mk
-include tests/unit/exporter/local.mk
-include tests/unit/status/local.mk
-include tests/unit/sim/local.mk
-include tests/unit/libassent/local.mk
+include tests/unit/common/net/local.mk
+include tests/unit/daemon/app/local.mk
+include tests/unit/daemon/kv/local.mk
+include tests/unit/daemon/group/local.mk
+include tests/unit/daemon/assentd/local.mk
+include tests/unit/arbiter/arbiterd/local.mk
+include tests/unit/admin/plans/local.mk
+include tests/unit/admin/assentctl/local.mk
+include tests/unit/admin/exporter/local.mk
+include tests/unit/common/status/local.mk
+include tests/sim/unit/local.mk
+include tests/unit/client/libassent/local.mk
 include tests/unit/machine/local.mk
 if WITH_ETCD
 include tests/unit/etcd/local.mk
-include tests/unit/rocks/local.mk
+include tests/unit/common/rocks/local.mk
 endif
 
 # Every test program runs under AddressSanitizer and under ThreadSanitizer, with the following
 # exceptions.
 #
 # The model checkers contain no code of the product.
-unsanitized_tests = tests/model/arbitration tests/model/histories tests/model/reverts \
-	tests/model/winner
+unsanitized_tests = tests/sim/model/arbitration tests/sim/model/histories tests/sim/model/reverts \
+	tests/sim/model/winner
 asan_tests = $(filter-out $(unsanitized_tests),$(check_PROGRAMS))
 # The simulator and the scenarios run in one thread, because they must be deterministic.
-single_threaded_tests = $(sim_program) tests/unit/sim/test_sim tests/scenario/scenario_test
+single_threaded_tests = $(sim_program) tests/sim/unit/test_sim tests/sim/scenario/scenario_test
 tsan_tests = $(filter-out $(single_threaded_tests),$(asan_tests))
 # These cases start no threads, and would take minutes under ThreadSanitizer.
 tsan_excluded_cases = ArbiterRecords.*

@@ -7,7 +7,7 @@
 #include "etcd/api/etcd_service.h"
 #include "etcd/api/scan_queue.h"
 #include "etcd/replica/write_batcher.h"
-#include "tests/unit/base/run_loop.h"
+#include "tests/unit/common/base/run_loop.h"
 
 namespace assent::etcd {
 namespace {

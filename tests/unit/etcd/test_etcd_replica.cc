@@ -13,7 +13,7 @@
 #include "etcd/replica/storage.h"
 #include "etcd/replica/write_batcher.h"
 #include "etcd/store/revisions.h"
-#include "tests/unit/base/run_loop.h"
+#include "tests/unit/common/base/run_loop.h"
 
 namespace assent::etcd {
 namespace {

@@ -1,9 +1,0 @@
-check_PROGRAMS += tests/unit/admin/test_admin
-nodist_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/test_admin.parts.cc
-EXTRA_tests_unit_admin_test_admin_SOURCES = tests/unit/admin/admin_support.h \
-	tests/unit/admin/test_archive.cc tests/unit/admin/test_failed_commands.cc \
-	tests/unit/admin/test_host_files.cc tests/unit/admin/test_join.cc \
-	tests/unit/admin/test_nodelist.cc tests/unit/admin/test_removal.cc \
-	tests/unit/admin/test_settings_change.cc
-tests_unit_admin_test_admin_LDADD = src/admin/plans/libassent_changes.a $(host_admin_libs) \
-	$(GTEST_LIBS)

@@ -1,0 +1,37 @@
+// Bug: a node returned with the data directory of another cluster, and later joined with an empty
+// directory. Whenever there was no master, the status still reported that the node belonged to
+// another cluster and advised moving its directory away.
+#include "tests/unit/consensus/core/replica_bench.h"
+
+namespace assent {
+namespace {
+
+Header header_from_node_2(uint64_t incarnation, ClusterId cluster, uint64_t sequence) {
+    Header header;
+    header.from = NodeId(2);
+    header.ledger = LedgerId(102);
+    header.incarnation = Incarnation(incarnation);
+    header.cluster = cluster;
+    header.sequence = sequence;
+    return header;
+}
+
+TEST(ForeignNodeWarning, IsClearedWhenNodeJoins) {
+    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    bench.connect_all_nodes();
+    bench.deliver(
+        event::MessageReceived{header_from_node_2(502, {9, 9}, 1), bench.peer_status(), true});
+    EXPECT_EQ(bench.status().foreign_node, NodeId(2));
+    EXPECT_NE(
+        describe(bench.status().availability.reason).find("node 2 belongs to another cluster"),
+        std::string::npos);
+    bench.deliver(event::MessageReceived{header_from_node_2(503, Bench::member_state().cluster, 1),
+                                         bench.peer_status(), true});
+    EXPECT_EQ(bench.status().foreign_node, NodeId());
+    EXPECT_EQ(describe(bench.status().availability.reason).find("another cluster"),
+              std::string::npos)
+        << describe(bench.status().availability.reason);
+}
+
+}  // namespace
+}  // namespace assent

@@ -1,0 +1,55 @@
+# Unit tests of src/daemon/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
+group_test_libs = src/daemon/group/libassent_group.a $(group_dependencies) \
+	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a \
+	src/consensus/wire/libassent_wire.a src/consensus/core/libassent_core.a \
+	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/daemon/group/test_attached
+nodist_tests_unit_daemon_group_test_attached_SOURCES = \
+	tests/unit/daemon/group/test_attached.parts.cc
+EXTRA_tests_unit_daemon_group_test_attached_SOURCES = \
+	tests/unit/daemon/group/attached_support.h \
+	tests/unit/daemon/group/fake_environment.h \
+	tests/unit/daemon/group/test_attached.cc \
+	tests/unit/daemon/group/test_attached_checkpoints.cc \
+	tests/unit/daemon/group/test_attached_digests.cc \
+	tests/unit/daemon/group/test_attached_snapshots.cc \
+	tests/unit/daemon/group/test_persist_hold.cc \
+	tests/unit/common/base/test_sequence_map.cc \
+	tests/unit/daemon/group/test_attached_faults.cc
+tests_unit_daemon_group_test_attached_LDADD = $(group_test_libs)
+
+check_PROGRAMS += tests/unit/daemon/group/test_requests
+nodist_tests_unit_daemon_group_test_requests_SOURCES = \
+	tests/unit/daemon/group/test_requests.parts.cc
+EXTRA_tests_unit_daemon_group_test_requests_SOURCES = \
+	tests/unit/daemon/group/requests_support.h \
+	tests/unit/daemon/group/fake_environment.h \
+	tests/unit/daemon/group/test_requests.cc \
+	tests/unit/daemon/group/test_requests_notices.cc \
+	tests/unit/daemon/group/test_requests_peer.cc \
+	tests/unit/daemon/group/test_requests_read.cc \
+	tests/unit/daemon/group/test_requests_relay.cc \
+	tests/unit/daemon/group/test_requests_stamps.cc \
+	tests/unit/daemon/group/test_requests_throttle.cc
+tests_unit_daemon_group_test_requests_LDADD = $(group_test_libs)
+
+check_PROGRAMS += tests/unit/daemon/group/test_verdicts
+nodist_tests_unit_daemon_group_test_verdicts_SOURCES = \
+	tests/unit/daemon/group/test_verdicts.parts.cc
+EXTRA_tests_unit_daemon_group_test_verdicts_SOURCES = \
+	tests/unit/daemon/group/peer_snapshots_support.h \
+	tests/unit/common/base/run_loop.h \
+	tests/unit/daemon/group/fake_environment.h \
+	tests/unit/daemon/group/test_built_in.cc \
+	tests/unit/daemon/group/test_digests.cc \
+	tests/unit/daemon/group/test_feed.cc \
+	tests/unit/daemon/group/test_ledger_holds.cc \
+	tests/unit/daemon/group/test_peer_snapshots.cc \
+	tests/unit/daemon/group/test_restore_assessment.cc \
+	tests/unit/daemon/group/test_restore_coordinator.cc \
+	tests/unit/daemon/group/test_snapshot_window.cc \
+	tests/unit/daemon/group/test_status.cc \
+	tests/unit/daemon/group/test_timings.cc \
+	tests/unit/daemon/group/test_watches.cc
+tests_unit_daemon_group_test_verdicts_LDADD = $(group_test_libs)

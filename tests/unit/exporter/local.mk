@@ -1,4 +1,0 @@
-check_PROGRAMS += tests/unit/exporter/test_exporter
-tests_unit_exporter_test_exporter_SOURCES = tests/unit/exporter/test_exporter.cc
-tests_unit_exporter_test_exporter_LDADD = src/admin/exporter/libassent_exporter.a \
-	src/admin/diagnosis/libassent_diagnosis.a $(status_library) $(GTEST_LIBS)

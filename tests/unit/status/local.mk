@@ -1,3 +1,0 @@
-check_PROGRAMS += tests/unit/status/test_status_json
-tests_unit_status_test_status_json_SOURCES = tests/unit/status/test_status_json.cc
-tests_unit_status_test_status_json_LDADD = $(status_library) $(GTEST_LIBS)
