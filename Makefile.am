@@ -12,6 +12,7 @@ AM_LDFLAGS = $(ASSENT_LDFLAGS)
 
 bin_PROGRAMS =
 sbin_PROGRAMS =
+pkglibexec_PROGRAMS =
 noinst_PROGRAMS =
 noinst_LIBRARIES =
 lib_LTLIBRARIES =
@@ -72,43 +73,20 @@ nodist_proto_libothers_la_SOURCES = proto/others.cc
 proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
 proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 
-# ---- Layers, lowest first
-EXTRA_DIST += src/common/types/ids.h
-include src/common/base/local.mk
-include src/common/status/local.mk
-include src/consensus/core/local.mk
-include src/consensus/transport/local.mk
-include src/consensus/wire/local.mk
-include src/consensus/ledger/local.mk
-include src/consensus/repair/local.mk
-include src/common/settings/local.mk
+# ---- The nine parts
+include src/common/local.mk
+include src/consensus/local.mk
 include src/corosync/local.mk
-include src/common/net/local.mk
-include src/daemon/app/local.mk
-include src/common/rocks/local.mk
-include src/daemon/kv/local.mk
-include src/daemon/group/local.mk
-include src/daemon/assentd/local.mk
-include src/arbiter/arbiterd/local.mk
-include src/client/libassent/local.mk
-include src/client/cpg/local.mk
-include src/machine/schema/local.mk
-include src/machine/runtime/local.mk
-include src/machine/calls/local.mk
-include src/common/http/local.mk
-include src/admin/diagnosis/local.mk
-include src/admin/plans/local.mk
-include src/admin/assentctl/local.mk
-include src/admin/agent/local.mk
-include src/arbiter/arbiterctl/local.mk
-include bench/generator/local.mk
-include src/admin/exporter/local.mk
-include src/machine/gateway/local.mk
-include src/admin/try/local.mk
+include src/client/local.mk
+include src/arbiter/local.mk
+include src/daemon/local.mk
+include src/admin/local.mk
+include src/machine/local.mk
 if WITH_ETCD
 include src/etcd/local.mk
-include src/etcd/program/local.mk
 endif
+
+include bench/generator/local.mk
 include include/local.mk
 include cmake/local.mk
 include examples/local.mk

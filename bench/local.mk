@@ -20,7 +20,7 @@ endif
 EXTRA_PROGRAMS += bench/arbiter-load
 bench_arbiter_load_SOURCES = bench/arbiter_load.cc bench/generator/cpu.cc \
 	bench/generator/cpu.h
-bench_arbiter_load_LDADD = $(arbiter_libs)
+bench_arbiter_load_LDADD = src/arbiter/connection/libassent_arbiter_connection.a $(arbiter_libs)
 
 bench-arbiter: src/arbiter/arbiterd/assent-arbiterd bench/arbiter-load
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/arbiter $(BENCH_FLAGS)

@@ -13,7 +13,7 @@ EXTRA_bench_generator_libassent_bench_a_SOURCES = $(bench_sources)
 bin_PROGRAMS += bench/generator/assent-bench
 bench_generator_assent_bench_SOURCES = bench/generator/main.cc
 bench_libs = bench/generator/libassent_bench.a src/admin/assentctl/libassent_options.a \
-	src/client/libassent/libassent_client.la src/daemon/kv/libassent_kvrequests.a \
+	src/client/libassent/libassent_client.la src/common/codec/libassent_codec.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
 	$(GNUTLS_LIBS)

@@ -13,6 +13,7 @@ include src/etcd/rpc/local.mk
 include src/etcd/http/local.mk
 include src/etcd/replica/local.mk
 include src/etcd/api/local.mk
+include src/etcd/program/local.mk
 
 # The libraries that every program links after the layers that it uses.
 etcd_base_libs = proto/libetcd.a src/common/base/libassent_base.a $(ETCD_LIBS) $(GNUTLS_LIBS) \

@@ -5,7 +5,7 @@ tests_cluster_assent_test_writer_LDADD = src/consensus/wire/libassent_wire.a $(p
 
 noinst_PROGRAMS += tests/cluster/assent-test-history
 tests_cluster_assent_test_history_SOURCES = tests/cluster/history.cc tests/cluster/session.h
-tests_cluster_assent_test_history_LDADD = src/daemon/kv/libassent_kvrequests.a \
+tests_cluster_assent_test_history_LDADD = src/common/codec/libassent_codec.a \
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
 noinst_PROGRAMS += tests/cluster/assent-test-claims

@@ -42,9 +42,10 @@ fuzz_headers = tests/fuzz/heap_bound.h tests/fuzz/input.h tests/fuzz/ledger_cont
 
 tests_fuzz_make_seeds_SOURCES = tests/fuzz/make_seeds.cc \
 	$(fuzz_headers)
-tests_fuzz_make_seeds_LDADD = src/common/net/libassent_net.a src/common/net/libassent_channel.la \
+tests_fuzz_make_seeds_LDADD = src/daemon/network/libassent_network.a \
+	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
 	tests/support/libmemory_env.a src/consensus/ledger/libassent_ledger.a \
-	src/daemon/kv/libassent_kvrequests.a $(settings_library) $(fuzz_libs)
+	src/common/codec/libassent_codec.a $(settings_library) $(fuzz_libs)
 
 # The internal classes of libassent are compiled again, because the library does not export them.
 EXTRA_LIBRARIES += tests/fuzz/libassent_internal.a
@@ -70,8 +71,8 @@ tests_fuzz_fuzz_ballot_LDADD = tests/support/libmemory_env.a \
 
 tests_fuzz_fuzz_client_SOURCES = tests/fuzz/fuzz_client.cc
 tests_fuzz_fuzz_client_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_client_LDADD = src/common/net/libassent_net.a src/common/net/libassent_channel.la \
-	$(fuzz_libs)
+tests_fuzz_fuzz_client_LDADD = src/daemon/network/libassent_network.a \
+	src/common/net/libassent_net.a src/common/net/libassent_channel.la $(fuzz_libs)
 
 tests_fuzz_fuzz_cmap_SOURCES = tests/fuzz/fuzz_cmap.cc
 tests_fuzz_fuzz_cmap_LDFLAGS = $(fuzz_ldflags)
@@ -115,17 +116,16 @@ tests_fuzz_fuzz_etcd_store_LDADD = src/etcd/store/libetcd_store.a $(etcd_base_li
 
 tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.cc
 tests_fuzz_fuzz_kv_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_kv_LDADD = $(kv_library) src/daemon/kv/libassent_kvrequests.a $(fuzz_libs) \
-	$(kv_external_libs)
+tests_fuzz_fuzz_kv_LDADD = $(kv_library) $(fuzz_libs) $(kv_external_libs)
 
 tests_fuzz_fuzz_kv_store_SOURCES = tests/fuzz/fuzz_kv_store.cc
 tests_fuzz_fuzz_kv_store_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_kv_store_LDADD = $(kv_library) src/daemon/kv/libassent_kvrequests.a $(fuzz_libs) \
-	$(kv_external_libs)
+tests_fuzz_fuzz_kv_store_LDADD = $(kv_library) $(fuzz_libs) $(kv_external_libs)
 
 tests_fuzz_fuzz_leases_SOURCES = tests/fuzz/fuzz_leases.cc tests/sim/memory_store.cc
 tests_fuzz_fuzz_leases_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_leases_LDADD = src/daemon/kv/libassent_kvmachine.a $(fuzz_libs)
+tests_fuzz_fuzz_leases_LDADD = src/daemon/kv/libassent_kvmachine.a \
+	src/common/codec/libassent_codec.a $(fuzz_libs)
 
 tests_fuzz_fuzz_ledger_SOURCES = tests/fuzz/fuzz_ledger.cc
 tests_fuzz_fuzz_ledger_LDFLAGS = $(fuzz_ldflags)
@@ -144,8 +144,8 @@ tests_fuzz_fuzz_lib_client_LDADD = tests/fuzz/libassent_internal.a src/common/ne
 
 tests_fuzz_fuzz_link_SOURCES = tests/fuzz/fuzz_link.cc
 tests_fuzz_fuzz_link_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_link_LDADD = src/common/net/libassent_net.a src/common/net/libassent_channel.la \
-	$(fuzz_libs)
+tests_fuzz_fuzz_link_LDADD = src/daemon/network/libassent_network.a src/common/net/libassent_net.a \
+	src/common/net/libassent_channel.la $(fuzz_libs)
 
 # The runtime is linked statically, because libassent does not export its classes.
 tests_fuzz_fuzz_machine_SOURCES = tests/fuzz/fuzz_machine.cc

@@ -139,7 +139,7 @@ EXTRA_tests_sim_libworld_a_SOURCES = $(sim_world)
 
 # The simulator runs the daemon's real kv application on top of memory_store.
 sim_world_libs = tests/support/libmemory_env.a src/daemon/kv/libassent_kvmachine.a \
-	src/daemon/kv/libassent_kvrequests.a src/consensus/wire/libassent_wire.a \
+	src/common/codec/libassent_codec.a src/consensus/wire/libassent_wire.a \
 	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
 check_PROGRAMS += $(sim_program)

@@ -121,7 +121,7 @@ uint32_t find_own_id() {
 }
 
 std::optional<pb::ClusterSettings> read_current_settings() {
-    Result<pb::LocalSettings> local = fetch_local_settings(kDefaultAddress);
+    Result<pb::LocalSettings> local = lib::fetch_local_settings(kDefaultAddress);
     if (!local || !local->is_current()) return std::nullopt;
     local->mutable_settings()->clear_keys();
     return local->settings();

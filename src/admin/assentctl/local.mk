@@ -1,31 +1,22 @@
 noinst_LIBRARIES += src/admin/assentctl/libassent_ctl.a
 ctl_sources = \
+	$(text_sources) \
 	src/admin/assentctl/backup/backup.cc \
-	src/admin/assentctl/backup/quarantine.cc \
-	src/admin/assentctl/backup/quarantine.h \
-	src/admin/assentctl/check/check.cc \
-	src/admin/assentctl/check/check.h \
-	src/admin/assentctl/check/cluster_tools.cc \
-	src/admin/assentctl/check/cluster_tools.h \
+	src/admin/assentctl/backup/quarantine.cc src/admin/assentctl/backup/quarantine.h \
+	src/admin/assentctl/check/check.cc src/admin/assentctl/check/check.h \
+	src/admin/assentctl/check/cluster_tools.cc src/admin/assentctl/check/cluster_tools.h \
 	src/admin/assentctl/check/config_findings.cc \
 	src/admin/assentctl/check/daemon_findings.cc \
-	src/admin/assentctl/check/findings.cc \
-	src/admin/assentctl/check/findings.h \
+	src/admin/assentctl/check/findings.cc src/admin/assentctl/check/findings.h \
 	src/admin/assentctl/check/host_findings.cc \
 	src/admin/assentctl/check/problem_finder.h \
 	src/admin/assentctl/check/quorum_findings.cc \
 	src/admin/assentctl/check/section_values.h \
-	src/admin/assentctl/check/split_findings.cc \
-	src/admin/assentctl/check/split_findings.h \
-	src/admin/assentctl/check/split_rules.cc \
-	src/admin/assentctl/check/split_rules.h \
-	src/admin/assentctl/command.cc \
-	src/admin/assentctl/command.h \
-	src/admin/assentctl/commands/acks.cc \
-	src/admin/assentctl/commands/acks.h \
+	src/admin/assentctl/check/split_findings.cc src/admin/assentctl/check/split_findings.h \
+	src/admin/assentctl/check/split_rules.cc src/admin/assentctl/check/split_rules.h \
+	src/admin/assentctl/command.cc src/admin/assentctl/command.h \
+	src/admin/assentctl/commands/acks.cc src/admin/assentctl/commands/acks.h \
 	src/admin/assentctl/commands/administration.h \
-	src/admin/assentctl/machine/call.cc \
-	src/admin/assentctl/machine/call.h \
 	src/admin/assentctl/commands/cluster.cc \
 	src/admin/assentctl/commands/config.cc \
 	src/admin/assentctl/commands/debug.cc \
@@ -33,45 +24,27 @@ ctl_sources = \
 	src/admin/assentctl/commands/ledger.cc \
 	src/admin/assentctl/commands/members.cc \
 	src/admin/assentctl/commands/repair.cc \
-	src/admin/assentctl/commands/report.cc \
-	src/admin/assentctl/commands/report.h \
+	src/admin/assentctl/commands/report.cc src/admin/assentctl/commands/report.h \
 	src/admin/assentctl/commands/status.cc \
 	src/admin/assentctl/commands/try.cc \
-	src/admin/assentctl/commands/txn.cc \
-	src/admin/assentctl/commands/txn.h \
+	src/admin/assentctl/commands/txn.cc src/admin/assentctl/commands/txn.h \
 	src/admin/assentctl/commands/wait.cc \
-	src/admin/assentctl/commands/watch.cc \
-	src/admin/assentctl/commands/watch.h \
+	src/admin/assentctl/commands/watch.cc src/admin/assentctl/commands/watch.h \
 	src/admin/assentctl/completion.cc \
-	src/admin/assentctl/context.cc \
-	src/admin/assentctl/context.h \
-	src/admin/assentctl/lock/claims.cc \
-	src/admin/assentctl/lock/claims.h \
-	src/admin/assentctl/lock/command_guard.cc \
-	src/admin/assentctl/lock/command_guard.h \
+	src/admin/assentctl/context.cc src/admin/assentctl/context.h \
+	src/admin/assentctl/lock/claims.cc src/admin/assentctl/lock/claims.h \
+	src/admin/assentctl/lock/command_guard.cc src/admin/assentctl/lock/command_guard.h \
 	src/admin/assentctl/lock/guard_protocol.h \
-	src/admin/assentctl/lock/job_control.cc \
-	src/admin/assentctl/lock/job_control.h \
-	src/admin/assentctl/lock/once_per.cc \
-	src/admin/assentctl/lock/once_per.h \
-	src/admin/assentctl/lock/process_tree.cc \
-	src/admin/assentctl/lock/process_tree.h \
-	src/admin/assentctl/machine/commands.cc \
-	src/admin/assentctl/machine/commands.h \
-	src/admin/assentctl/machine/document.cc \
-	src/admin/assentctl/machine/document.h \
-	src/common/text/encoding.cc \
-	src/common/text/encoding.h \
-	src/admin/assentctl/output/output.cc \
-	src/admin/assentctl/output/output.h \
-	src/admin/assentctl/output/status_text.cc \
-	src/admin/assentctl/output/status_text.h \
-	src/common/text/table.cc \
-	src/common/text/table.h \
-	src/admin/assentctl/program.cc \
-	src/admin/assentctl/program.h \
-	src/admin/assentctl/table.cc \
-	src/admin/assentctl/table.h
+	src/admin/assentctl/lock/job_control.cc src/admin/assentctl/lock/job_control.h \
+	src/admin/assentctl/lock/once_per.cc src/admin/assentctl/lock/once_per.h \
+	src/admin/assentctl/lock/process_tree.cc src/admin/assentctl/lock/process_tree.h \
+	src/admin/assentctl/machine/call.cc src/admin/assentctl/machine/call.h \
+	src/admin/assentctl/machine/commands.cc src/admin/assentctl/machine/commands.h \
+	src/admin/assentctl/machine/document.cc src/admin/assentctl/machine/document.h \
+	src/admin/assentctl/output/output.cc src/admin/assentctl/output/output.h \
+	src/admin/assentctl/output/status_text.cc src/admin/assentctl/output/status_text.h \
+	src/admin/assentctl/program.cc src/admin/assentctl/program.h \
+	src/admin/assentctl/table.cc src/admin/assentctl/table.h
 nodist_src_admin_assentctl_libassent_ctl_a_SOURCES = \
 	src/admin/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_admin_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
@@ -89,18 +62,9 @@ nodist_src_admin_assentctl_libassent_options_a_SOURCES = \
 	src/admin/assentctl/libassent_options_a.parts.cc
 EXTRA_src_admin_assentctl_libassent_options_a_SOURCES = $(options_sources)
 
-pkglibexec_PROGRAMS = src/admin/assentctl/claim-guard
+pkglibexec_PROGRAMS += src/admin/assentctl/claim-guard
 src_admin_assentctl_claim_guard_SOURCES = src/admin/assentctl/lock/guard_main.cc \
 	src/admin/assentctl/lock/process_tree.cc
-
-if WITH_ROCKSDB
-pkglibexec_PROGRAMS += src/admin/assentctl/export-store
-src_admin_assentctl_export_store_SOURCES = src/daemon/export/main.cc
-src_admin_assentctl_export_store_LDADD = $(kv_library) src/consensus/ledger/libassent_ledger.a \
-	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
-	$(kv_external_libs)
-export_store = src/admin/assentctl/export-store$(EXEEXT)
-endif
 
 bin_PROGRAMS += src/admin/assentctl/assentctl
 EXTRA_src_admin_assentctl_assentctl_DEPENDENCIES = \
@@ -110,8 +74,7 @@ src_admin_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) \
 src_admin_assentctl_assentctl_SOURCES = src/admin/assentctl/main.cc
 src_admin_assentctl_assentctl_LDADD = $(ctl_libs) src/admin/assentctl/libassent_options.a \
 	src/corosync/libassent_cmap.a $(settings_library) src/client/libassent/libassent_client.la \
-	src/consensus/ledger/libassent_ledger.a src/daemon/kv/libassent_kvrequests.a \
-	src/daemon/kv/libassent_kvmachine.a src/common/net/libassent_net.a \
-	src/common/net/libassent_channel.la src/consensus/wire/libassent_wire.a \
-	src/common/base/libassent_base.a proto/libmachine.la $(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) \
-	$(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
+	src/consensus/ledger/libassent_ledger.a src/common/codec/libassent_codec.a \
+	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a proto/libmachine.la \
+	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

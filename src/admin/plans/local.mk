@@ -26,8 +26,9 @@ nodist_src_admin_plans_libassent_host_a_SOURCES = src/admin/plans/libassent_host
 EXTRA_src_admin_plans_libassent_host_a_SOURCES = $(host_admin_sources)
 host_admin_libs = src/admin/plans/libassent_host.a src/admin/plans/libassent_admin.a \
 	./src/admin/plans/libassent_host.a $(status_library) src/corosync/libassent_cmap.a \
-	src/common/net/libassent_net.a src/consensus/wire/libassent_wire.a $(local_settings_libs) \
-	$(ARCHIVE_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS)
+	src/arbiter/connection/libassent_arbiter_connection.a src/common/net/libassent_net.a \
+	src/consensus/wire/libassent_wire.a $(local_settings_libs) $(ARCHIVE_LIBS) $(CMAP_LIBS) \
+	$(CFG_LIBS) $(VOTEQUORUM_LIBS)
 
 # The commands that change the nodes and the settings.
 noinst_LIBRARIES += src/admin/plans/libassent_changes.a
@@ -41,11 +42,3 @@ change_sources = \
 	src/admin/plans/settings_change.cc src/admin/plans/settings_change.h
 nodist_src_admin_plans_libassent_changes_a_SOURCES = src/admin/plans/libassent_changes_a.parts.cc
 EXTRA_src_admin_plans_libassent_changes_a_SOURCES = $(change_sources)
-
-# The part that assent-etcd and assent-gateway need too.
-noinst_LIBRARIES += src/admin/plans/libassent_local_settings.a
-src_admin_plans_libassent_local_settings_a_SOURCES = \
-	src/client/services/local_settings.cc src/client/services/local_settings.h
-local_settings_libs = src/admin/plans/libassent_local_settings.a $(settings_library) \
-	src/client/libassent/libassent_client.la src/common/net/libassent_channel.la \
-	src/common/base/libassent_base.a proto/libmachine.la $(proto_libs) $(QB_LIBS) $(GNUTLS_LIBS)

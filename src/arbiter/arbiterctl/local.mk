@@ -1,8 +1,7 @@
 noinst_LIBRARIES += src/arbiter/arbiterctl/libassent_arbiterctl.a
 arbiterctl_sources = \
-	src/arbiter/arbiterctl/status_text.cc src/arbiter/arbiterctl/status_text.h \
-	src/common/text/encoding.cc src/common/text/encoding.h \
-	src/common/text/table.cc src/common/text/table.h
+	$(text_sources) \
+	src/arbiter/arbiterctl/status_text.cc src/arbiter/arbiterctl/status_text.h
 nodist_src_arbiter_arbiterctl_libassent_arbiterctl_a_SOURCES = \
 	src/arbiter/arbiterctl/libassent_arbiterctl_a.parts.cc
 EXTRA_src_arbiter_arbiterctl_libassent_arbiterctl_a_SOURCES = $(arbiterctl_sources)

@@ -7,7 +7,7 @@
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 
-namespace assent::admin {
+namespace assent::lib {
 
 Result<pb::LocalSettings> fetch_local_settings(const std::string& socket) {
     lib::Reactor reactor;
@@ -37,4 +37,4 @@ Section wait_for_program_settings(const Section& file, const std::string& socket
     }
 }
 
-}  // namespace assent::admin
+}  // namespace assent::lib

@@ -9,7 +9,7 @@
 #include "proto/settings.pb.h"
 #include "common/settings/syntax.h"
 
-namespace assent::admin {
+namespace assent::lib {
 
 // Returns the settings that assentd reveals to this process. Waits for up to a second.
 Result<pb::LocalSettings> fetch_local_settings(const std::string& socket);
@@ -19,4 +19,4 @@ Result<pb::LocalSettings> fetch_local_settings(const std::string& socket);
 Section wait_for_program_settings(const Section& file, const std::string& socket,
                                   const std::function<void(const std::string&)>& report_delay);
 
-}  // namespace assent::admin
+}  // namespace assent::lib

@@ -1,19 +1,8 @@
 noinst_LIBRARIES += src/common/net/libassent_net.a
 net_sources = \
 	src/common/net/address.cc src/common/net/address.h \
-	src/arbiter/connection/arbiter_client.cc src/arbiter/connection/arbiter_client.h \
-	src/daemon/network/client_server.cc src/daemon/network/client_server.h \
-	src/daemon/network/client_session.h src/daemon/network/client_traffic.cc \
-	src/daemon/network/deltas.h \
-	src/daemon/network/handshake.cc src/daemon/network/handshake.h \
 	src/common/net/keys.cc src/common/net/keys.h \
-	src/daemon/network/peer_connections.cc src/daemon/network/peer_connections.h \
-	src/daemon/network/peer_connections_impl.h \
-	src/daemon/network/peer_connections_accepted.cc \
-	src/daemon/network/peer_connections_failback.cc \
-	src/daemon/network/peer_connection_state.h \
 	src/common/net/listener.cc src/common/net/listener.h \
-	src/daemon/network/quotas.cc src/daemon/network/quotas.h \
 	src/common/net/stream.cc src/common/net/stream.h
 nodist_src_common_net_libassent_net_a_SOURCES = src/common/net/libassent_net_a.parts.cc
 EXTRA_src_common_net_libassent_net_a_SOURCES = $(net_sources)

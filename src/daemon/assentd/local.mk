@@ -30,6 +30,7 @@ src_daemon_assentd_assentd_SOURCES = src/daemon/assentd/main.cc
 src_daemon_assentd_assentd_LDADD = src/daemon/assentd/libassent_daemon.a \
 	src/daemon/group/libassent_group.a $(group_dependencies) \
 	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a $(kv_library) \
+	src/daemon/network/libassent_network.a src/arbiter/connection/libassent_arbiter_connection.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
 	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a $(settings_library) \
 	src/consensus/repair/libassent_repair.a src/consensus/ledger/libassent_ledger.a \

@@ -1,13 +1,6 @@
-# Encoding of kv requests and replies for clients. This library does not depend on RocksDB.
-noinst_LIBRARIES += src/daemon/kv/libassent_kvrequests.a
-src_daemon_kv_libassent_kvrequests_a_SOURCES = src/common/codec/kv_requests.cc \
-	src/common/codec/kv_requests.h
-
 # The kv state machine without a storage backend.
 noinst_LIBRARIES += src/daemon/kv/libassent_kvmachine.a
 kvmachine_sources = \
-	src/daemon/kv/value_sizes.cc src/daemon/kv/value_sizes.h \
-	src/daemon/kv/snapshot.cc src/daemon/kv/snapshot.h \
 	src/daemon/kv/digest.cc src/daemon/kv/digest.h \
 	src/daemon/kv/format.h \
 	src/daemon/kv/leases.cc src/daemon/kv/leases.h \
@@ -15,9 +8,10 @@ kvmachine_sources = \
 	src/daemon/kv/prefetch.h \
 	src/daemon/kv/query.cc \
 	src/daemon/kv/scans.cc src/daemon/kv/scans.h \
+	src/daemon/kv/snapshot.cc src/daemon/kv/snapshot.h \
 	src/daemon/kv/store.h \
 	src/daemon/kv/txn.cc \
-	src/common/codec/kv_write.cc src/common/codec/kv_write.h
+	src/daemon/kv/value_sizes.cc src/daemon/kv/value_sizes.h
 nodist_src_daemon_kv_libassent_kvmachine_a_SOURCES = src/daemon/kv/libassent_kvmachine_a.parts.cc
 EXTRA_src_daemon_kv_libassent_kvmachine_a_SOURCES = $(kvmachine_sources)
 
@@ -35,6 +29,6 @@ kv_sources = \
 nodist_src_daemon_kv_libassent_kv_a_SOURCES = src/daemon/kv/libassent_kv_a.parts.cc
 EXTRA_src_daemon_kv_libassent_kv_a_SOURCES = $(kv_sources)
 kv_library = src/daemon/kv/libassent_kv.a src/daemon/kv/libassent_kvmachine.a \
-	src/common/rocks/libassent_rocks.a
+	src/common/codec/libassent_codec.a src/common/rocks/libassent_rocks.a
 kv_external_libs = $(ROCKSDB_LIBS)
 endif

@@ -147,7 +147,7 @@ Config read_config(const Arguments& arguments) {
     settings::validate_settings(file, kAssentConfPath);
     const std::string socket = settings::Values(file).text("assent-etcd.socket");
     if (arguments.is_test) {
-        if (const auto local = admin::fetch_local_settings(socket);
+        if (const auto local = lib::fetch_local_settings(socket);
             !local || local->is_provisional()) {
             fmt::print("checking only {}, because the cluster's settings are unavailable: {}\n",
                        kAssentConfPath, local ? "this node has no copy yet" : local.error());
@@ -160,7 +160,7 @@ Config read_config(const Arguments& arguments) {
         // A node that is not ready must not delay the boot of the host.
         notify_service_manager("READY=1");
     };
-    const Section values = admin::wait_for_program_settings(file, socket, report_delay);
+    const Section values = lib::wait_for_program_settings(file, socket, report_delay);
     refuse_unconverted_file(values);
     Config config =
         check_settings(values, fmt::format("{} or the cluster's settings", kAssentConfPath));

@@ -66,7 +66,7 @@ void keep_access_policy_current(Loop& loop, Worker& worker, const Config& config
             [&config, policy] {
                 if (!config.follows_cluster) {
                     *policy = make_access_policy(config);
-                } else if (const auto local = admin::fetch_local_settings(config.socket);
+                } else if (const auto local = lib::fetch_local_settings(config.socket);
                            local && !local->is_provisional()) {
                     *policy = make_access_policy(
                         convert_settings(settings::get_values(local->settings())));

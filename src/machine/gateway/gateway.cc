@@ -54,7 +54,7 @@ Gateway::Gateway(const Settings& settings, lib::Reactor& reactor)
     for (const std::string& group : settings.groups)
         groups_.try_emplace(group, reactor, settings.socket, group);
     reactor.add_without_source(server_.fd());
-    adopt_settings(admin::fetch_local_settings(socket_));
+    adopt_settings(lib::fetch_local_settings(socket_));
 }
 
 void Gateway::adopt_settings(const Result<pb::LocalSettings>& local) {
@@ -115,7 +115,7 @@ const std::string& Gateway::maintain() {
         key_fetch_.wait_for(std::chrono::seconds(0)) == std::future_status::ready)
         adopt_settings(key_fetch_.get());
     if (!key_fetch_.valid())
-        key_fetch_ = std::async(std::launch::async, admin::fetch_local_settings, socket_);
+        key_fetch_ = std::async(std::launch::async, lib::fetch_local_settings, socket_);
     return key_problem_;
 }
 

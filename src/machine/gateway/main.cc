@@ -32,7 +32,7 @@ void complete_settings(Settings& given) {
     settings::validate_settings(all, kAssentConfPath);
     all = settings::select_host_settings(all);
     if (given.groups.empty()) {
-        all = admin::wait_for_program_settings(all, given.socket, [](const std::string& text) {
+        all = lib::wait_for_program_settings(all, given.socket, [](const std::string& text) {
             log_line(text);
             notify_service_manager("READY=1");
         });

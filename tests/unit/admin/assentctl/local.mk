@@ -13,11 +13,11 @@ EXTRA_tests_unit_admin_assentctl_test_ctl_SOURCES = tests/unit/admin/assentctl/t
 	tests/unit/admin/assentctl/test_ctl_daemon_findings.cc
 tests_unit_admin_assentctl_test_ctl_LDADD = $(ctl_libs) src/admin/assentctl/libassent_options.a \
 	src/corosync/libassent_cmap.a $(settings_library) src/client/libassent/libassent_client.la \
-	src/consensus/ledger/libassent_ledger.a src/daemon/kv/libassent_kvrequests.a \
-	src/daemon/kv/libassent_kvmachine.a src/common/net/libassent_net.a \
-	src/common/net/libassent_channel.la src/consensus/wire/libassent_wire.a \
-	src/common/base/libassent_base.a proto/libmachine.la $(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) \
-	$(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
+	src/consensus/ledger/libassent_ledger.a src/common/codec/libassent_codec.a \
+	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a proto/libmachine.la \
+	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) \
+	$(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/admin/plans/test_restore_plan
 tests_unit_admin_plans_test_restore_plan_SOURCES = tests/unit/admin/plans/test_restore_plan.cc

@@ -7,8 +7,9 @@ EXTRA_tests_unit_arbiter_arbiterd_test_arbiter_SOURCES = \
 	tests/unit/arbiter/arbiterd/test_arbiter_records.cc \
 	tests/unit/arbiter/arbiterd/test_arbiter_server.cc \
 	tests/unit/arbiter/arbiterd/test_arbiter_store.cc
-tests_unit_arbiter_arbiterd_test_arbiter_LDADD = tests/support/libmemory_env.a $(arbiter_libs) \
-	$(GTEST_LIBS)
+tests_unit_arbiter_arbiterd_test_arbiter_LDADD = \
+	src/arbiter/connection/libassent_arbiter_connection.a tests/support/libmemory_env.a \
+	$(arbiter_libs) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/arbiter/arbiterctl/test_arbiter_status
 tests_unit_arbiter_arbiterctl_test_arbiter_status_SOURCES = \

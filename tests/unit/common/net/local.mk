@@ -1,7 +1,7 @@
-net_test_libs = src/client/libassent/libassent_client.la src/common/net/libassent_net.a \
-	src/common/net/libassent_channel.la src/consensus/wire/libassent_wire.a \
-	src/consensus/core/libassent_core.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
-	$(GNUTLS_LIBS) $(GTEST_LIBS)
+net_test_libs = src/daemon/network/libassent_network.a src/client/libassent/libassent_client.la \
+	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
+	src/consensus/wire/libassent_wire.a src/consensus/core/libassent_core.a \
+	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/common/net/test_frames tests/unit/daemon/network/test_keys \
 	tests/unit/daemon/network/test_peer_connections tests/unit/daemon/network/test_client_server \

@@ -1,0 +1,6 @@
+# A node's connection to an arbiter.
+noinst_LIBRARIES += src/arbiter/connection/libassent_arbiter_connection.a
+nodist_src_arbiter_connection_libassent_arbiter_connection_a_SOURCES = \
+	src/arbiter/connection/libassent_arbiter_connection_a.parts.cc
+EXTRA_src_arbiter_connection_libassent_arbiter_connection_a_SOURCES = \
+	src/arbiter/connection/arbiter_client.cc src/arbiter/connection/arbiter_client.h
