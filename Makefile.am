@@ -95,8 +95,8 @@ if WITH_TESTS
 include tests/support/local.mk
 include tests/unit/local.mk
 include tests/lincheck/local.mk
-include tests/regress/local.mk
 include tests/sim/local.mk
+include tests/sim/unit/local.mk
 include tests/sim/model/local.mk
 include tests/fuzz/local.mk
 include tests/cluster/local.mk
@@ -129,7 +129,7 @@ unit_programs = $(foreach program,$(check_PROGRAMS) $(script_tests), \
 	$(if $(strip $(foreach word,$(UNIT),$(findstring $(word),$(program)))),$(program)))
 # The slowest targets come first, so that all cores stay busy until the end of the build.
 everything: $(slowest_targets) all $(unit_programs)
-slowest_tests = tests/regress/test_regress tests/unit/daemon/kv/test_kv_full
+slowest_tests = tests/unit/consensus/core/test_rules tests/unit/daemon/kv/test_kv_full
 unit-tests: $(addsuffix .log,$(filter $(slowest_tests),$(unit_programs)) $(unit_programs))
 
 # The programs that ./demo runs.

@@ -23,7 +23,8 @@ optimized_objects = $(if $(findstring -fsanitize,$(ASSENT_CXXFLAGS)),, \
 
 # All other tests are not optimized, which halves their compile time. The load generators and the
 # fuzz targets keep the configured level.
-brief_tests = tests/unit/% tests/regress/% tests/sim/scenario/% tests/sim/test_% examples/% \
+brief_tests = tests/unit/% tests/sim/unit/% tests/lincheck/test_% bench/generator/test_% \
+	tests/sim/scenario/% tests/sim/test_% examples/% \
 	tests/cluster/%_probe.$(OBJEXT) tests/cluster/history.% tests/cluster/claims.% \
 	tests/cluster/allocator.% tests/cluster/machine.% tests/cluster/ledger_dump.% \
 	tests/cluster/switch/test_fabric.%

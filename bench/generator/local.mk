@@ -18,3 +18,9 @@ bench_libs = bench/generator/libassent_bench.a src/admin/assentctl/libassent_opt
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) \
 	$(GNUTLS_LIBS)
 bench_generator_assent_bench_LDADD = $(bench_libs)
+
+if WITH_TESTS
+check_PROGRAMS += bench/generator/test_bench
+bench_generator_test_bench_SOURCES = bench/generator/test_bench.cc
+bench_generator_test_bench_LDADD = $(bench_libs) $(GTEST_LIBS)
+endif

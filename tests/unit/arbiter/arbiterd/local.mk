@@ -10,9 +10,3 @@ EXTRA_tests_unit_arbiter_arbiterd_test_arbiter_SOURCES = \
 tests_unit_arbiter_arbiterd_test_arbiter_LDADD = \
 	src/arbiter/connection/libassent_arbiter_connection.a tests/support/libmemory_env.a \
 	$(arbiter_libs) $(GTEST_LIBS)
-
-check_PROGRAMS += tests/unit/arbiter/arbiterctl/test_arbiter_status
-tests_unit_arbiter_arbiterctl_test_arbiter_status_SOURCES = \
-	tests/unit/arbiter/arbiterctl/test_arbiter_status.cc
-tests_unit_arbiter_arbiterctl_test_arbiter_status_LDADD = \
-	src/arbiter/arbiterctl/libassent_arbiterctl.a $(arbiter_libs) $(GTEST_LIBS)

@@ -2,9 +2,12 @@ check_PROGRAMS += tests/unit/daemon/assentd/test_daemon
 nodist_tests_unit_daemon_assentd_test_daemon_SOURCES = \
 	tests/unit/daemon/assentd/test_daemon.parts.cc
 EXTRA_tests_unit_daemon_assentd_test_daemon_SOURCES = \
+	tests/support/temporary_directory.h \
+	tests/unit/daemon/assentd/test_file_descriptor_exhaustion.cc \
 	tests/unit/daemon/assentd/test_host_reports.cc \
-	tests/unit/daemon/assentd/test_lease_page.cc tests/unit/daemon/assentd/test_stored_settings.cc \
-	tests/unit/daemon/assentd/test_permissions.cc tests/support/temporary_directory.h
+	tests/unit/daemon/assentd/test_lease_page.cc \
+	tests/unit/daemon/assentd/test_permissions.cc \
+	tests/unit/daemon/assentd/test_stored_settings.cc
 tests_unit_daemon_assentd_test_daemon_LDADD = $(src_daemon_assentd_assentd_LDADD) $(GTEST_LIBS)
 
 check_PROGRAMS += tests/unit/daemon/assentd/test_group

@@ -15,7 +15,6 @@ EXTRA_tests_unit_daemon_group_test_attached_SOURCES = \
 	tests/unit/daemon/group/test_attached_digests.cc \
 	tests/unit/daemon/group/test_attached_snapshots.cc \
 	tests/unit/daemon/group/test_persist_hold.cc \
-	tests/unit/common/base/test_sequence_map.cc \
 	tests/unit/daemon/group/test_attached_faults.cc
 tests_unit_daemon_group_test_attached_LDADD = $(group_test_libs)
 
@@ -53,3 +52,22 @@ EXTRA_tests_unit_daemon_group_test_verdicts_SOURCES = \
 	tests/unit/daemon/group/test_timings.cc \
 	tests/unit/daemon/group/test_watches.cc
 tests_unit_daemon_group_test_verdicts_LDADD = $(group_test_libs)
+
+check_PROGRAMS += tests/unit/daemon/group/test_faults
+nodist_tests_unit_daemon_group_test_faults_SOURCES = tests/unit/daemon/group/test_faults.parts.cc
+EXTRA_tests_unit_daemon_group_test_faults_SOURCES = \
+	tests/unit/daemon/group/snapshots/test_diverged_history.cc \
+	tests/unit/daemon/group/snapshots/test_hung_sender.cc \
+	tests/unit/daemon/group/snapshots/test_load_without_master.cc \
+	tests/unit/daemon/group/snapshots/test_restore_during_compaction.cc \
+	tests/unit/daemon/group/snapshots/test_sender_in_other_cluster.cc \
+	tests/unit/daemon/group/snapshots/test_sender_restart.cc \
+	tests/unit/daemon/group/test_application_state_after_recovery.cc \
+	tests/unit/daemon/group/test_crash_rejection_expiry.cc \
+	tests/unit/daemon/group/test_reply_lost_on_reconnect.cc \
+	tests/unit/daemon/group/test_reply_to_earlier_incarnation.cc \
+	tests/unit/daemon/group/test_request_without_corosync.cc \
+	tests/unit/daemon/group/test_watch_after_truncation.cc \
+	tests/unit/daemon/group/test_watch_hides_client_id.cc
+tests_unit_daemon_group_test_faults_LDADD = tests/support/libmemory_env.a \
+	src/consensus/ledger/libassent_ledger.a $(group_test_libs)

@@ -9,9 +9,12 @@ tests_unit_daemon_kv_test_leases_LDADD = src/daemon/kv/libassent_kvmachine.a \
 if WITH_ROCKSDB
 check_PROGRAMS += tests/unit/daemon/kv/test_kv
 nodist_tests_unit_daemon_kv_test_kv_SOURCES = tests/unit/daemon/kv/test_kv.parts.cc
-EXTRA_tests_unit_daemon_kv_test_kv_SOURCES = tests/unit/daemon/kv/test_kv.cc \
+EXTRA_tests_unit_daemon_kv_test_kv_SOURCES = \
+	tests/unit/daemon/kv/test_compaction_with_open_view.cc \
+	tests/unit/daemon/kv/test_kv.cc \
 	tests/unit/daemon/kv/test_kv_bulk.cc \
-	tests/unit/daemon/kv/test_kv_cache.cc tests/unit/daemon/kv/test_kv_empty_ranges.cc \
+	tests/unit/daemon/kv/test_kv_cache.cc \
+	tests/unit/daemon/kv/test_kv_empty_ranges.cc \
 	tests/unit/daemon/kv/test_kv_work.cc
 tests_unit_daemon_kv_test_kv_LDADD = $(kv_library) src/consensus/wire/libassent_wire.a \
 	src/common/base/libassent_base.a $(ROCKSDB_LIBS) $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
