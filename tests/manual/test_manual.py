@@ -333,7 +333,9 @@ class TestManual(unittest.TestCase):
         self.assertIn(f"{directories['run-dir']}/assentd.sock", files)
 
     def test_every_setting_is_in_its_section_of_the_manual(self) -> None:
-        names = re.findall(r'^    \{"([^"]+)", \w+, k[A-Z]', read("src/common/settings/keys.cc"), re.M)
+        names = re.findall(
+            r'^    \{"([^"]+)", \w+, k[A-Z]', read("src/common/settings/keys.cc"), re.M
+        )
         self.assertGreater(len(names), 50)
         for name in names:
             program = name.partition(".")[0] if name.startswith("assent-") else "assentd"
@@ -498,9 +500,7 @@ class TestManual(unittest.TestCase):
                                 else arguments
                             )
                             self.assertEqual(
-                                run([f"{TOP}/src/admin/try/assent-try.in", *options, "--help"])[
-                                    0
-                                ],
+                                run([f"{TOP}/src/admin/try/assent-try.in", *options, "--help"])[0],
                                 0,
                             )
                         elif program == "./sqlite":

@@ -66,7 +66,9 @@ class Plant(unittest.TestCase):
 
     def test_reports_ambiguous_old_text(self) -> None:
         errors = self.plant("two: words\n  - = 2;\n  + = MUTANT ? 1 : 2;\n")
-        self.assertIn("R1.txt:2: two: the old text occurs 2 times in src/consensus/core/a.cc", errors)
+        self.assertIn(
+            "R1.txt:2: two: the old text occurs 2 times in src/consensus/core/a.cc", errors
+        )
 
     def test_reports_overlapping_edits(self) -> None:
         other = "other: words\n  - / 2 + 1;\n  + / 2 + (MUTANT ? 2 : 1);\n"
@@ -86,7 +88,10 @@ class Plant(unittest.TestCase):
 
     def test_reports_old_text_in_two_source_files(self) -> None:
         (self.top / "src/consensus/core/b.cc").write_text(SOURCE)
-        self.assertIn("2 times in src/consensus/core/a.cc, src/consensus/core/b.cc", self.plant(HALF, "src/consensus/core/b.cc"))
+        self.assertIn(
+            "2 times in src/consensus/core/a.cc, src/consensus/core/b.cc",
+            self.plant(HALF, "src/consensus/core/b.cc"),
+        )
 
 
 if __name__ == "__main__":

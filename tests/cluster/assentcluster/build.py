@@ -1,5 +1,7 @@
 """Locates the programs under test."""
 
+import functools
+import glob
 import os
 
 TOP = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
@@ -8,23 +10,12 @@ TEST_DIRECTORY = os.path.join(TOP, "tests", "cluster")
 PROGRAMS = os.path.dirname(os.path.realpath(__file__))
 # The directory in which optional tests keep the programs that they have downloaded.
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "assent")
-DIRECTORIES = (
-    "",
-    "src/daemon/assentd",
-    "src/admin/assentctl",
-    "src/admin/agent",
-    "bench/generator",
-    "src/arbiter/arbiterd",
-    "src/arbiter/arbiterctl",
-    "src/admin/exporter",
-    "src/machine/gateway",
-    "src/etcd/program",
-    "tests/cluster",
-    "bench",
-    "examples",
-    "examples/allocator",
-    "examples/port-from-cpg",
-)
+# The patterns also match the builds of earlier releases, with which tests and benchmarks compare.
+DIRECTORIES = ("", "src/*/*/", "tests/cluster/", "bench/", "bench/*/", "examples/", "examples/*/")
+
+
+def is_program(path):
+    return os.path.isfile(path) and os.access(path, os.X_OK)
 
 
 class Build:
@@ -38,14 +29,26 @@ class Build:
             directory or os.environ.get("ASSENT_BUILD") or os.path.join(TOP, "build")
         )
 
+    @functools.cached_property
+    def program_directories(self):
+        files = (path for pattern in DIRECTORIES for path in self._find(pattern + "*"))
+        return list(dict.fromkeys(map(os.path.dirname, filter(is_program, files))))
+
+    @functools.cached_property
+    def library_directory(self):
+        """The directory of libassent.so, or of the whole build if the library is not built."""
+        return (self._find("src/**/libassent/.libs") or [self.directory])[0]
+
+    def _find(self, pattern):
+        return sorted(glob.glob(f"{glob.escape(self.directory)}/{pattern}", recursive=True))
+
     def program(self, name):
         """Returns the absolute path of a program. Raises FileNotFoundError if it is not built."""
         override = os.environ.get(name.upper().replace("-", "_"))
         if override:
             return os.path.realpath(override)
-        for directory in DIRECTORIES:
-            path = os.path.join(self.directory, directory, name)
-            if os.path.isfile(path) and os.access(path, os.X_OK):
+        for directory in self.program_directories:
+            if is_program(path := os.path.join(directory, name)):
                 return path
         raise FileNotFoundError(
             f"cannot find {name} in {self.directory}: run ./configure && make, "
@@ -57,12 +60,9 @@ class Build:
         return {
             "PYTHONPATH": os.path.join(TOP, "bindings/python"),
             "PYTHONDONTWRITEBYTECODE": "1",
-            "LD_LIBRARY_PATH": os.path.join(self.directory, "src/client/libassent/.libs"),
+            "LD_LIBRARY_PATH": self.library_directory,
         }
 
     def search_path(self):
         """Returns a value for PATH that lists the built programs before the system directories."""
-        directories = [
-            os.path.normpath(os.path.join(self.directory, directory)) for directory in DIRECTORIES
-        ]
-        return ":".join(directories + ["/usr/sbin:/usr/bin:/sbin:/bin"])
+        return ":".join(self.program_directories + ["/usr/sbin:/usr/bin:/sbin:/bin"])

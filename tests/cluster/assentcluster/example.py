@@ -20,7 +20,7 @@ def attached_cluster(assent="", group_settings="", **options):
 
 
 def library(build):
-    return os.path.join(build.directory, "src/client/libassent/.libs/libassent.so")
+    return os.path.join(build.library_directory, "libassent.so")
 
 
 def python_binding(build, module="assent"):
