@@ -18,6 +18,7 @@ noinst_LIBRARIES =
 lib_LTLIBRARIES =
 check_PROGRAMS =
 check_LIBRARIES =
+dist_man_MANS =
 script_tests =
 EXTRA_LIBRARIES =
 EXTRA_PROGRAMS =
@@ -81,7 +82,9 @@ include src/client/local.mk
 include src/arbiter/local.mk
 include src/daemon/local.mk
 include src/admin/local.mk
+if WITH_MACHINE
 include src/machine/local.mk
+endif
 if WITH_ETCD
 include src/etcd/local.mk
 endif
@@ -116,6 +119,9 @@ TESTS = $(check_PROGRAMS) $(script_tests)
 sanitizer_options = ASAN_OPTIONS=detect_stack_use_after_return=1 UBSAN_OPTIONS=print_stacktrace=1 \
 	TSAN_OPTIONS='halt_on_error=1:suppressions=$(abs_top_srcdir)/tests/tsan-suppressions'
 AM_TESTS_ENVIRONMENT = export ASSENT_SOURCE='$(abs_top_srcdir)' $(sanitizer_options);
+if !WITH_MACHINE
+AM_TESTS_ENVIRONMENT += export ASSENT_WITHOUT_MACHINE=1;
+endif
 TEST_SECONDS = 600
 LOG_COMPILER = $(top_srcdir)/tests/within
 AM_LOG_FLAGS = $(TEST_SECONDS)
@@ -294,8 +300,8 @@ init/assentd.sysv: $(top_srcdir)/init/assentd.sysv.in Makefile
 
 if WITH_SYSTEMD
 nodist_systemdsystemunit_DATA = init/assent-arbiterd.service init/assent-exporter.service \
-	init/assent-agent.service init/assent-gateway.service \
-	init/assentd.service init/assent-backup.service init/assent-report.service
+	init/assent-agent.service init/assentd.service init/assent-backup.service \
+	init/assent-report.service $(gateway_service:%=init/%.service)
 dist_systemdsystemunit_DATA = init/assent-backup.timer init/assent-report.timer
 if WITH_ETCD
 nodist_systemdsystemunit_DATA += init/assent-etcd.service
@@ -331,7 +337,7 @@ install-exec-local: install-try
 
 install-data-local: install-etcd install-python
 	$(MKDIR_P) '$(DESTDIR)$(sysconfdir)/default'
-	for daemon in assentd assent-arbiterd assent-exporter assent-gateway; do \
+	for daemon in assentd assent-arbiterd assent-exporter $(gateway_service); do \
 	    test -e '$(DESTDIR)$(sysconfdir)/default/'$$daemon || \
 	        $(INSTALL_DATA) $(top_srcdir)/init/$$daemon.default \
 	    '$(DESTDIR)$(sysconfdir)/default/'$$daemon || exit; \
@@ -347,7 +353,7 @@ if WITH_SYSTEMD
 	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.tmpfiles \
 	    '$(DESTDIR)$(prefix)/lib/tmpfiles.d/'$$name.conf || exit; \
 	done
-	for name in assent-exporter assent-gateway; do \
+	for name in assent-exporter $(gateway_service); do \
 	    $(INSTALL_DATA) $(top_srcdir)/init/$$name.sysusers \
 	    '$(DESTDIR)$(prefix)/lib/sysusers.d/'$$name.conf || exit; \
 	done
@@ -365,7 +371,7 @@ uninstall-local: uninstall-etcd uninstall-python uninstall-try
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assentd' \
 	    '$(DESTDIR)$(sysconfdir)/corosync/uidgid.d/assent'
 	rm -f '$(DESTDIR)$(sysconfdir)/default/assent-arbiterd'
-	for name in assent-exporter assent-gateway; do \
+	for name in assent-exporter $(gateway_service); do \
 	    rm -f '$(DESTDIR)$(sysconfdir)/default/'$$name \
 	    '$(DESTDIR)$(prefix)/lib/sysusers.d/'$$name.conf; \
 	done

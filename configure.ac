@@ -33,6 +33,10 @@ AC_ARG_ENABLE([single-files],
 AC_ARG_ENABLE([tests],
     [AS_HELP_STRING([--disable-tests], [do not build the tests or require their dependencies])],
     [], [enable_tests=yes])
+AC_ARG_ENABLE([machine],
+    [AS_HELP_STRING([--disable-machine],
+        [do not build the state machine runtime, its commands or assent-gateway])],
+    [], [enable_machine=yes])
 AC_ARG_ENABLE([etcd],
     [AS_HELP_STRING([--disable-etcd], [do not build assent-etcd or require its dependencies])])
 AC_ARG_WITH([jemalloc],
@@ -100,7 +104,8 @@ ASSENT_PKG([ARCHIVE], [libarchive >= 3.4], [libarchive-dev])
 ASSENT_PKG([PUGIXML], [pugixml], [libpugixml-dev])
 ASSENT_HEADER([CLI/CLI.hpp], [libcli11-dev])
 ASSENT_HEADER([nlohmann/json.hpp], [nlohmann-json3-dev])
-ASSENT_HEADER([msgpack/version_master.hpp], [libmsgpack-cxx-dev])
+AS_IF([test "x$enable_machine" != xno],
+    [ASSENT_HEADER([msgpack/version_master.hpp], [libmsgpack-cxx-dev])])
 ASSENT_HEADER([xxhash.h], [libxxhash-dev])
 AS_IF([test "x$enable_tests" = xyes],
     [ASSENT_PKG([SQLITE], [sqlite3], [libsqlite3-dev])])
@@ -136,6 +141,7 @@ ASSENT_REPORT_MISSING
 CPPFLAGS="$CPPFLAGS $FMT_CFLAGS"
 LIBS="$FMT_LIBS $LIBS"
 AM_CONDITIONAL([WITH_ROCKSDB], [test "x$with_rocksdb" != xno])
+AM_CONDITIONAL([WITH_MACHINE], [test "x$enable_machine" != xno])
 AM_CONDITIONAL([WITH_ETCD], [test "x$enable_etcd" != xno])
 AM_CONDITIONAL([WITH_TESTS], [test "x$enable_tests" = xyes])
 AM_CONDITIONAL([HAVE_BENCHMARK], [test "x$have_benchmark" = xyes])
@@ -240,6 +246,7 @@ AC_MSG_NOTICE([
     compiler:         $CXX $ASSENT_CXXFLAGS $CXXFLAGS
     prefix:           $prefix
     kv application:   $with_rocksdb
+    state machines:   $enable_machine
     assent-etcd:      $enable_etcd
     jemalloc:         $with_jemalloc
     invariants:       $assent_invariants

@@ -1,24 +1,29 @@
 # Example programs, which the cluster tests also run. They are built with the tests, and only their
 # sources are installed.
 examplesdir = $(docdir)/examples
-dist_examples_DATA = examples/CMakeLists.txt examples/accounts.cc examples/jobqueue.cc \
-	examples/sqlite.c
+dist_examples_DATA = examples/sqlite.c
+EXTRA_DIST += examples/port-from-cpg/before.c examples/port-from-cpg/after.c
+if WITH_MACHINE
+dist_examples_DATA += examples/CMakeLists.txt examples/accounts.cc examples/jobqueue.cc
 allocator_exampledir = $(examplesdir)/allocator
 dist_allocator_example_DATA = examples/allocator/CMakeLists.txt examples/allocator/main.cc \
 	examples/allocator/pool.hpp examples/allocator/pool_test.cc
-EXTRA_DIST += examples/port-from-cpg/before.c examples/port-from-cpg/after.c
 # ./demo runs the allocator, so it is built even without the tests.
 noinst_PROGRAMS += examples/allocator/allocator
 examples_allocator_allocator_SOURCES = examples/allocator/main.cc examples/allocator/pool.hpp
 examples_allocator_allocator_LDADD = src/client/libassent/libassent.la
 if WITH_TESTS
-noinst_PROGRAMS += examples/accounts examples/jobqueue examples/sqlite \
-	examples/port-from-cpg/before examples/port-from-cpg/switched examples/port-from-cpg/after
-example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS)
+noinst_PROGRAMS += examples/accounts examples/jobqueue
 examples_accounts_SOURCES = examples/accounts.cc
 examples_accounts_LDADD = src/client/libassent/libassent.la
 examples_jobqueue_SOURCES = examples/jobqueue.cc
 examples_jobqueue_LDADD = src/client/libassent/libassent.la
+endif
+endif
+if WITH_TESTS
+noinst_PROGRAMS += examples/sqlite \
+	examples/port-from-cpg/before examples/port-from-cpg/switched examples/port-from-cpg/after
+example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS)
 examples_sqlite_SOURCES = examples/sqlite.c
 examples_sqlite_CFLAGS = $(example_cflags) $(SQLITE_CFLAGS)
 examples_sqlite_LDADD = src/client/libassent/libassent.la $(SQLITE_LIBS)

@@ -1,12 +1,10 @@
 # The manual pages. These are written by hand, in mdoc.
-dist_man_MANS = \
+dist_man_MANS += \
 	man/assent-agent.8 \
 	man/assent-arbiterctl.8 \
 	man/assent-arbiterd.8 \
 	man/assent-bench.1 \
-	man/assent-etcd.8 \
 	man/assent-exporter.8 \
-	man/assent-gateway.8 \
 	man/assent-try.1 \
 	man/assent.conf.5 \
 	man/assent_claims.7 \

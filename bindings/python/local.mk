@@ -2,6 +2,7 @@
 assentpackagedir = $(assentpythondir)/assent
 dist_assentpackage_DATA = bindings/python/assent/kv.py bindings/python/assent/py.typed
 EXTRA_DIST += bindings/python/assent/__init__.py
+if WITH_MACHINE
 assentmachinedir = $(assentpackagedir)/machine
 dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 	bindings/python/assent/machine/_client.py \
@@ -21,6 +22,11 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 	bindings/python/assent/machine/_test_task.py \
 	bindings/python/assent/machine/_watch.py \
 	bindings/python/assent/machine/testing.py
+allocator_pythondir = $(docdir)/examples/allocator
+dist_allocator_python_SCRIPTS = examples/allocator/allocator.py
+dist_allocator_python_DATA = examples/allocator/test_allocator.py
+script_tests += bindings/python/test_machine.py bindings/python/test_mistakes.py
+endif
 
 # The installed module loads libassent from this directory, so that it works without ldconfig and
 # with any prefix. If the value is empty, the module relies on the dynamic linker's search path.
@@ -39,12 +45,7 @@ uninstall-python:
 	rm -f '$(DESTDIR)$(assentpackagedir)/__init__.py'
 .PHONY: install-python uninstall-python
 
-allocator_pythondir = $(docdir)/examples/allocator
-dist_allocator_python_SCRIPTS = examples/allocator/allocator.py
-dist_allocator_python_DATA = examples/allocator/test_allocator.py
-
-script_tests += bindings/python/test_assent.py bindings/python/test_machine.py \
-	bindings/python/test_mistakes.py
+script_tests += bindings/python/test_assent.py
 python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log \
 	bindings/python/test_machine.py.log bindings/python/test_machine.log \
 	bindings/python/test_mistakes.py.log bindings/python/test_mistakes.log

@@ -144,6 +144,15 @@ class EtcdModule(pytest.Module):
         return super().collect()
 
 
+def pytest_ignore_collect(collection_path):
+    """Ignores the directories of the optional parts that the build omits."""
+    if collection_path.name not in ("etcd", "machine"):
+        return None
+    from assentcluster.build import Build
+
+    return Build().is_omitted(collection_path.name) or None
+
+
 def pytest_pycollect_makemodule(module_path, parent):
     if module_path.name.startswith("test_etcd"):
         return EtcdModule.from_parent(parent, path=module_path)

@@ -47,12 +47,14 @@ noinst_PROGRAMS += tests/cluster/assent-test-application
 tests_cluster_assent_test_application_SOURCES = tests/cluster/application.cc
 tests_cluster_assent_test_application_LDADD = src/consensus/wire/libassent_wire.a $(proto_libs)
 
+if WITH_MACHINE
 # The state machines of test_machine.py and of the allocator nemesis.
 noinst_PROGRAMS += tests/cluster/assent-test-machine tests/cluster/assent-test-allocator
 tests_cluster_assent_test_machine_SOURCES = tests/cluster/machine.cc
 tests_cluster_assent_test_machine_LDADD = src/client/libassent/libassent.la
 tests_cluster_assent_test_allocator_SOURCES = tests/cluster/allocator.cc
 tests_cluster_assent_test_allocator_LDADD = src/client/libassent/libassent.la
+endif
 
 # The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application

@@ -4,7 +4,6 @@ fuzz_programs = \
 	tests/fuzz/fuzz_arbiter \
 	tests/fuzz/fuzz_attached \
 	tests/fuzz/fuzz_ballot \
-	tests/fuzz/fuzz_calls \
 	tests/fuzz/fuzz_client \
 	tests/fuzz/fuzz_cmap \
 	tests/fuzz/fuzz_config \
@@ -16,7 +15,6 @@ fuzz_programs = \
 	tests/fuzz/fuzz_lib_application \
 	tests/fuzz/fuzz_lib_client \
 	tests/fuzz/fuzz_link \
-	tests/fuzz/fuzz_machine \
 	tests/fuzz/fuzz_members \
 	tests/fuzz/fuzz_message \
 	tests/fuzz/fuzz_records \
@@ -24,6 +22,9 @@ fuzz_programs = \
 	tests/fuzz/fuzz_restore \
 	tests/fuzz/fuzz_setup \
 	tests/fuzz/fuzz_snapshot
+if WITH_MACHINE
+fuzz_programs += tests/fuzz/fuzz_calls tests/fuzz/fuzz_machine
+endif
 if WITH_ETCD
 fuzz_programs += tests/fuzz/fuzz_etcd_dump tests/fuzz/fuzz_etcd_http tests/fuzz/fuzz_etcd_store
 endif

@@ -28,6 +28,7 @@ CC = os.environ.get("CC", "gcc").split()
 CXX = os.environ.get("CXX", "g++").split()
 LIBRARY = "src/client/libassent/.libs"
 C_HEADERS = ("assent.h", "runtime.h", "machine.h")
+OMITTED_COMMANDS = {"call", "machine"} if "ASSENT_WITHOUT_MACHINE" in os.environ else set()
 RETURN_TYPE = r"(?:cs_error_t|const char ?\*|void|int|uint64_t)"
 
 
@@ -449,6 +450,8 @@ class TestManual(unittest.TestCase):
             )
             for name, line in shell_lines():
                 for program, *arguments in commands(line):
+                    if OMITTED_COMMANDS & set(arguments):
+                        continue
                     with self.subTest(f"{name}: {line}"):
                         if program == "assentctl" and arguments[:2] == ["cluster", "create"]:
                             # The command would change this host, but refuses another socket.

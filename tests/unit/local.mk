@@ -18,7 +18,9 @@ include tests/unit/daemon/assentd/local.mk
 include tests/unit/daemon/group/local.mk
 include tests/unit/daemon/kv/local.mk
 include tests/unit/daemon/network/local.mk
+if WITH_MACHINE
 include tests/unit/machine/local.mk
+endif
 if WITH_ETCD
 include tests/unit/etcd/local.mk
 include tests/unit/common/rocks/local.mk

@@ -38,13 +38,17 @@ ctl_sources = \
 	src/admin/assentctl/lock/job_control.cc src/admin/assentctl/lock/job_control.h \
 	src/admin/assentctl/lock/once_per.cc src/admin/assentctl/lock/once_per.h \
 	src/admin/assentctl/lock/process_tree.cc src/admin/assentctl/lock/process_tree.h \
-	src/admin/assentctl/machine/call.cc src/admin/assentctl/machine/call.h \
-	src/admin/assentctl/machine/commands.cc src/admin/assentctl/machine/commands.h \
-	src/admin/assentctl/machine/document.cc src/admin/assentctl/machine/document.h \
 	src/admin/assentctl/output/output.cc src/admin/assentctl/output/output.h \
 	src/admin/assentctl/output/status_text.cc src/admin/assentctl/output/status_text.h \
 	src/admin/assentctl/program.cc src/admin/assentctl/program.h \
 	src/admin/assentctl/table.cc src/admin/assentctl/table.h
+if WITH_MACHINE
+ctl_sources += \
+	src/admin/assentctl/machine/call.cc src/admin/assentctl/machine/call.h \
+	src/admin/assentctl/machine/commands.cc src/admin/assentctl/machine/commands.h \
+	src/admin/assentctl/machine/document.cc src/admin/assentctl/machine/document.h
+endif
+src_admin_assentctl_libassent_ctl_a_CPPFLAGS = $(AM_CPPFLAGS) $(machine_define)
 nodist_src_admin_assentctl_libassent_ctl_a_SOURCES = \
 	src/admin/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_admin_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
@@ -76,5 +80,5 @@ src_admin_assentctl_assentctl_LDADD = $(ctl_libs) src/admin/assentctl/libassent_
 	src/corosync/libassent_cmap.a $(settings_library) src/client/libassent/libassent_client.la \
 	src/consensus/ledger/libassent_ledger.a src/common/codec/libassent_codec.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
-	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a proto/libmachine.la \
-	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) \
+	$(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

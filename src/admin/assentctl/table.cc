@@ -95,6 +95,7 @@ const CommandTable& get_command_table() {
         {"member", "list the processes that have joined a group"},
         {"member list", "list the members and the kept positions", make_member_list},
         {"member forget", "discard the position of a subscriber", make_member_forget}}},
+#ifdef ASSENT_WITH_MACHINE
     {"State machines", {
         {"call", "call a method of a state machine, or list its methods", make_call},
         {"machine", "inspect or upgrade the state machine of a group"},
@@ -106,6 +107,9 @@ const CommandTable& get_command_table() {
         {"machine hold", "keep the version even if all nodes run a newer one", make_machine_hold},
         {"machine upgrade", "permit the irreversible switch of version", make_machine_upgrade},
         {"machine clear", "forget the faults that the status reports", make_machine_clear},
+#else
+    {"Development", {
+#endif
         {"try", "run a temporary cluster on this machine", make_try}}},
     {"Repair and debugging", {
         {"repair", "resume service after data or nodes were lost"},

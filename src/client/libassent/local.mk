@@ -39,10 +39,9 @@ assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp \
 src_client_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
 src_client_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 6:0:5 \
 	-Wl,--version-script=$(top_srcdir)/src/client/libassent/libassent.versions -Wl,-z,nodelete
-src_client_libassent_libassent_la_LIBADD = src/machine/runtime/libassent_machine.la \
-	src/machine/schema/libassent_schema.la src/client/libassent/libassent_client.la \
-	src/common/net/libassent_channel.la proto/libclient.la proto/libkv.la proto/libmachine.la \
-	$(PROTOBUF_LIBS) $(GNUTLS_LIBS)
+src_client_libassent_libassent_la_LIBADD = src/client/libassent/libassent_client.la \
+	src/common/net/libassent_channel.la proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) \
+	$(GNUTLS_LIBS)
 libassent_sources = \
 	src/common/base/clock.cc src/common/base/clock.h \
 	src/common/base/event_fd.cc src/common/base/event_fd.h \

@@ -21,6 +21,7 @@ EXTRA_src_etcd_program_libetcd_dump_a_SOURCES = $(etcd_dump_sources)
 etcd_dump_libs = src/etcd/program/libetcd_dump.a src/etcd/api/libetcd_api.a \
 	src/etcd/store/libetcd_store.a $(etcd_base_libs)
 
+dist_man_MANS += man/assent-etcd.8
 sbin_PROGRAMS += src/etcd/program/assent-etcd
 src_etcd_program_assent_etcd_CPPFLAGS = $(etcd_cppflags)
 etcd_program_sources = \

@@ -7,4 +7,5 @@ calls_sources = \
 nodist_src_machine_calls_libassent_calls_a_SOURCES = \
 	src/machine/calls/libassent_calls_a.parts.cc
 EXTRA_src_machine_calls_libassent_calls_a_SOURCES = $(calls_sources)
-calls_libs = src/machine/calls/libassent_calls.a src/machine/schema/libassent_schema.la
+calls_libs = src/machine/calls/libassent_calls.a src/machine/schema/libassent_schema.la \
+	proto/libmachine.la

@@ -11,6 +11,8 @@ EXTRA_src_machine_gateway_libassent_gateway_a_SOURCES = $(gateway_sources)
 gateway_libs = src/machine/gateway/libassent_gateway.a $(calls_libs) \
 	src/common/http/libassent_http.a $(local_settings_libs) $(MICROHTTPD_LIBS)
 
+gateway_service = assent-gateway
+dist_man_MANS += man/assent-gateway.8
 sbin_PROGRAMS += src/machine/gateway/assent-gateway
 src_machine_gateway_assent_gateway_SOURCES = src/machine/gateway/main.cc
 src_machine_gateway_assent_gateway_LDADD = $(gateway_libs)

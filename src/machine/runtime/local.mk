@@ -36,3 +36,5 @@ src_machine_runtime_libassent_machine_la_CXXFLAGS = $(hidden_cxxflags)
 nodist_src_machine_runtime_libassent_machine_la_SOURCES = \
 	src/machine/runtime/libassent_machine_la.parts.cc
 EXTRA_src_machine_runtime_libassent_machine_la_SOURCES = $(machine_sources)
+src_client_libassent_libassent_la_LIBADD += src/machine/runtime/libassent_machine.la \
+	src/machine/schema/libassent_schema.la proto/libmachine.la

@@ -3,6 +3,7 @@
 import functools
 import glob
 import os
+import pathlib
 
 TOP = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 TEST_DIRECTORY = os.path.join(TOP, "tests", "cluster")
@@ -41,6 +42,13 @@ class Build:
 
     def _find(self, pattern):
         return sorted(glob.glob(f"{glob.escape(self.directory)}/{pattern}", recursive=True))
+
+    def is_omitted(self, part):
+        """Returns whether the build was configured without the part "machine" or "etcd"."""
+        return any(
+            f'S["WITH_{part.upper()}_TRUE"]="#"' in pathlib.Path(path).read_text(encoding="utf-8")
+            for path in self._find("config.status")
+        )
 
     def program(self, name):
         """Returns the absolute path of a program. Raises FileNotFoundError if it is not built."""

@@ -5,13 +5,11 @@ EXTRA_tests_unit_admin_assentctl_test_ctl_SOURCES = \
 	tests/unit/admin/assentctl/ctl_check_support.h \
 	tests/unit/admin/assentctl/ctl_support.h \
 	tests/unit/admin/assentctl/test_ctl_arguments.cc \
-	tests/unit/admin/assentctl/test_ctl_call.cc \
 	tests/unit/admin/assentctl/test_ctl_check.cc \
 	tests/unit/admin/assentctl/test_ctl_commands.cc \
 	tests/unit/admin/assentctl/test_ctl_config_findings.cc \
 	tests/unit/admin/assentctl/test_ctl_daemon_findings.cc \
 	tests/unit/admin/assentctl/test_ctl_format.cc \
-	tests/unit/admin/assentctl/test_ctl_json.cc \
 	tests/unit/admin/assentctl/test_ctl_ledger.cc \
 	tests/unit/admin/assentctl/test_ctl_quorum_findings.cc \
 	tests/unit/admin/assentctl/test_ctl_snapshot.cc \
@@ -21,6 +19,10 @@ tests_unit_admin_assentctl_test_ctl_LDADD = $(ctl_libs) src/admin/assentctl/liba
 	src/corosync/libassent_cmap.a $(settings_library) src/client/libassent/libassent_client.la \
 	src/consensus/ledger/libassent_ledger.a src/common/codec/libassent_codec.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
-	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a proto/libmachine.la \
-	$(proto_libs) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) \
-	$(GTEST_LIBS)
+	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) \
+	$(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
+if WITH_MACHINE
+EXTRA_tests_unit_admin_assentctl_test_ctl_SOURCES += \
+	tests/unit/admin/assentctl/test_ctl_call.cc \
+	tests/unit/admin/assentctl/test_ctl_json.cc
+endif

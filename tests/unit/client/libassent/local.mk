@@ -5,6 +5,7 @@ libassent_test_libs = src/client/libassent/libassent.la src/common/net/libassent
 
 check_PROGRAMS += tests/unit/client/libassent/test_libassent_client \
 	tests/unit/client/libassent/test_libassent_application
+tests_unit_client_libassent_test_libassent_client_CPPFLAGS = $(AM_CPPFLAGS) $(machine_define)
 nodist_tests_unit_client_libassent_test_libassent_client_SOURCES = \
 	tests/unit/client/libassent/test_libassent_client.parts.cc
 EXTRA_tests_unit_client_libassent_test_libassent_client_SOURCES = \

@@ -175,10 +175,23 @@ TEST_F(LibassentClient, HandlesDescriptorExhaustion) {
 #endif
 
 // Each level of nested epoll sets would slow down every request.
+void expect_sockets_but_no_epoll_set(int fd) {
+    std::ifstream info("/proc/self/fdinfo/" + std::to_string(fd));
+    std::string members;
+    for (std::string word; info >> word;) {
+        if (word == "tfd:" && info >> word)
+            members += std::filesystem::read_symlink("/proc/self/fd/" + word);
+    }
+    EXPECT_NE(members.find("socket"), std::string::npos) << members;
+    EXPECT_EQ(members.find("eventpoll"), std::string::npos) << members;
+}
+
 TEST_F(LibassentClient, DescriptorsContainNoOtherEpollSet) {
     open();
     int handle_fd = -1;
     ASSERT_EQ(assent_fd_get(handle, &handle_fd), CS_OK);
+    expect_sockets_but_no_epoll_set(handle_fd);
+#ifdef ASSENT_WITH_MACHINE
     const std::string path = daemon.path();
     assent_client_options_t options{};
     options.size = sizeof options;
@@ -186,17 +199,9 @@ TEST_F(LibassentClient, DescriptorsContainNoOtherEpollSet) {
     options.address = path.c_str();
     assent_client_t* client = nullptr;
     ASSERT_EQ(assent_client_open(&options, &client), CS_OK);
-    for (const int fd : {handle_fd, assent_client_fd_get(client)}) {
-        std::ifstream info("/proc/self/fdinfo/" + std::to_string(fd));
-        std::string members;
-        for (std::string word; info >> word;) {
-            if (word == "tfd:" && info >> word)
-                members += std::filesystem::read_symlink("/proc/self/fd/" + word);
-        }
-        EXPECT_NE(members.find("socket"), std::string::npos) << members;
-        EXPECT_EQ(members.find("eventpoll"), std::string::npos) << members;
-    }
+    expect_sockets_but_no_epoll_set(assent_client_fd_get(client));
     assent_client_close(client);
+#endif
 }
 
 // Programs close all descriptors when they daemonize.
