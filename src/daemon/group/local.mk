@@ -63,6 +63,8 @@ group_sources = \
 	src/daemon/group/requests/operator_requests.h \
 	src/daemon/group/requests/explanations.cc \
 	src/daemon/group/requests/follower_reads.cc \
+	src/daemon/group/requests/forwarding.cc \
+	src/daemon/group/requests/messages.h \
 	src/daemon/group/requests/requests.cc \
 	src/daemon/group/requests/requests.h \
 	src/daemon/group/restore/assessment.cc \

@@ -214,7 +214,6 @@ class Requests {
     bool is_stranded_nearest_read(const PendingRequest& pending) const;
     void query(const PendingRequest& pending, Index after);
     void deliver(const Origin& to, const pb::Reply& reply);
-    pb::Forwarded make_reply_envelope(const Origin& peer) const;
     void route(PendingRequest& pending);
     void admit_or_throttle(PendingRequest& pending);
     void admit(PendingRequest& pending);
@@ -223,13 +222,8 @@ class Requests {
     void release_work(PendingRequest& pending);
     std::optional<Stamp> make_stamp(const PendingRequest& pending) const;
     void submit_to_core(PendingRequest& pending);
-    bool forward_to_peer(PendingRequest& pending, NodeId node, bool relay = false);
-    bool send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent);
-    bool relay_renewal(PendingRequest& pending);
-    bool is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const;
     void park(PendingRequest& pending);
     void handle_lost_reply(PendingRequest& pending);
-    void reply_not_master(PendingRequest& pending, bool may_have_been_proposed);
     static bool may_have_changed_group(const PendingRequest& pending) {
         return is_operator_request(pending.request) && pending.masters_tried > 0;
     }
@@ -237,15 +231,12 @@ class Requests {
     // Returns the prefix for the reason of a refused request.
     static std::string refusal_prefix(const pb::Request& request);
     bool can_master_serve(const PendingRequest& pending) const;
-    void maybe_send_running_notice(PendingRequest& pending, int64_t now_us);
     void start_local_read(PendingRequest& pending);
     // Resumes a local read or a read barrier once this node has applied `index`.
     void await_index(PendingRequest& pending, Index index);
     void start_barrier(PendingRequest& pending, const BarrierPoint& point);
     void run_local_read(PendingRequest& pending, Index after);
     void handle_confirmed(PendingRequest& pending, Index index, Epoch epoch);
-    void request_result_from_next_node(PendingRequest& pending);
-    int64_t allocate_result_timeout(PendingRequest& pending, int64_t remaining_us) const;
     static bool has_exhausted_masters(const PendingRequest& pending, NodeId master);
     static void record_master_attempt(PendingRequest& pending, NodeId master);
     uint64_t user_key_of(const Origin& origin);
@@ -262,8 +253,21 @@ class Requests {
     static int64_t expiry_us_of(const PendingRequest& pending);
     void expire(PendingRequest& pending);
     void fail_expired(PendingRequest& pending, bool has_no_effect);
-    void on_peer_reply(NodeId from, const pb::Forwarded& forwarded);
 
+    // ---- forwarding.cc
+    bool send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent);
+    bool forward_to_peer(PendingRequest& pending, NodeId node, bool relay = false);
+    bool relay_renewal(PendingRequest& pending);
+    void on_peer_reply(NodeId from, const pb::Forwarded& forwarded);
+    void request_result_from_next_node(PendingRequest& pending);
+    int64_t allocate_result_timeout(PendingRequest& pending, int64_t remaining_us) const;
+    bool is_overdue(const PendingRequest& pending, NodeId master, int64_t now_us) const;
+    pb::Forwarded make_reply_envelope(const Origin& peer) const;
+    void reply_to_peer(const Origin& to, const pb::Reply& reply);
+    void reply_not_master(PendingRequest& pending, bool may_have_been_proposed);
+    void maybe_send_running_notice(PendingRequest& pending, int64_t now_us);
+
+    // ---- explanations.cc
     // Returns the error that applies if the request times out now. For a write or an operator's
     // request, the code is UNKNOWN unless `has_no_effect` is true.
     Explanation explain_timeout(const PendingRequest& pending, bool has_no_effect) const;
