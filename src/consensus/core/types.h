@@ -276,6 +276,11 @@ constexpr size_t kMaxReasonBytes = 256;
 inline uint64_t accounted_bytes(const Entry& e) {
     return 96 + e.data.size() + (e.config ? 24 * e.config->voters.size() : 0);
 }
+inline uint64_t total_accounted_bytes(const std::vector<EntryPtr>& entries) {
+    uint64_t bytes = 0;
+    for (const EntryPtr& entry : entries) bytes += accounted_bytes(*entry);
+    return bytes;
+}
 
 // Consecutive entries of one epoch, from index `first` up to the next run or the end of the ledger.
 // `digest` is the digest of the first entry, or 0 if unknown. Comparisons ignore it.

@@ -11,15 +11,7 @@ using status::ReplicationMode;
 using status::ReplicationPath;
 using status::TcpReason;
 
-namespace {
-
-uint64_t total_bytes(const std::vector<EntryPtr>& entries) {
-    uint64_t bytes = 0;
-    for (const EntryPtr& e : entries) bytes += accounted_bytes(*e);
-    return bytes;
-}
-
-}  // namespace
+namespace {}  // namespace
 
 // Incoming events.
 
@@ -80,7 +72,7 @@ Route Transport::route(OutgoingMessage& out, const QuorumRule& rule, int64_t now
     if (had_entries) {
         // A large entry is not charged in full, because CPG would only announce it.
         const uint64_t bytes = has_large_entry(*propose) ? options_.cpg_inline_entry_bytes
-                                                         : total_bytes(propose->entries);
+                                                         : total_accounted_bytes(propose->entries);
         ring_->budget.record_proposal(bytes, now_us);
     }
     Route route = out.header.to ? route_unicast(out, now_us)
@@ -146,7 +138,7 @@ Route Transport::route_proposal(Propose& propose, const QuorumRule& rule, int64_
     }
     // A large entry is only announced on CPG, and the followers fetch it over their connections.
     if (has_large_entry(propose) && has_connected_quorum(rule)) propose.entries.clear();
-    proposed_bytes_ += total_bytes(propose.entries);
+    proposed_bytes_ += total_accounted_bytes(propose.entries);
     return route_multicast();
 }
 

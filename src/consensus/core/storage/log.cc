@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <iterator>
-#include <numeric>
 
 #include "consensus/core/assert.h"
 
@@ -136,13 +135,6 @@ void Log::release(Index upto) {
         cumulative_bytes_.pop_front();
         first_in_memory_ = next(first_in_memory_);
     }
-}
-
-uint64_t total_accounted_bytes(const std::vector<EntryPtr>& entries) {
-    return std::accumulate(entries.begin(), entries.end(), uint64_t(0),
-                           [](uint64_t sum, const EntryPtr& entry) {
-                               return sum + accounted_bytes(*entry);
-                           });
 }
 
 }  // namespace assent::core

@@ -140,7 +140,4 @@ class Log {
     uint64_t released_fencing_number_ = 0;
 };
 
-// Returns the sum of accounted_bytes() over `entries`.
-uint64_t total_accounted_bytes(const std::vector<EntryPtr>& entries);
-
 }  // namespace assent::core
