@@ -11,6 +11,7 @@
 #include <cstdlib>
 #include <memory>
 
+#include "common/base/address_lookup.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
 
@@ -142,19 +143,13 @@ std::optional<std::string> resolve_like_corosync(const std::string& name, const 
     const bool is_multicast = value_or(totem, "transport", "knet") == "udp";
     const std::string version = value_or(totem, "ip_version", is_multicast ? "ipv4" : "ipv6-4");
     const int preferred = version.starts_with("ipv4") ? AF_INET : AF_INET6;
-    addrinfo hints{};
-    hints.ai_family = version == "ipv4" || version == "ipv6" ? preferred : AF_UNSPEC;
-    hints.ai_socktype = SOCK_DGRAM;
-    addrinfo* results = nullptr;
-    if (::getaddrinfo(name.c_str(), nullptr, &hints, &results) != 0) return std::nullopt;
-    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> owner(results, ::freeaddrinfo);
-    const addrinfo* selected = results;
-    for (const addrinfo* result = results; result && selected->ai_family != preferred;
-         result = result->ai_next) {
-        if (result->ai_family == preferred) selected = result;
-    }
+    const int family = version == "ipv4" || version == "ipv6" ? preferred : AF_UNSPEC;
+    const auto [error, found] = look_up_addresses(name, "0", 0, family);
+    if (error) return std::nullopt;
+    auto selected = std::ranges::find(found, preferred, &SocketAddress::family);
+    if (selected == found.end()) selected = found.begin();
     char numeric[NI_MAXHOST];
-    if (::getnameinfo(selected->ai_addr, selected->ai_addrlen, numeric, sizeof numeric, nullptr, 0,
+    if (::getnameinfo(selected->get(), selected->size, numeric, sizeof numeric, nullptr, 0,
                       NI_NUMERICHOST))
         return std::nullopt;
     return canonical_address(numeric);

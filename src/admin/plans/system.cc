@@ -5,7 +5,6 @@
 #include <fmt/ranges.h>
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <netdb.h>
 #include <poll.h>
 #include <sys/stat.h>
 
@@ -15,6 +14,7 @@
 #include <filesystem>
 #include <thread>
 
+#include "common/base/address_lookup.h"
 #include "common/base/directory.h"
 #include "common/base/users.h"
 
@@ -125,14 +125,9 @@ void set_aside(const std::string& path, bool keeps_original) {
 }
 
 std::vector<net::Address> resolve_host(const std::string& host, uint16_t port) {
-    addrinfo hints{};
-    hints.ai_socktype = SOCK_STREAM;
-    addrinfo* found = nullptr;
-    if (::getaddrinfo(host.c_str(), nullptr, &hints, &found) != 0) return {};
     std::vector<net::Address> addresses;
-    for (const addrinfo* entry = found; entry; entry = entry->ai_next)
-        addresses.push_back(to_address(entry->ai_addr).with_port(port));
-    ::freeaddrinfo(found);
+    for (const SocketAddress& found : look_up_addresses(host, std::to_string(port)).addresses)
+        addresses.push_back(to_address(found.get()).with_port(port));
     return addresses;
 }
 

@@ -40,7 +40,7 @@ milliseconds random_duration(milliseconds minimum, milliseconds maximum) {
     return milliseconds(std::uniform_int_distribution(minimum.count(), maximum.count())(random));
 }
 
-std::string address_bytes(const net::SocketAddress& a) {
+std::string address_bytes(const SocketAddress& a) {
     return {reinterpret_cast<const char*>(&a.bytes), a.size};
 }
 
@@ -134,7 +134,7 @@ void DaemonSession::connect(Time now) {
                                                      [this] { handle_connector_result(); });
         return advance_connector(now);
     }
-    const net::SocketAddress& address = addresses_.front();
+    const SocketAddress& address = addresses_.front();
     if (open_socket(reinterpret_cast<const sockaddr*>(&address.bytes), address.size))
         start_handshake();
 }
@@ -147,7 +147,7 @@ void DaemonSession::fail_over(pb::Code code, const std::string& reason) {
 
 void DaemonSession::connect_to_remaining(Time now) {
     resolved_count_ = addresses_.size();
-    const auto was_abandoned = [this](const net::SocketAddress& a) {
+    const auto was_abandoned = [this](const SocketAddress& a) {
         return std::find(abandoned_addresses_.begin(), abandoned_addresses_.end(),
                          address_bytes(a)) != abandoned_addresses_.end();
     };

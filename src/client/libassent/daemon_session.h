@@ -143,7 +143,7 @@ class DaemonSession final : public Reactor::Source {
     // The errors of the attempts since the last backoff delay.
     std::string attempt_errors_;
     // The resolved addresses of the current endpoint: first the one in use, then the untried ones.
-    std::vector<net::SocketAddress> addresses_;
+    std::vector<SocketAddress> addresses_;
     // Set while several resolved addresses are being tried in parallel.
     std::unique_ptr<HappyEyeballsConnector> connector_;
     // The number of addresses that the last host name resolved to.

@@ -13,7 +13,7 @@
 namespace assent::lib {
 
 HappyEyeballsConnector::HappyEyeballsConnector(Reactor& reactor,
-                                               std::vector<net::SocketAddress> addresses,
+                                               std::vector<SocketAddress> addresses,
                                                bool small_segments,
                                                std::function<void()> on_finished)
     : reactor_(reactor), addresses_(std::move(addresses)), uses_small_segments_(small_segments),

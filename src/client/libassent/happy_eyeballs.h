@@ -20,7 +20,7 @@ class HappyEyeballsConnector final : public Reactor::Source {
 
     // `on_finished` is called once, from ready() or advance(). After that, take_socket() returns
     // the connection, or an invalid descriptor if all attempts failed.
-    HappyEyeballsConnector(Reactor& reactor, std::vector<net::SocketAddress> addresses,
+    HappyEyeballsConnector(Reactor& reactor, std::vector<SocketAddress> addresses,
                            bool small_segments, std::function<void()> on_finished);
     ~HappyEyeballsConnector();
     // Starts the attempts that are due, and returns the time at which to call this method again.
@@ -50,7 +50,7 @@ class HappyEyeballsConnector final : public Reactor::Source {
     void stop();
 
     Reactor& reactor_;
-    const std::vector<net::SocketAddress> addresses_;
+    const std::vector<SocketAddress> addresses_;
     // See use_small_segments() in net/tcp.h.
     const bool uses_small_segments_;
     const std::function<void()> on_finished_;

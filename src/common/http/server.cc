@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <cstring>
 
+#include "common/base/address_lookup.h"
 #include "common/base/clock.h"
 #include "common/base/failure.h"
 #include "common/base/listening_socket.h"
@@ -28,16 +29,12 @@ constexpr const char* kTlsPriorities = "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1
 // Creates the listening socket. This is not left to libmicrohttpd, because the library does not
 // report why listening failed.
 Fd open_listener(const std::string& address, uint16_t port) {
-    addrinfo hints{}, *found = nullptr;
-    hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
-    hints.ai_socktype = SOCK_STREAM;
-    if (::getaddrinfo(address.c_str(), std::to_string(port).c_str(), &hints, &found) != 0)
+    const auto [error, found] = look_up_addresses(address, std::to_string(port), AI_NUMERICHOST);
+    if (error)
         throw Failure(fmt::format("invalid value '{}' for --listen: expected a numeric IP address",
                                   address),
                       64);
-    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> resolved(found, ::freeaddrinfo);
-    if (Fd fd = listen_on(resolved->ai_addr, resolved->ai_addrlen, /*is_dual_stack=*/true))
-        return fd;
+    if (Fd fd = listen_on(found[0].get(), found[0].size, /*is_dual_stack=*/true)) return fd;
     const std::string reason = std::strerror(errno);
     throw Failure(
         fmt::format("cannot listen on {} port {}: {}; choose another address with --listen or "

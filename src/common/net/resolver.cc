@@ -1,10 +1,7 @@
 // Runs getaddrinfo() on a detached thread.
 #include "common/net/resolver.h"
 
-#include <netdb.h>
-
 #include <atomic>
-#include <cstring>
 #include <exception>
 
 #include "common/base/detached_thread.h"
@@ -13,31 +10,14 @@ namespace assent::net {
 
 struct Resolver::Lookup {
     std::string host, port;
-    std::vector<SocketAddress> addresses;
-    // The EAI_* result of getaddrinfo().
-    int error = 0;
+    LookupResult result;
     std::atomic<bool> done = false;
 
-    void run(int flags) {
-        addrinfo hints{};
-        hints.ai_socktype = SOCK_STREAM;
-        hints.ai_flags = flags;
-        addrinfo* found = nullptr;
-        error = ::getaddrinfo(host.c_str(), port.c_str(), &hints, &found);
-        for (const addrinfo* entry = found; entry; entry = entry->ai_next) {
-            SocketAddress address;
-            if (entry->ai_addrlen > sizeof address.bytes) continue;
-            std::memcpy(&address.bytes, entry->ai_addr, entry->ai_addrlen);
-            address.size = entry->ai_addrlen;
-            addresses.push_back(address);
-        }
-        if (found) ::freeaddrinfo(found);
-    }
     void finish() {
         try {
-            run(0);
+            result = look_up_addresses(host, port);
         } catch (const std::exception&) {
-            error = EAI_MEMORY;
+            result.error = EAI_MEMORY;
         }
         done = true;
     }
@@ -53,20 +33,20 @@ void Resolver::start(const std::string& endpoint) {
     if (host.size() > 2 && host.front() == '[' && host.back() == ']')
         host = host.substr(1, host.size() - 2);
     lookup_->port = endpoint.substr(colon + 1);
-    lookup_->run(AI_NUMERICHOST);
-    lookup_->done = lookup_->error != EAI_NONAME;
+    lookup_->result = look_up_addresses(host, lookup_->port, AI_NUMERICHOST);
+    lookup_->done = lookup_->result.error != EAI_NONAME;
     if (lookup_->done) return;
     if (run_detached([lookup = lookup_] { lookup->finish(); })) return;
-    lookup_->error = EAI_AGAIN;
+    lookup_->result.error = EAI_AGAIN;
     lookup_->done = true;
 }
 
 bool Resolver::is_busy() const { return !lookup_->done; }
 
 std::string Resolver::error() const {
-    return lookup_->error == 0 ? std::string() : ::gai_strerror(lookup_->error);
+    return lookup_->result.error == 0 ? std::string() : ::gai_strerror(lookup_->result.error);
 }
 
-std::vector<SocketAddress> Resolver::addresses() const { return lookup_->addresses; }
+std::vector<SocketAddress> Resolver::addresses() const { return lookup_->result.addresses; }
 
 }  // namespace assent::net

@@ -1,18 +1,13 @@
 // Resolves HOST:PORT without blocking the caller, because getaddrinfo() has no time limit.
 #pragma once
 
-#include <sys/socket.h>
-
 #include <memory>
 #include <string>
 #include <vector>
 
-namespace assent::net {
+#include "common/base/address_lookup.h"
 
-struct SocketAddress {
-    sockaddr_storage bytes{};
-    socklen_t size = 0;
-};
+namespace assent::net {
 
 class Resolver {
   public:

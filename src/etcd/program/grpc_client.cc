@@ -14,6 +14,7 @@
 #include <cstring>
 #include <optional>
 
+#include "common/base/address_lookup.h"
 #include "common/base/clock.h"
 #include "common/base/failure.h"
 #include "etcd/program/endpoint.h"
@@ -22,13 +23,6 @@
 namespace assent::etcd {
 
 // These types have external linkage because GrpcClient::Session contains them.
-
-// Owns a handle of a C library.
-template <auto kFree> struct CallFree {
-    template <typename T> void operator()(T* handle) const { kFree(handle); }
-};
-template <typename Pointer, auto kFree>
-using Owned = std::unique_ptr<std::remove_pointer_t<Pointer>, CallFree<kFree>>;
 
 struct Url {
     bool has_tls = false;
@@ -126,17 +120,12 @@ class BlockingStream {
 
   private:
     void connect() {
-        addrinfo hints{};
-        hints.ai_socktype = SOCK_STREAM;
-        addrinfo* first = nullptr;
-        if (const int error = ::getaddrinfo(url_.host.c_str(), url_.port.c_str(), &hints, &first))
-            fail(::gai_strerror(error));
-        const Owned<addrinfo*, ::freeaddrinfo> addresses(first);
+        const LookupResult found = look_up_addresses(url_.host, url_.port);
+        if (found.error) fail(::gai_strerror(found.error));
         int error = 0;
-        for (const addrinfo* address = first; address; address = address->ai_next) {
-            socket_ =
-                Fd(::socket(address->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-            if (!socket_ || (::connect(socket_.get(), address->ai_addr, address->ai_addrlen) != 0 &&
+        for (const SocketAddress& address : found.addresses) {
+            socket_ = Fd(::socket(address.family(), SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+            if (!socket_ || (::connect(socket_.get(), address.get(), address.size) != 0 &&
                              errno != EINPROGRESS)) {
                 error = errno;
                 continue;

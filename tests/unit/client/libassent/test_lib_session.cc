@@ -143,12 +143,12 @@ bool finds(const std::string& where) {
 }
 
 // A child of fork() does not inherit the parent's resolver threads.
-net::SocketAddress local_address(const Fd& socket, uint32_t host) {
+SocketAddress local_address(const Fd& socket, uint32_t host) {
     sockaddr_in to{};
     socklen_t size = sizeof to;
     EXPECT_EQ(::getsockname(socket.get(), reinterpret_cast<sockaddr*>(&to), &size), 0);
     to.sin_addr.s_addr = htonl(host);
-    net::SocketAddress address;
+    SocketAddress address;
     std::memcpy(&address.bytes, &to, sizeof to);
     address.size = sizeof to;
     return address;
@@ -167,7 +167,7 @@ TEST(HappyEyeballs, UsesFirstAddressThatConnects) {
     };
     const Fd silent = listener(0);
     const Fd accepting_listener = listener(8);
-    const net::SocketAddress full = local_address(silent, INADDR_LOOPBACK);
+    const SocketAddress full = local_address(silent, INADDR_LOOPBACK);
     std::vector<Fd> queue;
     for (int i = 0; i < 4; ++i) {
         queue.emplace_back(::socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
@@ -197,7 +197,7 @@ TEST(HappyEyeballs, ReportsErrorWhenAllAddressesFail) {
     any.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     // The socket is bound but does not listen, so connections are refused.
     ASSERT_EQ(::bind(closed.get(), reinterpret_cast<sockaddr*>(&any), sizeof any), 0);
-    const net::SocketAddress refuses = local_address(closed, INADDR_LOOPBACK);
+    const SocketAddress refuses = local_address(closed, INADDR_LOOPBACK);
     lib::Reactor reactor;
     bool over = false;
     lib::HappyEyeballsConnector race(reactor, {refuses, refuses}, false, [&over] { over = true; });
