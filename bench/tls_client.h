@@ -1,12 +1,10 @@
 // The client side of a TLS session for HTTP/2. It works on byte buffers and performs no I/O.
 #pragma once
 
-#include <gnutls/gnutls.h>
-
-#include <memory>
 #include <string>
 #include <string_view>
-#include <type_traits>
+
+#include "common/net/gnutls_wrappers.h"
 
 namespace assent::peers {
 
@@ -27,17 +25,10 @@ class TlsClient {
 
   private:
     void continue_handshake();
-    static ssize_t push(void* self, const void* bytes, size_t size);
-    static ssize_t pull(void* self, void* bytes, size_t size);
 
-    template <typename Handle>
-    using Owned = std::unique_ptr<std::remove_pointer_t<Handle>, void (*)(Handle)>;
-    Owned<gnutls_certificate_credentials_t> credentials_{nullptr,
-                                                         gnutls_certificate_free_credentials};
-    Owned<gnutls_session_t> session_{nullptr, gnutls_deinit};
-    std::string& output_;
-    // The part of decrypt()'s input that GnuTLS has not read yet.
-    std::string_view input_;
+    gnutls::Credentials credentials_;
+    gnutls::Session session_;
+    gnutls::MemoryTransport transport_;
     bool established_ = false;
 };
 

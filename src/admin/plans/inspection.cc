@@ -1,13 +1,13 @@
 #include "admin/plans/inspection.h"
 
 #include <fmt/format.h>
-#include <gnutls/x509.h>
 
 #include <cstring>
 #include <filesystem>
 
 #include "admin/plans/agents.h"
 #include "admin/plans/host_files.h"
+#include "common/net/gnutls_wrappers.h"
 #include "common/net/token_key.h"
 #include "common/settings/keys.h"
 
@@ -15,15 +15,10 @@ namespace assent::admin {
 namespace {
 
 // Returns when the first certificate in a PEM file expires, or 0 if there is none.
-int64_t find_expiry_ms(std::string pem) {
-    gnutls_x509_crt_t certificate = nullptr;
-    if (gnutls_x509_crt_init(&certificate) < 0) return 0;
-    const gnutls_datum_t data{reinterpret_cast<unsigned char*>(pem.data()), unsigned(pem.size())};
-    const int64_t seconds = gnutls_x509_crt_import(certificate, &data, GNUTLS_X509_FMT_PEM) < 0
-                                ? 0
-                                : gnutls_x509_crt_get_expiration_time(certificate);
-    gnutls_x509_crt_deinit(certificate);
-    return std::max<int64_t>(seconds, 0) * 1000;
+int64_t find_expiry_ms(std::string_view pem) {
+    const auto certificate = gnutls::parse_certificate(gnutls::as_datum(pem), GNUTLS_X509_FMT_PEM);
+    if (!certificate) return 0;
+    return std::max<int64_t>(gnutls_x509_crt_get_expiration_time(certificate.get()), 0) * 1000;
 }
 
 }  // namespace

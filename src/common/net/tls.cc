@@ -27,16 +27,12 @@ constexpr size_t kRecordBytes = 16u << 10;
 // socket.
 constexpr size_t kMaxUnsentCiphertextBytes = 64u << 10;
 
-void check_gnutls(int code, const char* action) {
-    if (code < 0) throw Failure(fmt::format("TLS: cannot {}: {}", action, gnutls_strerror(code)));
-}
-
 // Returns the priority cache. All sessions share one cache, because a separate one would double the
 // memory use of a session.
 gnutls_priority_t priorities() {
     static const gnutls_priority_t shared = [] {
         gnutls_priority_t cache = nullptr;
-        check_gnutls(gnutls_priority_init(&cache, kPriorities, nullptr), "select the ciphers");
+        gnutls::check(gnutls_priority_init(&cache, kPriorities, nullptr), "select the TLS ciphers");
         return cache;
     }();
     return shared;
@@ -45,10 +41,6 @@ gnutls_priority_t priorities() {
 }  // namespace
 
 struct Tls::Credentials {
-    ~Credentials() {
-        if (client) gnutls_psk_free_client_credentials(client);
-        if (server) gnutls_psk_free_server_credentials(server);
-    }
     // Looks up the secret for an identity and copies it into `key`, which GnuTLS frees.
     int copy_secret(const char* name, gnutls_datum_t* key) {
         std::optional<std::string> secret = find_secret(name);
@@ -63,49 +55,44 @@ struct Tls::Credentials {
     SecretLookupFn find_secret;
     // The identity that the client presented.
     std::string identity;
-    gnutls_psk_client_credentials_t client = nullptr;
-    gnutls_psk_server_credentials_t server = nullptr;
+    Owned<gnutls_psk_client_credentials_t, gnutls_psk_free_client_credentials> client;
+    Owned<gnutls_psk_server_credentials_t, gnutls_psk_free_server_credentials> server;
 };
 
 Tls::Tls(int fd, const TlsKey& key) : fd_(fd), credentials_(std::make_unique<Credentials>()) {
     init_session(GNUTLS_CLIENT);
-    gnutls_psk_client_credentials_t& client = credentials_->client;
-    check_gnutls(gnutls_psk_allocate_client_credentials(&client),
-                 "allocate the client credentials");
-    std::string secret = key.secret;
-    const gnutls_datum_t datum{reinterpret_cast<unsigned char*>(secret.data()),
-                               unsigned(secret.size())};
-    const int result =
-        gnutls_psk_set_client_credentials(client, key.identity.c_str(), &datum, GNUTLS_PSK_KEY_RAW);
-    gnutls_memset(secret.data(), 0, secret.size());
-    check_gnutls(result, "set the client key");
-    check_gnutls(gnutls_credentials_set(session_.get(), GNUTLS_CRD_PSK, client),
-                 "use the client credentials");
+    auto& client = credentials_->client;
+    client = gnutls::create<decltype(Credentials::client)>(gnutls_psk_allocate_client_credentials);
+    const gnutls_datum_t secret = gnutls::as_datum(key.secret);
+    gnutls::check(gnutls_psk_set_client_credentials(client.get(), key.identity.c_str(), &secret,
+                                                    GNUTLS_PSK_KEY_RAW),
+                  "set the TLS key");
+    gnutls::check(gnutls_credentials_set(session_.get(), GNUTLS_CRD_PSK, client.get()),
+                  "use the TLS credentials");
 }
 
 Tls::Tls(int fd, SecretLookupFn find_secret)
     : fd_(fd), credentials_(std::make_unique<Credentials>()) {
     init_session(GNUTLS_SERVER);
     credentials_->find_secret = std::move(find_secret);
-    gnutls_psk_server_credentials_t& server = credentials_->server;
-    check_gnutls(gnutls_psk_allocate_server_credentials(&server),
-                 "allocate the server credentials");
-    gnutls_psk_set_server_credentials_function(server, [](gnutls_session_t session,
-                                                          const char* name, gnutls_datum_t* key) {
+    auto& server = credentials_->server;
+    server = gnutls::create<decltype(Credentials::server)>(gnutls_psk_allocate_server_credentials);
+    gnutls_psk_set_server_credentials_function(server.get(), [](gnutls_session_t session,
+                                                                const char* name,
+                                                                gnutls_datum_t* key) {
         return static_cast<Tls*>(gnutls_session_get_ptr(session))
             ->credentials_->copy_secret(name, key);
     });
-    check_gnutls(gnutls_credentials_set(session_.get(), GNUTLS_CRD_PSK, server),
-                 "use the server credentials");
+    gnutls::check(gnutls_credentials_set(session_.get(), GNUTLS_CRD_PSK, server.get()),
+                  "use the TLS credentials");
 }
 
 void Tls::init_session(unsigned side) {
-    gnutls_session_t session = nullptr;
-    check_gnutls(gnutls_init(&session,
-                             side | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL | GNUTLS_NO_TICKETS),
-                 "create a session");
-    session_.reset(session);
-    check_gnutls(gnutls_priority_set(session, priorities()), "select the ciphers");
+    session_ =
+        gnutls::create<gnutls::Session>(gnutls_init, side | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL |
+                                                         GNUTLS_NO_TICKETS);
+    gnutls_session_t session = session_.get();
+    gnutls::check(gnutls_priority_set(session, priorities()), "select the TLS ciphers");
     // Limit the memory that an unauthenticated peer can make GnuTLS allocate.
     gnutls_handshake_set_max_packet_length(session, kMaxHandshakeBytes);
     gnutls_session_set_ptr(session, this);
@@ -121,8 +108,6 @@ Tls::~Tls() = default;
 const std::string& Tls::identity() const {
     return established_ ? credentials_->identity : Channel::identity();
 }
-
-void Tls::SessionDeleter::operator()(gnutls_session_int* session) const { gnutls_deinit(session); }
 
 // The transport read function for GnuTLS. It serves many small reads from one read of the socket.
 ssize_t Tls::pull(void* self, void* buffer, size_t size) {

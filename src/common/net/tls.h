@@ -12,11 +12,9 @@
 #include <string>
 #include <string_view>
 
+#include "common/net/gnutls_wrappers.h"
 #include "common/net/key_file.h"
 #include "common/net/channel.h"
-
-// Declared by GnuTLS.
-struct gnutls_session_int;
 
 namespace assent::net {
 
@@ -56,10 +54,7 @@ class Tls : public Channel {
 
     const int fd_;
     std::unique_ptr<Credentials> credentials_;
-    struct SessionDeleter {
-        void operator()(gnutls_session_int* session) const;
-    };
-    std::unique_ptr<gnutls_session_int, SessionDeleter> session_;
+    gnutls::Session session_;
     bool established_ = false;
     std::string last_error_;
     // Whether the peer has closed the connection.

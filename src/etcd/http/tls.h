@@ -1,13 +1,12 @@
 // TLS with X.509 certificates. A session works on memory; its owner does the I/O.
 #pragma once
 
-#include <gnutls/gnutls.h>
-
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 
+#include "common/net/gnutls_wrappers.h"
 #include "etcd/http/server.h"
 
 namespace assent::etcd {
@@ -37,8 +36,8 @@ class TlsCredentials {
   private:
     const TlsPem pem_;
     gnutls_certificate_request_t client_request_ = GNUTLS_CERT_IGNORE;
-    std::shared_ptr<gnutls_certificate_credentials_st> certificates_;
-    std::shared_ptr<gnutls_priority_st> priorities_;
+    gnutls::Credentials certificates_;
+    Owned<gnutls_priority_t, gnutls_priority_deinit> priorities_;
 };
 
 class TlsSession {
@@ -49,7 +48,6 @@ class TlsSession {
     // offers both versions of HTTP gets its own preference, unless `prefers_http1` is set.
     TlsSession(std::shared_ptr<const TlsCredentials> credentials, bool prefers_http1,
                std::string& output);
-    ~TlsSession();
     TlsSession(const TlsSession&) = delete;
     TlsSession& operator=(const TlsSession&) = delete;
 
@@ -68,13 +66,10 @@ class TlsSession {
   private:
     Outcome fail(int error);
     bool verify_client();
-    static ssize_t pull(gnutls_transport_ptr_t self, void* data, size_t size);
-    static ssize_t push(gnutls_transport_ptr_t self, const void* data, size_t size);
 
     const std::shared_ptr<const TlsCredentials> credentials_;
-    std::string& output_;
-    std::string_view input_;
-    gnutls_session_t session_ = nullptr;
+    gnutls::MemoryTransport transport_;
+    gnutls::Session session_;
     bool is_established_ = false;
     std::optional<std::string> client_name_;
     std::string error_;

@@ -1,8 +1,6 @@
 #include "etcd/program/grpc_client.h"
 
 #include <fmt/format.h>
-#include <gnutls/gnutls.h>
-#include <netdb.h>
 #include <netinet/tcp.h>
 #include <nghttp2/nghttp2.h>
 #include <poll.h>
@@ -17,6 +15,7 @@
 #include "common/base/address_lookup.h"
 #include "common/base/clock.h"
 #include "common/base/failure.h"
+#include "common/net/gnutls_wrappers.h"
 #include "etcd/program/endpoint.h"
 #include "proto/etcd.pb.h"
 
@@ -140,47 +139,17 @@ class BlockingStream {
         ::setsockopt(socket_.get(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     }
 
-    void load_credentials(const ConnectionOptions& options) {
-        gnutls_certificate_credentials_t credentials = nullptr;
-        check_tls(::gnutls_certificate_allocate_credentials(&credentials), "initialize TLS");
-        credentials_.reset(credentials);
-        if (options.ca.empty()) {
-            check_tls(::gnutls_certificate_set_x509_system_trust(credentials),
-                      "load the system's certificate authorities");
-        } else {
-            check_tls(::gnutls_certificate_set_x509_trust_file(credentials, options.ca.c_str(),
-                                                               GNUTLS_X509_FMT_PEM),
-                      "load " + options.ca);
-        }
-        if (options.certificate.empty()) return;
-        check_tls(::gnutls_certificate_set_x509_key_file(credentials, options.certificate.c_str(),
-                                                         options.key.c_str(), GNUTLS_X509_FMT_PEM),
-                  fmt::format("load {} and {}", options.certificate, options.key));
-    }
-
     void start_tls(const ConnectionOptions& options) {
-        load_credentials(options);
-        gnutls_session_t session = nullptr;
-        check_tls(::gnutls_init(&session, GNUTLS_CLIENT | GNUTLS_NONBLOCK), "initialize TLS");
-        tls_.reset(session);
-        check_tls(::gnutls_set_default_priority(session), "initialize TLS");
-        check_tls(::gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, credentials_.get()),
-                  "initialize TLS");
-        unsigned char name[] = {'h', '2'};
-        const gnutls_datum_t protocol{name, sizeof name};
-        check_tls(::gnutls_alpn_set_protocols(session, &protocol, 1, 0), "initialize TLS");
+        credentials_ =
+            gnutls::load_client_credentials(options.ca, options.certificate, options.key);
+        tls_ = gnutls::create_http2_client(credentials_, url_.host.c_str());
+        gnutls_session_t session = tls_.get();
         if (!Endpoint::from_address(url_.host, 0))
-            check_tls(::gnutls_server_name_set(session, GNUTLS_NAME_DNS, url_.host.data(),
-                                               url_.host.size()),
-                      "use the host name " + url_.host);
-        ::gnutls_session_set_verify_cert(session, url_.host.c_str(), 0);
+            gnutls::check(::gnutls_server_name_set(session, GNUTLS_NAME_DNS, url_.host.data(),
+                                                   url_.host.size()),
+                          "use the host name " + url_.host);
         ::gnutls_transport_set_int(session, socket_.get());
         while (const int error = ::gnutls_handshake(session)) wait_or_fail(error, POLLIN);
-    }
-
-    static void check_tls(int result, const std::string& action) {
-        if (result < 0)
-            throw Failure(fmt::format("cannot {}: {}", action, ::gnutls_strerror(result)));
     }
 
     // Handles the negative result of an operation. Without TLS, it waits for `events`.
@@ -209,8 +178,8 @@ class BlockingStream {
     const std::function<void()> on_wait_;
     int64_t deadline_us_ = 0;
     Fd socket_;
-    Owned<gnutls_certificate_credentials_t, ::gnutls_certificate_free_credentials> credentials_;
-    Owned<gnutls_session_t, ::gnutls_deinit> tls_;
+    gnutls::Credentials credentials_;
+    gnutls::Session tls_;
     char buffer_[1 << 16];
 };
 
