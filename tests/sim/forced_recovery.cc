@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "consensus/core/quorum.h"
-#include "daemon/group/status/status.h"
+#include "consensus/core/status/conversions.h"
 #include "consensus/core/text.h"
 
 namespace assent::sim {

@@ -143,7 +143,12 @@ class Node : private ports::Clients,
     NodeId id() const { return id_; }
     const Replica& replica() const { return group_->replica(); }
     ReplicaView view() const { return replica().view(); }
-    ReplicaStatus status() const { return replica().status(); }
+    status::Status status() const {
+        status::Status out;
+        replica().fill_status(out);
+        return out;
+    }
+    WriteAvailability availability() const { return replica().evaluate_availability(); }
     const App& app() const { return app_; }
     App& app() { return app_; }
     Disk& disk() { return disk_; }
@@ -176,7 +181,7 @@ class Node : private ports::Clients,
     void send(const std::vector<NodeId>& to, std::string message) override;
     bool forward(NodeId to, std::string forwarded) override;
     bool can_receive_from(NodeId node) const override;
-    std::vector<net::PeerConnectionState> connections() const override { return {}; }
+    std::vector<status::Link> connections() const override { return {}; }
     // ---- ports::Multicast
     void send(std::string message) override;
     // ---- ports::Ledger

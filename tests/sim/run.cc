@@ -214,7 +214,7 @@ class Run {
             Node* best = nullptr;
             for (NodeId n : online_) {
                 Node& node = world_.node(n);
-                if (node.is_running() && node.status().lacks_confirmed_entries &&
+                if (node.is_running() && node.status().lacks_confirmed_writes &&
                     (!best || node.replica().last() > best->replica().last()))
                     best = &node;
             }
@@ -276,7 +276,7 @@ class Run {
         return std::all_of(online_.begin(), online_.end(), [&](NodeId n) {
             Node& node = world_.node(n);
             if (!node.is_running()) return false;
-            const WriteAvailability availability = node.status().availability;
+            const WriteAvailability availability = node.availability();
             const bool caught_up = master &&
                                    node.replica().matched() == master->replica().last().index &&
                                    node.replica().applied() == master->replica().applied();
@@ -535,7 +535,7 @@ class Run {
                    const auto asks_for_recovery = [n](const Reason& reason) {
                        return reason.code == ReasonCode::non_voter_is_ahead && reason.node == n;
                    };
-                   return asks_for_recovery(world_.node(n).status().availability.reason) ||
+                   return asks_for_recovery(world_.node(n).availability().reason) ||
                           asks_for_recovery(operator_reasons_[n]);
                });
     }
@@ -772,15 +772,16 @@ class Run {
                 all += fmt::format("\n    node {} is down", n.value);
                 continue;
             }
-            const ReplicaStatus v = world_.node(n).status();
+            const ReplicaView v = world_.node(n).replica().view();
+            const WriteAvailability availability = world_.node(n).availability();
             all += fmt::format(
                 "\n    node {}: role {} ballot {} master {} last {} durable {} matched {} accepted "
                 "{} stored {} confirmed {} applied {} view of {}{}{}",
                 n.value, int(v.role), v.state.ballot.value, v.master.value, to_string(v.last),
                 v.durable.value, v.matched.value, v.accepted_index.value, v.stored.value,
                 v.confirmed.value, v.applied.value, v.members.size(),
-                v.quorate ? " quorate " : " not quorate ", describe(v.availability.reason));
-            for (const VoterChange& step : v.availability.voter_changes)
+                v.quorate ? " quorate " : " not quorate ", describe(availability.reason));
+            for (const VoterChange& step : availability.voter_changes)
                 all += "\n        " + describe(step.description) + ": waits for " +
                        describe(step.waits_for);
         }

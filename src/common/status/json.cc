@@ -350,10 +350,8 @@ const char* to_string(ReplicationMode mode) { return get_name(mode); }
 const char* to_string(ReplicationPath path) { return get_name(path); }
 const char* to_string(TcpReason reason) { return get_name(reason); }
 const char* to_string(Health health) { return get_name(health); }
-Health parse_health(std::string_view name) { return parse_name<Health>(name); }
 ApplicationKind parse_application_kind(std::string_view name) {
     return parse_name<ApplicationKind>(name);
 }
-KeySource parse_key_source(std::string_view name) { return parse_name<KeySource>(name); }
 
 }  // namespace assent::status

@@ -1,6 +1,6 @@
 // The documents that assentd reports: the status of a group, and the list of sessions. The daemon,
 // all readers and the tests share these types. doc/reference/status-json.md describes each field
-// under its JSON key.
+// under its JSON key. The component that knows a fact sets its field; Group::status() calls them.
 //
 // A node ID of 0 means "none". Strings may contain arbitrary bytes, so escape them for display.
 #pragma once
@@ -56,8 +56,10 @@ enum class Health : uint8_t {
     rolled_back,
 };
 
+// Both percentiles are 0 if there were no samples.
 struct Percentiles {
     uint64_t p50_us = 0, p99_us = 0;
+    explicit operator bool() const { return p99_us != 0; }
 };
 
 struct Histogram {
@@ -209,6 +211,8 @@ struct Status : Membership {
     struct Ledger {
         uint64_t bytes = 0, retain_bytes = 0, quota_bytes = 0, disk_free_bytes = 0;
         std::string retention_reason;
+        // Only cmap shows this field.
+        uint64_t fsync_p99_us = 0;
     } ledger;
     struct Leases {
         uint64_t count = 0, keys = 0, bytes = 0, quota_bytes = 0;
@@ -276,10 +280,8 @@ const char* to_string(ReplicationMode mode);
 const char* to_string(ReplicationPath path);
 const char* to_string(TcpReason reason);
 const char* to_string(Health health);
-// These functions return the value that has `name` in JSON, or `unknown`.
-Health parse_health(std::string_view name);
+// Returns the value that has `name` in JSON, or `unknown`.
 ApplicationKind parse_application_kind(std::string_view name);
-KeySource parse_key_source(std::string_view name);
 
 // ---- Queries
 

@@ -77,6 +77,7 @@ core_sources = \
 	src/consensus/core/rollback/startup_wait.cc src/consensus/core/rollback/startup_wait.h \
 	src/consensus/core/status/availability_monitor.cc \
 	src/consensus/core/status/availability_monitor.h \
+	src/consensus/core/status/conversions.h \
 	src/consensus/core/status/reporter.cc src/consensus/core/status/reporter.h \
 	src/consensus/core/status/stale_flags.h \
 	src/consensus/core/status/status_sender.cc src/consensus/core/status/status_sender.h \

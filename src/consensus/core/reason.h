@@ -181,7 +181,7 @@ struct Reason {
     explicit operator bool() const { return code != ReasonCode::none; }
 };
 
-// Returns the name of a problem. The names appear in JSON status output and must not change.
+// Returns the name of a problem.
 constexpr const char* to_string(ProblemKind kind) {
     switch (kind) {
         case ProblemKind::none: return "";

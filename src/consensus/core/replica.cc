@@ -539,7 +539,12 @@ Update Replica::step(Now now, Event&& event, int64_t wall_ms) {
 }
 
 ReplicaView Replica::view() const { return impl_->reporter.make_view(); }
-ReplicaStatus Replica::status() const { return impl_->reporter.make_status(); }
+void Replica::fill_status(status::Status& out) const { impl_->reporter.fill_status(out); }
+WriteAvailability Replica::evaluate_availability() const {
+    WriteAvailability result = impl_->availability.evaluate();
+    result.refuses_requests = availability().refuses_requests;
+    return result;
+}
 const WriteAvailability& Replica::availability() const { return impl_->availability.current(); }
 
 bool Replica::needs_wall_clock() const {

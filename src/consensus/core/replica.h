@@ -3,6 +3,7 @@
 // doc/internals/protocol.md.
 #pragma once
 
+#include "common/status/status.h"
 #include "consensus/core/arbiters/node_report.h"
 #include "consensus/core/event.h"
 #include "consensus/core/options.h"
@@ -30,8 +31,11 @@ class Replica {
     NodeState make_rejoin_state() const;
 
     ReplicaView view() const;
-    // Returns the full status, which is expensive to compute.
-    ReplicaStatus status() const;
+    // Sets the fields of a new status that the core knows, except those of the availability. This
+    // function and the next are expensive.
+    void fill_status(status::Status& out) const;
+    // Unlike availability(), this function does not use the result of an earlier step.
+    WriteAvailability evaluate_availability() const;
     bool is_master() const;
     // Returns whether this node waits for a successor or the arbiters after event::Leave.
     bool is_delaying_stop() const;

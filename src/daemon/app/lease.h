@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/status/status.h"
 #include "consensus/core/types.h"
 
 namespace assent {
@@ -41,15 +42,9 @@ struct Lease {
 
 // Lease and claim counts and quotas in the applied state. They are shown in the status output.
 struct LeaseUsage {
-    // The number of leases without a claim, and the number of keys that are attached to any lease.
-    uint64_t leases = 0;
-    uint64_t keys = 0;
-    uint64_t lease_bytes = 0;
-    uint64_t lease_quota_bytes = 0;
-    uint64_t claims_held = 0;
-    uint64_t claims_waiting = 0;
-    uint64_t claim_bytes = 0;
-    uint64_t claim_quota_bytes = 0;
+    // It counts the leases without a claim, and the keys that are attached to any lease.
+    status::Status::Leases leases;
+    status::Status::Claims claims;
 };
 
 // A list of keys in one allocation, so that the event loop can free a long list quickly.

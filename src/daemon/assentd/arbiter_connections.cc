@@ -237,13 +237,14 @@ void ArbiterConnections::send_request(const std::string& group, const ClusterId&
         found->second.pending_requests[id] = {group, request.id};
 }
 
-ports::ArbiterConflict ArbiterConnections::conflict(const std::string& group,
-                                                    const std::string& address) const {
-    const auto found = arbiters_.find(address);
-    if (found == arbiters_.end()) return {};
+void ArbiterConnections::fill_status(const std::string& group, status::Arbiter& out) const {
+    const auto found = arbiters_.find(out.address);
+    if (found == arbiters_.end()) return;
     const net::ArbiterClient& client = *found->second.connection;
-    return {client.is_refused_as_clone(), client.refused_clones(),
-            has_retired(found->second, group)};
+    out.refuses_this_node_as_clone = client.is_refused_as_clone();
+    out.is_up_to_date &= !out.refuses_this_node_as_clone;
+    out.refused_clones = client.refused_clones();
+    out.has_retired_group = has_retired(found->second, group);
 }
 
 void ArbiterConnections::on_response(const std::string& address,

@@ -85,8 +85,8 @@ class ArbiterConnections {
             connections_.send_request(group_, cluster, request);
         }
         void measure_loss() override { connections_.measure_loss(); }
-        ports::ArbiterConflict conflict(const std::string& address) const override {
-            return connections_.conflict(group_, address);
+        void fill_status(status::Arbiter& out) const override {
+            connections_.fill_status(group_, out);
         }
 
       private:
@@ -97,7 +97,7 @@ class ArbiterConnections {
     void set_group_addresses(const std::string& group, const std::vector<std::string>& addresses);
     void send_request(const std::string& group, const ClusterId& cluster,
                       const OutgoingArbiterRequest& request);
-    ports::ArbiterConflict conflict(const std::string& group, const std::string& address) const;
+    void fill_status(const std::string& group, status::Arbiter& out) const;
     bool has_retired(const Arbiter& arbiter, const std::string& group) const;
     void update_connections();
     void send_reports_periodically();

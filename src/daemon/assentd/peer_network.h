@@ -36,9 +36,7 @@ class PeerNetwork : public ports::Peers {
     bool can_receive_from(NodeId node) const override {
         return connections_.is_receiving_from(node);
     }
-    std::vector<net::PeerConnectionState> connections() const override {
-        return connections_.states();
-    }
+    std::vector<status::Link> connections() const override { return connections_.states(); }
 
   private:
     net::PeerConnectionOptions make_options() const;

@@ -27,9 +27,7 @@ class ClusterPeers : public ports::Peers {
         return peers_.forward_urgent(to, with_cluster_id(std::move(forwarded)));
     }
     bool can_receive_from(NodeId node) const override { return peers_.can_receive_from(node); }
-    std::vector<net::PeerConnectionState> connections() const override {
-        return peers_.connections();
-    }
+    std::vector<status::Link> connections() const override { return peers_.connections(); }
 
     // Returns whether the message comes from this node's cluster. A node that has no cluster ID yet
     // matches any cluster.

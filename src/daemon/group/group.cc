@@ -61,7 +61,6 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
       members_(member_options(), replica_->delivered_members(), cache_, *host_, *this, ports_),
       role_{{}, replica_->view().state.ballot} {
     status_.group = name();
-    status_.node = options.node;
     status_.last_backup_ms = options.last_backup_ms;
     Core& core = *this;
     if (built_in_ && !options_.divergence.empty()) {
@@ -316,16 +315,16 @@ void Group::release_ledger_entries(int64_t now_us) {
     // this node.
     for (NodeId node : peer_snapshots_.receivers()) ledger_holds_.renew(node, Index(), now_us);
     Index releasable_index = std::max(host_->status().durable, peer_snapshots_.releasable_index());
-    status_.ledger_held_for = NodeId();
+    ledger_held_for_ = NodeId();
     if (ledger_holds_.expire(now_us)) {
         const auto hold = ledger_holds_.oldest(ports_.ledger.stats(), now_us);
         if (hold && hold->after < releasable_index) {
             releasable_index = hold->after;
-            status_.ledger_held_for = hold->node;
+            ledger_held_for_ = hold->node;
         }
     }
     ports_.ledger.release(releasable_index);
-    host_->maybe_request_checkpoint(bool(status_.ledger_held_for), now_us);
+    host_->maybe_request_checkpoint(bool(ledger_held_for_), now_us);
 }
 
 // ---- Batches and timers
@@ -377,7 +376,7 @@ bool Group::is_own_application_bottleneck(int64_t now_us) const {
     const uint64_t cost_us = attached_->write_cost_us();
     if (!is_master() || !cost_us) return false;
     // A follower that applies writes just as slowly can still accept them quickly.
-    for (const auto& [node, times] : status_.reports.times)
+    for (const auto& [node, times] : reports_.times)
         if (node != options_.node && times.write_cost_us > cost_us / kMinSlowdown) return false;
     const std::optional<Bottleneck> found =
         timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
@@ -407,7 +406,7 @@ void Group::on_timer() {
         release_ledger_entries(now_us);
         if (catch_up_meter_.is_due(now_us)) {
             report_snapshot_progress();
-            catch_up_meter_.sample(now_us, replica_->status());
+            catch_up_meter_.sample(now_us, report_core_status());
             comparisons_.log_mismatch();
         }
         watches_.tick();
@@ -424,7 +423,7 @@ void Group::on_timer() {
 // ---- Inputs from the cluster
 
 void Group::on_nodelist(const Cluster& cluster, bool is_removed) {
-    status_.cluster = cluster;
+    nodelist_ = cluster.nodes;
     event::NodeList list{{}, cluster.uncast_device_votes, is_removed};
     for (const Node& n : cluster.nodes) list.nodes.push_back({n.id, n.votes});
     run(std::move(list));
@@ -547,7 +546,8 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
             reply = restore_coordinator_.handle_request(request.restore(), connections_);
         reply.set_id(request.id());
     } else if (request.has_record_backup()) {
-        ports_.ledger.record_backup(status_.last_backup_ms = ports_.clock.wall_ms());
+        status_.last_backup_ms = ports_.clock.wall_ms();
+        ports_.ledger.record_backup(int64_t(status_.last_backup_ms));
     } else {
         return false;
     }
@@ -760,49 +760,56 @@ void Group::maybe_finish_leaving() {
         std::exchange(leave_callback_, nullptr)();
 }
 
-GroupStatus Group::status() const {
-    GroupStatus snapshot = status_;
-    snapshot.application_kind = host_->kind();
-    snapshot.application = host_->status();
-    if (catch_up_index_ && master() && snapshot.application.state == AppState::healthy) {
-        snapshot.application.state = AppState::behind;
-        snapshot.application.reason = host_->explain_invalid_state();
+status::Status Group::report_core_status() const {
+    status::Status out = status_;
+    replica_->fill_status(out);
+    return out;
+}
+
+status::Status Group::status() const {
+    const int64_t now_us = ports_.clock.raw_us();
+    status::Status out = report_core_status();
+    WriteAvailability availability = replica_->evaluate_availability();
+    apply_stopped_writes(availability);
+    fill_availability(out, availability);
+    fill_members(out, nodelist_, reports_);
+    catch_up_meter_.fill_status(out);
+    out.replication = transport_.report_replication(master(), now_us);
+    out.links = ports_.peers.connections();
+    for (status::Arbiter& arbiter : out.arbiters) {
+        if (ports_.arbiters) ports_.arbiters->fill_status(arbiter);
     }
-    snapshot.application_format = host_->format();
-    snapshot.leases = host_->lease_usage();
-    snapshot.mismatch = comparisons_.mismatch();
-    snapshot.view = replica_->status();
-    apply_stopped_writes(snapshot.view.availability);
-    snapshot.requests = requests_->counters();
-    snapshot.replication = transport_.report_replication(master(), ports_.clock.raw_us());
-    snapshot.connections = ports_.peers.connections();
-    for (const ArbiterStatus& arbiter : snapshot.view.arbiters) {
-        if (ports_.arbiters)
-            snapshot.arbiter_conflicts[arbiter.address] =
-                ports_.arbiters->conflict(arbiter.address);
+
+    HostStatus host = host_->status();
+    if (catch_up_index_ && master() && host.state == AppState::healthy) {
+        host.state = AppState::behind;
+        host.reason = host_->explain_invalid_state();
     }
-    snapshot.rates = catch_up_meter_.rates();
-    snapshot.is_restoring = participant_.record().is_pending();
-    const auto stats_of = [now_us = ports_.clock.raw_us()](const Latencies& l) {
-        return LatencyStats{l.recent_percentiles(now_us), l.histogram()};
-    };
-    snapshot.latency = {stats_of(requests_->write_latencies()),
-                        stats_of(requests_->read_latencies()), stats_of(timings_.disk()),
-                        stats_of(host_->apply_latencies())};
-    snapshot.first = first();
-    snapshot.history = find_current_history_id(*this);
-    snapshot.fencing_number = last_fencing_number();
-    snapshot.ledger = ports_.ledger.stats();
-    snapshot.loading = peer_snapshots_.progress();
-    snapshot.load_elapsed_us =
-        snapshot.loading.from ? ports_.clock.raw_us() - snapshot.loading.since_us : 0;
-    return snapshot;
+    out.application.kind = status::parse_application_kind(host_->kind());
+    out.application.format = host_->format();
+    fill_application(out, host, peer_snapshots_.progress(), now_us);
+    if (const auto mismatch = comparisons_.mismatch()) fill_mismatch(out, *mismatch);
+    if (const std::optional<LeaseUsage> usage = host_->lease_usage()) {
+        out.leases = usage->leases;
+        out.claims = usage->claims;
+    }
+
+    fill_ledger(out, ports_.ledger.stats(), first(), ledger_held_for_);
+    out.history_id = format_cluster_id(find_current_history_id(*this));
+    out.fencing_number = last_fencing_number();
+    out.is_restoring = participant_.record().is_pending();
+    out.reads = requests_->counters().reads;
+    out.writes.unknown = requests_->counters().unknown;
+    out.latency = {requests_->write_latencies().report(now_us),
+                   requests_->read_latencies().report(now_us), timings_.disk().report(now_us),
+                   host_->apply_latencies().report(now_us)};
+    return out;
 }
 
 const std::string& Group::status_json(bool members_only) {
     std::string& json = members_only ? members_json_ : status_json_;
     if (json.empty())
-        json = members_only ? assent::members_json(status()) : assent::status_json(status());
+        json = members_only ? to_json(status::Membership(status())) : to_json(status());
     return json;
 }
 
@@ -833,7 +840,7 @@ pb::GroupReport Group::report(bool with_status) {
 void Group::add_status_if_changed(pb::GroupReport& report, int64_t now_us) {
     constexpr int64_t kRepeatIntervalUs = 60'000'000;
     StatusKeys summary = keys();
-    summary["last_backup_ms"] = uint64_t(status_.last_backup_ms);
+    summary["last_backup_ms"] = status_.last_backup_ms;
     if (summary == reported_summary_ && now_us < repeat_status_us_) return;
     reported_summary_ = std::move(summary);
     repeat_status_us_ = now_us + kRepeatIntervalUs;
@@ -843,15 +850,15 @@ void Group::add_status_if_changed(pb::GroupReport& report, int64_t now_us) {
 void Group::identify_bottleneck(const Latencies& application, int64_t now_us,
                                 pb::GroupReport& report) {
     if (const NodeId node =
-            find_starved_node(status_.reports, options_.node, availability().critical_nodes)) {
+            find_starved_node(reports_, options_.node, availability().critical_nodes)) {
         report.set_bottleneck(node.value);
-        report.set_bottleneck_reason(describe_starvation(status_.reports.times[node]));
+        report.set_bottleneck_reason(describe_starvation(reports_.times[node]));
     } else if (const auto slow =
                    timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
                                        application, now_us)) {
-        if (has_stopped_application(replica_->status().peers, slow->node)) return;
+        if (has_stopped_application(report_core_status(), slow->node)) return;
         report.set_bottleneck(slow->node.value);
-        report.set_bottleneck_reason(describe_bottleneck(*slow, status_.reports.times[slow->node]));
+        report.set_bottleneck_reason(describe_bottleneck(*slow, reports_.times[slow->node]));
     }
 }
 

@@ -11,6 +11,8 @@
 #include <memory>
 #include <string>
 
+#include "consensus/core/replica.h"
+#include "consensus/core/status/conversions.h"
 #include "daemon/app/application_thread.h"
 #include "corosync/cluster.h"
 #include "consensus/core/run.h"
@@ -27,6 +29,7 @@
 #include "daemon/group/restore/coordinator.h"
 #include "daemon/group/snapshots/ledger_holds.h"
 #include "daemon/group/snapshots/peer_snapshots.h"
+#include "daemon/group/status/status.h"
 #include "daemon/group/watches/watches.h"
 #include "consensus/transport/transport.h"
 #include "consensus/wire/message_codec.h"
@@ -146,15 +149,13 @@ class Group : private Core, private HostListener {
     void set_config_problem(const std::string& problem) { status_.config_problem = problem; }
     // Sets the description of damaged ledgers that the status shows. An empty string clears it.
     void set_ledger_damage(const std::string& description) { status_.ledger_damage = description; }
-    void set_hosts(const pb::Hosts& hosts) {
-        status_.reports = extract_reports(hosts, name(), master());
-    }
+    void set_hosts(const pb::Hosts& hosts) { reports_ = extract_reports(hosts, name(), master()); }
     void set_session_count(size_t sessions) { status_.sessions = sessions; }
-    // Sets GroupStatus::nodes_serving_all_groups.
-    void set_nodes_serving_all_groups(std::optional<std::vector<NodeId>> nodes) {
-        status_.nodes_serving_all_groups = std::move(nodes);
+    // Sets the nodes that are in sync for all groups and run their applications, if that is known.
+    void set_nodes_serving_all_groups(const std::optional<std::vector<NodeId>>& nodes) {
+        status_.in_sync_for_all_groups = nodes ? std::optional(to_numbers(*nodes)) : std::nullopt;
     }
-    StatusKeys keys() const { return status_keys(status()); }
+    StatusKeys keys() const { return make_status_keys(status()); }
     // Returns this group's report for the other hosts. Should be called once per second.
     // `with_status` adds the status, unless an earlier report has a recent and equivalent one.
     pb::GroupReport report(bool with_status);
@@ -257,7 +258,8 @@ class Group : private Core, private HostListener {
     void request_bootstrap_from_peers();
     std::optional<pb::LeaseHolders> list_holders() const;
     void advance_retirement();
-    GroupStatus status() const;
+    status::Status report_core_status() const;
+    status::Status status() const;
     const std::string& status_json(bool members_only);
 
     const GroupOptions options_;
@@ -324,7 +326,11 @@ class Group : private Core, private HostListener {
     std::function<void()> leave_callback_;
 
     // The fields of the status that no other member provides.
-    GroupStatus status_;
+    status::Status status_;
+    std::vector<Node> nodelist_;
+    Reports reports_;
+    // The node for which the ledger keeps extra entries, or 0.
+    NodeId ledger_held_for_;
     Timings timings_;
     // The main facts of the status that report() last included, and when it is repeated anyway.
     StatusKeys reported_summary_;

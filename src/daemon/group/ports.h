@@ -10,10 +10,10 @@
 #include <string>
 #include <vector>
 
+#include "common/status/status.h"
 #include "daemon/app/application_thread.h"
 #include "common/base/failure.h"
 #include "consensus/core/update.h"
-#include "daemon/network/peer_connection_state.h"
 #include "proto/client.pb.h"
 
 namespace assent::ports {
@@ -99,7 +99,7 @@ class Peers {
     // Returns whether a reply from `node` can reach this node. A node that cannot accept
     // connections can send requests but never receives replies.
     virtual bool can_receive_from(NodeId node) const = 0;
-    virtual std::vector<net::PeerConnectionState> connections() const = 0;
+    virtual std::vector<status::Link> connections() const = 0;
 };
 
 // Corosync's closed process group (CPG). It delivers messages to all members, including this node,
@@ -198,18 +198,6 @@ class Ledger {
     virtual LedgerStats stats() const = 0;
 };
 
-// What an arbiter has reported about clones of this cluster.
-struct ArbiterConflict {
-    // True if the arbiter refuses this node because another cluster with the same identity is
-    // connected.
-    bool is_refused_as_clone = false;
-    // The IP addresses of the clones that the arbiter refuses in favor of this cluster, or empty if
-    // there are none.
-    std::string refused_clones;
-    // True if a restore or a forced recovery has replaced this group's cluster at the arbiter.
-    bool has_retired_group = false;
-};
-
 // The connections to the arbiters of one group (rule R13). Connection changes and responses reach
 // the core as events.
 class Arbiters {
@@ -220,7 +208,8 @@ class Arbiters {
     virtual void send_request(const ClusterId& cluster, const OutgoingArbiterRequest& request) = 0;
     // Measures the packet loss on the paths to the arbiters again (see LossMeter).
     virtual void measure_loss() {}
-    virtual ArbiterConflict conflict(const std::string& /*address*/) const { return {}; }
+    // Sets the fields that describe a conflict with a clone or a successor of this cluster.
+    virtual void fill_status(status::Arbiter&) const {}
 };
 
 // Monitors processes on this host, for client leases that end when their process exits.

@@ -153,14 +153,14 @@ bool Leases::has_room_for(const pb::KvTxn& txn) const {
 }
 
 LeaseUsage Leases::usage() const {
-    return {.leases = leases_by_secret_.size() - leases_with_claim_,
-            .keys = keys_.size(),
-            .lease_bytes = lease_bytes_,
-            .lease_quota_bytes = kLeaseQuotaBytes,
-            .claims_held = claims_held_,
-            .claims_waiting = leases_with_claim_ - claims_held_,
-            .claim_bytes = claim_bytes_,
-            .claim_quota_bytes = kLeaseQuotaBytes};
+    return {{.count = leases_by_secret_.size() - leases_with_claim_,
+             .keys = keys_.size(),
+             .bytes = lease_bytes_,
+             .quota_bytes = kLeaseQuotaBytes},
+            {.held = claims_held_,
+             .waiting = leases_with_claim_ - claims_held_,
+             .bytes = claim_bytes_,
+             .quota_bytes = kLeaseQuotaBytes}};
 }
 
 Leases::LeaseState* Leases::find_first_in_queue(const std::string& claim) const {

@@ -8,7 +8,6 @@ EXTRA_src_daemon_network_libassent_network_a_SOURCES = \
 	src/daemon/network/client_traffic.cc \
 	src/daemon/network/deltas.h \
 	src/daemon/network/handshake.cc src/daemon/network/handshake.h \
-	src/daemon/network/peer_connection_state.h \
 	src/daemon/network/peer_connections.cc src/daemon/network/peer_connections.h \
 	src/daemon/network/peer_connections_accepted.cc \
 	src/daemon/network/peer_connections_failback.cc \

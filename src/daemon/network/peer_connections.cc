@@ -266,16 +266,32 @@ std::vector<NodeId> PeerConnections::connected_peers() const {
     return nodes;
 }
 
-std::vector<PeerConnectionState> PeerConnections::states() const {
-    const std::string keys = !options_.tls ? "none" : options_.keys.empty() ? "corosync" : "file";
-    std::vector<PeerConnectionState> result;
+std::vector<status::Link> PeerConnections::states() const {
+    std::vector<status::Link> links;
     for (const auto& [node, peer] : peers_) {
-        const bool is_up = peer->is_reported_up();
-        result.push_back({node, is_up, is_up ? peer->address().text() : "",
-                          is_up ? "" : peer->last_error, keys, peer->uses_small_segments(),
-                          peer->traffic});
+        status::Link& link = links.emplace_back();
+        link.node = node.value;
+        link.is_up = peer->is_reported_up();
+        link.has_small_packets = peer->uses_small_segments();
+        link.address = link.is_up ? peer->address().text() : "";
+        link.reason = link.is_up ? "" : peer->last_error;
+        link.key_source = !options_.tls           ? status::KeySource::none
+                          : options_.keys.empty() ? status::KeySource::corosync
+                                                  : status::KeySource::file;
+        link.sent_bytes = peer->traffic.sent_bytes;
+        link.received_bytes = peer->traffic.received_bytes;
+        link.failures = peer->traffic.failures;
+        const auto& samples = peer->traffic.round_trips_us;
+        link.round_trip = {samples.count(), peer->traffic.round_trip_sum_us, {}};
+        // The buckets have the same bounds as those of the other latencies.
+        uint64_t count = 0;
+        for (size_t i = 0; i + 1 < samples.kBucketCount; ++i) {
+            count += samples.count_in_bucket(i);
+            if (samples.upper_bound_of(i) >= 64)
+                link.round_trip.buckets.emplace_back(samples.upper_bound_of(i), count);
+        }
     }
-    return result;
+    return links;
 }
 
 void PeerConnections::report_change() {

@@ -18,10 +18,10 @@
 #include <vector>
 
 #include "common/base/loop.h"
+#include "common/status/status.h"
 #include "consensus/core/types.h"
 #include "common/net/address.h"
 #include "common/net/keys.h"
-#include "daemon/network/peer_connection_state.h"
 #include "common/net/listener.h"
 #include "common/net/stream.h"
 
@@ -137,7 +137,7 @@ class PeerConnections {
     // Returns whether the peer is using a connection to this node.
     bool is_receiving_from(NodeId from) const;
     // Returns the state of the connection to each peer, sorted by node ID.
-    std::vector<PeerConnectionState> states() const;
+    std::vector<status::Link> states() const;
     uint16_t port() const;
 
   private:

@@ -5,12 +5,25 @@
 #include <utility>
 
 #include "common/base/crc32c.h"
+#include "common/base/histogram.h"
 #include "daemon/network/deltas.h"
 #include "common/net/frames.h"
 #include "daemon/network/handshake.h"
 #include "daemon/network/peer_connections.h"
 
 namespace assent::net {
+
+// The totals for one peer since the daemon started.
+struct PeerTraffic {
+    // The payload of the frames.
+    uint64_t sent_bytes = 0;
+    uint64_t received_bytes = 0;
+    // The connections that have failed or could not be established.
+    uint64_t failures = 0;
+    // The times from a PING to its PONG, with one bucket for each power of two.
+    LogLinearHistogram<0, 25> round_trips_us;
+    uint64_t round_trip_sum_us = 0;
+};
 
 // The TLS identity of every node. It can be constant because the secret identifies the node.
 constexpr const char* kPeerIdentity = "assent";

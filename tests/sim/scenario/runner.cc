@@ -300,15 +300,15 @@ class Scenario {
             output_.push_back(line + "off");
             return;
         }
-        const ReplicaStatus v = world_->node(n).status();
+        const ReplicaView v = world_->node(n).replica().view();
+        const WriteAvailability availability = world_->node(n).availability();
         line += fmt::format(
             "{}, ballot {}, master {}, last {}, durable {}, accepted {}, stored {}, confirmed {}, "
             "applied {}, view of {}{}",
             kRoles[int(v.role)], v.state.ballot, v.master, to_string(v.last), v.durable,
             v.accepted_index, v.stored, v.confirmed, v.applied, v.members.size(),
             v.quorate ? ", quorate" : ", not quorate");
-        output_.push_back(line +
-                          (v.availability.reason ? ": " + describe(v.availability.reason) : ""));
+        output_.push_back(line + (availability.reason ? ": " + describe(availability.reason) : ""));
     }
 
     std::vector<NodeId> selected_nodes(const std::vector<std::string>& arguments) const {

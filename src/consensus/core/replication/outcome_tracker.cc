@@ -195,7 +195,7 @@ void OutcomeTracker::truncate_from(Index from) {
         untrack_entry(*log_.entry(index));
     // The outcome is unknown rather than cancelled, because another node may still have the entry
     // and a later master may confirm it (rule R7; Raft paper, figure 8).
-    counters_.unknown += std::erase_if(waiters_, [&](const auto& waiter) {
+    std::erase_if(waiters_, [&](const auto& waiter) {
         if (waiter.first >= from) update_.reply(waiter.second, ResponseKind::unknown);
         return waiter.first >= from;
     });
@@ -207,7 +207,6 @@ void OutcomeTracker::truncate_from(Index from) {
 }
 
 void OutcomeTracker::reset_to(const CompactionPoint& point) {
-    counters_.unknown += waiters_.size();
     release_all_waiters();
     pending_writes_.clear();
     cancels_.clear();
@@ -234,7 +233,6 @@ void OutcomeTracker::cancel_waiter(Token token) {
                                     [token](const auto& waiter) { return waiter.second == token; });
     if (found == waiters_.end()) return;
     waiters_.erase(found);
-    ++counters_.unknown;
     update_.reply(token, ResponseKind::unknown);
 }
 

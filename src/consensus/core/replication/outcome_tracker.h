@@ -34,7 +34,6 @@ class OutcomeTracker {
     struct Counters {
         uint64_t confirmed = 0;
         uint64_t cancelled = 0;
-        uint64_t unknown = 0;
     };
 
     // Starts from the state that was found on disk, and moves the client table out of `recovered`.

@@ -24,6 +24,7 @@
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/progress_tracker.h"
 #include "consensus/core/status/availability_monitor.h"
+#include "consensus/core/status/conversions.h"
 #include "consensus/core/status/voter_health.h"
 #include "consensus/core/storage/durability.h"
 #include "consensus/core/storage/hard_state.h"
@@ -68,9 +69,6 @@ ReplicaView Reporter::make_view() const {
     view.applied = application_.applied_index();
 
     view.application_incarnation = application_.attach_count();
-    view.writes_confirmed = outcomes_.counters().confirmed;
-    view.writes_cancelled = outcomes_.counters().cancelled;
-    view.writes_unknown = outcomes_.counters().unknown;
     view.messages_dropped = peers_.dropped_messages();
 
     if (master_state_.is_master()) {
@@ -84,20 +82,41 @@ ReplicaView Reporter::make_view() const {
     return view;
 }
 
-ReplicaStatus Reporter::make_status() const {
-    ReplicaStatus status{make_view(),
-                         availability_.evaluate(),
-                         list_nodes(),
-                         find_broken_links(),
-                         view_.recent_ring_changes(),
-                         peers_.find_foreign_node(),
-                         {},
-                         {}};
-    status.availability.refuses_requests = availability_.current().refuses_requests;
-    describe_arbiters(status);
-    status.lacks_confirmed_entries = availability_.lacks_confirmed_entries();
-    status.losses = losses_.list_unacknowledged_losses();
-    return status;
+void Reporter::fill_status(status::Status& out) const {
+    out.node = options_.node.value;
+    out.cluster_id = format_cluster_id(hard_state_.cluster());
+    if (const Ancestor& old = log_.config().ancestor; old.cluster)
+        out.ancestor = {format_cluster_id(old.cluster), old.last_index.value};
+    out.state = get_node_state();
+    out.epoch = hard_state_.ballot().value;
+    out.master = master_state_.master().value;
+    out.is_quorate = view_.is_quorate();
+    // The ring's ID is formatted in the same way as by corosync.
+    out.view = {fmt::format("{:x}.{:x}", view_.ring().representative.value, view_.ring().sequence),
+                to_numbers(view_.members()), view_.recent_ring_changes()};
+    out.dead_paths = find_dead_paths();
+    out.foreign_node = peers_.find_foreign_node().value;
+    out.index.last = log_.last_index().value;
+    out.index.durable = durability_.durable_index().value;
+    out.index.stored = outcomes_.stored_index().value;
+    out.index.confirmed = outcomes_.confirm_index().value;
+    out.index.applied = out.application.applied = application_.applied_index().value;
+    out.writes.confirmed = outcomes_.counters().confirmed;
+    out.writes.cancelled = outcomes_.counters().cancelled;
+    out.lacks_confirmed_writes = availability_.lacks_confirmed_entries();
+    for (const Loss& loss : losses_.list_unacknowledged_losses())
+        out.losses.push_back({loss.last.position.epoch.value, loss.last.position.index.value,
+                              loss.holder.value, uint64_t(loss.time_ms)});
+    for (const Progress& progress : list_nodes()) add_member(progress, out);
+    fill_arbiters(out);
+}
+
+status::NodeState Reporter::get_node_state() const {
+    using enum status::NodeState;
+    if (!hard_state_.cluster() || view_.members().empty()) return waiting;
+    if (election_.role() == Role::master) return master;
+    if (!find_voter(log_.config(), options_.node, hard_state_.ledger_id())) return observer;
+    return election_.role() == Role::candidate ? candidate : follower;
 }
 
 GroupReadiness Reporter::make_readiness() const {
@@ -151,13 +170,8 @@ std::vector<Progress> Reporter::list_nodes() const {
     Progress& own_row = find_or_add_row(options_.node, hard_state_.ledger_id());
     own_row.durable = storage_.matched_durable_index();
     own_row.accepted = storage_.matched_accepted_index();
-    // The new voter set is processed last, so that a node in both sets is shown with its new votes.
     for (const auto* voters : {&config.outgoing, &config.voters}) {
-        for (const Voter& voter : *voters) {
-            Progress& row = find_or_add_row(voter.node, voter.ledger);
-            row.voter = true;
-            row.votes = voter.votes;
-        }
+        for (const Voter& voter : *voters) find_or_add_row(voter.node, voter.ledger);
     }
     // Only the master has progress records, so other nodes list the peers that they have heard
     // from.
@@ -167,40 +181,55 @@ std::vector<Progress> Reporter::list_nodes() const {
                 find_or_add_row(node, peer.ledger_id());
         }
     }
-    for (Progress& row : rows) describe_health(row);
     std::sort(rows.begin(), rows.end(),
               [](const Progress& left, const Progress& right) { return left.node < right.node; });
     return rows;
 }
 
-void Reporter::describe_health(Progress& row) const {
-    const Voter voter{row.node, row.ledger, row.votes};
-    const bool is_self = row.node == options_.node;
-    const Status* status = peers_.latest_status(row.node);
-    row.present = peers_.is_present(voter);
-    row.application_version = peers_.application_version(row.node);
-    row.has_space = voter_health_.has_space(row.node);
-    row.sync_us = suitability_.sync_us(row.node);
-    row.slow_disk = suitability_.has_slow_disk(row.node);
-    if (suitability_.is_losing_packets(row.node))
-        row.loss_percent = suitability_.loss_percent(row.node);
-    if (row.present && is_self) row.loading = application_.snapshot_progress();
-    if (row.present && status) row.loading = status->loading;
-
-    const ProblemKind problem = voter_health_.diagnose(voter);
-    const NodeId master_or_self = master_state_.master() ? master_state_.master() : options_.node;
-    if (problem != ProblemKind::none) {
-        row.application = to_string(voter_health_.describe_problem(row.node, problem));
-    } else if (is_self) {
-        row.application = to_string(application_.state());
-    } else if (!peers_.are_connected(row.node, master_or_self)) {
-        row.application = "no link";
-    } else {
-        row.application = to_string(status ? status->application : AppState::healthy);
+void Reporter::add_member(const Progress& progress, status::Status& out) const {
+    const NodeId node = progress.node;
+    const bool is_self = node == options_.node;
+    const Voter* recorded = find_voter(log_.config(), node, progress.ledger);
+    if (!recorded && !hard_state_.cluster()) return;
+    const Voter voter = recorded ? *recorded : Voter{node, progress.ledger, 0};
+    status::Member& member = (recorded ? out.voters : out.observers).emplace_back();
+    member.node = node.value;
+    member.ledger_id = fmt::format("{:016x}", progress.ledger.value);
+    member.votes = voter.votes;
+    member.is_present = peers_.is_present(voter);
+    // A follower knows only its own progress, and only while there is a master.
+    if (master_state_.is_master() || (is_self && master_state_.master())) {
+        Index end = std::max(log_.last_index(), progress.accepted);
+        if (!master_state_.is_master()) end = std::max(end, follower_.master_last_index());
+        member.durable = progress.durable.value;
+        member.accepted = progress.accepted.value;
+        member.lag = end.value - progress.accepted.value;
     }
+    LoadProgress loading = is_self ? application_.snapshot_progress() : LoadProgress();
+    if (const Status* latest = peers_.latest_status(node)) loading = latest->loading;
+    if (member.is_present && loading != LoadProgress())
+        member.loading = {loading.bytes, loading.estimated_total_bytes};
+    member.health = assess_health(voter);
+    member.application_version = peers_.application_version(node);
+    member.disk = !voter_health_.has_space(node)     ? status::DiskState::nearly_full
+                  : suitability_.has_slow_disk(node) ? status::DiskState::slow
+                                                     : status::DiskState::healthy;
+    member.sync_us = uint64_t(suitability_.sync_us(node));
+    if (suitability_.is_losing_packets(node))
+        member.packet_loss_percent = suitability_.loss_percent(node);
 }
 
-void Reporter::describe_arbiters(ReplicaStatus& status) const {
+status::Health Reporter::assess_health(const Voter& voter) const {
+    if (const ProblemKind problem = voter_health_.diagnose(voter); problem != ProblemKind::none)
+        return to_health(voter_health_.describe_problem(voter.node, problem));
+    if (voter.node == options_.node) return to_health(application_.state());
+    const NodeId master_or_self = master_state_.master() ? master_state_.master() : options_.node;
+    if (!peers_.are_connected(voter.node, master_or_self)) return status::Health::no_link;
+    const Status* latest = peers_.latest_status(voter.node);
+    return latest ? to_health(latest->application) : status::Health::healthy;
+}
+
+void Reporter::fill_arbiters(status::Status& out) const {
     const auto& sessions = arbiters_.sessions().all();
     const auto& proposed_sets = in_sync_.proposed_sets();
     InSyncSet newest;
@@ -210,7 +239,8 @@ void Reporter::describe_arbiters(ReplicaStatus& status) const {
     if (!proposed_sets.empty()) newest = proposed_sets.back().set;
     // A follower does not poll the arbiters while it has a master, so its records may be outdated.
     const bool is_set_current = master_state_.is_master() || !master_state_.has_live_master();
-    if (log_.has_arbiters() && is_set_current) status.in_sync = node_ids_of(newest.members);
+    if (log_.has_arbiters() && is_set_current)
+        out.in_sync = to_numbers(node_ids_of(newest.members));
 
     const Config& config = log_.config();
     for (const auto& [address, session] : sessions) {
@@ -225,15 +255,24 @@ void Reporter::describe_arbiters(ReplicaStatus& status) const {
         const bool has_newest_set = proposed_sets.empty()
                                         ? session.record.in_sync == newest
                                         : proposed_sets.back().recorded_by.contains(session.id);
-        status.arbiters.push_back({address, session.id, session.is_connected,
-                                   is_in_config && has_newest_set, session.problem});
+        status::Arbiter& arbiter = out.arbiters.emplace_back();
+        arbiter.address = address;
+        if (session.id) arbiter.id = fmt::format("{:016x}", session.id.value);
+        arbiter.is_reachable = session.is_connected;
+        arbiter.can_store = session.is_connected && session.problem.empty();
+        arbiter.problem = session.problem;
+        arbiter.is_up_to_date = is_in_config && has_newest_set;
+        status::Arbiter& first = *std::ranges::find(out.arbiters, arbiter.id, &status::Arbiter::id);
+        if (!session.id || &first == &arbiter) continue;
+        arbiter.duplicate_of = first.address;
+        if (first.duplicate_of.empty()) first.duplicate_of = address;
     }
 }
 
-std::vector<std::pair<NodeId, NodeId>> Reporter::find_broken_links() const {
+std::vector<std::pair<uint32_t, uint32_t>> Reporter::find_dead_paths() const {
     std::set<NodeId> nodes = {options_.node};
     for (const auto& [node, status] : peers_.latest_statuses()) nodes.insert(node);
-    std::vector<std::pair<NodeId, NodeId>> broken;
+    std::vector<std::pair<uint32_t, uint32_t>> broken;
     for (NodeId first : nodes) {
         for (NodeId second : nodes) {
             if (first >= second || peers_.are_connected(first, second)) continue;
@@ -241,7 +280,7 @@ std::vector<std::pair<NodeId, NodeId>> Reporter::find_broken_links() const {
                 return peers_.are_connected(third, first) && peers_.are_connected(third, second);
             };
             if (std::any_of(nodes.begin(), nodes.end(), is_connected_to_both))
-                broken.emplace_back(first, second);
+                broken.emplace_back(first.value, second.value);
         }
     }
     return broken;

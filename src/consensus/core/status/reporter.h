@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/status/status.h"
 #include "consensus/core/arbiters/node_report.h"
 #include "consensus/core/components.h"
 #include "consensus/core/types.h"
@@ -18,22 +19,22 @@ class Reporter {
 
     // Returns the replica's role and indexes.
     ReplicaView make_view() const;
-    // Returns the view together with the health of all nodes and arbiters. This is expensive.
-    ReplicaStatus make_status() const;
-    // See Replica::readiness() and Replica::list_serving_nodes().
+    // See the functions of Replica that call these.
+    void fill_status(status::Status& out) const;
     GroupReadiness make_readiness() const;
     std::vector<NodeId> list_serving_nodes() const;
 
   private:
-    // Returns one row for each voter and for each other known node in the view, sorted by node ID.
+    status::NodeState get_node_state() const;
+    // Returns the voters and the other known nodes in the view, sorted by node ID.
     std::vector<Progress> list_nodes() const;
-    // Fills in the fields of `row` that describe the node's presence, disk and application.
-    void describe_health(Progress& row) const;
+    void add_member(const Progress& progress, status::Status& out) const;
+    status::Health assess_health(const Voter& voter) const;
     // Fills in the in-sync set and the state of each arbiter.
-    void describe_arbiters(ReplicaStatus& status) const;
+    void fill_arbiters(status::Status& out) const;
     // Returns the pairs of nodes that are not connected to each other although a third node is
     // connected to both. This indicates a network problem rather than a failed node.
-    std::vector<std::pair<NodeId, NodeId>> find_broken_links() const;
+    std::vector<std::pair<uint32_t, uint32_t>> find_dead_paths() const;
 
     // Components that this class reads but does not modify.
     const Options& options_;

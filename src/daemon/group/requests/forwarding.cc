@@ -97,7 +97,7 @@ bool Requests::forward_to_peer(PendingRequest& pending, NodeId node, bool relay)
     request.SerializeToString(forwarded.mutable_request());
     request.set_deadline_ms(deadline_ms);
     if (!send_to_peer(node, forwarded, pending.is_urgent())) return false;
-    if (pending.request.has_read()) ++counters_.reads_forwarded;
+    if (pending.request.has_read()) ++counters_.reads.forwarded;
     pending.stage = Stage::peer;
     pending.peer = node;
     pending.relayed = relay;

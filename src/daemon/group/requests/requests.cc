@@ -6,7 +6,7 @@
 #include "daemon/group/history.h"
 #include "daemon/group/requests/messages.h"
 #include "daemon/group/status/descriptions.h"
-#include "daemon/group/status/status.h"
+#include "consensus/core/status/conversions.h"
 
 namespace assent {
 
@@ -171,7 +171,7 @@ void Requests::run_local_read(PendingRequest& pending, Index after) {
         pending.index = after;
         return finish(pending, pb::DONE, "");
     }
-    ++counters_.reads_local;
+    ++counters_.reads.local;
     pending.stage = Stage::application;
     query(pending, after);
 }
@@ -409,7 +409,7 @@ void Requests::on_core_response(const Response& response) {
                 pending.index = std::max(response.index, core_.durable());
                 return finish(pending, pb::DONE, "");
             }
-            ++counters_.reads_master;
+            ++counters_.reads.master;
             if (is_barrier(pending.request))
                 return start_barrier(pending, std::make_shared<pb::HistoryPoint>(
                                                   history_point(core_, response.index)));

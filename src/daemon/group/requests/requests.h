@@ -44,9 +44,7 @@ struct Origin {
 };
 
 struct RequestCounters {
-    uint64_t reads_master = 0;
-    uint64_t reads_forwarded = 0;
-    uint64_t reads_local = 0;
+    status::Status::Reads reads;
     // The number of UNKNOWN replies, excluding writes that were returned to the client for a retry.
     uint64_t unknown = 0;
 };

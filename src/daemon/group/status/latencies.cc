@@ -26,9 +26,9 @@ Percentiles Latencies::recent_percentiles(int64_t now_us, int64_t span_us) const
     return {recent.percentile(50), recent.percentile(99)};
 }
 
-LatencyHistogram Latencies::histogram() const {
+status::Histogram Latencies::histogram() const {
     constexpr uint64_t kMinBoundUs = 64, kMaxBoundUs = 1 << 24;
-    LatencyHistogram result;
+    status::Histogram result;
     result.sum_us = sum_us_;
     for (size_t i = 0; i < Histogram<uint64_t>::kBucketCount; ++i) {
         result.count += all_samples_.count_in_bucket(i);
@@ -37,6 +37,11 @@ LatencyHistogram Latencies::histogram() const {
             result.buckets.emplace_back(bound_us, result.count);
     }
     return result;
+}
+
+status::Latency Latencies::report(int64_t now_us) const {
+    const Percentiles recent = recent_percentiles(now_us);
+    return {histogram(), recent ? std::optional(recent) : std::nullopt};
 }
 
 }  // namespace assent

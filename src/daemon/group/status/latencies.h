@@ -5,27 +5,13 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <utility>
-#include <vector>
 
 #include "common/base/histogram.h"
+#include "common/status/status.h"
 
 namespace assent {
 
-// The median and the 99th percentile of a latency. Both are 0 if there were no samples.
-struct Percentiles {
-    uint64_t p50_us = 0;
-    uint64_t p99_us = 0;
-    explicit operator bool() const { return p99_us != 0; }
-};
-
-// The cumulative distribution of all samples since the daemon started.
-struct LatencyHistogram {
-    uint64_t count = 0;
-    uint64_t sum_us = 0;
-    // Pairs of an upper bound in microseconds and the number of samples that did not exceed it.
-    std::vector<std::pair<uint64_t, uint64_t>> buckets;
-};
+using status::Percentiles;
 
 // Collects the latency samples of one kind of operation. Reported percentiles are at most 12.5 %
 // too high. All `now_us` arguments are CLOCK_MONOTONIC_RAW times. This class is not thread-safe.
@@ -40,7 +26,8 @@ class Latencies {
     // samples expire one slice at a time.
     Percentiles recent_percentiles(int64_t now_us, int64_t span_us = kMinuteUs) const;
     // Returns the cumulative counts for the power-of-two bounds from 64 µs to about 17 s.
-    LatencyHistogram histogram() const;
+    status::Histogram histogram() const;
+    status::Latency report(int64_t now_us) const;
 
   private:
     // Eight buckets for each power of two, up to 2^27 µs (134 s). Changing these parameters changes

@@ -64,10 +64,10 @@ std::string describe_starvation(const NodeTimes& times) {
                        format_milliseconds(times.stall_us));
 }
 
-bool has_stopped_application(const std::vector<Progress>& peers, NodeId node) {
-    return std::ranges::any_of(peers, [node](const Progress& peer) {
-        return peer.node == node && (peer.application == to_string(AppState::absent) ||
-                                     peer.application == to_string(AppState::hung));
+bool has_stopped_application(const status::Membership& members, NodeId node) {
+    return std::ranges::any_of(list_members(members), [node](const status::Member& member) {
+        return member.node == node.value &&
+               (member.health == status::Health::absent || member.health == status::Health::hung);
     });
 }
 

@@ -327,7 +327,12 @@ class Bench {
     }
     ClusterId cluster() const { return replica_->view().state.cluster; }
     ReplicaView view() const { return replica_->view(); }
-    ReplicaStatus status() const { return replica_->status(); }
+    status::Status status() const {
+        status::Status out;
+        replica_->fill_status(out);
+        return out;
+    }
+    WriteAvailability availability() const { return replica_->evaluate_availability(); }
     const Replica& replica() const { return *replica_; }
     std::vector<Response> take_responses() { return std::exchange(responses_, {}); }
     std::vector<EntryPtr> take_prepare_requests() { return std::exchange(prepare_requests_, {}); }

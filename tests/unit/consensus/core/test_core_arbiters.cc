@@ -138,9 +138,8 @@ TEST_F(TwoNodesWithArbiterTest, NodeOutsideInSyncSetWaitsForPeer) {
     EXPECT_EQ(bench.view().role, Role::follower);
     EXPECT_EQ(bench.view().state.ballot, Epoch(1))
         << "a node that cannot win must not start an election";
-    EXPECT_NE(
-        describe(bench.status().availability.reason).find("node 2 has the latest confirmed writes"),
-        std::string::npos);
+    EXPECT_NE(describe(bench.availability().reason).find("node 2 has the latest confirmed writes"),
+              std::string::npos);
 }
 
 // The node's disk was rolled back, which only the arbiter's record reveals.
@@ -176,7 +175,7 @@ TEST_F(TwoNodesWithArbiterTest, MasterLeavesInSyncSetWhenItRejectsPossiblyConfir
     EXPECT_EQ(bench.view().role, Role::master);
     EXPECT_EQ(record.in_sync.members, std::vector<Member>{member(2)});
     EXPECT_EQ(bench.view().confirmed, bench.view().last.index);
-    EXPECT_EQ(bench.view().writes_cancelled, 0u);
+    EXPECT_EQ(bench.status().writes.cancelled, 0u);
 }
 
 }  // namespace

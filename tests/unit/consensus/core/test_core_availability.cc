@@ -13,7 +13,7 @@ class AvailabilityTest : public testing::Test {
         bench_.become_master_of_three();
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
         run_for(300'000);
-        ASSERT_EQ(describe(bench_.status().availability.reason), "");
+        ASSERT_EQ(describe(bench_.availability().reason), "");
     }
     void run_for(int64_t us, const std::vector<uint32_t>& responding_nodes = {2, 3}) {
         bench_.run_as_master(us, responding_nodes);
@@ -35,38 +35,33 @@ class AvailabilityTest : public testing::Test {
         EXPECT_EQ(bench_.view().last.index > last, responses.empty());
         return responses.empty() ? ResponseKind::confirmed : responses[0].kind;
     }
-    const Progress& progress_of(uint32_t node) {
-        status_ = bench_.status();
-        return *std::find_if(status_.peers.begin(), status_.peers.end(),
-                             [&](const Progress& p) { return p.node == NodeId(node) && p.voter; });
-    }
+    status::Member get_voter(uint32_t node) { return bench_.status().voters.at(node - 1); }
 
     Bench bench_{3};
     uint64_t sequence_ = 0;
-    ReplicaStatus status_;
 };
 
 TEST_F(AvailabilityTest, ReportsToleratedFailuresAndCriticalNodes) {
-    EXPECT_TRUE(bench_.status().availability.can_write);
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 1u);
-    EXPECT_TRUE(bench_.status().availability.critical_nodes.empty());
+    EXPECT_TRUE(bench_.availability().can_write);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 1u);
+    EXPECT_TRUE(bench_.availability().critical_nodes.empty());
     bench_.receive(3, status_with_application(AppState::absent));
-    EXPECT_TRUE(bench_.status().availability.can_write);
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 0u);
-    EXPECT_EQ(bench_.status().availability.critical_nodes, (std::vector{NodeId(1), NodeId(2)}));
-    EXPECT_EQ(progress_of(3).application, "absent");
+    EXPECT_TRUE(bench_.availability().can_write);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 0u);
+    EXPECT_EQ(bench_.availability().critical_nodes, (std::vector{NodeId(1), NodeId(2)}));
+    EXPECT_EQ(get_voter(3).health, status::Health::absent);
 }
 
 // The quorum is three of five votes, and two of the votes belong to corosync's quorum device.
 TEST_F(AvailabilityTest, AllNodesAreCriticalWhileQuorumDeviceIsDown) {
     event::NodeList list{{{NodeId(1), 1}, {NodeId(2), 1}, {NodeId(3), 1}}, 2};
     bench_.deliver(list);
-    EXPECT_TRUE(bench_.status().availability.can_write);
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 0u);
-    EXPECT_EQ(bench_.status().availability.critical_nodes.size(), 3u);
+    EXPECT_TRUE(bench_.availability().can_write);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 0u);
+    EXPECT_EQ(bench_.availability().critical_nodes.size(), 3u);
     list.missing_device_votes = 0;
     bench_.deliver(list);
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 1u);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 1u);
 }
 
 // The master refuses new writes once a majority of the disks is nearly full.
@@ -74,24 +69,24 @@ TEST_F(AvailabilityTest, NodeWithLowDiskReducesToleratedFailures) {
     Status status = status_with_application(AppState::healthy);
     status.disk_low = true;
     bench_.receive(3, status);
-    EXPECT_TRUE(bench_.status().availability.can_write);
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 0u);
-    EXPECT_EQ(bench_.status().availability.critical_nodes, (std::vector{NodeId(1), NodeId(2)}));
+    EXPECT_TRUE(bench_.availability().can_write);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 0u);
+    EXPECT_EQ(bench_.availability().critical_nodes, (std::vector{NodeId(1), NodeId(2)}));
 }
 
 TEST_F(AvailabilityTest, WritesAreRefusedAfterGracePeriodWithoutApplications) {
     bench_.receive(2, status_with_application(AppState::absent));
     bench_.receive(3, status_with_application(AppState::hung));
-    EXPECT_FALSE(bench_.status().availability.can_write);
-    EXPECT_TRUE(bench_.status().availability.can_read);
-    EXPECT_EQ(describe(bench_.status().availability.reason),
+    EXPECT_FALSE(bench_.availability().can_write);
+    EXPECT_TRUE(bench_.availability().can_read);
+    EXPECT_EQ(describe(bench_.availability().reason),
               "no majority of the applications accepts writes: node 2 (absent), node 3 (hung)");
     EXPECT_EQ(write(), ResponseKind::confirmed) << "the applications may only be restarting";
     run_for(2'100'000);
     EXPECT_TRUE(bench_.replica().availability().refuses_requests);
     EXPECT_EQ(write(), ResponseKind::no_majority);
     bench_.receive(2, status_with_application(AppState::healthy));
-    EXPECT_TRUE(bench_.status().availability.can_write);
+    EXPECT_TRUE(bench_.availability().can_write);
     EXPECT_EQ(write(), ResponseKind::confirmed);
 }
 
@@ -108,8 +103,8 @@ TEST_F(AvailabilityTest, UndecidableWriteMakesClusterUnavailable) {
         bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id(), true});
         bench_.receive(2, Ack{view.state.ballot, stuck, prior(stuck), {{stuck, "no"}}});
     }
-    EXPECT_EQ(progress_of(2).application, "rejecting");
-    EXPECT_FALSE(bench_.status().availability.can_write);
+    EXPECT_EQ(get_voter(2).health, status::Health::rejecting);
+    EXPECT_FALSE(bench_.availability().can_write);
     EXPECT_EQ(write(), ResponseKind::no_majority);
 }
 
@@ -134,40 +129,40 @@ TEST(AvailabilityReason, NamesInheritedWriteThatCannotBeDecided) {
         bench.receive(2, HeartbeatResponse{epoch, bench.last_heartbeat_id(), true});
         bench.receive(2, Ack{epoch, bench.view().last.index, Index(1), {{Index(2), "no"}}});
     }
-    EXPECT_NE(describe(bench.status().availability.reason)
+    EXPECT_NE(describe(bench.availability().reason)
                   .find("node 2 (rejecting), node 3 (offline); the write at index 2 may have "
                         "been confirmed by an earlier master"),
               std::string::npos)
-        << describe(bench.status().availability.reason);
+        << describe(bench.availability().reason);
 }
 
 // One rejecting application has no effect. A rejecting majority cancels every write, but the master
 // still proposes each one.
 TEST_F(AvailabilityTest, RejectingMajorityIsReportedButWritesAreStillProposed) {
     bench_.receive(2, status_with_application(AppState::rejecting));
-    EXPECT_TRUE(bench_.status().availability.can_write);
+    EXPECT_TRUE(bench_.availability().can_write);
     bench_.receive(3, status_with_application(AppState::rejecting));
-    EXPECT_FALSE(bench_.status().availability.can_write);
-    EXPECT_TRUE(bench_.status().availability.can_read);
+    EXPECT_FALSE(bench_.availability().can_write);
+    EXPECT_TRUE(bench_.availability().can_read);
     run_for(5'000'000);
     EXPECT_FALSE(bench_.replica().availability().refuses_requests);
     EXPECT_EQ(write(), ResponseKind::confirmed);
     bench_.receive(3, status_with_application(AppState::healthy));
-    EXPECT_TRUE(bench_.status().availability.can_write);
+    EXPECT_TRUE(bench_.availability().can_write);
 }
 
 TEST_F(AvailabilityTest, VoterWithNewLedgerCountsAsAbsent) {
     bench_.receive_from_incarnation(3, LedgerId(999), 9'000,
                                     status_with_application(AppState::healthy));
-    EXPECT_FALSE(progress_of(3).present);
-    EXPECT_EQ(progress_of(3).application, "different ledger");
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 0u);
+    EXPECT_FALSE(get_voter(3).is_present);
+    EXPECT_EQ(get_voter(3).health, status::Health::different_ledger);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 0u);
 }
 
 TEST_F(AvailabilityTest, SilentOrStalledNodeDoesNotCount) {
     run_for(700'000, {2});
-    EXPECT_EQ(progress_of(3).application, "silent");
-    EXPECT_TRUE(bench_.status().availability.can_write);
+    EXPECT_EQ(get_voter(3).health, status::Health::silent);
+    EXPECT_TRUE(bench_.availability().can_write);
     EXPECT_EQ(write(), ResponseKind::confirmed);
     bench_.sync();
     const ReplicaView view = bench_.view();
@@ -176,8 +171,8 @@ TEST_F(AvailabilityTest, SilentOrStalledNodeDoesNotCount) {
         run_for(100'000, {});
         bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id(), true});
     }
-    EXPECT_EQ(progress_of(2).application, "slow");
-    EXPECT_FALSE(bench_.status().availability.can_write);
+    EXPECT_EQ(get_voter(2).health, status::Health::slow);
+    EXPECT_FALSE(bench_.availability().can_write);
 }
 
 TEST_F(AvailabilityTest, MasterSendsAvailabilityInStatus) {
@@ -216,30 +211,30 @@ class FollowerAvailability : public testing::Test {
 
 TEST_F(FollowerAvailability, MirrorsReportOfMaster) {
     bench_.deliver(event::Connections{{NodeId(2)}});
-    EXPECT_FALSE(bench_.status().availability.can_write) << "the master has not sent a STATUS yet";
+    EXPECT_FALSE(bench_.availability().can_write) << "the master has not sent a STATUS yet";
     const WriteAvailability unavailable{false, true,  {ReasonCode::applications_unavailable},
                                         true,  false, 0,
                                         {}};
     bench_.receive(2, master_status(unavailable));
-    EXPECT_EQ(bench_.status().availability, unavailable);
+    EXPECT_EQ(bench_.availability(), unavailable);
     bench_.receive(2, master_status({true, true, {}, false, false, 1, {}}));
-    EXPECT_TRUE(bench_.status().availability.can_write);
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 1u);
+    EXPECT_TRUE(bench_.availability().can_write);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 1u);
 }
 
 TEST_F(FollowerAvailability, RequiresConnectionToMasterInBothDirections) {
     bench_.deliver(event::Connections{});
     bench_.receive(2, master_status({true, true, {}, false, false, 1, {}}));
-    EXPECT_FALSE(bench_.status().availability.can_write);
-    EXPECT_NE(describe(bench_.status().availability.reason)
+    EXPECT_FALSE(bench_.availability().can_write);
+    EXPECT_NE(describe(bench_.availability().reason)
                   .find("no connection between this node and the master, node 2"),
               std::string::npos);
     bench_.deliver(event::Connections{{NodeId(2)}});
-    EXPECT_TRUE(bench_.status().availability.can_write);
+    EXPECT_TRUE(bench_.availability().can_write);
     Status one_way = master_status({true, true, {}, false, false, 1, {}});
     one_way.connections = {NodeId(3)};
     bench_.receive(2, one_way);
-    EXPECT_FALSE(bench_.status().availability.can_write);
+    EXPECT_FALSE(bench_.availability().can_write);
 }
 
 TEST_F(FollowerAvailability, ReportsBrokenLinkBetweenPeers) {
@@ -248,13 +243,13 @@ TEST_F(FollowerAvailability, ReportsBrokenLinkBetweenPeers) {
     Status third = bench_.peer_status();
     third.connections = {NodeId(1), NodeId(2)};
     bench_.receive(3, third);
-    EXPECT_TRUE(bench_.status().broken_links.empty());
+    EXPECT_TRUE(bench_.status().dead_paths.empty());
     third.connections = {NodeId(1)};
     bench_.receive(3, third);
-    EXPECT_EQ(bench_.status().broken_links, (std::vector{std::pair(NodeId(2), NodeId(3))}));
+    EXPECT_EQ(bench_.status().dead_paths, (std::vector{std::pair(2u, 3u)}));
     // An unreachable node does not count as a broken link.
     bench_.deliver(event::Connections{{NodeId(2)}});
-    EXPECT_TRUE(bench_.status().broken_links.empty());
+    EXPECT_TRUE(bench_.status().dead_paths.empty());
 }
 
 // Any node can report the snapshot progress of a peer whose disk was replaced.
@@ -263,14 +258,56 @@ TEST_F(FollowerAvailability, ListsNonVoterWithSnapshotProgress) {
     Status third = bench_.peer_status();
     third.loading = {1'000, 5'000};
     bench_.receive(3, third);
-    const std::vector<Progress> peers = bench_.status().peers;
-    ASSERT_EQ(peers.size(), 4u);
-    const auto non_voter =
-        std::find_if(peers.begin(), peers.end(), [](const Progress& p) { return !p.voter; });
-    ASSERT_NE(non_voter, peers.end());
-    EXPECT_EQ(non_voter->node, NodeId(3));
-    EXPECT_TRUE(non_voter->present);
-    EXPECT_EQ(non_voter->loading, third.loading);
+    const status::Status status = bench_.status();
+    EXPECT_EQ(status.voters.size(), 3u);
+    ASSERT_EQ(status.observers.size(), 1u);
+    EXPECT_EQ(status.observers[0].node, 3u);
+    EXPECT_TRUE(status.observers[0].is_present);
+    EXPECT_EQ(status.observers[0].loading.value().bytes, 1'000u);
+    EXPECT_EQ(status.observers[0].loading.value().estimated_bytes, 5'000u);
+}
+
+TEST_F(AvailabilityTest, MasterReportsProgressOfAllVoters) {
+    write();
+    write();
+    const status::Status status = bench_.status();
+    EXPECT_EQ(status.state, status::NodeState::master);
+    EXPECT_EQ(status.master, 1u);
+    EXPECT_EQ(status.index.last, status.index.confirmed + 2);
+    EXPECT_EQ(get_voter(2).accepted, status.index.confirmed);
+    EXPECT_EQ(get_voter(2).lag, 2u);
+}
+
+TEST(CoreStatus, FollowerKnowsOnlyItsOwnProgressAndOnlyWithMaster) {
+    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    EXPECT_EQ(bench.status().state, status::NodeState::waiting) << "there is no view yet";
+    bench.connect_all_nodes();
+    EXPECT_EQ(bench.status().state, status::NodeState::follower);
+    EXPECT_EQ(bench.status().voters.at(0).lag, std::nullopt);
+    Heartbeat heartbeat;
+    heartbeat.epoch = Epoch(1);
+    heartbeat.last = {Epoch(1), Index(9)};
+    bench.receive(2, heartbeat);
+    bench.sync();
+    const status::Status status = bench.status();
+    EXPECT_EQ(status.voters.at(0).lag, 9 - status.voters.at(0).accepted.value());
+    EXPECT_EQ(status.voters.at(1).accepted, std::nullopt);
+}
+
+TEST(CoreStatus, NamesTheStatesOfOtherNodes) {
+    Bench empty(3);
+    empty.connect_all_nodes();
+    EXPECT_EQ(empty.status().state, status::NodeState::waiting);
+    EXPECT_EQ(empty.status().cluster_id, "");
+    EXPECT_TRUE(empty.status().voters.empty() && empty.status().observers.empty());
+    empty.start_election();
+    EXPECT_EQ(empty.status().state, status::NodeState::candidate);
+
+    NodeState wiped = Bench::member_state();
+    wiped.ledger = LedgerId(999);
+    Bench observer(3, wiped, Bench::bootstrapped_ledger(3));
+    observer.connect_all_nodes();
+    EXPECT_EQ(observer.status().state, status::NodeState::observer);
 }
 
 TEST(AvailabilityReason, NamesFullDisksWhenThereIsNoMaster) {
@@ -280,10 +317,10 @@ TEST(AvailabilityReason, NamesFullDisksWhenThereIsNoMaster) {
     Status full = bench.peer_status();
     full.disk_low = true;
     bench.receive(2, full);
-    EXPECT_EQ(describe(bench.status().availability.reason)
+    EXPECT_EQ(describe(bench.availability().reason)
                   .find("no master, and no disk space: too many nodes have a nearly full disk"),
               0u)
-        << describe(bench.status().availability.reason);
+        << describe(bench.availability().reason);
 }
 
 // The longest ledger belongs to a node whose application hangs, and the other two nodes can elect a
@@ -317,10 +354,9 @@ TEST(AvailabilityReason, NamesAbsentOutgoingVotersOfJointConfig) {
     Bench bench(3, state, ledger);
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     bench.deliver(event::Quorum{true});
-    EXPECT_NE(
-        describe(bench.status().availability.reason).find("node 2 (offline), node 3 (offline)"),
-        std::string::npos)
-        << describe(bench.status().availability.reason);
+    EXPECT_NE(describe(bench.availability().reason).find("node 2 (offline), node 3 (offline)"),
+              std::string::npos)
+        << describe(bench.availability().reason);
 }
 
 }  // namespace

@@ -88,7 +88,7 @@ TEST_F(BootedNodeTest, WaitsForOperatorIfArbiterKnowsLaterConfirmedWrite) {
     boot(kOneSecondUs);
     record.confirmed = {{Epoch(1), Index(9)}, 0};
     EXPECT_EQ(run(10 * kOneSecondUs), Role::follower);
-    EXPECT_TRUE(bench->status().lacks_confirmed_entries);
+    EXPECT_TRUE(bench->status().lacks_confirmed_writes);
     EXPECT_EQ(bench->view().state.known_confirmed, record.confirmed);
 
     bench->deliver(event::AcceptLoss{Token(1), false});
@@ -105,7 +105,7 @@ TEST_F(BootedNodeTest, OutdatedNodeReportsNoLossWhilePeerHasNotReported) {
     record.confirmed = {{Epoch(1), Index(9)}, 0};
     bench->deliver(event::View{RingId{NodeId(1), 8}, {NodeId(1), NodeId(2)}});
     run(3 * kOneSecondUs);
-    EXPECT_FALSE(bench->status().lacks_confirmed_entries);
+    EXPECT_FALSE(bench->status().lacks_confirmed_writes);
 }
 
 TEST_F(BootedNodeTest, UnlimitedWaitAllowsForcedRecovery) {
@@ -149,7 +149,7 @@ TEST_F(BootedNodeTest, ReportsNewestMissingEntry) {
     record.confirmed = {{Epoch(2), Index(12)}, 0};
     run(2 * kOneSecondUs);
     EXPECT_EQ(bench->view().state.known_confirmed, record.confirmed);
-    EXPECT_TRUE(bench->status().lacks_confirmed_entries);
+    EXPECT_TRUE(bench->status().lacks_confirmed_writes);
 }
 
 // Node 1 has a new disk, on which it has received all entries, and node 2 was then reverted.
@@ -299,7 +299,7 @@ TEST_F(InheritedWriteTest, IsNeverCancelledIfBootedVoterAndAcceptorCouldBeQuorum
     const Ack acceptance{epoch, Index(3), Index(3), {}};
     EXPECT_FALSE(
         is_cancelled_within(20 * kOneSecondUs, {{2, make_rejection(true)}, {3, acceptance}}));
-    EXPECT_FALSE(bench->status().availability.can_read);
+    EXPECT_FALSE(bench->availability().can_read);
     EXPECT_TRUE(is_cancelled_within(kOneSecondUs, {{2, make_rejection(false)}, {3, acceptance}}));
 }
 
@@ -308,10 +308,10 @@ TEST_F(InheritedWriteTest, DelaysReadsIfAllVotersMayHaveForgottenAcceptances) {
     Ack undecided{epoch, Index(3), Index(1), {}};
     undecided.may_have_forgotten = true;
     EXPECT_FALSE(is_cancelled_within(kOneSecondUs, {{2, undecided}, {3, undecided}}));
-    EXPECT_FALSE(bench->status().availability.can_read);
+    EXPECT_FALSE(bench->availability().can_read);
     undecided.may_have_forgotten = false;
     EXPECT_FALSE(is_cancelled_within(kOneSecondUs, {{2, undecided}, {3, undecided}}));
-    EXPECT_TRUE(bench->status().availability.can_read);
+    EXPECT_TRUE(bench->availability().can_read);
 }
 
 TEST_F(InheritedWriteTest, IsCancelledWithoutAbsentVoterOnlyAfterWait) {

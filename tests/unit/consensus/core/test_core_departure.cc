@@ -92,7 +92,7 @@ TEST_F(HandoverTest, MasterWithPacketLossHandsOverToNodeWithout) {
     bench.deliver(event::PacketLoss{50});
     bench.run_as_master(2'000'000, {2});
     ASSERT_EQ(bench.view().role, Role::master);
-    EXPECT_EQ(bench.status().peers.at(0).loss_percent, 50u);
+    EXPECT_EQ(bench.status().voters.at(0).packet_loss_percent, 50u);
     status.loss_percent = 0;
     bench.receive(2, status);
     EXPECT_EQ(run_until_transfer(2), NodeId(2));

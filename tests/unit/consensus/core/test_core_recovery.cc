@@ -146,9 +146,9 @@ TEST(Recovery, EmptyNodeBootstrapsOnlyOnRequest) {
     bench.sleep(5'000'000);
     bench.sync();
     EXPECT_FALSE(bench.cluster());
-    EXPECT_NE(describe(bench.status().availability.reason).find("assentctl repair bootstrap"),
+    EXPECT_NE(describe(bench.availability().reason).find("assentctl repair bootstrap"),
               std::string::npos)
-        << describe(bench.status().availability.reason);
+        << describe(bench.availability().reason);
     bench.deliver(event::Bootstrap{Token(1)});
     bench.sync();
     EXPECT_EQ(take_only_response(bench).kind, ResponseKind::done);

@@ -15,7 +15,7 @@ class VotersTest : public testing::Test {
         bench_.become_master_of_three();
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
         run_for(300'000);
-        ASSERT_EQ(describe(bench_.status().availability.reason), "");
+        ASSERT_EQ(describe(bench_.availability().reason), "");
         bench_.take_all_sent();
     }
     void run_for(int64_t us, const std::vector<uint32_t>& responding_nodes = {2, 3}) {
@@ -32,7 +32,7 @@ class VotersTest : public testing::Test {
         bench_.receive(3, connected_status());
     }
     Config config() { return bench_.view().config; }
-    std::vector<VoterChange> voter_changes() { return bench_.status().availability.voter_changes; }
+    std::vector<VoterChange> voter_changes() { return bench_.availability().voter_changes; }
 
     Bench bench_{3};
 };
@@ -57,7 +57,7 @@ TEST_F(VotersTest, NewLedgerReplacesLostOneAfterCatchingUp) {
     run_for(500'000);
     EXPECT_TRUE(config().outgoing.empty());
     EXPECT_TRUE(voter_changes().empty());
-    EXPECT_EQ(bench_.status().availability.tolerated_failures, 1u);
+    EXPECT_EQ(bench_.availability().tolerated_failures, 1u);
 }
 
 TEST_F(VotersTest, ChangeWaitsUntilNodesReportSameNodelist) {

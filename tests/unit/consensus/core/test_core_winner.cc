@@ -246,7 +246,7 @@ TEST_F(BiddingMasterTest, UnrecordedExclusionIsWithdrawnWhenNodeRecovers) {
     const uint64_t generation = record.in_sync.generation;
     admits = std::not_fn(is_exclusion);
     run_for(1'000'000, {});
-    ASSERT_EQ(bench.status().in_sync, std::vector{NodeId(1)});
+    ASSERT_EQ(bench.status().in_sync, status::Nodes{1});
     run_for(500'000, {2});
     EXPECT_EQ(record.in_sync.generation, generation + 2);
     EXPECT_EQ(record.in_sync.members, both);
@@ -254,17 +254,17 @@ TEST_F(BiddingMasterTest, UnrecordedExclusionIsWithdrawnWhenNodeRecovers) {
 
 TEST_F(BiddingMasterTest, SurvivesNoFailureWhileArbiterCannotStore) {
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7), "its disk is full"});
-    EXPECT_EQ(bench.status().availability.tolerated_failures, 0u);
-    EXPECT_EQ(describe(bench.status().availability.tolerance_reason),
+    EXPECT_EQ(bench.availability().tolerated_failures, 0u);
+    EXPECT_EQ(describe(bench.availability().tolerance_reason),
               "node 1 cannot reach enough usable arbiters");
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
-    EXPECT_EQ(bench.status().availability.tolerated_failures, 1u);
+    EXPECT_EQ(bench.availability().tolerated_failures, 1u);
 }
 
 TEST_F(BiddingMasterTest, IsNeededWhileFollowerCannotReachArbiter) {
     receive_status(/*reaches_arbiters=*/false);
-    EXPECT_EQ(bench.status().availability.tolerated_failures, 0u);
-    EXPECT_EQ(bench.status().availability.critical_nodes, std::vector{NodeId(1)});
+    EXPECT_EQ(bench.availability().tolerated_failures, 0u);
+    EXPECT_EQ(bench.availability().critical_nodes, std::vector{NodeId(1)});
 }
 
 }  // namespace

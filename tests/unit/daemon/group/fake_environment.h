@@ -178,7 +178,7 @@ class FakeEnvironment : public Core,
     void send(const std::vector<NodeId>&, std::string) override {}
     bool forward(NodeId, std::string) override { return false; }
     bool can_receive_from(NodeId) const override { return true; }
-    std::vector<net::PeerConnectionState> connections() const override { return {}; }
+    std::vector<status::Link> connections() const override { return {}; }
     void send(std::string) override {}
 
     void submit(Persist&&) override {}

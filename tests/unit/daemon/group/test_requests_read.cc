@@ -1,5 +1,5 @@
 // Tests reads at each consistency level, outcome requests, master moves and bootstrap requests.
-#include "daemon/group/status/status.h"
+#include "consensus/core/status/conversions.h"
 #include "requests_support.h"
 
 namespace assent::test {
@@ -17,7 +17,7 @@ TEST_F(RequestsTest, LocalReadNeedsNoMaster) {
     EXPECT_EQ(only_reply().code(), pb::DONE);
     EXPECT_EQ(only_reply().result(), "value");
     EXPECT_EQ(only_reply().index(), 10u);
-    EXPECT_EQ(requests_.counters().reads_local, 1u);
+    EXPECT_EQ(requests_.counters().reads.local, 1u);
 }
 
 TEST_F(RequestsTest, MalformedQueryIsABadRequest) {
@@ -35,7 +35,7 @@ TEST_F(RequestsTest, ReadAfterIndexWaitsUntilItIsApplied) {
     ASSERT_EQ(queries_.size(), 1u);
     requests_.on_application_response(queries_[0].first, std::string("value"), Index(12));
     EXPECT_EQ(only_reply().index(), 12u);
-    EXPECT_EQ(requests_.counters().reads_local, 1u);
+    EXPECT_EQ(requests_.counters().reads.local, 1u);
 
     // Index 12 has already been applied.
     request(read_request(pb::LEVEL_APPLIED_AFTER, 12));
@@ -79,8 +79,8 @@ TEST_F(RequestsTest, MasterReadGoesThroughTheCore) {
     ASSERT_EQ(queries_.size(), 1u);
     requests_.on_application_response(queries_[0].first, std::string("value"), Index(10));
     EXPECT_EQ(only_reply().result(), "value");
-    EXPECT_EQ(requests_.counters().reads_master, 1u);
-    EXPECT_EQ(requests_.counters().reads_local, 0u);
+    EXPECT_EQ(requests_.counters().reads.master, 1u);
+    EXPECT_EQ(requests_.counters().reads.local, 0u);
 }
 
 TEST_F(RequestsTest, MasterReadIsForwardedAndNeverUnknown) {
@@ -88,7 +88,7 @@ TEST_F(RequestsTest, MasterReadIsForwardedAndNeverUnknown) {
     request(read_request(pb::LEVEL_MASTER));
     ASSERT_EQ(sent_.size(), 1u);
     EXPECT_EQ(sent_[0].request().read().query(), "q");
-    EXPECT_EQ(requests_.counters().reads_forwarded, 1u);
+    EXPECT_EQ(requests_.counters().reads.forwarded, 1u);
     wait(kLimitUs);
     EXPECT_EQ(only_reply().code(), pb::TIMED_OUT);
 }

@@ -5,63 +5,60 @@
 
 #include <nlohmann/json.hpp>
 
+#include "consensus/core/status/conversions.h"
+
 namespace assent {
 namespace {
 
 using Json = nlohmann::json;
 
-Progress peer(uint32_t node, bool voter, uint64_t accepted) {
-    Progress p;
-    p.node = NodeId(node);
-    p.ledger = LedgerId(0xab00 + node);
-    p.votes = 1;
-    p.present = true;
-    p.voter = voter;
-    p.application = "healthy";
-    p.durable = Index(accepted + 1);
-    p.accepted = Index(accepted);
-    return p;
+status::Member make_member(uint32_t node, uint64_t accepted, uint64_t lag) {
+    status::Member member;
+    member.node = node;
+    member.ledger_id = "000000000000ab0" + std::to_string(node);
+    member.votes = 1;
+    member.is_present = true;
+    member.health = status::Health::healthy;
+    member.disk = status::DiskState::healthy;
+    member.durable = accepted + 1;
+    member.accepted = accepted;
+    member.lag = lag;
+    return member;
 }
 
 // Node 1 is the master, nodes 1 to 3 are voters, and node 4 is an observer.
-GroupStatus sample() {
-    GroupStatus s;
+status::Status sample() {
+    status::Status s;
     s.group = "kv";
-    s.node = NodeId(1);
-    s.application_kind = "kv";
-    s.first = Index(1);
-    s.cluster.nodes = {{NodeId(1), "alpha", {}, 1}, {NodeId(2), "", {}, 1}};
-    s.requests = {5, 6, 7, 8};
-    s.connections = {{NodeId(2), true, "10.0.0.2:5407", "", "corosync"},
-                     {NodeId(3), false, "", "10.0.0.3:5407: no PONG", "corosync"}};
-    s.latency.write.last_minute.p50_us = 100;
-    s.latency.write.last_minute.p99_us = 200;
+    s.node = s.master = 1;
+    s.state = status::NodeState::master;
+    s.is_quorate = true;
+    s.epoch = 4;
+    s.cluster_id = format_cluster_id({0x1, 0xabcdef});
+    s.view = {"1.58", {1, 2, 4}, 9};
+    s.dead_paths = {{2, 4}};
+    s.index = {1, 50, 49, 48, 47, 46};
+    s.writes = {30, 2, 8};
+    s.reads = {5, 6, 7};
+    s.links = {{2, true, false, "10.0.0.2:5407", "", status::KeySource::corosync, 0, 0, 0, {}},
+               {3, false, false, "", "10.0.0.3:5407: no PONG", {}, 0, 0, 0, {}}};
+    s.latency.write.last_minute = {100, 200};
     s.ledger.fsync_p99_us = 300;
-    ReplicaStatus& v = s.view;
-    v.role = Role::master;
-    v.quorate = v.availability.can_write = v.availability.can_read = true;
-    v.availability.critical_nodes = {NodeId(1), NodeId(2)};
-    v.ring_changes = 9;
-    v.broken_links = {{NodeId(2), NodeId(4)}};
-    v.state.cluster = {0x1, 0xabcdef};
-    v.state.ballot = Epoch(4);
-    v.master = NodeId(1);
-    v.ring = {NodeId(1), 88};
-    v.members = {NodeId(1), NodeId(2), NodeId(4)};
-    v.last = {Epoch(4), Index(50)};
-    v.durable = Index(49);
-    v.stored = Index(48);
-    v.confirmed = Index(47);
-    v.applied = Index(46);
-    v.writes_confirmed = 30;
-    v.writes_cancelled = 2;
-    v.peers = {peer(1, true, 50), peer(2, true, 40), peer(3, true, 60), peer(4, false, 10)};
-    v.peers[1].application = "hung";
-    v.peers[1].has_space = false;
-    s.rates[NodeId(2)] = {700, 3};
-    v.peers[2].present = false;
-    v.peers[2].application = "offline";
-    v.peers[3].application = "no link";
+    s.voters = {make_member(1, 50, 0), make_member(2, 40, 10), make_member(3, 60, 0)};
+    s.voters[1].health = status::Health::hung;
+    s.voters[1].disk = status::DiskState::nearly_full;
+    s.voters[2].is_present = false;
+    s.voters[2].health = status::Health::offline;
+    s.observers = {make_member(4, 10, 40)};
+    s.observers[0].health = status::Health::no_link;
+    s.application.kind = status::ApplicationKind::kv;
+    s.application.applied = 46;
+    WriteAvailability availability;
+    availability.can_write = availability.can_read = true;
+    availability.critical_nodes = {NodeId(1), NodeId(2)};
+    fill_availability(s, availability);
+    fill_members(s, {{NodeId(1), "alpha", {}, 1}, {NodeId(2), "", {}, 1}}, {});
+    fill_application(s, {}, {}, 0);
     s.replication = {status::ReplicationMode::automatic,
                      {1, 2},
                      {3, 4},
@@ -79,24 +76,28 @@ std::vector<std::string> keys_of(const Json& j) {
 }
 
 TEST(Status, ShowsOnlyReportedVersions) {
-    GroupStatus s = sample();
-    EXPECT_FALSE(Json::parse(status_json(s)).contains("version"));
-    s.reports.versions = {{NodeId(1), "1.2"}, {NodeId(2), "1.3"}};
-    EXPECT_EQ(Json::parse(status_json(s))["version"], "1.2");
-    const Json members = Json::parse(members_json(s));
+    status::Status s = sample();
+    EXPECT_FALSE(Json::parse(to_json(s)).contains("version"));
+    Reports reports;
+    reports.versions = {{NodeId(1), "1.2"}, {NodeId(2), "1.3"}};
+    fill_members(s, {}, reports);
+    EXPECT_EQ(Json::parse(to_json(s))["version"], "1.2");
+    const Json members = Json::parse(to_json(status::Membership(s)));
     EXPECT_EQ(members["voters"][1]["version"], "1.3");
     EXPECT_FALSE(members["voters"][2].contains("version"));
 }
 
 TEST(Status, ReportsOverdueCheckpoint) {
-    GroupStatus s = sample();
-    EXPECT_FALSE(Json::parse(status_json(s))["application"].contains("checkpoint_overdue"));
-    s.application.is_checkpoint_overdue = true;
-    EXPECT_EQ(Json::parse(status_json(s))["application"]["checkpoint_overdue"], true);
+    status::Status s = sample();
+    EXPECT_FALSE(Json::parse(to_json(s))["application"].contains("checkpoint_overdue"));
+    HostStatus host;
+    host.is_checkpoint_overdue = true;
+    fill_application(s, host, {}, 0);
+    EXPECT_EQ(Json::parse(to_json(s))["application"]["checkpoint_overdue"], true);
 }
 
 TEST(Status, JsonHasDocumentedFields) {
-    Json j = Json::parse(status_json(sample()));
+    Json j = Json::parse(to_json(sample()));
     EXPECT_EQ(keys_of(j), (std::vector<std::string>{"application",
                                                     "arbiters",
                                                     "bottleneck",
@@ -184,79 +185,61 @@ TEST(Status, JsonHasDocumentedFields) {
         "loading":null,"application":"healthy","disk":"","sync_us":null,
         "disk_us":null,"application_us":null,"ack_us":null})"));
     EXPECT_EQ(j["voters"][1], Json::parse(R"({"node":2,"ledger_id":"000000000000ab02","votes":1,
-        "present":true,"durable":41,"accepted":40,"lag":10,"per_second":700,"bytes_per_second":0,"seconds_left":3,
+        "present":true,"durable":41,"accepted":40,"lag":10,"per_second":null,"bytes_per_second":null,"seconds_left":null,
         "loading":null,"application":"hung","disk":"nearly full","sync_us":null,
         "disk_us":null,"application_us":null,"ack_us":null})"));
     EXPECT_EQ(j["voters"][2]["application"], "offline");
-    // The lag of a node that is ahead of the master must not wrap around.
-    EXPECT_EQ(j["voters"][2]["lag"], 0);
     ASSERT_EQ(j["observers"].size(), 1u);
     EXPECT_EQ(j["observers"][0]["node"], 4);
     EXPECT_EQ(j["observers"][0]["application"], "no link");
 }
 
 TEST(Status, ReportsReplicationModeAndPaths) {
-    const GroupStatus s = sample();
-    EXPECT_EQ(Json::parse(status_json(s))["replication"], Json::parse(R"({"mode":"auto",
+    const status::Status s = sample();
+    EXPECT_EQ(Json::parse(to_json(s))["replication"], Json::parse(R"({"mode":"auto",
         "path":"tcp","reason":"over_budget","path_changes":10,
         "proposals":{"cpg":1,"tcp":2},"acks":{"cpg":3,"tcp":4},"fallbacks":
         {"too_large":5,"silent":6,"backlogged":7,"over_budget":8,"follows_master":9}})"));
 }
 
+// Samples the only member, and returns that member as JSON.
+Json measure(CatchUpMeter& meter, int64_t now_us, const status::Member& member) {
+    status::Membership members;
+    members.voters = {member};
+    meter.sample(now_us, members);
+    meter.fill_status(members);
+    return Json::parse(to_json(members))["voters"][0];
+}
+
 TEST(Status, EstimatesCatchUpTime) {
-    ReplicaStatus v;
-    v.role = Role::master;
-    v.last.index = Index(10'000);
-    v.peers = {peer(2, true, 1'000), peer(3, true, 9'990)};
-    CatchUpMeter catch_up;
-    catch_up.sample(10'000'000, v);
-    EXPECT_TRUE(catch_up.rates().empty());
-    v.last.index = Index(11'000);
-    v.peers = {peer(2, true, 5'000), peer(3, true, 10'990)};
-    EXPECT_FALSE(catch_up.is_due(10'900'000)) << "the sampling interval has not elapsed yet";
-    EXPECT_TRUE(catch_up.is_due(12'000'000));
-    catch_up.sample(12'000'000, v);
-    const auto& paces = catch_up.rates();
-    EXPECT_EQ(paces.at(NodeId(2)).per_second, 2'000u);
-    EXPECT_EQ(paces.at(NodeId(2)).seconds_left, 4u)
-        << "the lag is 6,000 and shrinks by 1,500 per second";
-    EXPECT_EQ(paces.at(NodeId(3)).per_second, 500u);
-    EXPECT_EQ(paces.at(NodeId(3)).seconds_left, 0u);
-    v.role = Role::follower;
-    v.state.node = NodeId(2);
-    catch_up.sample(14'000'000, v);
-    EXPECT_TRUE(catch_up.rates().empty()) << "there is no master";
-    v.master = NodeId(1);
-    v.last.index = Index(5'000);
-    v.master_last_index = Index(11'000);
-    catch_up.sample(16'000'000, v);
-    v.peers = {peer(2, true, 7'000), peer(3, true, 10'990)};
-    v.last.index = Index(7'000);
-    catch_up.sample(18'000'000, v);
-    EXPECT_EQ(catch_up.rates().size(), 1u) << "a follower measures only itself";
-    EXPECT_EQ(catch_up.rates().at(NodeId(2)).seconds_left, 4u)
-        << "the lag is based on the master's last index";
+    CatchUpMeter meter;
+    EXPECT_TRUE(measure(meter, 10'000'000, make_member(2, 1'000, 9'000))["per_second"].is_null());
+    EXPECT_FALSE(meter.is_due(10'900'000)) << "the sampling interval has not elapsed yet";
+    EXPECT_TRUE(meter.is_due(12'000'000));
+    Json row = measure(meter, 12'000'000, make_member(2, 5'000, 6'000));
+    EXPECT_EQ(row["per_second"], 2'000);
+    EXPECT_EQ(row["seconds_left"], 4) << "the lag is 6,000 and shrinks by 1,500 per second";
+    row = measure(meter, 14'000'000, make_member(2, 17'000, 5'000));
+    EXPECT_EQ(row["per_second"], 6'000);
+    EXPECT_EQ(row["seconds_left"], 0) << "the lag consists of writes in flight";
+    status::Member unknown = make_member(2, 18'000, 0);
+    unknown.accepted.reset();
+    EXPECT_TRUE(measure(meter, 16'000'000, unknown)["per_second"].is_null());
 }
 
 TEST(Status, EstimatesSnapshotTransferTime) {
-    GroupStatus s = sample();
-    s.view.role = Role::master;
-    s.view.peers = {peer(2, true, 0)};
-    s.view.peers[0].loading = {100 << 20, 500 << 20};
-    CatchUpMeter catch_up;
-    catch_up.sample(10'000'000, s.view);
-    s.view.peers[0].loading.bytes = 140 << 20;
-    catch_up.sample(12'000'000, s.view);
-    s.rates = catch_up.rates();
-    const Json row = Json::parse(status_json(s))["voters"][0];
-    EXPECT_EQ(row["loading"], (Json{{"bytes", 140 << 20}, {"estimated_bytes", 500 << 20}}));
-    EXPECT_EQ(row["bytes_per_second"], 20 << 20);
-    EXPECT_EQ(row["seconds_left"], 18);
+    CatchUpMeter meter;
+    Json row;
     const auto speed = [&](int64_t now_us, uint64_t mib) {
-        s.view.peers[0].loading.bytes = mib << 20;
-        catch_up.sample(now_us, s.view);
-        return catch_up.rates().at(NodeId(2)).bytes_per_second >> 20;
+        status::Member member = make_member(2, 0, 50);
+        member.loading = {mib << 20, 500 << 20};
+        row = measure(meter, now_us, member);
+        return row["bytes_per_second"].is_null() ? 0 : uint64_t(row["bytes_per_second"]) >> 20;
     };
+    speed(10'000'000, 100);
+    EXPECT_EQ(speed(12'000'000, 140), 20u);
+    EXPECT_EQ(row["loading"], (Json{{"bytes", 140 << 20}, {"estimated_bytes", 500 << 20}}));
+    EXPECT_EQ(row["seconds_left"], 18);
     EXPECT_EQ(speed(13'000'000, 140), 20u) << "no new progress was reported";
     EXPECT_EQ(speed(14'000'000, 200), 30u) << "the rate must be averaged over two seconds";
     EXPECT_EQ(speed(15'000'000, 10), 0u) << "the transfer restarted";
@@ -265,103 +248,69 @@ TEST(Status, EstimatesSnapshotTransferTime) {
 }
 
 TEST(Status, ExplainsWhyOldestEntriesAreKept) {
-    GroupStatus s = sample();
-    s.first = Index(30);
-    s.ledger.compaction_point = Index(45);
-    s.ledger.retain_bytes = 64 << 20;
-    const auto retention_reason = [&s] {
-        return Json::parse(status_json(s))["ledger"]["retention_reason"].get<std::string>();
+    status::Status s = sample();
+    ports::LedgerStats ledger;
+    NodeId held_for;
+    ledger.compaction_point = Index(45);
+    ledger.retain_bytes = 64 << 20;
+    const auto retention_reason = [&] {
+        fill_ledger(s, ledger, Index(30), held_for);
+        return Json::parse(to_json(s))["ledger"]["retention_reason"].get<std::string>();
     };
-    s.application.durable = Index(35);
+    s.application.durable = 35;
     const std::string tail =
         "nodes that may be offline: at least the last 64 MiB (assent.ledger_retain_bytes)";
     EXPECT_EQ(retention_reason(), tail + "; currently needed by node 2")
         << "the application's index is irrelevant, and node 4 needs a snapshot";
-    s.view.peers[2].durable = Index(38);
+    s.voters[2].durable = 38;
     EXPECT_EQ(retention_reason(), tail + "; currently needed by node 2, node 3 (offline)");
-    s.view.peers[2].durable = Index();
+    s.voters[2].durable = 0;
     EXPECT_EQ(retention_reason(), tail + "; currently needed by node 2")
         << "the progress of node 3 is unknown";
-    s.view.role = Role::follower;
+    s.voters[1].durable.reset();
     EXPECT_EQ(retention_reason(), tail);
 
-    s.ledger.exceeds_retention = true;
+    ledger.exceeds_retention = true;
     const std::string application = "the local application (its durable index is 35)";
     EXPECT_EQ(retention_reason(), application);
-    s.ledger_held_for = NodeId(3);
+    held_for = NodeId(3);
     EXPECT_EQ(retention_reason(), "node 3, which is catching up");
-    s.ledger_held_for = NodeId();
-    s.ledger.is_space_low = true;
+    held_for = NodeId();
+    ledger.is_space_low = true;
     const std::string no_space =
         "; there is not enough disk space to keep entries for offline nodes";
     EXPECT_EQ(retention_reason(), application + no_space);
-    s.application.durable = Index(46);
+    s.application.durable = 46;
     EXPECT_EQ(retention_reason(), "nothing (the newest entries are always kept)" + no_space);
 }
 
-TEST(Status, ProgressOfOthersIsNullOnFollower) {
-    GroupStatus s = sample();
-    s.view.role = Role::follower;
-    s.view.master = NodeId(2);
-    s.application = {AppState::hung, "why", Index(7)};
-    Json j = Json::parse(status_json(s));
+TEST(Status, ReportsApplicationState) {
+    status::Status s = sample();
+    fill_application(s, {AppState::hung, "why", Index(7)}, {}, 0);
+    Json j = Json::parse(to_json(s));
     EXPECT_EQ(j["application"]["state"], "hung");
     EXPECT_EQ(j["application"]["reason"], "why");
     EXPECT_EQ(j["application"]["durable"], 7);
-    // A follower knows its own progress.
-    EXPECT_EQ(j["voters"][0]["accepted"], 50);
-    for (const char* key : {"durable", "accepted", "lag"})
-        EXPECT_TRUE(j["voters"][1][key].is_null()) << key;
-    // Without a master, no progress or lag is reported.
-    s.view.master = NodeId();
-    j = Json::parse(status_json(s));
-    EXPECT_TRUE(j["master"].is_null());
-    for (const char* key : {"durable", "accepted", "lag"})
-        EXPECT_TRUE(j["voters"][0][key].is_null()) << key;
-    EXPECT_FALSE(status_keys(s).contains("kv.voter.1.lag"));
-}
-
-TEST(Status, ReportsNodeWithoutCluster) {
-    Json j = Json::parse(status_json(GroupStatus()));
-    EXPECT_EQ(j["cluster_id"], "");
-    EXPECT_EQ(j["state"], "waiting");
-    EXPECT_TRUE(j["master"].is_null());
-    EXPECT_EQ(j["voters"], Json::array());
-    EXPECT_EQ(j["observers"], Json::array());
 }
 
 TEST(Status, ToleratesInvalidUtf8) {
-    GroupStatus s = sample();
-    s.cluster.nodes[0].name = "m\xfcnchen";
-    s.view.availability.reason = {ReasonCode::arbiters_missing};
-    s.view.availability.reason.names = {"\xff"};
-    EXPECT_EQ(Json::parse(status_json(s))["voters"][0]["name"], "m\xEF\xBF\xBDnchen");
-    EXPECT_EQ(Json::parse(members_json(s))["voters"].size(), 3u);
+    status::Status s = sample();
+    s.voters[0].name = "m\xfcnchen";
+    s.reason = "\xff";
+    EXPECT_EQ(Json::parse(to_json(s))["voters"][0]["name"], "m\xEF\xBF\xBDnchen");
+    EXPECT_EQ(Json::parse(to_json(status::Membership(s)))["voters"].size(), 3u);
 }
 
 TEST(Status, MembersJsonHasOnlyMembership) {
-    Json j = Json::parse(members_json(sample()));
+    Json j = Json::parse(to_json(status::Membership(sample())));
     EXPECT_EQ(keys_of(j), (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "group",
                                                     "in_sync", "observers", "reason", "schema",
                                                     "voter_changes", "voters"}));
-    EXPECT_EQ(j["voters"], Json::parse(status_json(sample()))["voters"]);
-}
-
-TEST(Status, NamesNodeStates) {
-    ReplicaStatus v = sample().view;
-    EXPECT_EQ(get_node_state(v), status::NodeState::master);
-    v.role = Role::follower;
-    EXPECT_EQ(get_node_state(v), status::NodeState::follower);
-    v.role = Role::candidate;
-    EXPECT_EQ(get_node_state(v), status::NodeState::candidate);
-    v.observer = true;
-    EXPECT_EQ(get_node_state(v), status::NodeState::observer);
-    v.members.clear();
-    EXPECT_EQ(get_node_state(v), status::NodeState::waiting);
+    EXPECT_EQ(j["voters"], Json::parse(to_json(sample()))["voters"]);
 }
 
 TEST(Status, CmapKeys) {
-    StatusKeys keys = status_keys(sample());
+    StatusKeys keys = make_status_keys(sample());
     const StatusKeys expected = {
         {"kv.state", "master"},
         {"kv.reason", ""},
@@ -405,11 +354,15 @@ TEST(Status, CmapKeys) {
     EXPECT_EQ(keys, expected);
 }
 
-TEST(Status, FollowersPublishNoProgressOfOthers) {
-    GroupStatus s = sample();
-    s.node = NodeId(2);
-    s.view.role = Role::follower;
-    StatusKeys keys = status_keys(s);
+TEST(Status, PublishesNoUnknownProgress) {
+    status::Status s = sample();
+    s.master = 0;
+    s.voters[0].durable = s.voters[0].accepted = s.voters[0].lag = std::nullopt;
+    const Json j = Json::parse(to_json(s));
+    EXPECT_TRUE(j.at("master").is_null());
+    for (const char* key : {"durable", "accepted", "lag"})
+        EXPECT_TRUE(j["voters"][0].at(key).is_null()) << key;
+    StatusKeys keys = make_status_keys(s);
     EXPECT_TRUE(keys.contains("kv.voter.1.present"));
     EXPECT_FALSE(keys.contains("kv.voter.1.accepted"));
     EXPECT_FALSE(keys.contains("kv.voter.1.lag"));
@@ -417,10 +370,10 @@ TEST(Status, FollowersPublishNoProgressOfOthers) {
 }
 
 TEST(StatusMismatch, ShowsDifferingNodesAsInconsistent) {
-    GroupStatus s = sample();
-    s.view.peers[3].application = "healthy";
-    s.mismatch = Mismatch{Index(8), {NodeId(1), NodeId(2)}};
-    const Json j = Json::parse(status_json(s));
+    status::Status s = sample();
+    s.observers[0].health = status::Health::healthy;
+    fill_mismatch(s, {Index(8), {NodeId(1), NodeId(2)}});
+    const Json j = Json::parse(to_json(s));
     EXPECT_EQ(j["mismatch"]["index"], 8);
     EXPECT_EQ(j["application"]["state"], "inconsistent");
     EXPECT_EQ(j["voters"][0]["application"], "inconsistent");

@@ -56,7 +56,7 @@ TEST(Latencies, HistogramKeepsSamplesOlderThanOneMinute) {
     l.add(64, 66'000'000);
     EXPECT_EQ(l.recent_percentiles(96'000'000).p99_us, 64u);
     EXPECT_FALSE(l.recent_percentiles(131'000'000));
-    const LatencyHistogram h = l.histogram();
+    const status::Histogram h = l.histogram();
     EXPECT_EQ(h.count, 3u);
     EXPECT_EQ(h.sum_us, 321u);
     using Bucket = std::pair<uint64_t, uint64_t>;
@@ -126,11 +126,12 @@ TEST(Reports, DescribesLikelyCauseOfBottleneck) {
 }
 
 TEST(Reports, RecognizesStoppedApplication) {
-    std::vector<Progress> peers;
-    for (const char* state : {"healthy", "absent", "hung", "slow"}) {
-        Progress& peer = peers.emplace_back();
-        peer.node = NodeId(uint32_t(peers.size()));
-        peer.application = state;
+    using enum status::Health;
+    status::Membership peers;
+    for (const status::Health health : {healthy, absent, hung, slow}) {
+        status::Member& peer = peers.voters.emplace_back();
+        peer.node = uint32_t(peers.voters.size());
+        peer.health = health;
     }
     for (const uint32_t node : {1u, 2u, 3u, 4u, 5u})
         EXPECT_EQ(has_stopped_application(peers, NodeId(node)), node == 2 || node == 3) << node;

@@ -161,7 +161,7 @@ TEST_F(LeasesTest, BatchEndsAfterDeletingManyLeasedKeys) {
     }
     std::vector<AppliedResult> results;
     ASSERT_EQ(machine_->apply(end_writes, results), 1u);
-    EXPECT_EQ(machine_->lease_usage().keys, (kLeases - 1) * kTxnsPerLease * kMaxOperations);
+    EXPECT_EQ(machine_->lease_usage().leases.keys, (kLeases - 1) * kTxnsPerLease * kMaxOperations);
     for (unsigned txn = 0; txn < kLeases * kTxnsPerLease; ++txn)
         EXPECT_EQ(get(std::to_string(txn) + "/7").has_value(), txn % kLeases != 0) << txn;
 }
@@ -369,7 +369,7 @@ TEST_F(LeasesTest, RefreshingAKeyLeavesNoEmptyLease) {
         write(leased_put("a", 6));
         write(data);
         EXPECT_EQ(list_leases(), LeaseList());
-        EXPECT_EQ(machine_->lease_usage().lease_bytes, 0u);
+        EXPECT_EQ(machine_->lease_usage().leases.bytes, 0u);
     }
 }
 
@@ -388,7 +388,7 @@ TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
     while (write(leased_put(key(secret), secret)).status() == pb::KV_OK)
         ASSERT_LT(++secret, 20'000u);
     while (open(++secret).status() == pb::KV_OK) ASSERT_LT(secret, 20'000u);
-    EXPECT_LE(machine_->lease_usage().lease_bytes, kLeaseQuotaBytes);
+    EXPECT_LE(machine_->lease_usage().leases.bytes, kLeaseQuotaBytes);
     EXPECT_NE(open(++secret, "claim").fencing_number(), 0u);
     EXPECT_EQ(write(leased_put(key(1), ++secret)).status(), pb::KV_OK);
     EXPECT_EQ(write(encode_txn({op(Op::PUT, key(2), "again", 2)})).status(), pb::KV_OK);
@@ -398,8 +398,8 @@ TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
 TEST_F(LeasesTest, UsageIsTheSameAfterARestart) {
     const auto usage = [this] {
         const LeaseUsage u = machine_->lease_usage();
-        return std::vector{u.leases,         u.keys,        u.claims_held,
-                           u.claims_waiting, u.lease_bytes, u.claim_bytes};
+        return std::vector{u.leases.count,   u.leases.keys,  u.claims.held,
+                           u.claims.waiting, u.leases.bytes, u.claims.bytes};
     };
     for (const uint64_t secret : {1, 2, 3}) open(secret, "a");
     write(leased_put("key", 4));

@@ -380,7 +380,8 @@ TEST(PeerConnections, UseNextAddressWhenFirstIsUnreachable) {
     EXPECT_FALSE(one.is_connected_only_to(2));
     ASSERT_TRUE(run_until(loop, [&] { return one.is_connected_only_to(2); }));
     EXPECT_EQ(one.connections->states()[0].address, ip(2) + ":" + std::to_string(port));
-    EXPECT_EQ(one.connections->states()[0].error, "");
+    EXPECT_EQ(one.connections->states()[0].reason, "");
+    EXPECT_TRUE(one.connections->states()[0].is_up);
     two.connections->listen({{"not.numeric"}, port});
     EXPECT_EQ(two.connections->port(), port) << "an invalid address must not close the listener";
 }
@@ -576,8 +577,8 @@ TEST(PeerConnections, DisconnectWhenPongIsMissing) {
             run_until(loop, [&] { return two.connection.step() && one.is_connected_only_to(2); }));
         ASSERT_TRUE(run_until(loop, [&] { return one.connections->connected_peers().empty(); }));
     }
-    EXPECT_NE(one.connections->states()[0].error.find("no PONG"), std::string::npos)
-        << one.connections->states()[0].error;
+    EXPECT_NE(one.connections->states()[0].reason.find("no PONG"), std::string::npos)
+        << one.connections->states()[0].reason;
 }
 
 TEST(PeerConnections, DisconnectWhenPeerStopsReading) {

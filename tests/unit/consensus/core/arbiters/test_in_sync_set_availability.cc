@@ -200,7 +200,7 @@ TEST_F(AttachedInSyncSetTest, RejectedWriteIsCancelledAfterOtherNodeIsLost) {
     bench.run_with_arbiters(600'000, record);
     bench.deliver(event::PrepareResults{{}, {{next(before), "against the rules"}}});
     bench.run_with_arbiters(10'000'000, record);
-    EXPECT_EQ(bench.view().writes_cancelled, 1u);
+    EXPECT_EQ(bench.status().writes.cancelled, 1u);
 }
 
 // A lone master must also cancel a rejected write if its syncs take longer than the time for which
@@ -220,7 +220,7 @@ TEST(InSyncSetRegression, LoneMasterWithSlowDiskCancelsRejectedWrite) {
         bench.set_disk_hung(false);
         bench.run_with_arbiters(10'000, record);
     }
-    EXPECT_EQ(bench.view().writes_cancelled, 1u);
+    EXPECT_EQ(bench.status().writes.cancelled, 1u);
     EXPECT_EQ(bench.view().confirmed, bench.view().last.index);
 }
 
@@ -326,8 +326,8 @@ TEST(InSyncSetRegression, OnlyInSyncNodeStaysVoterUntilNewSetIsRecorded) {
 TEST_F(TwoNodeInSyncSetTest, StatusListsOnlyInSyncNodeAsCritical) {
     measure_write_latency_ms(1'000);
     ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
-    EXPECT_EQ(bench.status().availability.tolerated_failures, 0u);
-    EXPECT_EQ(bench.status().availability.critical_nodes, std::vector{NodeId(1)});
+    EXPECT_EQ(bench.availability().tolerated_failures, 0u);
+    EXPECT_EQ(bench.availability().critical_nodes, std::vector{NodeId(1)});
 }
 
 // The arbiter's data directory was restored from an older copy without being noticed. Its vote

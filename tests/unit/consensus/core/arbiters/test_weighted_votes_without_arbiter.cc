@@ -34,7 +34,7 @@ TEST(WeightedVotes, OnlyInSyncNodeAcceptsWritesAfterLosingArbiter) {
     bench.deliver(event::ArbiterConnection{"a", ArbiterId()});
     bench.run_as_master(3'000'000, {});
     ASSERT_EQ(bench.view().role, Role::master);
-    const WriteAvailability availability = bench.status().availability;
+    const WriteAvailability availability = bench.availability();
     EXPECT_FALSE(availability.blocked) << describe(availability.reason);
     EXPECT_FALSE(availability.reason) << describe(availability.reason);
 }

@@ -77,7 +77,8 @@ TEST_F(SlowMaster, StatusMarksNodeWithSlowDisk) {
     set_peer_sync_time(3, kFastSyncUs);
     write_for(1'000'000, kFastSyncUs);
     std::vector<bool> slow;
-    for (const Progress& p : bench_.status().peers) slow.push_back(p.slow_disk);
+    for (const status::Member& voter : bench_.status().voters)
+        slow.push_back(voter.disk == status::DiskState::slow);
     EXPECT_EQ(slow, (std::vector{false, true, false}));
 }
 

@@ -19,7 +19,7 @@ TEST(AutomaticBootstrap, LowestNodeWithoutVotesDoesNotBlockCluster) {
     bench.sync();
     // The node must either leave the bootstrap to another node or start an election.
     EXPECT_TRUE(!bench.cluster() || bench.view().role != Role::follower)
-        << describe(bench.status().availability.reason);
+        << describe(bench.availability().reason);
 }
 
 }  // namespace

@@ -24,7 +24,7 @@ TEST_P(BootstrapWithUnlistedPeerTest, BootstrapsOnlyIfPeerLedgerIsEmpty) {
     bench.sync();
     EXPECT_EQ(bool(bench.cluster()), GetParam());
     if (!GetParam()) {
-        const std::string reason = describe(bench.replica().status().availability.reason);
+        const std::string reason = describe(bench.replica().availability().reason);
         EXPECT_NE(reason.find("missing from the local corosync nodelist"), std::string::npos)
             << reason;
     }

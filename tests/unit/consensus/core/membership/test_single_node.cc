@@ -47,9 +47,8 @@ TEST(SingleNodeBootstrap, RequiresAdministratorAfterQuarantine) {
     bench.sleep(5'000'000);
     bench.sync();
     EXPECT_FALSE(bench.cluster());
-    EXPECT_NE(describe(bench.status().availability.reason).find("was quarantined"),
-              std::string::npos)
-        << describe(bench.status().availability.reason);
+    EXPECT_NE(describe(bench.availability().reason).find("was quarantined"), std::string::npos)
+        << describe(bench.availability().reason);
     bench.deliver(event::Bootstrap{Token(1), true});
     bench.sync();
     EXPECT_TRUE(bench.cluster()) << "a forced bootstrap is still allowed";

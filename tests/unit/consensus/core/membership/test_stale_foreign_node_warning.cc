@@ -21,16 +21,14 @@ TEST(ForeignNodeWarning, IsClearedWhenNodeJoins) {
     bench.connect_all_nodes();
     bench.deliver(
         event::MessageReceived{header_from_node_2(502, {9, 9}, 1), bench.peer_status(), true});
-    EXPECT_EQ(bench.status().foreign_node, NodeId(2));
-    EXPECT_NE(
-        describe(bench.status().availability.reason).find("node 2 belongs to another cluster"),
-        std::string::npos);
+    EXPECT_EQ(bench.status().foreign_node, 2u);
+    EXPECT_NE(describe(bench.availability().reason).find("node 2 belongs to another cluster"),
+              std::string::npos);
     bench.deliver(event::MessageReceived{header_from_node_2(503, Bench::member_state().cluster, 1),
                                          bench.peer_status(), true});
-    EXPECT_EQ(bench.status().foreign_node, NodeId());
-    EXPECT_EQ(describe(bench.status().availability.reason).find("another cluster"),
-              std::string::npos)
-        << describe(bench.status().availability.reason);
+    EXPECT_EQ(bench.status().foreign_node, 0u);
+    EXPECT_EQ(describe(bench.availability().reason).find("another cluster"), std::string::npos)
+        << describe(bench.availability().reason);
 }
 
 }  // namespace

@@ -31,10 +31,9 @@ TEST_F(UnelectableSurvivorTest, RolledBackNodeCanBeRecovered) {
     make_sole_survivor(bench);
     bench.run_with_arbiters(5'000'000, record);
     ASSERT_FALSE(bench.replica().is_master());
-    EXPECT_NE(
-        describe(bench.status().availability.reason).find("assentctl repair recover --dry-run"),
-        std::string::npos)
-        << describe(bench.status().availability.reason);
+    EXPECT_NE(describe(bench.availability().reason).find("assentctl repair recover --dry-run"),
+              std::string::npos)
+        << describe(bench.availability().reason);
     const Response plan = recover(bench, false);
     EXPECT_EQ(plan.kind, ResponseKind::needs_force) << reason_of(plan);
     EXPECT_NE(reason_of(plan).find("rolled back"), std::string::npos) << reason_of(plan);

@@ -61,7 +61,7 @@ TEST_F(LowDiskSpaceTest, OneLowDiskOfThreeDoesNotBlockWrites) {
     become_master();
     report_disk_low(2, true);
     EXPECT_EQ(submit_write(), "");
-    EXPECT_TRUE(bench_.status().availability.can_write);
+    EXPECT_TRUE(bench_.availability().can_write);
 }
 
 TEST_F(LowDiskSpaceTest, TwoLowDisksOfThreeRefuseWritesWithReason) {
@@ -69,10 +69,10 @@ TEST_F(LowDiskSpaceTest, TwoLowDisksOfThreeRefuseWritesWithReason) {
     report_disk_low(2, true);
     report_disk_low(3, true);
     EXPECT_NE(submit_write().find("no disk space"), std::string::npos);
-    EXPECT_FALSE(bench_.status().availability.can_write);
-    EXPECT_TRUE(bench_.status().availability.can_read);
-    EXPECT_NE(describe(bench_.status().availability.reason).find("2, 3"), std::string::npos)
-        << describe(bench_.status().availability.reason);
+    EXPECT_FALSE(bench_.availability().can_write);
+    EXPECT_TRUE(bench_.availability().can_read);
+    EXPECT_NE(describe(bench_.availability().reason).find("2, 3"), std::string::npos)
+        << describe(bench_.availability().reason);
     report_disk_low(3, false);
     EXPECT_EQ(submit_write(), "");
 }

@@ -205,10 +205,9 @@ TEST(RolledBackLedger, DoesNotCountTowardsMajorityWhileVoterIsMissing) {
     bench.receive(2, status);
     bench.sleep(2'000'000);
     bench.receive(2, status);
-    EXPECT_NE(
-        describe(bench.status().availability.reason).find("node 2 (rolled back), node 3 (offline)"),
-        std::string::npos)
-        << describe(bench.status().availability.reason);
+    EXPECT_NE(describe(bench.availability().reason).find("node 2 (rolled back), node 3 (offline)"),
+              std::string::npos)
+        << describe(bench.availability().reason);
     bench.deliver(event::Recover{Token(1), false});
     const std::vector<Response> responses = bench.take_responses();
     ASSERT_EQ(responses.size(), 1u);
@@ -252,9 +251,8 @@ TEST(RolledBackLedger, FormerSoleVoterDoesNotElectItself) {
         ASSERT_EQ(bench.view().role, Role::follower);
     }
     EXPECT_TRUE(bench.view().state.rolled_back);
-    EXPECT_NE(describe(bench.status().availability.reason).find("node 1 (rolled back)"),
-              std::string::npos)
-        << describe(bench.status().availability.reason);
+    EXPECT_NE(describe(bench.availability().reason).find("node 1 (rolled back)"), std::string::npos)
+        << describe(bench.availability().reason);
 }
 
 // A rolled-back voter may have an outdated list of voters, so the candidate checks that all voters
