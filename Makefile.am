@@ -75,6 +75,9 @@ proto_libothers_la_CXXFLAGS = $(proto_cxxflags)
 proto_libs = proto/libothers.la proto/libkv.la proto/libclient.la $(PROTOBUF_LIBS)
 
 # ---- The nine parts
+EXTRA_DIST += src/admin/README.md src/arbiter/README.md src/client/README.md src/common/README.md \
+	src/consensus/README.md src/corosync/README.md src/daemon/README.md src/etcd/README.md \
+	src/machine/README.md
 include src/common/local.mk
 include src/consensus/local.mk
 include src/corosync/local.mk

@@ -38,6 +38,36 @@ def summarize(log):
         return run(f"{TOP}/tools/summarize-failure", file.name).stdout.splitlines()
 
 
+class Layers(unittest.TestCase):
+    def is_allowed(self, source, header):
+        with tempfile.TemporaryDirectory() as top:
+            for path, text in (
+                ("tools/layers", read("tools/layers")),
+                (f"src/{header}", ""),
+                (f"src/{source}", f'#include "{header}"\n'),
+            ):
+                os.makedirs(os.path.dirname(f"{top}/{path}"), exist_ok=True)
+                with open(f"{top}/{path}", "w", encoding="utf-8") as file:
+                    file.write(text)
+            result = run(sys.executable, f"{top}/tools/layers")
+        self.assertNotIn("Traceback", result.stdout)
+        return result.returncode == 0
+
+    def test_includes_point_downwards(self):
+        self.assertTrue(self.is_allowed("consensus/wire/a.cc", "consensus/core/b.h"))
+        self.assertFalse(self.is_allowed("consensus/core/a.cc", "consensus/wire/b.h"))
+        self.assertFalse(self.is_allowed("consensus/core/a.cc", "common/base/b.h"))
+        self.assertFalse(self.is_allowed("daemon/new/a.cc", "common/base/b.h"))
+        self.assertFalse(self.is_allowed("corosync/a.cc", "corosync/../daemon/kv/b.h"))
+
+    def test_optional_parts_are_separate(self):
+        self.assertFalse(self.is_allowed("etcd/api/a.cc", "consensus/wire/b.h"))
+        self.assertFalse(self.is_allowed("machine/gateway/a.cc", "etcd/http/b.h"))
+        self.assertFalse(self.is_allowed("admin/assentctl/a.cc", "machine/calls/b.h"))
+        self.assertFalse(self.is_allowed("admin/assentctl/a.cc", "admin/assentctl/machine/b.h"))
+        self.assertTrue(self.is_allowed("admin/assentctl/machine/a.cc", "machine/calls/b.h"))
+
+
 class FailureSummary(unittest.TestCase):
     def test_googletest_assertion_comes_first(self):
         lines = summarize(
