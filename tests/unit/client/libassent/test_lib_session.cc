@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <utility>
 #include <vector>
 
 #include "client/libassent/addresses.h"
@@ -95,14 +96,28 @@ TEST_F(LibSession, SendsNoPingWhileNothingIsPending) {
 }
 
 TEST_F(LibSession, TriesNextAddressImmediatelyAndBacksOffAfterFullRound) {
+    using std::chrono::milliseconds;
     one.stop();
-    session.start(Clock::now());
-    Peer peer = greeted(two);
+    two.stop();
+    lib::Time now = Clock::now();
+    session.start(now);
+    for (const int backoff_ms : {20, 40, 80, 160, 320, 640, 1'000, 1'000}) {
+        session.tick(now);
+        ASSERT_EQ(session.next_tick(), now) << "the second address is due immediately";
+        session.tick(now);
+        const lib::Time failed_at = std::exchange(now, session.next_tick());
+        ASSERT_GE(now - failed_at, milliseconds(backoff_ms / 2));
+        ASSERT_LE(now - failed_at, milliseconds(backoff_ms));
+        session.tick(now - milliseconds(1));
+        ASSERT_EQ(session.next_tick(), now) << "no attempt may start during the backoff";
+    }
+    two.start();
+    Peer peer = greeted(two, seconds(4));
     two.stop();
     peer.close();
-    while (session.up()) pump();
+    while (session.up()) pump(seconds(4));
     one.start();
-    (void)greeted(one, seconds(2));
+    (void)greeted(one, seconds(6));
 }
 
 TEST_F(LibSession, RefusedWriteIsNotRetriedJustBeforeItsDeadline) {
