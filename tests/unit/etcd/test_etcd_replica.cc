@@ -76,6 +76,7 @@ TEST_F(ReadBarrierTest, FailedRequestIsRepeatedUntilTheDeadline) {
     barrier.wait_for_master(kSecondUs, record_status());
     ASSERT_TRUE(barrier.start_request());
     barrier.finish_request(false);
+    barrier.expire_readers(kSecondUs - 1);
     ASSERT_TRUE(barrier.start_request());
     barrier.expire_readers(kSecondUs);
     barrier.finish_request(true);
@@ -85,9 +86,10 @@ TEST_F(ReadBarrierTest, FailedRequestIsRepeatedUntilTheDeadline) {
 TEST_F(ReadBarrierTest, SuspendedReadersWaitAndAreBounded) {
     for (size_t i = 0; i <= ReadBarrier::kMaxReaders; ++i)
         barrier.wait_for_index(0, kSecondUs, record_status());
-    EXPECT_EQ(statuses, Statuses{kTooManyRequests});
+    barrier.wait_for_master(kSecondUs, record_status());
+    EXPECT_EQ(statuses, Statuses(2, kTooManyRequests));
     barrier.set_readable_index(0);
-    EXPECT_EQ(statuses.size(), ReadBarrier::kMaxReaders + 1);
+    EXPECT_EQ(statuses.size(), ReadBarrier::kMaxReaders + 2);
 }
 
 struct WriteBatcherTest : testing::Test {
@@ -141,6 +143,8 @@ TEST_F(WriteBatcherTest, RefusedEntryIsSplit) {
 
 TEST_F(WriteBatcherTest, ExpiredCallIsAnsweredOnceAndNeverSent) {
     add(make_put());
+    batcher.expire_calls(kSecondUs - 1);
+    EXPECT_TRUE(statuses.empty());
     batcher.expire_calls(kSecondUs);
     batcher.fail_call(1, kTooLarge);
     EXPECT_EQ(statuses, Statuses{kTimedOut});

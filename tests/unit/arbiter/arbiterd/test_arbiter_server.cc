@@ -7,6 +7,7 @@
 
 #include <filesystem>
 #include <fstream>
+#include <future>
 
 #include "arbiter/arbiterd/control_server.h"
 #include "common/base/clock.h"
@@ -153,9 +154,13 @@ TEST_F(ArbiterServer, CrashBeforeResponseNeverGrantsTwoVotes) {
     Connection one(loop_, port_, key('a'), 1), two(loop_, port_, key('a'), 2);
     EXPECT_TRUE(until([&] { return one.connection.is_up() && two.connection.is_up(); }));
     const ArbiterId id = one.arbiter;
+    std::promise<void> resume_disk;
+    env_.on_operation([resumed = resume_disk.get_future().share()](auto&&...) { resumed.wait(); });
     EXPECT_TRUE(one.connection.send_request(vote(1, 4, kMember1)));
-    // Crash after the request has been processed but before it is durable.
-    EXPECT_TRUE(until([&] { return !store_->find(key('a').identity)->groups.empty(); }));
+    // A query for another group needs no write. Its response shows that the vote was processed.
+    send_and_wait(one, {9, {9, 9}, "other", ArbiterQuery{}});
+    EXPECT_FALSE(one.responses.contains(1)) << "the vote is not durable yet";
+    resume_disk.set_value();
     env_.crash(FaultEnv::Loss::everything);
     const size_t failures = one.failures;
     start();
@@ -193,14 +198,22 @@ TEST_F(ArbiterServer, ClientDetectsUnresponsiveArbiter) {
     EXPECT_TRUE(send_and_wait(one, vote(8, epoch, kMember1)).granted);
 }
 
-TEST_F(ArbiterServer, LimitsNumberAndLifetimeOfUnauthenticatedConnections) {
-    start({.max_unauthenticated = 3, .handshake_timeout_us = 300'000});
+TEST_F(ArbiterServer, LimitsNumberOfUnauthenticatedConnections) {
+    start({.max_unauthenticated = 3, .handshake_timeout_us = 3'600'000'000});
     std::vector<Fd> silent;
     for (int i = 0; i < 5; ++i) silent.push_back(connect_to("127.0.0.1", port_));
-    EXPECT_TRUE(until([&] { return closed_by_peer(silent[0]) && closed_by_peer(silent[1]); }));
     Connection node(loop_, port_, key('a'), 1);
     EXPECT_TRUE(until([&] { return node.connection.is_up(); }));
-    for (const Fd& fd : silent) EXPECT_TRUE(until([&] { return closed_by_peer(fd); }));
+    ASSERT_EQ(server_->connections(), 3u);
+    for (int i = 0; i < 3; ++i) EXPECT_TRUE(until([&] { return closed_by_peer(silent[i]); }));
+}
+
+TEST_F(ArbiterServer, LimitsLifetimeOfUnauthenticatedConnections) {
+    start({.handshake_timeout_us = 300'000});
+    Connection node(loop_, port_, key('a'), 1);
+    EXPECT_TRUE(until([&] { return node.connection.is_up(); }));
+    const Fd silent = connect_to("127.0.0.1", port_);
+    EXPECT_TRUE(until([&] { return closed_by_peer(silent); }));
     const Fd noise = connect_to("127.0.0.1", port_);
     const std::string bytes(1000, 'x');
     ASSERT_EQ(::send(noise.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL), ssize_t(bytes.size()));

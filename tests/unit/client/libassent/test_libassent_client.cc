@@ -387,12 +387,14 @@ TEST_F(LibassentClient, DoesNotRetryPermanentRefusals) {
 // A permission error must be reported after a short grace period for a starting daemon, instead of
 // at the request's timeout.
 TEST_F(LibassentClient, ReportsPermissionErrorBeforeTimeout) {
+    const auto start = Clock::now();
     open();
     write("x", 60'000);
     pb::ServerFrame refused;
     refused.mutable_hello()->set_code(pb::NOT_PERMITTED);
     refused.mutable_hello()->set_reason("no");
     while (got.empty()) daemon.accept(handle).send(refused);
+    EXPECT_GE(Clock::now() - start, std::chrono::seconds(3));
     const RecordedReply g = next();
     EXPECT_EQ(g.outcome, ASSENT_NOT_DONE);
     EXPECT_EQ(g.error, CS_ERR_ACCESS);

@@ -97,7 +97,8 @@ TEST(Loop, TimersFireInOrderAndNeverEarlyOrAfterCancel) {
     do {  // Retry if a delay has changed the order in which the timers are due.
         for (const Loop::TimerId timer : {one, two, three, cancelled_timer}) loop.cancel(timer);
         start = raw_now_us();
-        three = loop.timer_once(3'000, [&] {
+        // This delay is long, because scheduling delays would otherwise hide an early call.
+        three = loop.timer_once(100'000, [&] {
             third_us = raw_now_us() - start;
             ran('3');
         });
@@ -112,7 +113,7 @@ TEST(Loop, TimersFireInOrderAndNeverEarlyOrAfterCancel) {
     EXPECT_FALSE(timed_out);
     EXPECT_EQ(order, "123");
     // Allow some slack, because the raw clock may run slightly slower than the timer's clock.
-    EXPECT_GE(third_us, 2'900);
+    EXPECT_GE(third_us, 96'000);
 }
 
 TEST(Loop, SelfRearmingTimerDoesNotStarveFds) {

@@ -177,6 +177,8 @@ class RunnerTest : public ::testing::Test {
     void record_completions(AppCompletions completions) {
         EXPECT_GE(completions.applied, applied_);
         applied_ = completions.applied;
+        largest_collection_ =
+            std::max(largest_collection_, completions.results.size() + completions.replies.size());
         for (auto& r : completions.results) {
             EXPECT_LE(r.index, applied_);
             results_.push_back(std::move(r));
@@ -217,6 +219,8 @@ class RunnerTest : public ::testing::Test {
     // The tokens of the replies, in order of arrival.
     std::vector<uint64_t> order_;
     std::vector<AppDigest> digests_;
+    // The highest number of results and replies that were collected at once.
+    size_t largest_collection_ = 0;
 };
 
 TEST_F(RunnerTest, StartsAtDurableIndexOfApplication) {
@@ -319,11 +323,13 @@ TEST_F(RunnerTest, MergesQueuedEntriesUpToBatchLimit) {
 
 TEST_F(RunnerTest, LimitsBatchBytesButAppliesAtLeastOneEntry) {
     RunnerOptions options;
-    options.batch_bytes = 10;
+    options.batch_bytes = 25'000;
     start(options);
-    runner_->apply(entries(11, 13));
-    ASSERT_TRUE(take_applied(13));
-    EXPECT_EQ(batches(), (std::vector<size_t>{1, 1, 1}));
+    const std::string data(10'000, 'x'), oversized(30'000, 'x');
+    runner_->apply({make_entry(11, data), make_entry(12, data), make_entry(13, data),
+                    make_entry(14, oversized)});
+    ASSERT_TRUE(take_applied(14));
+    EXPECT_EQ(batches(), (std::vector<size_t>{2, 1, 1}));
 }
 
 TEST_F(RunnerTest, QueriesSeePreviouslyQueuedEntries) {
@@ -449,14 +455,13 @@ TEST_F(RunnerTest, ManyQueriesNeitherDelayEntriesNorExhaustMemory) {
     call_log_->gate.close();
     runner_->query(Token(1), Index(), "q", 0);
     ASSERT_TRUE(call_log_->gate.wait_arrived(1));
-    for (uint64_t token = 2; token <= 500; ++token) runner_->query(Token(token), Index(), "q", 0);
+    for (uint64_t token = 2; token <= 5'000; ++token) runner_->query(Token(token), Index(), "q", 0);
     call_log_->gate.open();
     pollfd fd{runner_->event_fd(), POLLIN, 0};
     ASSERT_EQ(::poll(&fd, 1, 20'000), 1);
     runner_->apply(entries(11, 11));
-    record_completions(runner_->take_completions());
-    EXPECT_LT(replies_.size(), 200u) << "the runner must pause until the replies are collected";
-    ASSERT_TRUE(take_replies(500));
+    ASSERT_TRUE(take_replies(5'000));
+    EXPECT_LE(largest_collection_, 64u) << "the runner must pause until the replies are collected";
     EXPECT_EQ(replies_[500], "q@11");
     ASSERT_TRUE(wait_idle());
     EXPECT_EQ(runner_->backlog_bytes(), 0u);
@@ -479,6 +484,9 @@ TEST_F(RunnerTest, LimitsMemoryOfLargeResults) {
     EXPECT_EQ(replies_[1], "q@14") << "the query was queued behind all entries";
     EXPECT_EQ(batches(), (std::vector<size_t>{1, 2, 1}));
     EXPECT_EQ(results_.size(), 4u);
+    for (uint64_t index = 15; index <= 200; ++index) runner_->apply({make_entry(index, "large")});
+    ASSERT_TRUE(take_applied(200));
+    EXPECT_EQ(largest_collection_, 2u) << "the runner must pause after each large result";
     ASSERT_TRUE(wait_idle());
     EXPECT_EQ(runner_->backlog_bytes(), 0u);
 }

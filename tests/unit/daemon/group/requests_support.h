@@ -185,6 +185,13 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
         now_ += us;
         requests_.tick();
     }
+    // Like wait(), but also checks that no client receives a reply before the time has passed.
+    void wait_for_timeout(int64_t us) {
+        const size_t reply_count = replies_.size();
+        wait(us - 1);
+        EXPECT_EQ(replies_.size(), reply_count) << "a request has ended before its timeout";
+        wait(1);
+    }
     void set_master(NodeId n) {
         master_ = n;
         requests_.retry_unrouted();

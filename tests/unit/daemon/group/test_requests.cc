@@ -94,7 +94,7 @@ TEST_F(RequestsTest, ReportsCancelledWrite) {
 TEST_F(RequestsTest, ConfirmedWriteTimesOutWaitingForApplication) {
     request(write());
     answer(last_event<event::Submit>().token, ResponseKind::confirmed, Index(12));
-    wait(kLimitUs);
+    wait_for_timeout(kLimitUs);
     EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
     EXPECT_EQ(only_reply().index(), 12u);
     EXPECT_TRUE(reason_contains(only_reply(), "confirmed at index 12"));
@@ -105,7 +105,7 @@ TEST_F(RequestsTest, ConfirmedWriteTimesOutWaitingForApplication) {
 TEST_F(RequestsTest, RetriedWriteTimesOutWaitingForResultLookup) {
     request(write());
     answer(last_event<event::Submit>().token, ResponseKind::confirmed, Index(7));
-    wait(kLimitUs);
+    wait_for_timeout(kLimitUs);
     EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
     EXPECT_TRUE(reason_contains(only_reply(), "confirmed at index 7"));
     requests_.on_application_response(lookups_.at(0).first, std::string("late"), applied_);
@@ -174,7 +174,9 @@ TEST_F(RequestsTest, CapsVeryLongDeadline) {
     pb::Request r = write();
     r.set_deadline_ms(~uint64_t{0});
     request(std::move(r));
-    wait(600'000'000);
+    wait(600'000'000 - 1);
+    EXPECT_EQ(count<event::AbandonRequest>(), 0u);
+    wait(1);
     EXPECT_EQ(count<event::AbandonRequest>(), 1u);
 }
 

@@ -114,7 +114,7 @@ TEST_F(RequestsTest, WriteIsUnknownImmediatelyWhenConnectionIsLost) {
 TEST_F(RequestsTest, WriteToUnresponsiveMasterIsUnknownAtDeadline) {
     master_ = NodeId(2);
     request(write());
-    wait(kLimitUs);
+    wait_for_timeout(kLimitUs);
     EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
 }
 

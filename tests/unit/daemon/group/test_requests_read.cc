@@ -44,7 +44,7 @@ TEST_F(RequestsTest, ReadAfterIndexWaitsUntilItIsApplied) {
 
 TEST_F(RequestsTest, ReadAfterUnreachedIndexTimesOut) {
     request(read_request(pb::LEVEL_APPLIED_AFTER, 12));
-    wait(kLimitUs);
+    wait_for_timeout(kLimitUs);
     EXPECT_EQ(only_reply().code(), pb::TIMED_OUT);
     EXPECT_TRUE(
         reason_contains(only_reply(), "applied up to index 10, but the read requires index 12"));

@@ -50,7 +50,7 @@ TEST_F(RelayTest, DoesNotRelayOtherWrites) {
 
 TEST_F(RelayTest, ReportsUnknownAndAvoidsRelayThatTimedOut) {
     request(write(1, "renew"));
-    wait(1'000'000);
+    wait_for_timeout(1'000'000);
     EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
     request(write(1, "renew"));
     EXPECT_NE(sent_.at(1).to, sent_.at(0).to);

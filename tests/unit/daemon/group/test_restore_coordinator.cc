@@ -39,9 +39,12 @@ TEST_F(RestoreCoordinator, RefusesInvalidHeader) {
 }
 
 TEST_F(RestoreCoordinator, SecondRestoreWaitsUntilTheFirstIsAbandoned) {
-    EXPECT_EQ(request_restore(6).reason(), "waiting for node 2");
-    EXPECT_EQ(request_restore(7).reason(), "waiting for another restore on this node");
-    environment.now_us += 2'000'000;
+    for (int i = 0; i < 2; ++i) {
+        EXPECT_EQ(request_restore(6).reason(), "waiting for node 2");
+        environment.now_us += 2'000'000 - 1;
+        EXPECT_EQ(request_restore(7).reason(), "waiting for another restore on this node");
+    }
+    environment.now_us += 1;
     EXPECT_EQ(request_restore(7).reason(), "waiting for node 2");
 }
 

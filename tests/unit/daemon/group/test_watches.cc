@@ -219,13 +219,17 @@ TEST_F(WatchesTest, SendsNothingWhileSessionQueueIsFull) {
 // watch.
 TEST_F(WatchesTest, LimitsBytesPerBatch) {
     options_.batch_bytes = 3000;
+    options_.frame_bytes = 2500;
     append(10, 2000);
     open();
     Watcher& one = watch(1, 1);
     Watcher& two = watch(1, 2);
     decide(10);
     EXPECT_TRUE(wake_requested_);
-    EXPECT_LT(one.indexes.size() + two.indexes.size(), 20u);
+    EXPECT_EQ(one.indexes.size() + two.indexes.size(), 2u);
+    watches_->flush();
+    EXPECT_EQ(one.indexes, range(1, 2));
+    EXPECT_EQ(two.indexes, range(1, 2));
     for (int n = 0; n < 20; ++n) watches_->flush();
     EXPECT_EQ(one.indexes, range(1, 10));
     EXPECT_EQ(two.indexes, range(1, 10));

@@ -486,6 +486,8 @@ TEST_F(ClientServerTest, ClosesLargestSessionAtMemoryLimit) {
     config.quotas.soft_memory_bytes = 2u << 20;
     config.quotas.hard_memory_bytes = 4u << 20;
     start_server(config);
+    // The largest session is neither the oldest nor the newest.
+    const Fd idle = open_session();
     const Fd greedy = open_session();
     const Fd other = open_session();
     send(greedy, write_frame(1) + write_frame(2));
@@ -494,8 +496,8 @@ TEST_F(ClientServerTest, ClosesLargestSessionAtMemoryLimit) {
     ASSERT_TRUE(until([&] { return requests_.size() == 3; }));
     ASSERT_TRUE(server_->reply(requests_[2].first, reply_to(3, std::string(1u << 20, 'x'))));
     ASSERT_TRUE(server_->reply(requests_[0].first, reply_to(1, std::string(5u << 20, 'x'))));
-    ASSERT_TRUE(until([&] { return closed_.size() == 1; }));
-    EXPECT_EQ(closed_[0], requests_[0].first);
+    ASSERT_TRUE(until([&] { return !closed_.empty(); }));
+    EXPECT_EQ(closed_, std::vector{requests_[0].first});
     EXPECT_EQ(receive(other).reply().id(), 3u);
 }
 

@@ -26,6 +26,8 @@ TEST(Quotas, LimitsSessionsPerUserAndReservesSomeForTrustedUsers) {
     EXPECT_EQ(quotas.refusal_reason("uid 0", true), "");
     quotas.remove_session(last, {});
     EXPECT_EQ(quotas.refusal_reason("uid 4", false), "");
+    for (int i = 0; i < 3; ++i) quotas.add_session("uid 0");
+    EXPECT_NE(quotas.refusal_reason("uid 0", true), "") << "the reserved sessions are in use";
 }
 
 TEST(Quotas, LimitsPendingRequestsPerUser) {
