@@ -1,6 +1,6 @@
 # Benchmarks. `make bench-peers` compares assent with etcd, ZooKeeper, Redis and libraft.
 bench_programs = bench/arbiter-load $(machine_bench_programs)
-EXTRA_DIST += bench/arbiter bench/bench bench/growth bench/large-store bench/locks \
+EXTRA_DIST += bench/arbiter bench/peers bench/growth bench/large-store bench/locks \
 	bench/loads.py bench/systems.py bench/plot.py
 EXTRA_DIST += bench/baseline.py bench/report.py bench/rounds.py \
 	bench/test_bench.py
@@ -45,7 +45,7 @@ bench-watchers: all
 
 bench-programs: $(bench_programs)
 bench-peers: all bench-programs
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/bench $(BENCH_FLAGS)
+	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/peers $(BENCH_FLAGS)
 EXTRA_DIST += bench/etcd-api bench/etcd-size bench/etcd_clusters.py
 bench-etcd: all bench-programs
 	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/bench/etcd-api $(BENCH_FLAGS)

@@ -1,5 +1,5 @@
 // machine-load is an in-memory map on <assent/machine.hpp>, together with a client through which
-// assent-bench's load generator drives it. bench/machine and bench/bench run it.
+// assent-bench's load generator drives it. bench/machine and bench/peers run it.
 #include <fmt/format.h>
 #include <sys/epoll.h>
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Tests the load selection, statistics and failure handling of `bench` with fake systems."""
+"""Tests the load selection, statistics and failure handling of `peers` with fake systems."""
 
 import json
 import os
@@ -101,7 +101,7 @@ class SelectionTest(unittest.TestCase):
     def test_unknown_load_or_system_is_a_usage_error(self):
         for option, kind in (("--only", "load"), ("--systems", "system")):
             result = subprocess.run(
-                [sys.executable, os.path.join(HERE, "bench"), option, "typo"],
+                [sys.executable, os.path.join(HERE, "peers"), option, "typo"],
                 capture_output=True,
                 text=True,
                 check=False,
