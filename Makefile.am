@@ -277,9 +277,7 @@ endif
 clean-local:
 	rm -rf fuzz-work html planted rpm site-sources
 
-.PHONY: bench-etcd bench-machine bench-watchers
-.PHONY: bench-arbiter bench-idle bench-locks bench-peers bench-programs \
-	everything unit-tests check-mutants \
+.PHONY: everything unit-tests check-mutants \
 	record-mutants nemesis check-sim check-corpus fuzz fuzz-merge fuzz-programs
 
 # ---- Service units, configuration files and other system integration

@@ -252,6 +252,6 @@ AC_MSG_NOTICE([
     invariants:       $assent_invariants
     tests:            $enable_tests
     micro benchmarks: $have_benchmark
-    bench-peers:      $have_peers
+    peer benchmarks:  $have_peers
     section 3 pages:  $assent_api_pages
 ])

@@ -27,7 +27,7 @@ check_PROGRAMS += tests/unit/daemon/kv/test_kv_full
 tests_unit_daemon_kv_test_kv_full_SOURCES = tests/unit/daemon/kv/test_kv_full.cc
 tests_unit_daemon_kv_test_kv_full_LDADD = $(tests_unit_daemon_kv_test_kv_LDADD)
 
-# This benchmark is not part of the test suite. Build and run it manually.
+# "bench/bench kv" runs this benchmark.
 EXTRA_PROGRAMS += tests/unit/daemon/kv/bench_kv
 tests_unit_daemon_kv_bench_kv_SOURCES = tests/unit/daemon/kv/bench_kv.cc
 tests_unit_daemon_kv_bench_kv_LDADD = $(kv_library) src/consensus/wire/libassent_wire.a \
