@@ -117,7 +117,7 @@ include tools/unity.mk
 include tools/compile-time.mk
 include tools/analysis.mk
 
-# `make check`: the unit and scenario tests.
+# ---- Unit tests. ./check runs all other tests.
 TESTS = $(check_PROGRAMS) $(script_tests)
 sanitizer_options = ASAN_OPTIONS=detect_stack_use_after_return=1 UBSAN_OPTIONS=print_stacktrace=1 \
 	TSAN_OPTIONS='halt_on_error=1:suppressions=$(abs_top_srcdir)/tests/tsan-suppressions'
@@ -130,155 +130,40 @@ LOG_COMPILER = $(top_srcdir)/tests/within
 AM_LOG_FLAGS = $(TEST_SECONDS)
 EXTRA_DIST += tests/tsan-suppressions tests/within
 
-# `make everything` builds all programs and tests. `make unit-tests [UNIT="core ledger"]` builds and
-# runs only the unit tests whose paths contain one of the words, and writes the results to .trs and
-# .log files.
-UNIT = /
-unit_programs = $(foreach program,$(check_PROGRAMS) $(script_tests), \
-	$(if $(strip $(foreach word,$(UNIT),$(findstring $(word),$(program)))),$(program)))
-# The slowest targets come first, so that all cores stay busy until the end of the build.
-everything: $(slowest_targets) all $(unit_programs)
+UNIT =
+unit_programs = $(strip $(foreach program,$(TESTS), \
+	$(if $(strip $(foreach word,$(or $(UNIT),/),$(findstring $(word),$(program)))),$(program))))
 slowest_tests = tests/unit/consensus/core/test_rules tests/unit/daemon/kv/test_kv_full
-unit-tests: $(addsuffix .log,$(filter $(slowest_tests),$(unit_programs)) $(unit_programs))
+unit_logs = $(addsuffix .log,$(filter $(slowest_tests),$(unit_programs)) \
+	$(filter-out $(slowest_tests),$(unit_programs)))
+list_unit_tests = echo 'make check UNIT="WORD..." runs the tests whose paths contain a word:'; \
+	printf '  %s\n' $(sort $(TESTS)); $(if $(filter-out help -h --help,$(UNIT)), \
+	echo 'No test matches "$(UNIT)".' >&2; exit 1)
+run_unit_tests = rm -f $(unit_logs) $(unit_logs:.log=.trs); status=0; \
+	$(MAKE) $(AM_MAKEFLAGS) $(unit_logs) || status=1; \
+	$(top_srcdir)/tools/report-unit-tests $(unit_programs) && exit $$status
+
+# Replaces the last step of Automake's `make check`. ./check runs only this step, so that it builds
+# no more than the selected tests.
+AUTOMAKE_OPTIONS = -Wno-override
+check-TESTS: $(if $(UNIT),$(unit_programs),everything)
+	+@$(if $(unit_programs),$(run_unit_tests),$(list_unit_tests))
+
+# The slowest targets come first, so that all cores stay busy until the end of the build.
+everything: $(slowest_targets) all $(check_PROGRAMS)
+.PHONY: bench-programs everything fuzz-programs
 
 # The programs that ./demo runs.
 demo-programs: src/admin/assentctl/assentctl src/daemon/assentd/assentd \
 	examples/allocator/allocator src/admin/try/assent-try src/admin/try/try-loopback.la
 .PHONY: demo-programs
 
-include tests/stages.mk
-
-# Simulates a day of administration under load, starting with the programs of an older build:
-#   make check-day OLD=DIRECTORY [WORDS="step names"]
-check-day: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/day '$(OLD)' $(WORDS)
-.PHONY: check-day
-
-# Runs the soak test on a real cluster: make nemesis [HOURS=N] [HOSTS=2] [SEED=S]
-HOURS = 1
-HOSTS = 3
-nemesis: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/nemesis --hosts $(HOSTS) \
-	    --seconds $$((3600 * $(HOURS))) $(if $(SEED),--seed $(SEED))
-
-# Tests failover with real Pacemaker and PostgreSQL. This target requires root:
-#   make check-postgresql-pacemaker [ROUNDS=2] [WORDS="event names"]
-EXTRA_DIST += tests/cluster/postgresql-pacemaker
-check-postgresql-pacemaker: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/postgresql-pacemaker \
-	    $(ROUNDS:%=--rounds %) $(WORDS)
-.PHONY: check-postgresql-pacemaker
-
-# Tests failover with real Patroni and PostgreSQL. This target requires root:
-#   make check-patroni [ROUNDS=5] [ASYNC=1] [ETCD=1] [WORDS="event names"]
-EXTRA_DIST += tests/cluster/patroni
-check-patroni: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/patroni \
-	    $(ROUNDS:%=--rounds %) $(if $(ASYNC),--async) $(if $(ETCD),--etcd) $(WORDS)
-.PHONY: check-patroni
-
-# Tests failover with a real Kubernetes control plane, and then runs kubeadm and Kubernetes' storage
-# tests unless WORDS selects events. These targets require root:
-#   make check-kubernetes [KUBERNETES_BIN=DIRECTORY] [ROUNDS=5] [WORDS="event names"]
-#   make check-kubeadm check-kubernetes-storage
-EXTRA_DIST += tests/cluster/kubernetes tests/cluster/kubernetes-storage \
-	tests/cluster/kubernetes_test_server.go
-check-kubernetes: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/kubernetes \
-	    $(ROUNDS:%=--rounds %) $(WORDS)
-	test -n '$(WORDS)' || $(MAKE) $(AM_MAKEFLAGS) check-kubeadm
-	test -n '$(WORDS)' || $(MAKE) $(AM_MAKEFLAGS) check-kubernetes-storage
-check-kubeadm: all
-	rm -rf kubeadm-tree
-	$(MAKE) $(AM_MAKEFLAGS) install DESTDIR='$(abs_top_builddir)/kubeadm-tree' >/dev/null
-	$(top_srcdir)/tests/package/kubeadm kubeadm-tree
-	rm -rf kubeadm-tree
-check-kubernetes-storage: all
-	ASSENT_BUILD='$(abs_top_builddir)' $(top_srcdir)/tests/cluster/kubernetes-storage
-.PHONY: check-kubeadm check-kubernetes check-kubernetes-storage
-
-# Tests Patroni and vip-manager under systemd. This target requires root:
-#   make check-vip-manager DEBS="FILE..." [RELEASE=bookworm] [ETCD=1]
-EXTRA_DIST += tests/package/vip-manager
-check-vip-manager:
-	$(top_srcdir)/tests/package/vip-manager $(RELEASE:%=--release %) $(if $(ETCD),--etcd) \
-	    $(DEBS)
-.PHONY: check-vip-manager
-
-# These targets test the Debian packages on hosts that boot systemd, and require root. FROM, TO and
-# DEBIAN13 each name a commit or a directory of .deb files. LIMIT is the maximum time that a request
-# may take.
-#   make check-upgrade [FROM=COMMIT] [TO=HEAD] [DEBIAN13=HEAD|no] [LIMIT=SECONDS]
-#   make check-readme check-operations check-migration [TO=HEAD]
-check-upgrade:
-	$(top_srcdir)/tests/package/upgrade $(FROM:%=--from %) $(TO:%=--to %) \
-	    $(DEBIAN13:%=--debian13 %) $(LIMIT:%=--limit %)
-check-readme:
-	$(top_srcdir)/tests/package/readme $(TO)
-check-operations:
-	$(top_srcdir)/tests/package/operations $(TO)
-check-migration:
-	$(top_srcdir)/tests/package/migration $(FROM:%=--from %) $(TO:%=--to %)
-EXTRA_DIST += tests/package/kubeadm tests/package/lab tests/package/migration \
-	tests/package/operations
-.PHONY: check-migration check-operations check-readme check-upgrade
-
-# Tests the procedures in doc/how-to/pcs.md with the real pcs and crmsh:
-#   make check-cluster-tools [TO=HEAD] [WORDS="pcs existing crmsh"]
-check-cluster-tools:
-	$(top_srcdir)/tests/package/cluster-tools $(TO:%=--packages %) $(WORDS)
-.PHONY: check-cluster-tools
-EXTRA_DIST += tests/package/cluster-tools tests/package/datacenter.py tests/package/journal.py
-EXTRA_DIST += tests/package/hosts.py tests/package/load tests/package/prepare tests/package/readme \
-	tests/package/upgrade tests/package/versions debian/assent-arbiter.lintian-overrides \
-	debian/assent-arbiter.postrm debian/assent.lintian-overrides \
-	debian/libassent1.lintian-overrides
-
-# Runs the cluster simulator with many random seeds:
-#   make check-sim [SEEDS=N START=N JOBS=N | SEED=N] [ARBITERS=1] [ATTACHED=1] [CLAIMS=1]
-check-sim: $(sim_program)
-	ASSENT_COMMIT=`git -C $(top_srcdir) describe --always --dirty 2>/dev/null` $(sim_program) \
-	    $(SIM_FLAGS)
-
-# Checks that the recorded seed of each mutant catches it, and writes the results to mutants.md in
-# the build directory. record-mutants searches for a new seed where necessary.
-#   make check-mutants [MUTANTS="a b"]
-#   make record-mutants [MUTANTS="a b"] [MUTANT_SEEDS=N]
-MUTANTS =
-MUTANT_SEEDS = 10000
-CLEANFILES += mutants.md
-run_mutants = $(top_srcdir)/tools/mutants --sim $(sim_program) --jobs $(JOBS) --write mutants.md
-check-mutants: $(sim_program)
-	$(run_mutants) $(MUTANTS)
-record-mutants: $(sim_program)
-	$(run_mutants) --record --seeds $(MUTANT_SEEDS) $(MUTANTS)
-
-# Runs each fuzz target for FUZZ_SECONDS, with JOBS targets in parallel:
-#   make fuzz [fuzz_targets="message kv"] [FUZZ_SECONDS=600]
-# This requires `configure --enable-fuzz CXX=clang++`. `make fuzz-merge` adds the newly found inputs
-# to the corpus in the source tree. `make check-corpus` only replays that corpus, for which
-# `--enable-asan CXX=clang++` is sufficient.
-FUZZ_SECONDS = 60
-fuzz_targets = $(fuzz_programs:tests/fuzz/fuzz_%=%)
-fuzz_run = $(sanitizer_options) FUZZ_JOBS=$(JOBS) $(top_srcdir)/tests/fuzz/run
-fuzz-programs: $(fuzz_seeds) $(fuzz_targets:%=tests/fuzz/fuzz_%)
-check-corpus: fuzz-programs
-	$(fuzz_run) replay $(fuzz_targets)
-if WITH_FUZZ
-fuzz: fuzz-programs
-	$(fuzz_run) fuzz $(FUZZ_SECONDS) $(fuzz_targets)
-fuzz-merge: fuzz-programs
-	$(fuzz_run) merge $(fuzz_targets)
-else
-fuzz fuzz-merge:
-	@echo 'This build is not instrumented for fuzzing. Run: tools/make-in fuzz $@' >&2; exit 1
-endif
+# `make print-NAME` prints a variable, for scripts.
+print-%:
+	@echo '$($*)'
 
 clean-local:
-	rm -rf fuzz-work html planted rpm site-sources
-
-.PHONY: everything unit-tests check-mutants \
-	record-mutants nemesis check-sim check-corpus fuzz fuzz-merge fuzz-programs
+	rm -rf fuzz-work html mutants.md planted rpm site-sources
 
 # ---- Service units, configuration files and other system integration
 init_substitute = $(AM_V_GEN)$(MKDIR_P) init && $(SED) -e 's,[@]sbindir[@],$(sbindir),g' -e \
@@ -392,8 +277,7 @@ include man/local.mk
 EXTRA_DIST += debian/assent-arbiter.install debian/assent-arbiter.postinst debian/assent.dirs \
 	debian/assent.docs debian/assent.install debian/assent.preinst debian/assent.postrm \
 	debian/changelog debian/control debian/copyright debian/libassent-dev.install \
-	debian/libassent1.install debian/python3-assent.install debian/rules debian/source/format \
-	tests/package/run tests/package/units
+	debian/libassent1.install debian/python3-assent.install debian/rules debian/source/format
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides \
 	debian/assent-exporter.postinst debian/assent-gateway.install \
 	debian/assent-gateway.lintian-overrides debian/assent-gateway.postinst
@@ -402,6 +286,14 @@ EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh demo .ci/run tools/in
 	pyproject.toml tools/check-fresh tools/restrict-programs tools/summarize-failure \
 	tools/debian-mirror .clang-format .clang-tidy .flake8 .shellcheckrc tests/cluster/conftest.py \
 	tests/cluster/pytest.ini tests/cluster/assentcluster
+EXTRA_DIST += debian/assent-arbiter.lintian-overrides debian/assent-arbiter.postrm \
+	debian/assent.lintian-overrides debian/libassent1.lintian-overrides
+EXTRA_DIST += tests/cluster/kubernetes tests/cluster/kubernetes-storage \
+	tests/cluster/kubernetes_test_server.go tests/cluster/patroni \
+	tests/cluster/postgresql-pacemaker tests/cluster/regression-seeds tests/package \
+	tests/sim/campaigns tests/sim/regression-seeds tests/stages.sh tools/check-debian \
+	tools/check-python tools/check-scripts tools/create-root tools/load-machine tools/make-in \
+	tools/report-stage tools/report-unit-tests tools/run-in-root tools/run-linter tools/search
 # The script ./check is not in EXTRA_DIST, because make would run the target of the same name.
 dist-hook:
 	cp -p $(top_srcdir)/check '$(distdir)'
@@ -409,7 +301,7 @@ dist-hook:
 AM_DISTCHECK_CONFIGURE_FLAGS = --with-initdir='$${prefix}/etc/init.d'
 
 # ---- RPM packages, which are written to rpm/RPMS and rpm/SRPMS: make rpm [RPMBUILD_FLAGS=--nodeps]
-EXTRA_DIST += assent.spec.in tests/package/rpm
+EXTRA_DIST += assent.spec.in
 rpm: dist
 	$(MKDIR_P) rpm
 	$(SED) -e "s/[@]version[@]/$$($(top_srcdir)/tools/version)/" -e 's/[@]distdir[@]/$(distdir)/' \

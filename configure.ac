@@ -154,7 +154,6 @@ AC_CHECK_DECL([__clang__], [is_clang=yes], [is_clang=no], [[// No header is need
 PKG_CHECK_EXISTS([gtest], [have_gtest=yes], [have_gtest=no])
 AM_CONDITIONAL([WITH_PRECOMPILED_HEADER],
     [test "x$is_clang,$have_gtest,$enable_single_files" = xyes,yes,no])
-AM_CONDITIONAL([WITH_FUZZ], [test "x$enable_fuzz" = xyes])
 
 # ---- Compiler and linker flags
 ASSENT_LDFLAGS=-pthread

@@ -33,7 +33,6 @@ bench_assent_sync_counter_so_CFLAGS = $(bench_assent_cost_clock_so_CFLAGS)
 bench_assent_sync_counter_so_LINK = $(bench_assent_cost_clock_so_LINK)
 
 bench-programs: $(bench_programs)
-.PHONY: bench-programs
 
 # Counts the instructions, system calls and disk syncs per request.
 noinst_PROGRAMS += bench/assent-cost-clock.so

@@ -11,7 +11,3 @@ html-local: man3
 	    $(DOXYGEN) doc/Doxyfile
 	ASSENT_SITE_SOURCES='$(abs_top_builddir)/site-sources' mkdocs build --strict --quiet \
 	    --config-file $(top_srcdir)/mkdocs.yml --site-dir '$(abs_top_builddir)/html'
-
-check-doc: html-local
-	$(top_srcdir)/tools/check-links html $(top_srcdir)/*.md $$(find $(top_srcdir)/doc -name '*.md')
-.PHONY: check-doc

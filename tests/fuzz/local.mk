@@ -1,4 +1,4 @@
-# The fuzz targets are built only by `make fuzz` and `make check-corpus`, which require clang++.
+# The fuzz targets are built only for `./check fuzz` and `./check corpus`, and require clang++.
 # Each target is one file that defines LLVMFuzzerTestOneInput.
 fuzz_programs = \
 	tests/fuzz/fuzz_arbiter \
@@ -33,6 +33,8 @@ fuzz_programs += tests/fuzz/fuzz_kv tests/fuzz/fuzz_kv_store
 endif
 fuzz_seeds = tests/fuzz/make_seeds
 EXTRA_PROGRAMS += $(fuzz_programs) $(fuzz_seeds)
+fuzz_targets = $(fuzz_programs:tests/fuzz/fuzz_%=%)
+fuzz-programs: $(fuzz_seeds) $(fuzz_targets:%=tests/fuzz/fuzz_%)
 EXTRA_DIST += tests/fuzz/run tests/fuzz/corpus
 
 fuzz_ldflags = $(AM_LDFLAGS) -fsanitize=fuzzer

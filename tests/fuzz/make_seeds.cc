@@ -1,5 +1,5 @@
 // Generates the initial inputs of the fuzz targets with assent's own encoders. `make_seeds
-// DIRECTORY` writes them to DIRECTORY/TARGET/NUMBER. `make fuzz-merge` minimizes these seeds and
+// DIRECTORY` writes them to DIRECTORY/TARGET/NUMBER. `./check fuzz-merge` minimizes these seeds and
 // the fuzzer's discoveries into tests/fuzz/corpus.
 #include <cstdio>
 #include <filesystem>

@@ -25,7 +25,7 @@ constexpr int64_t kProgressUs = 2'000'000;
 // The interval between progress reports if stderr is not a terminal.
 constexpr int64_t kProgressLineUs = 30'000'000;
 
-// Returns the commit that the Makefile passes in ASSENT_COMMIT, or the software version.
+// Returns the commit that ./check passes in ASSENT_COMMIT, or the software version.
 const char* commit() {
     const char* from_environment = std::getenv("ASSENT_COMMIT");
     return from_environment && *from_environment ? from_environment : software_version();

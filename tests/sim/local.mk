@@ -1,34 +1,4 @@
-# The simulator. Use `make check-sim SEEDS=2000 START=1 JOBS=2`, or SEED=N for a single run. `make
-# check` runs 100 seeds, or 20 with a sanitizer.
-SEEDS = 1000
-SEED =
-START = 1
-JOBS = $(shell nproc 2>/dev/null || echo 1)
-# If set, simulate small clusters with arbiters.
-ARBITERS =
-# If set, use attached applications, which can reject writes.
-ATTACHED =
-# If set, use attached applications and stamped writes.
-STAMPS =
-# If set, use attached applications that hold delegated read leases.
-DELEGATED =
-# If set, end each run with the rare events of tests/sim/incidents.h.
-INCIDENTS =
-# If set, end each run with the restores of tests/sim/backup_restores.h.
-BACKUPS =
-# If set, most faults revert, wipe or damage disks during power cuts.
-DISKS =
-# The replication mode: auto, cpg, tcp or mixed.
-REPLICATION = auto
-# If set, add claimants, clock drift of up to 30 % and changing master preferences.
-CLAIMS =
-# If set, add processes that join the group and subscribe.
-SUBSCRIBERS =
-SIM_FLAGS = --replication $(REPLICATION) $(if $(CLAIMS),--claims) $(if $(ARBITERS),--arbiters) \
-	$(if $(ATTACHED),--attached) $(if $(STAMPS),--stamps) $(if $(DELEGATED),--delegated) \
-	$(if $(INCIDENTS),--incidents) $(if $(BACKUPS),--backups) $(if $(DISKS),--aim=bad-disks) \
-	$(if $(SUBSCRIBERS),--subscribers) \
-	$(if $(SEED),--seed $(SEED) --trace,--seeds $(SEEDS) --start $(START) --jobs $(JOBS))
+# The simulator. `make check` runs 100 seeds, or 20 with a sanitizer.
 sim_program = tests/sim/sim
 
 check_LIBRARIES += planted/libcore.a planted/libgroup.a planted/libledger.a tests/sim/libsim.a

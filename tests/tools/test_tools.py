@@ -258,11 +258,27 @@ class OtherMachines(unittest.TestCase):
         self.assertIn(warning, totals.stdout)
 
 
+class Commands(unittest.TestCase):
+    def test_help_lists_exactly_the_defined_stages(self):
+        stages = run(f"{TOP}/check", "--help").stdout.partition("Stages of")[2]
+        defined = re.findall(r"(?m)^stage_(\S+)\(\)", read("tests/stages.sh"))
+        self.assertEqual(re.findall(r"(?m)^[ *] (\S+)", stages), defined)
+
+    def test_program_receives_the_arguments_and_determines_the_exit_code(self):
+        for program, name in (("check", "upgrade"), ("bench/bench", "peers")):
+            result = run(f"{TOP}/{program}", name, "--typo", env=dict(os.environ, ASSENT_BUILD="."))
+            self.assertEqual(result.returncode, 2)
+            self.assertIn("unrecognized arguments: --typo", result.stdout)
+
+    def test_unknown_name_or_unexpected_argument_is_a_usage_error(self):
+        for command in ("check typo", "check man typo", "check search", "bench/bench typo"):
+            self.assertEqual(run(*f"./{command}".split(), cwd=TOP).returncode, 64, command)
+
+
 class Statements(unittest.TestCase):
     def test_documented_number_of_simulated_clusters_is_what_check_runs(self):
-        simulations = re.search(r"(?ms)^simulations =(.*?[^\\])$", read("tests/stages.mk"))[1]
-        total = sum(int(count) for count in re.findall(r"\s(\d+)", simulations))
-        stated = re.findall(r"([\d,]+)\s+simulated clusters", read("check"))
+        total = sum(map(int, re.findall(r"(?m)^\d+", read("tests/sim/campaigns"))))
+        stated = re.findall(r"([\d,]+)\s+simulated clusters", read("tests/stages.sh"))
         self.assertEqual(stated, [f"{total:,}"])
 
     def test_package_brings_every_program_that_the_runbook_calls(self):

@@ -1,4 +1,4 @@
-"""Procedures from doc/how-to/runbook.md that the tests and `make check-day` share.
+"""Procedures from doc/how-to/runbook.md that the tests and `./check day` share.
 
 Each function runs the commands of one section and performs the steps that are described in prose.
 """

@@ -8,7 +8,7 @@
 namespace assent::ledger {
 namespace {
 
-// The default number of schedules. "make check-simulations" selects more with LEDGER_SEEDS.
+// The default number of schedules. "./check sim" selects more with LEDGER_SEEDS.
 constexpr uint64_t kDefaultSeeds = 100;
 
 size_t hash_of(const Entry& entry) { return std::hash<std::string>()(bytes_of(entry)); }
