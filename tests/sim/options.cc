@@ -165,7 +165,7 @@ std::optional<Command> parse_command(int argc, char** argv) {
 }
 
 std::string replay_command(const Command& command, const RunOptions& run) {
-    std::string line = fmt::format("tests/sim/sim --seed {}", run.seed);
+    std::string line = fmt::format("./check sim --seed {}", run.seed);
     if (run.nodes) line += fmt::format(" --nodes {}", run.nodes);
     if (run.backups) line += " --backups";
     if (run.stamps) line += run.incidents ? " --incidents" : " --stamps";

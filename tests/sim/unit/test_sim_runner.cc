@@ -112,7 +112,7 @@ TEST(SimOptions, ReplayCommandReproducesRun) {
     run.salt = 1;
     std::string line = replay_command(c, run);
     EXPECT_EQ(line,
-              "tests/sim/sim --seed 12 --mutant some --seconds 1.250001 --clients 2 --salt 1 "
+              "./check sim --seed 12 --mutant some --seconds 1.250001 --clients 2 --salt 1 "
               "--faults 3,7");
     Command reparsed = parse({"--seed", "12", "--mutant", "some", "--seconds", "1.250001",
                               "--clients", "2", "--salt", "1", "--faults", "7,3"})
