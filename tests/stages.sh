@@ -194,6 +194,9 @@ stage_tidy() { make_in tidy TIDY="${1:-src}"; }
 stage variants "compile the configurations single and minimal"
 stage_variants() { use single && build all && use minimal && build all; }
 
+stage lean "the unit and quick tests without state machines and assent-etcd [root]"
+stage_lean() { use lean && make_in check && stage_quick; }
+
 stage dist "the stage pip, and a build from the tarball" on-copy
 stage_dist() {
     local name options=
