@@ -1,5 +1,6 @@
 # The fuzz targets are built only for `./check fuzz` and `./check corpus`, and require clang++.
-# Each target is one file that defines LLVMFuzzerTestOneInput.
+# Each target is one file that defines LLVMFuzzerTestOneInput, and has seeds in make_seeds.cc. Its
+# threads must block all signals, because libFuzzer's timer signal must reach the main thread.
 fuzz_programs = \
 	tests/fuzz/fuzz_arbiter \
 	tests/fuzz/fuzz_attached \
