@@ -481,8 +481,8 @@ void World::on_step(NodeId n, size_t event_kind, const Update& update) {
             if (e->kind == EntryKind::epoch) on_epoch_started(n);
         }
     }
-    for (const LogRecord& d : update.log_records)
-        log(fmt::format("node {}: {}", n.value, describe(d)));
+    for (const LogLine& line : update.log_lines)
+        log(fmt::format("node {}: {}", n.value, describe(line)));
 }
 
 // Checks R14: an in-sync set may be used, and new arbiters may count by themselves, only after a

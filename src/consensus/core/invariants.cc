@@ -54,9 +54,7 @@ std::string Invariants::check(const ReplicaView& before, const ReplicaView& afte
     check_decided_entries(after, update.decided_entries);
     const bool is_rolled_back = before.state.rolled_back && after.state.rolled_back;
     // A master that stops can propose an entry and then resign in the same step.
-    const bool has_resigned =
-        std::ranges::count(update.log_records, LogEvent::stepped_down, &LogRecord::event) != 0;
-    Epoch mastered_epoch = has_resigned ? before.state.ballot : Epoch();
+    Epoch mastered_epoch = update.has_stepped_down ? before.state.ballot : Epoch();
     if (after.role == Role::master) mastered_epoch = after.master_epoch;
     for (const OutgoingMessage& outgoing : update.messages)
         check_message(after, outgoing, is_rolled_back, mastered_epoch);

@@ -7,7 +7,7 @@ core_sources = \
 	src/consensus/core/compaction_point.h \
 	src/consensus/core/components.h \
 	src/consensus/core/context.h \
-	src/consensus/core/log_record.h \
+	src/consensus/core/log_line.h \
 	src/consensus/core/digest.cc src/consensus/core/digest.h \
 	src/consensus/core/ledger_outline.cc src/consensus/core/ledger_outline.h \
 	src/consensus/core/fencing_number.h \

@@ -130,7 +130,7 @@ class Replica::Impl {
     // The components are public only so that Replica's accessors below can read them.
     const Options options;
     core::Context context;
-    core::UpdateBuilder update{components_};
+    core::UpdateBuilder update;
     core::Outbox outbox{components_};
     core::Log log;
     core::Durability durability;
@@ -281,8 +281,7 @@ bool Replica::Impl::admit_message(const event::MessageReceived& received) {
     if (sender == core::PeerTable::Sender::restarted) {
         progress.reset_acknowledgements(from);
         // Mastership does not survive a restart (rule R1).
-        if (from == master_state.master())
-            election.forget_master({LogCause::master_restarted, {.node = from}});
+        if (from == master_state.master()) election.forget_master({"master {} restarted", from});
     }
     if (from == master_state.master() && peers.follows_cpg_gap(received))
         follower.expect_missing_entries();
@@ -322,8 +321,8 @@ void Replica::Impl::handle_start(const event::Start& start) {
     rollback.start();
     losses.start();
     status_sender.start_round();
-    update.log(LogEvent::started,
-               {.index = application.accepted_index(), .number = bool(hard_state.cluster())});
+    update.log("start: ballot {}, last {}, accepted {}{}", hard_state.ballot(), log.last(),
+               application.accepted_index(), hard_state.cluster() ? "" : ", no cluster yet");
 }
 
 void Replica::Impl::handle_tick() {

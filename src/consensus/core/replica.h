@@ -27,7 +27,7 @@ class Replica {
     Update step(Now now, Event&& event, int64_t wall_ms = 0);
 
     bool needs_wall_clock() const;
-    // Returns the state of the empty ledger that replaces this one after LogEvent::exit_to_rejoin.
+    // Returns the state of the empty ledger that replaces this one after ExitKind::rejoin.
     NodeState make_rejoin_state() const;
 
     ReplicaView view() const;

@@ -17,6 +17,19 @@ inline std::ostream& operator<<(std::ostream& out, const Position& p) {
     return out << to_string(p);
 }
 
+// Returns the node IDs with `separator` between them.
+inline std::string join_node_ids(const std::vector<NodeId>& nodes, const char* separator) {
+    std::string text;
+    for (const NodeId node : nodes)
+        text += fmt::format("{}{}", text.empty() ? "" : separator, node.value);
+    return text;
+}
+
+// Describes a list of nodes, for example "nodes 1, 3".
+inline std::string describe(const std::vector<NodeId>& nodes) {
+    return (nodes.size() == 1 ? "node " : "nodes ") + join_node_ids(nodes, ", ");
+}
+
 }  // namespace assent
 
 // Formats an Epoch, Index, NodeId or any other Number like its underlying integer.

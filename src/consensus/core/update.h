@@ -7,7 +7,7 @@
 #include <memory>
 
 #include "consensus/core/arbiters/arbiter_record.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/message.h"
 
 namespace assent {
@@ -116,10 +116,25 @@ struct Response {
 // A deadline that is never reached.
 constexpr int64_t kNever = std::numeric_limits<int64_t>::max();
 
+// What the next process does with the ledger after a fatal error.
+enum class ExitKind : uint8_t {
+    // It keeps the ledger.
+    restart,
+    // It quarantines the ledger and starts with an empty one.
+    quarantine,
+    // Like `quarantine`, but the empty ledger has the state from Replica::make_rejoin_state().
+    rejoin,
+};
+
+struct FatalError {
+    ExitKind kind;
+    std::string message;
+};
+
 struct Update {
     // If set, the process must exit and the caller must ignore the other fields. This is a pointer
     // to keep Update small, because every step creates one.
-    std::shared_ptr<const LogRecord> fatal;
+    std::shared_ptr<const FatalError> fatal;
     // The first index whose outcome may differ from the one that an earlier incarnation delivered
     // to the application, or 0.
     Index first_invalidated_index;
@@ -139,16 +154,15 @@ struct Update {
     std::vector<OutgoingArbiterRequest> arbiter_requests;
     // The caller must measure the packet loss on the paths to the arbiters (see LossMeter).
     bool measures_loss = false;
+    // This node's mastership ended during the step. The caller need not act on this.
+    bool has_stepped_down = false;
     std::vector<Response> responses;
     // The latest time, on CLOCK_MONOTONIC_RAW, at which the caller must deliver event::Tick.
     int64_t deadline_us = kNever;
-    std::vector<LogRecord> log_records;
+    std::vector<LogLine> log_lines;
 
     // Returns whether the ledger must be quarantined, so that the next start uses an empty ledger.
-    bool requires_quarantine() const {
-        return fatal && (fatal->event == LogEvent::exit_for_quarantine ||
-                         fatal->event == LogEvent::exit_to_rejoin);
-    }
+    bool requires_quarantine() const { return fatal && fatal->kind != ExitKind::restart; }
 };
 
 }  // namespace assent

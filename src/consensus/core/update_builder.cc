@@ -3,9 +3,6 @@
 #include <algorithm>
 #include <memory>
 
-#include "consensus/core/storage/hard_state.h"
-#include "consensus/core/storage/log.h"
-
 namespace assent::core {
 
 namespace {
@@ -17,35 +14,13 @@ Index lowest_index(Index current, Index candidate) {
 
 }  // namespace
 
-UpdateBuilder::UpdateBuilder(const Components& components)
-    : log_(components.log), hard_state_(components.hard_state) {}
-
 Update UpdateBuilder::finish(int64_t deadline_us) {
     update_.deadline_us = deadline_us;
     return std::move(update_);
 }
 
-LogRecord UpdateBuilder::make_record(LogEvent event, LogFields fields, Cause cause) const {
-    return {event, std::move(fields), std::move(cause), hard_state_.ballot(), log_.last()};
-}
-
-void UpdateBuilder::log(LogEvent event, LogFields fields, Cause cause) {
-    update_.log_records.push_back(make_record(event, std::move(fields), std::move(cause)));
-}
-
-void UpdateBuilder::log_debug(LogEvent event, LogFields fields, Cause cause) {
-    log(event, std::move(fields), std::move(cause));
-    update_.log_records.back().routine = true;
-}
-
-void UpdateBuilder::log_write_refusal(const Reason& reason) {
-    log(LogEvent::writes_refused);
-    update_.log_records.back().reason = reason;
-}
-
-void UpdateBuilder::request_exit(LogEvent event, LogFields fields, Cause cause) {
-    update_.fatal =
-        std::make_shared<const LogRecord>(make_record(event, std::move(fields), std::move(cause)));
+void UpdateBuilder::request_exit(ExitKind kind, const LogText& message) {
+    update_.fatal = std::make_shared<const FatalError>(FatalError{kind, message.format()});
 }
 
 void UpdateBuilder::reply(Token token, ResponseKind kind, Index index, Epoch epoch,

@@ -6,8 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/reason.h"
 #include "consensus/core/types.h"
 #include "consensus/core/update.h"
@@ -16,21 +15,28 @@ namespace assent::core {
 
 class UpdateBuilder {
   public:
-    explicit UpdateBuilder(const Components& components);
-
     // Starts an empty update.
     void begin() { update_ = Update(); }
     // Returns the finished update. `deadline_us` is the time at which the next tick is due.
     Update finish(int64_t deadline_us);
 
-    // Adds a record to the daemon's log.
-    void log(LogEvent event, LogFields fields = {}, Cause cause = {});
-    // Adds a record to the daemon's log at debug level.
-    void log_debug(LogEvent event, LogFields fields = {}, Cause cause = {});
-    // Logs that writes are now being refused for `reason`.
-    void log_write_refusal(const Reason& reason);
-    // Tells the caller to log the record and exit without carrying out the rest of the update.
-    void request_exit(LogEvent event, LogFields fields, Cause cause = {});
+    // Adds a line to the daemon's log. See LogText for the arguments.
+    template <typename... Args> void log(fmt::format_string<const Args&...> format, Args... args) {
+        update_.log_lines.push_back({LogText(format, std::move(args)...)});
+    }
+    // Like log(), but at debug level.
+    template <typename... Args>
+    void log_debug(fmt::format_string<const Args&...> format, Args... args) {
+        update_.log_lines.push_back({LogText(format, std::move(args)...), /*is_debug=*/true});
+    }
+    // Logs `text`, followed by the description of `reason`.
+    void log_with_reason(LogText text, const Reason& reason) {
+        update_.log_lines.push_back({std::move(text), /*is_debug=*/false, reason});
+    }
+    // Tells the caller to log `message` and exit without carrying out the rest of the update.
+    void request_exit(ExitKind kind, const LogText& message);
+    // Reports that this node is no longer master.
+    void report_step_down() { update_.has_stepped_down = true; }
 
     // Responds to the client request identified by `token`. `message` is the application's reason
     // for a rejection, if any.
@@ -76,13 +82,6 @@ class UpdateBuilder {
     void add_arbiter_request(OutgoingArbiterRequest&& request);
 
   private:
-    // Returns a log record that includes the current ballot and the last entry.
-    LogRecord make_record(LogEvent event, LogFields fields, Cause cause) const;
-
-    // Components that this class reads but does not modify.
-    const Log& log_;
-    const HardState& hard_state_;
-
     // The output of the current step so far.
     Update update_;
 };

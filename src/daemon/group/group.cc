@@ -166,14 +166,14 @@ void Group::execute_update(Update&& update) {
     if (attached_) update.fatal ? attached_->revoke_lease() : attached_->publish_lease();
     if (update.requires_quarantine()) {
         // Log the reason first, in case recording the quarantine request fails.
-        ASSENT_ERROR("group {}: {}", name(), describe(*update.fatal));
-        const bool keeps_identity = update.fatal->event == LogEvent::exit_to_rejoin;
-        ports_.ledger.request_quarantine(describe(*update.fatal),
+        ASSENT_ERROR("group {}: {}", name(), update.fatal->message);
+        const bool keeps_identity = update.fatal->kind == ExitKind::rejoin;
+        ports_.ledger.request_quarantine(update.fatal->message,
                                          keeps_identity
                                              ? std::optional(replica_->make_rejoin_state())
                                              : std::nullopt);
     }
-    if (update.fatal) throw Failure(describe(*update.fatal));
+    if (update.fatal) throw Failure(update.fatal->message);
     timings_.after_step(update, last_step_time_us_);
     const Epoch ballot =
         update.persist && update.persist->state ? update.persist->state->ballot : role_.ballot;
@@ -204,9 +204,7 @@ void Group::execute_update(Update&& update) {
     if (!update.decided_entries.empty()) deliver_decided_entries(std::move(update.decided_entries));
     for (const ReadEntriesRequest& serve_request : update.ledger_reads)
         serve_entries(serve_request);
-    for (const LogRecord& record : update.log_records)
-        ASSENT_LOG(record.routine ? LOG_DEBUG : LOG_NOTICE, "group {}: {}", name().c_str(),
-                   describe(record).c_str());
+    for (const LogLine& line : update.log_lines) log_core_line(name(), line);
     for (const Response& response : update.responses) requests_->on_core_response(response);
     deadline_us_ = update.deadline_us;
     track_master_change(ballot);

@@ -97,8 +97,7 @@ group_sources = \
 # A separate library, because tests of the core need the descriptions without the rest of the group.
 noinst_LIBRARIES += src/daemon/group/libassent_descriptions.a
 src_daemon_group_libassent_descriptions_a_SOURCES = \
-	src/daemon/group/status/describe_log_record.cc src/daemon/group/status/describe_reason.cc \
-	src/daemon/group/status/descriptions.h
+	src/daemon/group/status/describe_reason.cc src/daemon/group/status/descriptions.h
 group_dependencies = src/daemon/group/libassent_descriptions.a $(status_library)
 
 nodist_src_daemon_group_libassent_group_a_SOURCES = src/daemon/group/libassent_group_a.parts.cc

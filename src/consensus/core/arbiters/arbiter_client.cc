@@ -289,13 +289,16 @@ void ArbiterClient::handle_connection_change(const event::ArbiterConnection& cha
     }
     if (!sessions_.set_connection(change.address, change.id, context_.now_us())) return;
     if (is_being_retired(change.address)) return;
-    update_.log(change.id ? LogEvent::arbiter_reachable : LogEvent::arbiter_unreachable,
-                {.name = change.address});
+    update_.log("arbiter {} is {}", change.address, change.id ? "reachable" : "unreachable");
     for (const auto& [address, other] : sessions_.all()) {
         const bool is_clone =
             change.id && other.is_connected && other.id == change.id && address != change.address;
         if (is_clone)
-            update_.log(LogEvent::arbiter_cloned, {.name = address, .other_name = change.address});
+            update_.log(
+                "ALARM: {} and {} are the same arbiter and count only once. Remove one of the "
+                "addresses from the configuration. If the arbiter's host was cloned, wipe the "
+                "clone instead (see assent-arbiterd(8))",
+                address, change.address);
     }
     // A master that decides alone proves its quorum immediately, before a reverted arbiter's
     // response can suspend the in-sync set.
@@ -318,7 +321,7 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
         return;
     }
     if (std::holds_alternative<ArbiterRetirement>(sent->request)) {
-        update_.log(LogEvent::arbiter_retired, {.name = response.address});
+        update_.log("the replaced arbiter {} is retired", response.address);
         has_new_configuration_ |= retiring_.erase(response.address) != 0;
         return;
     }
@@ -360,11 +363,16 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
 
 void ArbiterClient::handle_vote_response(ArbiterId id, const event::ArbiterResponse& response) {
     const ArbiterRecord& record = response.record;
-    update_.log(response.granted ? LogEvent::arbiter_vote_granted : LogEvent::arbiter_vote_denied,
-                {.epoch = record.ballot,
-                 .name = response.address,
-                 .nodes = node_ids_of(record.in_sync.members)});
-    if (!response.granted) return;
+    if (!response.granted) {
+        update_.log(
+            "arbiter {} denied its vote in epoch {}: it is at epoch {}, and its in-sync set is {}",
+            response.address, hard_state_.ballot(), record.ballot,
+            record.in_sync.members.empty() ? "empty"
+                                           : describe(node_ids_of(record.in_sync.members)));
+        return;
+    }
+    update_.log("arbiter {} voted for this node in epoch {}", response.address,
+                hard_state_.ballot());
     if (master_state_.is_master()) {
         master_state_.record_late_arbiter_vote(id, record, response.is_waiting);
     } else {
@@ -377,7 +385,7 @@ void ArbiterClient::handle_retirement_response(const event::ArbiterResponse& res
     if (response.record.in_sync.epoch != kAbandonedEpoch) return;
     if (sessions_.find(response.address)->retired_cluster == cluster) return;
     sessions_.record_retirement(response.address, cluster);
-    update_.log(LogEvent::arbiter_abandoned_cluster, {.name = response.address});
+    update_.log("arbiter {} no longer votes for the abandoned cluster", response.address);
 }
 
 }  // namespace assent::core

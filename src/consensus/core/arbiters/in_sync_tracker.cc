@@ -9,7 +9,7 @@
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/election/mastership.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/membership/voter_sets.h"
@@ -167,7 +167,7 @@ void InSyncTracker::send_newest_set() {
 }
 
 void InSyncTracker::propose_set(std::vector<Member> members) {
-    update_.log(LogEvent::in_sync_proposed, {.nodes = node_ids_of(members)});
+    update_.log("proposing the in-sync set: {}", describe(node_ids_of(members)));
     const uint64_t generation =
         proposed_sets_.empty() ? 1 : proposed_sets_.back().set.generation + 1;
     const uint64_t epoch_digest = log_.position_at(master_state_.epoch_entry_index()).digest;
@@ -354,7 +354,11 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
     for (ProposedSet& proposed : proposed_sets_) {
         if (response.record.in_sync.version() < proposed.set.version() &&
             proposed.recorded_by.erase(id)) {
-            update_.log(LogEvent::arbiter_rolled_back, {.name = response.address});
+            update_.log(
+                "ALARM: arbiter {} has lost state that it had recorded, because its directory was "
+                "rolled back. The state is being recorded again. Always wipe an arbiter that was "
+                "restored from a backup (see assent-arbiterd(8))",
+                response.address);
         }
     }
     update_required_members();
@@ -369,7 +373,8 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
         if (arbiters_.is_majority_connected() &&
             !is_arbiter_majority(log_.config(), accepts_sets)) {
             mastership_.step_down_for_reelection(
-                {LogCause::arbiters_have_higher_ballot, {.epoch = response.record.ballot}});
+                {"the arbiters have reached epoch {}, which is higher than epoch {}",
+                 response.record.ballot, hard_state_.ballot()});
         }
         return;
     }
@@ -380,7 +385,8 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
         const bool was_recorded = is_recorded(proposed);
         proposed.recorded_by.insert(id);
         if (!was_recorded && is_recorded(proposed))
-            update_.log(LogEvent::in_sync_recorded, {.nodes = node_ids_of(acknowledged->members)});
+            update_.log("arbiters recorded the in-sync set: {}",
+                        describe(node_ids_of(acknowledged->members)));
     }
     update_required_members();
 }

@@ -61,8 +61,9 @@ void Departure::advance() {
     if (!leaving_until_us_) return;
     if (!is_leaving()) return end();
     if (master_state_.is_master() && !handover_.is_in_progress()) {
-        const bool is_handing_over = !std::exchange(has_tried_handover_, true) &&
-                                     handover_.start_with_best_successor({LogCause::node_stops});
+        const bool is_handing_over =
+            !std::exchange(has_tried_handover_, true) &&
+            handover_.start_with_best_successor({"the master is stopping"});
         if (!is_handing_over && log_.has_arbiters()) close_epoch();
     }
     if (closing_set_) send_closing_set();
@@ -80,7 +81,7 @@ void Departure::close_epoch() {
     }
     // The arbiters may elect another node as soon as they have the set, so this node must no longer
     // store entries or serve reads. It can never be master of this epoch again (rule R1).
-    mastership_.step_down({LogCause::node_stops});
+    mastership_.step_down({"the master is stopping"});
 }
 
 EpochEnd Departure::describe_end() const {
@@ -102,11 +103,16 @@ void Departure::send_closing_set() {
         return session && session->record.in_sync == *closing_set_;
     };
     if (is_arbiter_majority(log_.config(), has_recorded)) {
-        update_.log(LogEvent::epoch_closed,
-                    {.epoch = closing_set_->epoch, .index = closing_set_->end->last_index});
+        update_.log(
+            "the arbiters recorded that epoch {} ends at index {}, so any node with those writes "
+            "can continue alone",
+            closing_set_->epoch, closing_set_->end->last_index);
         closing_set_.reset();
     } else if (context_.now_us() >= closing_deadline_us_) {
-        update_.log(LogEvent::epoch_not_closed, {.epoch = closing_set_->epoch});
+        update_.log(
+            "the arbiters did not record the end of epoch {} in time, so only the in-sync nodes "
+            "can continue alone",
+            closing_set_->epoch);
         closing_set_.reset();
     } else {
         arbiters_.send_request(*closing_set_, [&](ArbiterId id) { return !has_recorded(id); });
@@ -125,7 +131,7 @@ void Departure::copy_final_entries(const InSyncSet& set) {
                   [this](const EntryPtr& entry) { return log_.contains(entry->position()); });
     if (entries.empty()) return;
     if (hard_state_.ballot() < set.epoch)
-        election_.raise_ballot(set.epoch, NodeId(), {LogCause::node_stops});
+        election_.raise_ballot(set.epoch, NodeId(), {"the master is stopping"});
 
     const Entry& first = *entries.front();
     if (first.index <= log_.last_index()) {
@@ -133,12 +139,16 @@ void Departure::copy_final_entries(const InSyncSet& set) {
         if (first.index <= std::max({outcomes_.stored_index(), outcomes_.cancel_horizon(),
                                      storage_.matched_index()}))
             return;
-        storage_.truncate_from(first.index,
-                               {LogCause::conflicting_epoch,
-                                {.epoch = first.epoch, .position = log_.position_at(first.index)}});
+        storage_.truncate_from(
+            first.index,
+            {"the master's entry at that index has epoch {}, but the local entry had epoch {}",
+             first.epoch, log_.position_at(first.index).epoch});
     }
     for (const EntryPtr& entry : entries) storage_.append(entry);
-    update_.log(LogEvent::final_entries_copied, {.position = log_.last()});
+    update_.log(
+        "the last master stopped without a write that this node lacks; copied its EPOCH entries up "
+        "to {} from an arbiter",
+        log_.last());
 }
 
 std::vector<EntryPtr> Departure::rebuild_final_entries(const InSyncSet& set) const {

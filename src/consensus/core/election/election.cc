@@ -76,8 +76,7 @@ bool Election::enter_epoch(const Header& header, Epoch epoch) {
     }
     if (!bootstrap_.join_cluster_of(header)) return false;
     if (epoch > hard_state_.ballot()) {
-        raise_ballot(epoch, NodeId(),
-                     {LogCause::node_in_later_epoch, {.node = header.from, .epoch = epoch}});
+        raise_ballot(epoch, NodeId(), {"node {} is in epoch {}", header.from, epoch});
     }
     campaign_.reset();
     return true;
@@ -94,12 +93,12 @@ bool Election::follow_master(const Header& header, Epoch epoch) {
     if (read_lease_grantor_.is_released_by(header.from, epoch)) return true;
     // An epoch can have two masters only if voters have been rolled back (rule R16).
     if (master_state_.master() && master_state_.master() != header.from) {
-        update_.log(LogEvent::two_masters,
-                    {.node = master_state_.master(), .other_node = header.from, .epoch = epoch});
+        update_.log("ALARM: nodes {} and {} are both acting as master of epoch {}",
+                    master_state_.master(), header.from, epoch);
         return false;
     }
     if (!master_state_.master()) {
-        update_.log(LogEvent::following_master, {.node = header.from, .epoch = epoch});
+        update_.log("following master {} of epoch {}", header.from, epoch);
         failed_election_count_ = 0;
         master_state_.set_master(header.from);
         arbiters_.stop_bidding();
@@ -109,7 +108,7 @@ bool Election::follow_master(const Header& header, Epoch epoch) {
     return true;
 }
 
-void Election::raise_ballot(Epoch epoch, NodeId voted_for, const Cause& cause) {
+void Election::raise_ballot(Epoch epoch, NodeId voted_for, const LogText& cause) {
     ASSENT_ASSERT(epoch > hard_state_.ballot());
     if (master_state_.is_master()) {
         mastership_.end(cause);
@@ -136,8 +135,8 @@ void Election::handle_mastership_ended() {
     status_sender_.start_round();
 }
 
-void Election::forget_master(const Cause& cause) {
-    if (master_state_.master()) update_.log(LogEvent::master_lost, {}, cause);
+void Election::forget_master(const LogText& cause) {
+    if (master_state_.master()) update_.log("no master: {}", cause);
     master_state_.set_master(NodeId());
     restart_round();
     status_sender_.start_round();
@@ -145,15 +144,13 @@ void Election::forget_master(const Cause& cause) {
 
 void Election::check_master_timeout() {
     if (!master_state_.master() || master_state_.has_live_master()) return;
-    const LogCause cause = view_.contains(master_state_.master()) ? LogCause::master_timed_out
-                                                                  : LogCause::master_left_view;
-    forget_master(
-        {cause,
-         {.node = master_state_.master(),
-          .number = to_milliseconds(context_.elapsed_us(master_state_.last_master_contact_us()))}});
+    const NodeId master = master_state_.master();
+    if (!view_.contains(master)) return forget_master({"master {} left the view", master});
+    const int64_t silence_us = context_.elapsed_us(master_state_.last_master_contact_us());
+    forget_master({"no message from master {} for {} ms", master, silence_us / 1000});
 }
 
-bool Election::accept_resignation(const Header& header, Epoch epoch, const Cause& cause) {
+bool Election::accept_resignation(const Header& header, Epoch epoch, const LogText& cause) {
     if (epoch != hard_state_.ballot() ||
         (master_state_.master() && master_state_.master() != header.from))
         return false;
@@ -166,22 +163,19 @@ bool Election::accept_resignation(const Header& header, Epoch epoch, const Cause
 }
 
 void Election::handle_step_down(const Header& header, const StepDown& step_down) {
-    const Cause cause{LogCause::master_stepped_down,
-                      {.node = header.from, .epoch = step_down.epoch}};
+    const LogText cause{"node {} stepped down in epoch {}", header.from, step_down.epoch};
     if (accept_resignation(header, step_down.epoch, cause)) retry_vote_requests();
 }
 
 void Election::handle_transfer(const Header& header, const Transfer& transfer) {
-    const Cause cause{LogCause::master_handed_over,
-                      {.node = header.from,
-                       .other_node = transfer.target,
-                       .epoch = transfer.epoch}};
+    const LogText cause{"node {} handed epoch {} over to node {}", header.from, transfer.epoch,
+                        transfer.target};
     if (!accept_resignation(header, transfer.epoch, cause)) return;
     if (transfer.target != options_.node) {
         postpone_election(options_.master_timeout_us / 2);
         retry_vote_requests();
     } else if (is_eligible() && !is_vote_blocked()) {
-        start_election(/*is_handover=*/true, {LogCause::handover_from_node, {.node = header.from}});
+        start_election(/*is_handover=*/true, {"node {} handed over mastership", header.from});
     }
 }
 
@@ -230,10 +224,11 @@ void Election::yield_to_higher_ballot(const Header& header, const Status& status
         // higher epoch. Stepping down clears the reports, so the sender's report is recorded again;
         // it is needed to choose the new epoch.
         mastership_.step_down_for_reelection(
-            {LogCause::node_has_higher_ballot, {.node = header.from, .epoch = status.ballot}});
+            {"node {} has reached epoch {}, which is higher than epoch {}", header.from,
+             status.ballot, hard_state_.ballot()});
         record_report(header, status);
     } else if (campaign_) {
-        abandon_campaign({LogCause::node_is_ahead, {.node = header.from}});
+        abandon_campaign({"node {} is ahead", header.from});
     }
 }
 
@@ -307,8 +302,8 @@ void Election::schedule_election() {
     if (election_at_us_ > context_.now_us()) return;
 
     start_election(/*is_handover=*/false,
-                   {has_majority ? LogCause::election_rank : LogCause::election_rank_with_arbiters,
-                    {.number = rank + 1}});
+                   {"rank {} among the reachable nodes, last entry {}{}", rank + 1, log_.last(),
+                    has_majority ? "" : ", using the arbiters"});
     if (!has_majority) campaign_->arbiter_request_at_us = context_.now_us();
 }
 
@@ -450,7 +445,7 @@ int64_t Election::next_deadline_us() const {
 
 // The candidate
 
-void Election::start_election(bool is_handover, const Cause& cause) {
+void Election::start_election(bool is_handover, const LogText& cause) {
     Campaign campaign(hard_state_.self());
     campaign.has_most_recent_ledger = has_most_recent_ledger();
     campaign.is_handover = campaign.expects_unreported_votes = is_handover;
@@ -461,7 +456,7 @@ void Election::start_election(bool is_handover, const Cause& cause) {
     raise_ballot(next(highest_known_epoch()), options_.node, cause);
     campaign_ = std::move(campaign);
     arbiters_.end_bid();
-    update_.log(LogEvent::election_started, {}, cause);
+    update_.log("starting an election for epoch {}: {}", hard_state_.ballot(), cause);
 }
 
 void Election::advance_campaign() {
@@ -517,7 +512,11 @@ void Election::handle_vote(const Header& header, const Vote& vote) {
     // A rolled-back node votes only after checking the candidate against all voters, but it may
     // have forgotten who the voters are. The candidate therefore repeats that check (rule R15).
     const bool is_trusted = !vote.rolled_back || campaign_->has_most_recent_ledger;
-    if (!is_trusted) update_.log(LogEvent::rolled_back_vote_ignored, {.node = header.from});
+    if (!is_trusted)
+        update_.log(
+            "the vote of node {} does not count: its ledger was rolled back, and not all nodes are "
+            "present",
+            header.from);
     // After a rollback, even a more recent ledger may be missing some of the voter's confirmed
     // entries (rule R16).
     const bool has_same_history = divergence_.verify_voter_history(header, vote.confirmed);
@@ -528,14 +527,14 @@ void Election::handle_vote(const Header& header, const Vote& vote) {
 }
 
 void Election::handle_refusal(const Header& header, const Vote& vote) {
-    update_.log(LogEvent::vote_denied_by_peer,
-                {.node = header.from, .epoch = vote.ballot, .position = vote.last});
+    update_.log("node {} denied its vote: it is at epoch {}, and its last entry is {}", header.from,
+                vote.ballot, vote.last);
     if (!view_.is_group_member(header)) return;
     Report& report = update_report(header, vote.ballot, vote.last);
     report.status.rolled_back = vote.rolled_back;
     campaign_->tally.add_refusal({header.from, header.ledger});
     if (vote.ballot > hard_state_.ballot()) {
-        abandon_campaign({LogCause::node_is_ahead, {.node = header.from}});
+        abandon_campaign({"node {} is ahead", header.from});
     } else {
         abandon_campaign_if_lost();
     }
@@ -579,15 +578,15 @@ bool Election::can_still_win() const {
 void Election::abandon_campaign_if_lost() {
     constexpr int64_t kRefusalBackoffUs = 120'000;
     if (can_still_win()) return;
-    abandon_campaign({LogCause::too_many_votes_denied});
+    abandon_campaign({"too many nodes denied their vote"});
     // The same voters would probably refuse again, so let other candidates go first.
     postpone_election(context_.draw_delay_us(increase_backoff_us(kRefusalBackoffUs)));
 }
 
 // A campaign that cannot be won is abandoned before it times out. This node may be the only one
 // that can win an election, and if it waited, other candidates would repeatedly preempt it.
-void Election::abandon_campaign(const Cause& cause) {
-    update_.log(LogEvent::election_abandoned, {}, cause);
+void Election::abandon_campaign(const LogText& cause) {
+    update_.log("cannot be elected in epoch {}: {}", hard_state_.ballot(), cause);
     campaign_.reset();
     postponed_until_us_ = context_.now_us() + context_.draw_delay_us(2 * kRankDelayUs);
     status_sender_.start_round();
@@ -602,7 +601,7 @@ void Election::check_vote_timeouts() {
     if (campaign_ && context_.now_us() >= campaign_->deadline_us) {
         ++failed_election_count_;
         reports_.clear();
-        abandon_campaign({LogCause::votes_timed_out});
+        abandon_campaign({"timed out waiting for votes"});
     }
 }
 
@@ -646,28 +645,32 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
         vote.granted = true;
     } else if (request.epoch <= hard_state_.ballot()) {
         // One vote per epoch ensures one master per epoch (rule R2; Raft paper, section 5.2).
-        update_.log(LogEvent::vote_denied, {.node = candidate},
-                    {LogCause::epoch_too_low, {.epoch = request.epoch}});
+        update_.log("vote for node {} denied: epoch {} is not higher than this node's epoch {}",
+                    candidate, request.epoch, hard_state_.ballot());
     } else if (request.last < log_.last()) {
         // Every stored entry is on a quorum, so refusing candidates with an older ledger ensures
         // that the winner has all stored entries (rule R2; Raft paper, section 5.4.1).
-        update_.log(LogEvent::vote_denied, {.node = candidate},
-                    {LogCause::candidate_ledger_behind, {.position = request.last}});
+        update_.log(
+            "vote for node {} denied: its last entry {} is older than the local last entry {}",
+            candidate, request.last, log_.last());
         if (campaign_ && view_.is_group_member(header)) {
             // The other candidate has a higher epoch, so this node must campaign again in an even
             // higher one.
             update_report(header, request.epoch, request.last);
-            abandon_campaign(
-                {LogCause::node_is_candidate, {.node = candidate, .epoch = request.epoch}});
+            abandon_campaign({"node {} is a candidate for epoch {}", candidate, request.epoch});
         }
     } else if (!rollback_.can_vote_for(request.last)) {
-        update_.log(LogEvent::vote_denied, {.node = candidate}, {LogCause::rolled_back});
+        update_.log("vote for node {} denied: this ledger was rolled back and must catch up first",
+                    candidate);
     } else if (!startup_wait_.can_vote_for(request.last)) {
-        update_.log(LogEvent::vote_denied, {.node = candidate}, {LogCause::other_voter_is_ahead});
+        update_.log(
+            "vote for node {} denied: this node has booted, and another voter has a more recent "
+            "ledger",
+            candidate);
     } else if (!losses_.can_vote_for(request.outline)) {
         // A higher epoch does not prove that the candidate has the confirmed entries (rule R24).
-        update_.log(LogEvent::vote_denied, {.node = candidate},
-                    {LogCause::candidate_lacks_confirmed_entry});
+        update_.log("vote for node {} denied: the candidate's ledger lacks a confirmed entry",
+                    candidate);
     } else {
         cast_vote(header, request);
         vote.granted = true;
@@ -688,13 +691,15 @@ void Election::cast_vote(const Header& header, const VoteRequest& request) {
         hard_state_.set_cluster(header.cluster);
     }
     raise_ballot(request.epoch, header.from,
-                 {LogCause::node_is_candidate, {.node = header.from, .epoch = request.epoch}});
+                 {"node {} is a candidate for epoch {}", header.from, request.epoch});
     // Give the candidate time to win before this node starts a competing election. The election
     // counts as failed until a master emerges, so the delay doubles with each vote and eventually
     // becomes long enough even for a slow candidate.
     postpone_election(increase_backoff_us(options_.master_timeout_us / 4));
-    update_.log(LogEvent::vote_granted,
-                {.node = header.from, .epoch = request.epoch, .position = request.last});
+    update_.log(
+        "voted for node {} in epoch {}: its last entry {} is at least as recent as the local last "
+        "entry {}",
+        header.from, request.epoch, request.last, log_.last());
 }
 
 void Election::retry_vote_requests_if_unblocked() {

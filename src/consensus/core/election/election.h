@@ -16,7 +16,7 @@
 
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/election/vote_tally.h"
 #include "consensus/core/message.h"
 #include "consensus/core/types.h"
@@ -110,9 +110,9 @@ class Election {
     bool follow_master(const Header& header, Epoch epoch);
     // Moves to a higher `epoch` and gives up the current role. `voted_for` is 0 if this node casts
     // no vote. `cause` is logged if this node was master.
-    void raise_ballot(Epoch epoch, NodeId voted_for, const Cause& cause);
+    void raise_ballot(Epoch epoch, NodeId voted_for, const LogText& cause);
     // Stops following the master, logs `cause`, and starts a new round of reports.
-    void forget_master(const Cause& cause);
+    void forget_master(const LogText& cause);
     // Returns to the follower role and starts a new round of reports. Called by Mastership.
     void handle_mastership_ended();
 
@@ -167,11 +167,11 @@ class Election {
     int64_t arbiter_election_time_us(const std::vector<Member>& supporters) const;
 
     // Enters a new epoch as a candidate, and votes for this node.
-    void start_election(bool is_handover, const Cause& cause);
+    void start_election(bool is_handover, const LogText& cause);
     // Makes this node master after it has won the election.
     void become_master();
     // Ends the campaign, logs `cause`, and waits for a short random time before the next one.
-    void abandon_campaign(const Cause& cause);
+    void abandon_campaign(const LogText& cause);
     // Abandons the campaign and backs off if it can no longer be won.
     void abandon_campaign_if_lost();
     // Records a refused vote.
@@ -189,7 +189,7 @@ class Election {
     // Processes the deferred vote requests again.
     void retry_vote_requests();
     // Handles the resignation of the master of `epoch`. Returns false if the message is stale.
-    bool accept_resignation(const Header& header, Epoch epoch, const Cause& cause);
+    bool accept_resignation(const Header& header, Epoch epoch, const LogText& cause);
     // Forgets the master and everything that was learned from it.
     void reset_follower_state();
 

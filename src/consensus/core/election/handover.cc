@@ -39,14 +39,14 @@ void Handover::begin_mastership() {
     next_check_us_ = context_.now_us() + options_.master_timeout_us;
 }
 
-void Handover::start(NodeId successor, const Cause& cause, Token token) {
-    update_.log(LogEvent::handover_started, {.node = successor}, cause);
+void Handover::start(NodeId successor, const LogText& cause, Token token) {
+    update_.log("handing over to node {}: {}", successor, cause);
     heartbeats_.send();
     attempt_ = Attempt{successor, token, context_.now_us() + options_.master_timeout_us,
                        heartbeats_.last_id()};
 }
 
-bool Handover::start_with_best_successor(const Cause& cause, Token token) {
+bool Handover::start_with_best_successor(const LogText& cause, Token token) {
     const NodeId successor = suitability_.best_successor();
     if (!successor || !is_electable(successor)) return false;
     start(successor, cause, token);
@@ -76,7 +76,8 @@ void Handover::cancel_request(Token token) {
 }
 
 void Handover::abandon_successor() {
-    update_.log(LogEvent::handover_timed_out, {.node = attempt_->successor});
+    update_.log("handover cancelled: node {} did not respond or catch up in time",
+                attempt_->successor);
     const Attempt failed = *attempt_;
     if (failed.replacement_cause && context_.now_us() < failed.deadline_us &&
         start_with_best_successor(*failed.replacement_cause, failed.token)) {
@@ -102,7 +103,7 @@ bool Handover::maybe_complete() {
     transferred_->deadline_us = context_.now_us() + 2 * options_.master_timeout_us;
     // TRANSFER releases the followers from their read lease promises, so this node must stop acting
     // as master in the same step (rule R8).
-    mastership_.resign({LogCause::handover_to_node, {.node = successor}});
+    mastership_.resign({"handed over to node {}", successor});
     return true;
 }
 
@@ -126,7 +127,7 @@ void Handover::handle_move_master(const event::MoveMaster& request) {
         update_.reply(request.token, ResponseKind::done);
         return;
     }
-    const Cause cause{LogCause::handover_requested};
+    const LogText cause{"a handover was requested"};
     if (!attempt_ && !request.target && start_with_best_successor(cause, request.token)) return;
     if (attempt_ || !is_electable(request.target) || suitability_.is_silent(request.target)) {
         update_.reply(request.token, ResponseKind::refused);
@@ -167,9 +168,10 @@ void Handover::maybe_hand_over_for_cpu_starvation() {
 
 void Handover::start_for_cpu_starvation(NodeId successor) {
     suitability_.hold_cpu_wait();
-    start(successor, {LogCause::cpu_starved,
-                      {.number = to_milliseconds(suitability_.cpu_wait_us(options_.node)),
-                       .other_number = to_milliseconds(suitability_.cpu_wait_us(successor))}});
+    start(successor, {"this node is short of CPU time: its scheduling delay is {} ms, compared "
+                      "with {} ms on the new master",
+                      suitability_.cpu_wait_us(options_.node) / 1000,
+                      suitability_.cpu_wait_us(successor) / 1000});
 }
 
 // The arbiters do not let this master exclude a node with a better path, so its writes would be
@@ -182,7 +184,9 @@ void Handover::maybe_hand_over_for_packet_loss() {
     if (!status.reaches_arbiters || !suitability_.score(successor, status).is_fast ||
         status.disk_low)
         return;
-    start(successor, {LogCause::packet_loss, {.number = suitability_.loss_percent(options_.node)}});
+    start(successor,
+          {"this node loses packets: {} % of its requests to the arbiters need a retransmission",
+           suitability_.loss_percent(options_.node)});
 }
 
 void Handover::maybe_hand_over_for_local_problem() {
@@ -232,19 +236,24 @@ void Handover::maybe_hand_over_for_local_problem() {
         // master is disconnected.
         if (!is_disconnected && status.disk_low) return;
     }
-    const LogCause cause = is_removed                    ? LogCause::removed_from_voters
-                           : is_application_unresponsive ? LogCause::application_hung
-                           : successor_is_ahead          ? LogCause::disk_stalled
-                           : is_disconnected             ? LogCause::disconnected_from_majority
-                           : is_disk_space_low           ? LogCause::disk_full
-                                                         : LogCause::slower_disk;
-    // The duration of a sync includes the wait for the CPU.
-    if (cause == LogCause::slower_disk &&
-        suitability_.has_much_longer_cpu_wait(options_.node, successor))
-        return start_for_cpu_starvation(successor);
-    start(successor, {cause,
-                      {.number = to_milliseconds(suitability_.sync_us(options_.node)),
-                       .other_number = to_milliseconds(suitability_.sync_us(successor))}});
+    if (is_removed) {
+        start(successor, {"this node is no longer a voter"});
+    } else if (is_application_unresponsive) {
+        start(successor, {"the local application is not responding"});
+    } else if (successor_is_ahead) {
+        start(successor, {"the local disk is not responding"});
+    } else if (is_disconnected) {
+        start(successor, {"this node is not connected to a majority"});
+    } else if (is_disk_space_low) {
+        start(successor, {"the local disk is nearly full"});
+    } else if (suitability_.has_much_longer_cpu_wait(options_.node, successor)) {
+        // The duration of a sync includes the wait for the CPU.
+        start_for_cpu_starvation(successor);
+    } else {
+        start(successor,
+              {"a disk sync takes {} ms on this node and {} ms on the new master",
+               suitability_.sync_us(options_.node) / 1000, suitability_.sync_us(successor) / 1000});
+    }
 }
 
 void Handover::maybe_hand_over_to_preferred_node() {
@@ -263,7 +272,8 @@ void Handover::maybe_hand_over_to_preferred_node() {
     const NodeId successor = suitability_.best_successor();
     if (!successor || !is_preferred(*peers_.latest_status(successor))) return;
     if (is_ready_successor(successor, 2 * options_.heartbeat_us))
-        start(successor, {LogCause::application_preference});
+        start(successor,
+              {"the application on that node has a higher priority to become the master"});
 }
 
 }  // namespace assent::core

@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
 #include "consensus/core/types.h"
 #include "consensus/core/update.h"
@@ -31,7 +31,7 @@ class Handover {
     void handle_move_master(const event::MoveMaster& request);
     // Starts a handover to the most suitable node, and logs `cause`. Another node takes its place
     // if it becomes silent. Returns false if no node can take over.
-    bool start_with_best_successor(const Cause& cause, Token token = Token());
+    bool start_with_best_successor(const LogText& cause, Token token = Token());
     // Responds to the request `token` at once, if it has started the current handover.
     void cancel_request(Token token);
     // Aborts a handover that has timed out, and starts one if another voter is better suited.
@@ -56,7 +56,7 @@ class Handover {
         // The heartbeat to which the successor must respond.
         uint64_t heartbeat_id = 0;
         // Present if any suitable node may replace the successor.
-        std::optional<Cause> replacement_cause{};
+        std::optional<LogText> replacement_cause{};
     };
 
     // Returns whether `node` is a voter that is in the view with its recorded ledger.
@@ -66,7 +66,7 @@ class Handover {
     bool is_ready_successor(NodeId successor, int64_t max_silence_us) const;
 
     // Starts a handover to `successor` and logs `cause`.
-    void start(NodeId successor, const Cause& cause, Token token = Token());
+    void start(NodeId successor, const LogText& cause, Token token = Token());
     // Starts a handover to `successor`, and keeps mastership from returning to this node soon.
     void start_for_cpu_starvation(NodeId successor);
     // Ends `attempt`, if it exists, and responds to its client with `result`.

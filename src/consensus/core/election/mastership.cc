@@ -40,7 +40,7 @@ Mastership::Mastership(const Components& components)
 
 void Mastership::begin(std::vector<Member> electors,
                        std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
-    update_.log(LogEvent::became_master);
+    update_.log("became master of epoch {} at {}", hard_state_.ballot(), log_.last());
     master_state_.begin_mastership(std::move(electors), std::move(arbiter_votes));
     proposer_.begin_mastership();
     progress_.begin_mastership();
@@ -58,8 +58,9 @@ void Mastership::begin(std::vector<Member> electors,
     heartbeats_.send();
 }
 
-void Mastership::end(const Cause& cause) {
-    update_.log(LogEvent::stepped_down, {}, cause);
+void Mastership::end(const LogText& cause) {
+    update_.log("no longer master of epoch {}: {}", hard_state_.ballot(), cause);
+    update_.report_step_down();
     master_state_.end_mastership();
     handover_.end_mastership();
     reads_.end_mastership();
@@ -71,19 +72,19 @@ void Mastership::end(const Cause& cause) {
     election_.handle_mastership_ended();
 }
 
-void Mastership::resign(const Cause& cause) {
+void Mastership::resign(const LogText& cause) {
     end(cause);
     read_lease_grantor_.mark_released(options_.node, hard_state_.ballot());
     read_lease_grantor_.revoke();
     election_.postpone_election(options_.master_timeout_us / 2);
 }
 
-void Mastership::step_down(const Cause& cause) {
+void Mastership::step_down(const LogText& cause) {
     outbox_.broadcast(StepDown{hard_state_.ballot()});
     resign(cause);
 }
 
-void Mastership::step_down_for_reelection(const Cause& cause) {
+void Mastership::step_down_for_reelection(const LogText& cause) {
     outbox_.broadcast(StepDown{hard_state_.ballot()});
     end(cause);
     read_lease_grantor_.revoke();
@@ -99,13 +100,13 @@ void Mastership::handle_tick() {
     // A master that cannot reach a quorum steps down, so that its clients can find another master
     // (Ongaro's thesis, section 6.2). Safety does not depend on this.
     if (heartbeats_.quorum_silence_us() >= options_.master_timeout_us && !has_electoral_support()) {
-        step_down({LogCause::majority_timed_out,
-                   {.number = to_milliseconds(options_.master_timeout_us)}});
+        step_down({"no response from a majority for {} ms", options_.master_timeout_us / 1000});
     } else if (has_epoch_entry_timed_out()) {
         ++epoch_entry_timeout_count_;
-        step_down({LogCause::epoch_not_stored});
+        step_down({"the EPOCH entry could not be stored in time"});
     } else if (const Index oversized = proposer_.detect_oversized_entry()) {
-        step_down({LogCause::large_entry_without_connections, {.index = oversized}});
+        step_down({"entry {} is too large for CPG, and this node is not connected to a majority",
+                   oversized});
     } else {
         handover_.handle_tick();
     }

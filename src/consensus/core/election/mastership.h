@@ -10,7 +10,7 @@
 
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/types.h"
 
 namespace assent::core {
@@ -24,14 +24,14 @@ class Mastership {
     // Ends the mastership without notifying other nodes, and logs `cause`. Queued writes and reads
     // are refused. Clients whose writes were already proposed continue to wait for the outcome,
     // which the next master decides.
-    void end(const Cause& cause);
+    void end(const LogText& cause);
     // Ends the mastership and the read lease, and lets other nodes campaign first. The caller must
     // have announced this with a STEP_DOWN or TRANSFER message.
-    void resign(const Cause& cause);
+    void resign(const LogText& cause);
     // Broadcasts STEP_DOWN and resigns.
-    void step_down(const Cause& cause);
+    void step_down(const LogText& cause);
     // Broadcasts STEP_DOWN and ends the mastership in order to campaign again in a higher epoch.
-    void step_down_for_reelection(const Cause& cause);
+    void step_down_for_reelection(const LogText& cause);
 
     // Performs the master's periodic work: sends heartbeats, and steps down or hands over if
     // needed.

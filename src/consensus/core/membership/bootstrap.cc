@@ -55,8 +55,7 @@ Bootstrap::Bootstrap(const Components& components)
 void Bootstrap::maybe_bootstrap() {
     maybe_finish();
     if (!options_.auto_bootstrap || options_.quarantined) return;
-    if (are_all_nodes_ready() && is_initiator())
-        bootstrap_from_nodelist({LogCause::all_nodes_present, {.number = view_.nodelist().size()}});
+    if (are_all_nodes_ready() && is_initiator()) bootstrap_with_all_nodes();
 }
 
 // Only the voting node with the lowest ID bootstraps, so that two nodes cannot create two clusters
@@ -122,7 +121,12 @@ Reason Bootstrap::explain_wait() const {
     return missing_request;
 }
 
-void Bootstrap::bootstrap_from_nodelist(const Cause& cause) {
+void Bootstrap::bootstrap_with_all_nodes() {
+    bootstrap_from_nodelist({"all {} nodes of the nodelist are present and have empty ledgers",
+                             view_.nodelist().size()});
+}
+
+void Bootstrap::bootstrap_from_nodelist(const LogText& cause) {
     Config config;
     config.cluster = options_.new_cluster_id;
     config.arbiter_key = options_.new_arbiter_key;
@@ -134,7 +138,7 @@ void Bootstrap::bootstrap_from_nodelist(const Cause& cause) {
         config.voters.push_back({listed.node, ledger, listed.votes});
     }
     if (config.voters.empty()) return;
-    update_.log(LogEvent::bootstrapped, {}, cause);
+    update_.log("bootstrapping the cluster: {}", cause);
     storage_.append_config(Epoch(0), std::move(config));
 }
 
@@ -170,7 +174,9 @@ void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
         choose_first_fencing_number(request.ancestor_fencing_number, context_.wall_ms(),
                                     request.min_fencing_number);
 
-    update_.log(LogEvent::bootstrapped_from_snapshot, {.index = snapshot.last_index});
+    update_.log(
+        "bootstrapping the cluster from a snapshot at index {}, with this node as the only voter",
+        snapshot.last_index);
     compaction_.install_point(point);
     // A real CONFIG entry follows, from which the application learns the new cluster ID.
     storage_.append_config(Epoch(0), std::move(config));
@@ -207,7 +213,7 @@ void Bootstrap::maybe_finish() {
 bool Bootstrap::join_cluster_of(const Header& header) {
     if (hard_state_.cluster()) return true;
     if (!header.cluster || log_.last_index()) return false;
-    update_.log(LogEvent::joined_cluster, {.node = header.from});
+    update_.log("joining the cluster of node {}", header.from);
     hard_state_.set_cluster(header.cluster);
     return true;
 }
@@ -230,7 +236,7 @@ void Bootstrap::handle_bootstrap_request(const event::Bootstrap& request) {
             return update_.reply_with_reason(token, ResponseKind::refused,
                                              {ReasonCode::bootstrap_in_progress});
         }
-        bootstrap_from_nodelist({LogCause::all_nodes_present, {.number = view_.nodelist().size()}});
+        bootstrap_with_all_nodes();
         pending_request_ = token;
     } else if (!request.force) {
         Reason reason{ReasonCode::bootstrap_needs_force};
@@ -243,7 +249,7 @@ void Bootstrap::handle_bootstrap_request(const event::Bootstrap& request) {
                                   view_.is_quorate() ? availability_.evaluate().reason
                                                      : Reason{ReasonCode::not_quorate});
     } else {
-        bootstrap_from_nodelist({LogCause::bootstrap_requested});
+        bootstrap_from_nodelist({"requested by an administrator, with the nodes that are present"});
         pending_request_ = token;
     }
 }
@@ -285,7 +291,7 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
     // The new entries need an epoch of their own, because the master of the current epoch may have
     // created different entries at the same indexes (rule R9).
     election_.raise_ballot(next(hard_state_.ballot()), options_.node,
-                           {LogCause::cluster_recovered});
+                           {"the cluster is being recovered with a new ID"});
     Config config;
     // Including the ballot keeps the ID unique if this process performs several recoveries.
     config.cluster = {options_.new_cluster_id.high,
@@ -293,7 +299,10 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
     config.voters = {{options_.node, hard_state_.ledger_id(), 1}};
     config.ancestor = {hard_state_.cluster(), outcomes_.confirm_index()};
     config.arbiter_key = log_.config().arbiter_key;
-    update_.log(LogEvent::recovered_as_new_cluster);
+    update_.log(
+        "ALARM: recovering as a new cluster from this ledger, which ends at {}, with this node as "
+        "the only voter",
+        log_.last());
 
     // Record which entries are known to be confirmed, so that a restart preserves their outcomes.
     // The new cluster decides the remaining entries from scratch.

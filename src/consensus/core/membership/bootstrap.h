@@ -10,7 +10,7 @@
 #pragma once
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
 #include "consensus/core/message.h"
 #include "consensus/core/reason.h"
@@ -70,7 +70,9 @@ class Bootstrap {
 
     // Appends the first CONFIG, with all voting nodes of the nodelist that are ready. Other nodes
     // are added later by a normal reconfiguration. `cause` is logged.
-    void bootstrap_from_nodelist(const Cause& cause);
+    void bootstrap_from_nodelist(const LogText& cause);
+    // Like bootstrap_from_nodelist(), for the case that all nodes are ready.
+    void bootstrap_with_all_nodes();
     // Starts the ledger after the index of the request's snapshot, with this node as the only
     // voter.
     void bootstrap_from_snapshot(const event::Bootstrap& request);

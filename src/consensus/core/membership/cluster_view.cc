@@ -43,22 +43,26 @@ void ClusterView::set_view(const event::View& view) {
     ring_ = view.ring;
     members_ = view.members;
     ring_nodes_ = view.ring_nodes;
-    update_.log(LogEvent::view_changed,
-                {.node = ring_.representative, .number = ring_.sequence, .nodes = members_});
+    update_.log("view {}.{}: members {}", ring_.representative, ring_.sequence,
+                join_node_ids(members_, " "));
     stale_.invalidate_availability();
 }
 
 void ClusterView::clear_members() {
-    if (!members_.empty()) update_.log(LogEvent::cpg_lost);
+    if (!members_.empty()) update_.log("lost the CPG connection: no membership view");
     members_.clear();
     stale_.invalidate_availability();
 }
 
 void ClusterView::set_quorate(bool is_quorate) {
-    if (is_quorate && !is_quorate_) update_.log(LogEvent::quorate);
-    if (!is_quorate && is_quorate_)
-        update_.log(log_.has_arbiters() ? LogEvent::not_quorate_with_arbiters
-                                        : LogEvent::not_quorate);
+    if (is_quorate && !is_quorate_) update_.log("quorate");
+    if (!is_quorate && is_quorate_) {
+        if (log_.has_arbiters()) {
+            update_.log("corosync is not quorate: relying on the arbiters instead");
+        } else {
+            update_.log("not quorate: elections and proposals are suspended");
+        }
+    }
     is_quorate_ = is_quorate;
     stale_.invalidate_availability();
 }
@@ -79,9 +83,10 @@ void ClusterView::set_connections(std::vector<NodeId> connections) {
 }
 
 void ClusterView::set_transport(const event::TransportReport& transport) {
-    if (transport.cpg_stalled && !transport_.cpg_stalled) update_.log(LogEvent::cpg_stalled);
+    if (transport.cpg_stalled && !transport_.cpg_stalled)
+        update_.log("CPG is stalled: sending messages over the peer connections instead");
     if (!transport.cpg_stalled && transport_.cpg_stalled && !members_.empty())
-        update_.log(LogEvent::cpg_resumed);
+        update_.log("CPG is delivering messages again");
     transport_ = transport;
 }
 

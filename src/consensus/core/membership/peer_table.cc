@@ -22,18 +22,18 @@ PeerTable::PeerTable(const Components& components)
 
 PeerTable::Sender PeerTable::identify_sender(const event::MessageReceived& received) {
     const Header& header = received.header;
-    const auto refuse = [&](LogCause cause) {
+    const auto refuse = [&](const char* cause) {
         drop(cause, received);
         return Sender::refused;
     };
     if (header.from == options_.node) return Sender::refused;
-    if (!header.from) return refuse(LogCause::no_sender);
+    if (!header.from) return refuse("the message has no sender ID");
     if (header.version < kProtocolMin || header.version > options_.protocol_max)
-        return refuse(LogCause::unknown_version);
+        return refuse("unknown protocol version");
     Peer& peer = peers_by_node_[header.from];
     if (peer.incarnation() == header.incarnation) return Sender::known;
     return admit_incarnation(peer, received) ? Sender::restarted
-                                             : refuse(LogCause::replaced_incarnation);
+                                             : refuse("the sender has restarted in the meantime");
 }
 
 bool PeerTable::follows_cpg_gap(const event::MessageReceived& received) const {
@@ -47,10 +47,10 @@ bool PeerTable::admit(const event::MessageReceived& received) {
     Peer& peer = peers_by_node_.at(header.from);
     if (received.via_cpg) {
         const uint64_t previous = peer.cpg_sequence();
-        if (header.sequence <= previous) return drop(LogCause::duplicate_message, received);
+        if (header.sequence <= previous) return drop("duplicate message", received);
         if (follows_cpg_gap(received)) {
-            update_.log(LogEvent::cpg_gap,
-                        {.node = header.from, .number = header.sequence, .other_number = previous});
+            update_.log("gap in the CPG messages: node {} sent message {} after message {}",
+                        header.from, header.sequence, previous);
         }
     }
     // CPG also delivers messages that are addressed to other nodes. Record them too, because they
@@ -62,9 +62,9 @@ bool PeerTable::admit(const event::MessageReceived& received) {
     const ClusterId& cluster = hard_state_.cluster();
     peer.record_contact(context_.now_us(),
                         /*is_foreign=*/header.cluster && cluster && header.cluster != cluster);
-    if (peer.is_foreign()) return drop(LogCause::foreign_cluster, received);
+    if (peer.is_foreign()) return drop("foreign cluster_id", received);
     if (!header.cluster && cluster && !std::holds_alternative<Status>(received.message))
-        return drop(LogCause::no_cluster, received);
+        return drop("no cluster_id", received);
     return true;
 }
 
@@ -85,14 +85,14 @@ bool PeerTable::admit_incarnation(Peer& peer, const event::MessageReceived& rece
     return true;
 }
 
-bool PeerTable::drop(LogCause cause, const event::MessageReceived& received) {
+bool PeerTable::drop(const char* cause, const event::MessageReceived& received) {
     constexpr size_t kMaxLoggedDrops = 256;
     count_dropped_message();
     const NodeId sender = received.header.from;
     if (logged_drops_.size() < kMaxLoggedDrops &&
         logged_drops_.emplace(sender, received.message.index(), cause).second) {
-        update_.log(LogEvent::message_dropped,
-                    {.node = sender, .name = message_name(received.message)}, {cause});
+        update_.log("dropped {} from node {}: {} (logged once)", message_name(received.message),
+                    sender, cause);
     }
     return false;
 }

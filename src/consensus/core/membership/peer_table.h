@@ -6,11 +6,12 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <string_view>
 #include <tuple>
 #include <vector>
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
 #include "consensus/core/membership/peer.h"
 #include "consensus/core/message.h"
@@ -104,7 +105,8 @@ class PeerTable {
     // the node has restarted, and false if the message is stale.
     bool admit_incarnation(Peer& peer, const event::MessageReceived& received);
     // Counts a dropped message, and logs the first of each kind from each sender. Returns false.
-    bool drop(LogCause cause, const event::MessageReceived& received);
+    // `cause` must be a string literal.
+    bool drop(const char* cause, const event::MessageReceived& received);
 
     // Components that this class reads but does not modify.
     const Options& options_;
@@ -125,7 +127,7 @@ class PeerTable {
     // The incarnations to report as dropped in the next STATUS.
     std::set<Incarnation> dropped_incarnations_;
     // The combinations of sender, message type and cause for which a drop has been logged.
-    std::set<std::tuple<NodeId, size_t, LogCause>> logged_drops_;
+    std::set<std::tuple<NodeId, size_t, std::string_view>> logged_drops_;
     // The version of the built-in application, or of the application that attached last.
     uint32_t own_application_version_ = options_.application_version;
 };

@@ -95,10 +95,12 @@ void Reconfiguration::maybe_propose_config() {
     const bool is_joint = !log_.config().outgoing.empty();
     Config config = is_joint ? plan_joint_config_exit() : plan_next_change();
     if (config == log_.config() || !proposer_.can_propose()) return;
-    update_.log(LogEvent::voters_proposed,
-                {.name = format_voters(new_voter_set(config)),
-                 .other_name =
-                     config.outgoing.empty() ? "" : format_voters(old_voter_set(config))});
+    if (config.outgoing.empty()) {
+        update_.log("proposing voters {}", format_voters(new_voter_set(config)));
+    } else {
+        update_.log("proposing voters {}, starting with a joint configuration with {}",
+                    format_voters(new_voter_set(config)), format_voters(old_voter_set(config)));
+    }
     const auto entry = proposer_.make_entry(EntryKind::config);
     entry->config = std::make_shared<Config>(std::move(config));
     proposer_.propose({entry});

@@ -5,7 +5,7 @@
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/storage/hard_state.h"
@@ -55,10 +55,9 @@ void ReadLeaseGrantor::maybe_shorten_startup_wait() {
 void ReadLeaseGrantor::revoke_if_holder_exited(NodeId node) {
     const Incarnation exited = peers_.find(node)->exited_incarnation();
     if (!exited || !promise_.is_held_by(node, exited, context_.now_us())) return;
-    update_.log(LogEvent::process_exited, {.node = node});
+    update_.log("assentd on node {} has exited, so its read lease has ended", node);
     promise_.revoke_undelegated();
-    if (master_state_.master() == node)
-        election_.forget_master({LogCause::master_exited, {.node = node}});
+    if (master_state_.master() == node) election_.forget_master({"master {} exited", node});
     election_.retry_vote_requests_if_unblocked();
     election_.schedule_election();
 }

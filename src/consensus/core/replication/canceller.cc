@@ -49,8 +49,8 @@ void Canceller::cancel_rejected_writes() {
         auto cancel = proposer_.make_entry(EntryKind::cancel, batch.size());
         cancel->cancel.index = index;
         cancel->data = rejection_message(index);
-        update_.log_debug(LogEvent::rejected_write_cancelled,
-                          {.index = index, .position = cancel->position(), .name = cancel->data});
+        update_.log_debug("CANCEL at {} for write {}: too many applications rejected it; {}",
+                          cancel->index, index, cancel->data);
         batch.push_back(std::move(cancel));
     }
     if (!batch.empty()) proposer_.propose(batch);

@@ -74,11 +74,12 @@ void Follower::handle_propose(const Header& header, Propose& proposal) {
             buffer_proposal(std::move(proposal));
         } else if (proposal.last > log_.last_index()) {
             // The master omits entries that are too large for CPG.
-            maybe_fetch({LogCause::too_large_for_cpg, {.index = proposal.last}});
+            maybe_fetch({"entry {} is too large for CPG", proposal.last});
         }
         append_buffered_proposals();
     } else {
-        const Cause cause{LogCause::proposal_gap, {.position = proposal.previous}};
+        const LogText cause{"a proposal follows entry {}, but the local ledger ends at {}",
+                            proposal.previous, log_.last()};
         buffer_proposal(std::move(proposal));
         maybe_fetch(cause);
     }
@@ -162,7 +163,7 @@ void Follower::append_buffered_proposals() {
                 is_waiting_for_disk(proposal.entries))
                 return;
             if (proposal.last > log_.last_index())
-                maybe_fetch({LogCause::too_large_for_cpg, {.index = proposal.last}});
+                maybe_fetch({"entry {} is too large for CPG", proposal.last});
         }
         epoch_state_.proposal_bytes -= bytes;
         epoch_state_.proposals.pop_front();
@@ -219,7 +220,8 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
         epoch_state_.missing_index = Index();
     } else if (epoch_state_.missing_index && epoch_state_.missing_index <= heartbeat.last.index) {
         // Entries were already missing at the previous heartbeat, so their proposal has been lost.
-        maybe_fetch({LogCause::behind_heartbeat, {.position = heartbeat.last}});
+        maybe_fetch({"the master's ledger ends at {}, but the local ledger ends at {}",
+                     heartbeat.last, log_.last()});
     } else {
         // The heartbeat may have overtaken a proposal on another path, so wait for the next one.
         epoch_state_.missing_index = heartbeat.last.index;
@@ -255,7 +257,7 @@ void Follower::expect_missing_entries() { epoch_state_.missing_index = next(log_
 
 // Catching up
 
-void Follower::maybe_fetch(const Cause& cause) {
+void Follower::maybe_fetch(const LogText& cause) {
     if (divergence_.has_diverged_from_master() || !master_state_.master()) return;
     if (!pacer_.can_request(context_.now_us()) || is_disk_backlogged()) return;
     // With a full disk, fetch only until the existing entries are matched with the new master. That
@@ -270,7 +272,7 @@ void Follower::maybe_fetch(const Cause& cause) {
         fetch.last = fetch.matched = log_.position_at(outcomes_.confirm_index());
         fetch.runs.clear();
     }
-    if (cause) update_.log_debug(LogEvent::fetch_started, {.node = server}, cause);
+    if (cause) update_.log_debug("fetching entries from node {}: {}", server, cause);
     outbox_.send(server, std::move(fetch), hard_state_.required_persist());
 }
 
@@ -324,8 +326,10 @@ void Follower::handle_entries(const Header& header, Entries& response) {
     if (is_empty || has_unusable_compaction_point) pacer_.rotate_server();
     const Index old_last_index = log_.last_index();
     if (!append_fetched_entries(response)) {
-        update_.log(LogEvent::fetched_entries_mismatch,
-                    {.node = header.from, .position = response.previous});
+        update_.log(
+            "ignoring ENTRIES from node {}: they follow entry {}, which does not match the local "
+            "ledger (last entry {})",
+            header.from, response.previous, log_.last());
         return;
     }
     if (log_.last_index() > old_last_index) pacer_.supersede_request();
@@ -343,7 +347,7 @@ void Follower::handle_entries(const Header& header, Entries& response) {
         maybe_fetch({});
     } else if (!response.entries.empty()) {
         pacer_.finish_catch_up();
-        update_.log_debug(LogEvent::caught_up);
+        update_.log_debug("caught up to {}", log_.last());
     }
 }
 
@@ -379,8 +383,10 @@ void Follower::append_buffered_pieces() {
         const Index old_matched_index = epoch_state_.matched_index;
         if (!append_fetched_entries(response)) {
             if (pacer_.is_pipelining())
-                update_.log(LogEvent::fetched_entries_mismatch,
-                            {.node = piece.server, .position = response.previous});
+                update_.log(
+                    "ignoring ENTRIES from node {}: they follow entry {}, which does not match the "
+                    "local ledger (last entry {})",
+                    piece.server, response.previous, log_.last());
             abandon_pipeline();
             return;
         }
@@ -408,7 +414,7 @@ void Follower::append_buffered_pieces() {
             old_matched_index >= piece_end || epoch_state_.matched_index > piece_end;
         if (has_reached_end && proposals_are_ahead) {
             pacer_.end_pipeline();
-            update_.log_debug(LogEvent::caught_up);
+            update_.log_debug("caught up to {}", log_.last());
         } else {
             outbox_.send(server, make_fetch(pacer_.continue_pipeline(context_.now_us())),
                          hard_state_.required_persist());
@@ -425,7 +431,7 @@ void Follower::abandon_pipeline() {
 void Follower::handle_tick() {
     // If no FETCH can be sent now, a later heartbeat reveals the gap again.
     if (pacer_.expire_pause(context_.now_us())) maybe_fetch({});
-    if (pacer_.expire_request(context_.now_us())) maybe_fetch({LogCause::fetch_timed_out});
+    if (pacer_.expire_request(context_.now_us())) maybe_fetch({"the previous fetch timed out"});
 }
 
 }  // namespace assent::core

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/message.h"
 #include "consensus/core/replication/fetch_pacer.h"
 #include "consensus/core/types.h"
@@ -130,7 +130,7 @@ class Follower {
     void append_buffered_proposals();
     // Sends a FETCH, unless one is outstanding or its response could not be appended. `cause` is
     // logged unless it is empty.
-    void maybe_fetch(const Cause& cause);
+    void maybe_fetch(const LogText& cause);
     // Updates the pause before the next FETCH.
     void update_fetch_pause();
     // Buffers a piece of a pipelined fetch, and appends as many pieces as possible.

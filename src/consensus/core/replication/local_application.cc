@@ -36,13 +36,14 @@ std::vector<Rejection> LocalApplication::reportable_rejections() const {
 
 void LocalApplication::handle_state_change(AppState state) {
     if (is_responsive() != can_accept_writes(state)) {
-        const LogEvent change = can_accept_writes(state) ? LogEvent::application_responsive
-                                                         : LogEvent::application_unresponsive;
+        const char* change = can_accept_writes(state)
+                                 ? "responding again"
+                                 : "not responding: this node has stopped accepting writes";
         // The code that hosts the application already logs when it attaches or detaches.
         if (state == AppState::absent || state_ == AppState::absent) {
-            update_.log_debug(change);
+            update_.log_debug("the application is {}", change);
         } else {
-            update_.log(change);
+            update_.log("the application is {}", change);
         }
     }
     if (state_ == state) return;
@@ -74,8 +75,8 @@ void LocalApplication::handle_prepare_results(const event::PrepareResults& resul
     update_rejection_streak(!results.accepted.empty(), results.rejected.size());
     for (const Rejection& rejection : results.rejected) {
         if (!is_result_needed(rejection.index)) continue;
-        update_.log_debug(LogEvent::application_rejected_write,
-                          {.index = rejection.index, .name = rejection.reason});
+        update_.log_debug("the application rejected the write at index {}: {}", rejection.index,
+                          rejection.reason);
         prepare_log_.reject(rejection);
         if (retry_at_us_ == kNever) retry_at_us_ = context_.now_us() + options_.master_timeout_us;
     }

@@ -6,7 +6,7 @@
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/election/mastership.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/options.h"
 #include "consensus/core/quorum.h"
@@ -43,8 +43,7 @@ void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
     const Position acknowledged{log_.epoch_at(ack.durable).value_or(ack.epoch), ack.durable,
                                 ack.digest};
     if (!log_.contains(acknowledged)) {
-        rollback_.exit_after_live_rollback(header.from, {LogCause::observed_later_position,
-                                                         {.position = acknowledged}});
+        rollback_.exit_after_live_rollback(header.from, {"this node at entry {}", acknowledged});
         return;
     }
     if (ack.durable > follower->progress.durable &&
@@ -120,7 +119,7 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
 
     const Index epoch_entry = master_state_.epoch_entry_index();
     if (old_confirm < epoch_entry && new_confirm >= epoch_entry)
-        update_.log(LogEvent::epoch_confirmed, {.index = new_confirm});
+        update_.log("epoch {} confirmed at index {}", hard_state_.ballot(), new_confirm);
     const int64_t delay_us = choose_announcement_delay_us(old_confirm);
     outcomes_.advance({new_confirm, stored});
     // Announce a cancellation without delay, because the followers that rejected the write cannot

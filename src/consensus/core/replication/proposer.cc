@@ -355,8 +355,10 @@ void Proposer::handle_outcome_query(const event::QueryOutcome& query) {
     // Responding "cancelled" immediately would be wrong, because a copy of the write may still be
     // in transit. With the CANCEL in the ledger, such a copy is treated as a duplicate (rule R10).
     const auto cancel = make_replacement_cancel(id, 0);
-    update_.log_debug(LogEvent::missing_write_cancelled,
-                      {.position = cancel->position(), .write = id});
+    update_.log_debug(
+        "CANCEL at {} for client {}-{} sequence {}: its outcome was requested, but the write was "
+        "not found",
+        cancel->index, id.client.created_at, id.client.random, id.sequence);
     outcomes_.add_pending_write(*cancel);
     outcomes_.add_waiter(cancel->index, query.token);
     propose({cancel});

@@ -6,7 +6,7 @@
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/master_state.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/membership/reconfiguration.h"
@@ -106,10 +106,14 @@ bool DivergenceDetector::truncate_conflict(Index from, Epoch master_entry_epoch)
     }
     // The entries are undecided, so the master's version wins (rule R3; Raft paper, section 5.3).
     const Epoch local_epoch = *log_.epoch_at(from);
-    const LogCause cause = local_epoch == master_entry_epoch ? LogCause::conflicting_entry
-                                                             : LogCause::conflicting_epoch;
-    storage_.truncate_from(from,
-                           {cause, {.epoch = master_entry_epoch, .position = {local_epoch, from}}});
+    if (local_epoch == master_entry_epoch) {
+        storage_.truncate_from(from, {"the master has a different entry at that index"});
+    } else {
+        storage_.truncate_from(
+            from,
+            {"the master's entry at that index has epoch {}, but the local entry had epoch {}",
+             master_entry_epoch, local_epoch});
+    }
     return true;
 }
 
@@ -158,9 +162,10 @@ void DivergenceDetector::handle_confirmed_conflict(Index index) {
         report_master_rollback(outcomes_.confirm_index());
         return;
     }
-    update_.log(LogEvent::master_diverged,
-                {.node = master_state_.master(),
-                 .position = log_.position_at(outcomes_.confirm_index())});
+    update_.log(
+        "ALARM: this ledger has diverged from the ledger of master {}: they have different "
+        "confirmed entries. This ledger is confirmed up to {}",
+        master_state_.master(), log_.position_at(outcomes_.confirm_index()));
     has_diverged_from_master_ = true;
     stale_.invalidate_status();
 }
@@ -170,15 +175,18 @@ void DivergenceDetector::handle_outcome_conflict(Index index) {
     has_diverged_from_master_ = true;
     const Position position = log_.position_at(index);
     disputed_entry_ = {position, log_.find_run(position.epoch)->digest};
-    update_.log(LogEvent::outcome_diverged,
-                {.node = master_state_.master(),
-                 .index = index,
-                 .position = log_.position_at(outcomes_.confirm_index())});
+    update_.log(
+        "ALARM: entry {} has a different outcome on this node than on master {}. This ledger is "
+        "confirmed up to {}",
+        index, master_state_.master(), log_.position_at(outcomes_.confirm_index()));
     stale_.invalidate_status();
 }
 
 void DivergenceDetector::report_master_rollback(Index index) {
-    update_.log(LogEvent::master_rolled_back, {.node = master_state_.master(), .index = index});
+    update_.log(
+        "ALARM: master {} has sent two different entries for index {}: its machine was rolled back "
+        "while it was running",
+        master_state_.master(), index);
     stale_.invalidate_status();
 }
 
@@ -195,8 +203,12 @@ void DivergenceDetector::maybe_quarantine_ledger() {
     dispute_hidden_loss(*status);
     if (!is_accounted_for_by(*status)) return;
     if (!losses_.is_outranked_by(master, *status) && !has_quorum_adopted_master()) return;
-    update_.request_exit(LogEvent::exit_for_quarantine,
-                         {.node = master, .index = outcomes_.confirm_index()});
+    update_.request_exit(
+        ExitKind::quarantine,
+        {"this ledger (confirmed up to index {}) has diverged from the history of master {}, which "
+         "a majority follows: conflicting writes were made after a disk was restored. At the next "
+         "start, assentd will quarantine the local data and resynchronize from the other nodes",
+         outcomes_.confirm_index(), master});
 }
 
 // An outline does not show a fork that is older than its runs. Nor does it show a fork within an
@@ -261,10 +273,10 @@ bool DivergenceDetector::verify_voter_history(const Header& header, const Positi
     }
     const bool is_new = unmatched_confirmed_positions_.insert_or_assign(voter, confirmed).second;
     if (is_new)
-        update_.log(LogEvent::voter_diverged,
-                    {.node = header.from,
-                     .position = log_.position_at(outcomes_.confirm_index()),
-                     .other_position = confirmed});
+        update_.log(
+            "ALARM: node {} has confirmed entries up to {} that are not in this ledger, which is "
+            "confirmed up to {}: its vote does not count",
+            header.from, confirmed, log_.position_at(outcomes_.confirm_index()));
     stale_.invalidate_status();
     return false;
 }

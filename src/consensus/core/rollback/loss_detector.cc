@@ -240,7 +240,7 @@ void LossDetector::review() {
 }
 
 void LossDetector::act_on_missing_entry(const Evidence& evidence) {
-    const Cause cause{LogCause::confirmed_entry_missing, {.position = evidence.entry.position}};
+    const LogText cause{"this ledger lacks the confirmed entry {}", evidence.entry.position};
     if (master_state_.is_master()) mastership_.step_down(cause);
     election_.cancel_campaign();
     // No master of an earlier epoch has the entry, so this node must not support one.
@@ -251,7 +251,9 @@ void LossDetector::act_on_missing_entry(const Evidence& evidence) {
     if (const EntryId logged = std::exchange(logged_missing_, evidence.entry);
         logged != evidence.entry) {
         if (!logged || !is_at_or_before(logged, evidence.entry))
-            update_.log(LogEvent::ledger_is_behind, {.position = evidence.entry.position});
+            update_.log(
+                "this ledger lacks the confirmed entry {}, so this node cannot become master",
+                evidence.entry.position);
         stale_.invalidate_status();
         stale_.invalidate_availability();
     }
@@ -262,8 +264,12 @@ void LossDetector::act_on_missing_entry(const Evidence& evidence) {
         return is_missing(other) && is_obstructing_holder(other);
     });
     if (obstructed != evidence_.end()) {
-        update_.request_exit(LogEvent::exit_to_rejoin,
-                             {.node = obstructed->holder, .position = obstructed->entry.position});
+        update_.request_exit(
+            ExitKind::rejoin,
+            {"this node held an election without the confirmed entry {}, which node {} has. No "
+             "write was made since, so nothing is lost. At the next start, assentd will quarantine "
+             "the local data and resynchronize from that node",
+             obstructed->entry.position, obstructed->holder});
     }
 }
 
@@ -303,8 +309,10 @@ void LossDetector::record_losses() {
     batch[0]->fencing_number =
         choose_first_fencing_number(log_.last_fencing_number(), context_.wall_ms(), 0);
     for (const Evidence& evidence : std::exchange(evidence_, {})) {
-        update_.log(LogEvent::loss_recorded,
-                    {.node = evidence.holder, .position = evidence.entry.position});
+        update_.log(
+            "ALARM: the confirmed entries up to {} are lost, because a disk was reverted or "
+            "damaged. The group starts a new history. Run 'assentctl check'",
+            evidence.entry.position);
         batch.push_back(proposer_.make_entry(EntryKind::loss, batch.size()));
         batch.back()->loss =
             std::make_shared<Loss>(Loss{evidence.entry, evidence.holder, context_.wall_ms()});

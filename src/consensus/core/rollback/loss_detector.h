@@ -49,7 +49,7 @@ class LossDetector {
     bool has_unrecorded_losses() const;
     // Returns the losses in this ledger that no operator has acknowledged, oldest first.
     std::vector<Loss> list_unacknowledged_losses() const;
-    // Returns the state with which the next process starts after LogEvent::exit_to_rejoin.
+    // Returns the state with which the next process starts after ExitKind::rejoin.
     NodeState make_rejoin_state() const;
 
     // Compares the ledger with the confirmed entry that the previous process has saved.

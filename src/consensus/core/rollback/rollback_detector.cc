@@ -87,7 +87,7 @@ void RollbackDetector::check_peer_status(const Header& header, const Status& sta
             handle_later_incarnation(sender, record->incarnation);
         return;
     }
-    if (const Cause evidence = find_live_rollback_evidence(status, record->current_progress)) {
+    if (const LogText evidence = find_live_rollback_evidence(status, record->current_progress)) {
         exit_after_live_rollback(sender, evidence);
         return;
     }
@@ -95,16 +95,17 @@ void RollbackDetector::check_peer_status(const Header& header, const Status& sta
     checked_by_.insert(sender);
     const ReportedProgress& before_restart = record->earlier_progress;
     if (before_restart.ballot > caught_up_epoch_ && is_ahead_of_startup_state(before_restart)) {
-        mark_rolled_back({LogCause::peer_saw_more_progress,
-                          {.node = sender,
-                           .epoch = before_restart.ballot,
-                           .index = before_restart.accepted,
-                           .position = before_restart.durable}});
+        mark_rolled_back(
+            {"node {} has seen this node at epoch {} with durable position {} and accepted index "
+             "{}",
+             sender, before_restart.ballot, before_restart.durable, before_restart.accepted});
     }
     // Restore the forgotten ballot, because this node may already have voted in that epoch and must
     // not vote in it again (rules R2 and R15).
     if (before_restart.ballot > hard_state_.ballot()) {
-        election_.raise_ballot(before_restart.ballot, NodeId(), {LogCause::ballot_rolled_back});
+        election_.raise_ballot(
+            before_restart.ballot, NodeId(),
+            {"this node's stored epoch is lower than an epoch that it reported earlier"});
     }
     if (before_restart.ballot == hard_state_.ballot()) {
         durable_index_before_restart_ =
@@ -120,24 +121,23 @@ bool RollbackDetector::is_ahead_of_startup_state(const ReportedProgress& reporte
            accepted_index_at_start_ < reported.accepted;
 }
 
-Cause RollbackDetector::find_live_rollback_evidence(const Status& status,
-                                                    const ReportedProgress& reported) const {
+LogText RollbackDetector::find_live_rollback_evidence(const Status& status,
+                                                      const ReportedProgress& reported) const {
     const Epoch ballot = hard_state_.ballot();
     // A ballot never decreases.
-    if (reported.ballot > ballot)
-        return {LogCause::observed_higher_ballot, {.epoch = reported.ballot}};
+    if (reported.ballot > ballot) return {"this node at epoch {}", reported.ballot};
     // If this process has reported an entry as durable and has not truncated it since, the entry
     // must still exist.
     const bool may_be_truncated = reported.durable.epoch <= storage_.highest_truncated_epoch();
     if (reported.ballot == ballot && !may_be_truncated && !log_.contains(reported.durable)) {
-        return {LogCause::observed_later_position, {.position = reported.durable}};
+        return {"this node at entry {}", reported.durable};
     }
     // A master has every entry of its epoch, because it created them. The digest rules out that the
     // sender followed another master with the same epoch number (rule R16).
     const bool has_unknown_own_entry =
         master_state_.is_master() && status.last.epoch == ballot && !log_.contains(status.last);
     if (has_unknown_own_entry && digests_agree(status.epoch_digest, log_.runs().back().digest)) {
-        return {LogCause::observed_later_position, {.position = status.last}};
+        return {"this node at entry {}", status.last};
     }
     return {};
 }
@@ -157,7 +157,7 @@ void RollbackDetector::check_dropped_messages(NodeId sender, const Status& statu
     if (now_us - period.last_us > kMaxDropPeriodUs) period.first_us = now_us;
     period.last_us = now_us;
     if (now_us - period.first_us > kMaxDropPeriodUs)
-        exit_after_live_rollback(sender, {LogCause::observed_later_incarnation});
+        exit_after_live_rollback(sender, {"a later incarnation of this node"});
 }
 
 void RollbackDetector::handle_later_incarnation(NodeId peer, Incarnation later) {
@@ -171,7 +171,7 @@ void RollbackDetector::handle_later_incarnation(NodeId peer, Incarnation later) 
         start_count - start_count_of(options_.incarnation) < kMaxStartCountGap;
     if (is_plausible && start_count > hard_state_.state().forgotten_start_count)
         hard_state_.set_forgotten_start_count(start_count);
-    mark_rolled_back({LogCause::peer_saw_later_incarnation, {.node = peer}});
+    mark_rolled_back({"node {} has seen a later incarnation of this node", peer});
 }
 
 // A member of an in-sync set had the EPOCH entry of that set's epoch (rule R14). This check works
@@ -185,16 +185,25 @@ void RollbackDetector::check_arbiter_record(const std::string& address, const In
     const bool has_seen_epoch =
         set.epoch <= highest_seen && arbiters_.is_consistent_with_ledger(set);
     if (is_member && !has_seen_epoch)
-        mark_rolled_back({LogCause::was_in_sync, {.epoch = set.epoch, .name = address}});
+        mark_rolled_back(
+            {"arbiter {} recorded this node as in sync in epoch {}", address, set.epoch});
 }
 
-void RollbackDetector::exit_after_live_rollback(NodeId peer, const Cause& evidence) {
-    update_.request_exit(LogEvent::exit_rolled_back, {.node = peer}, evidence);
+void RollbackDetector::exit_after_live_rollback(NodeId peer, const LogText& evidence) {
+    update_.request_exit(
+        ExitKind::restart,
+        {"node {} has seen {}, but this process is at entry {} and epoch {}: this machine was "
+         "rolled back while it was running. assentd is exiting and must be restarted",
+         peer, evidence, log_.last(), hard_state_.ballot()});
 }
 
-void RollbackDetector::mark_rolled_back(const Cause& cause) {
+void RollbackDetector::mark_rolled_back(const LogText& cause) {
     if (hard_state_.is_rolled_back()) return;
-    update_.log(LogEvent::rollback_detected, {}, cause);
+    update_.log(
+        "this ledger was rolled back (by a restored backup or a VM snapshot): it ends at {} and "
+        "its stored epoch is {}, but {}. This node will not vote until it has caught up with a "
+        "master",
+        log_.last(), hard_state_.ballot(), cause);
     hard_state_.set_rolled_back(true);
     stale_.invalidate_status();
     // This node's votes, including the one for itself, were based on an incomplete ledger.
@@ -202,9 +211,10 @@ void RollbackDetector::mark_rolled_back(const Cause& cause) {
     outbox_.discard_promises();
     if (master_state_.is_master() && !master_state_.is_epoch_entry_stored()) {
         const Index epoch_entry = master_state_.epoch_entry_index();
-        mastership_.step_down({LogCause::ledger_rolled_back});
+        const LogText loss{"previously stored entries are missing from the ledger"};
+        mastership_.step_down(loss);
         // Remove the new epoch's entries, because they would make this ledger look the most recent.
-        storage_.truncate_from(epoch_entry, {LogCause::ledger_rolled_back});
+        storage_.truncate_from(epoch_entry, loss);
     }
 }
 
@@ -267,7 +277,7 @@ void RollbackDetector::maybe_finish_recovery() {
     if (!hard_state_.is_rolled_back()) return;
     hard_state_.set_rolled_back(false);
     stale_.invalidate_status();
-    update_.log(LogEvent::rollback_recovered, {.index = *target});
+    update_.log("this ledger has caught up to index {}: this node is a voter again", *target);
 }
 
 void RollbackDetector::reset_for_new_cluster() {

@@ -18,7 +18,7 @@
 
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/message.h"
 #include "consensus/core/recovered_ledger.h"
 #include "consensus/core/storage/log.h"
@@ -63,7 +63,7 @@ class RollbackDetector {
     // Requests an exit, because `peer` has proved that this process was rolled back while it was
     // running. The state in memory cannot be trusted, but the next process goes through the normal
     // rollback check.
-    void exit_after_live_rollback(NodeId peer, const Cause& evidence);
+    void exit_after_live_rollback(NodeId peer, const LogText& evidence);
     // Clears the rolled-back mark once this node has caught up with the current master.
     void maybe_finish_recovery();
     // Forgets the recovery target of the previous epoch.
@@ -84,7 +84,8 @@ class RollbackDetector {
     std::optional<Index> recovery_target() const;
     // Returns the evidence in `status` that the running process was rolled back, or an empty cause
     // if there is none. `reported` is the progress that the sender has received from this process.
-    Cause find_live_rollback_evidence(const Status& status, const ReportedProgress& reported) const;
+    LogText find_live_rollback_evidence(const Status& status,
+                                        const ReportedProgress& reported) const;
     // Returns whether earlier incarnations reported more progress than was on disk at startup.
     bool is_ahead_of_startup_state(const ReportedProgress& reported) const;
 
@@ -96,7 +97,7 @@ class RollbackDetector {
     void handle_later_incarnation(NodeId peer, Incarnation later);
     // Durably marks this node as rolled back, and abandons any campaign or unestablished mastership
     // that it began before the rollback was detected.
-    void mark_rolled_back(const Cause& cause);
+    void mark_rolled_back(const LogText& cause);
 
     // Components that this class reads but does not modify.
     const Options& options_;

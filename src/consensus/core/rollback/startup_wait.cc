@@ -109,8 +109,7 @@ void StartupWait::handle_status(const Header& header, const Status& status) {
     // the master of an earlier one (rules R1 and R2).
     if (is_first && status.ballot > hard_state_.ballot()) {
         election_.raise_ballot(status.ballot, NodeId(),
-                               {LogCause::node_in_later_epoch,
-                                {.node = header.from, .epoch = status.ballot}});
+                               {"node {} is in epoch {}", header.from, status.ballot});
     }
     election_.retry_vote_requests_if_unblocked();
 }
@@ -123,7 +122,9 @@ void StartupWait::refresh() {
     stale_.invalidate_availability();
     const std::vector<NodeId> awaited = list_awaited_nodes();
     if (!was_silent_ && !is_vouched_for_ && !awaited.empty())
-        update_.log(LogEvent::startup_wait_expired, {.nodes = awaited});
+        update_.log(
+            "startup_wait_ms has passed without a report from {}: this node now trusts its disk",
+            describe(awaited));
 }
 
 void StartupWait::finish() {

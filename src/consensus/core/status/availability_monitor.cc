@@ -171,7 +171,7 @@ bool AvailabilityMonitor::update_cache() {
     availability.refuses_requests = availability.blocked && context_.now_us() >= refusal_time_us();
     if (availability.refuses_requests &&
         (!current_.refuses_requests || availability.reason != current_.reason))
-        update_.log_write_refusal(availability.reason);
+        update_.log_with_reason({"cannot write through this node"}, availability.reason);
     const bool has_changed = availability != current_;
     current_ = std::move(availability);
     return has_changed;

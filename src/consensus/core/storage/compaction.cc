@@ -99,8 +99,8 @@ void Compaction::maybe_create_point() {
 
 bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& point) {
     if (point->position.epoch > hard_state_.ballot()) {
-        update_.log(LogEvent::compaction_point_from_later_epoch,
-                    {.node = server, .position = point->position});
+        update_.log("node {} sent a compaction point from a later epoch: {}", server,
+                    point->position);
         return false;
     }
     // Keep the ledger if it contains the point, because this node may have acknowledged the entries
@@ -114,7 +114,9 @@ bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& 
         divergence_.handle_confirmed_conflict(point->position.index);
         return false;
     }
-    update_.log(LogEvent::ledger_reset, {.node = server, .position = point->position});
+    update_.log(
+        "resetting the ledger to start after {}: node {} has compacted the entries after {}",
+        point->position, server, log_.last());
     install_point(point);
     return true;
 }

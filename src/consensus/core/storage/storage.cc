@@ -60,14 +60,13 @@ void Storage::append(const EntryPtr& entry) {
     // of the entry's master up to that entry (rule R7).
     if (entry->announced.confirm) outcomes_.advance(entry->announced);
     if (entry->kind == EntryKind::config) {
-        update_.log(LogEvent::config_appended,
-                    {.position = entry->position(), .number = entry->config->voters.size()});
+        update_.log("CONFIG at {}: {} voters", entry->position(), entry->config->voters.size());
     } else if (entry->kind == EntryKind::history) {
-        update_.log(LogEvent::history_appended,
-                    {.position = entry->position(), .number = entry->fencing_number});
+        update_.log("HISTORY at {}: a new history starts, whose fencing numbers start at {}",
+                    entry->position(), entry->fencing_number);
     } else if (entry->kind == EntryKind::skip) {
-        update_.log(LogEvent::skip_appended,
-                    {.position = entry->position(), .name = to_string(entry->skip)});
+        update_.log("SKIP at {}: an operator has told all applications to skip {}",
+                    entry->position(), to_string(entry->skip));
     }
     if (!options_.auto_accept && entry->kind == EntryKind::write) update_.add_prepare(entry);
 }
@@ -90,9 +89,10 @@ void Storage::append_config(Epoch epoch, Config&& config, DecidedIndexes announc
     append_own_entry(entry);
 }
 
-void Storage::truncate_from(Index from, const Cause& cause) {
+void Storage::truncate_from(Index from, const LogText& cause) {
     ASSENT_ASSERT(from > outcomes_.confirm_index());
-    update_.log(LogEvent::ledger_truncated, {.index = from}, cause);
+    update_.log("truncated the ledger from index {} (last entry was {}): {}", from, log_.last(),
+                cause);
     // Peers and arbiters may still remember the entries that are removed here. Record their highest
     // epoch so that the rollback detector does not mistake this truncation for a rollback.
     highest_truncated_epoch_ = std::max(highest_truncated_epoch_, log_.last().epoch);
@@ -176,9 +176,16 @@ void Storage::handle_disk_space(DiskSpace space) {
     stale_.invalidate_status();
     stale_.invalidate_availability();
     switch (space) {
-        case DiskSpace::sufficient: update_.log(LogEvent::disk_space_sufficient); break;
-        case DiskSpace::low: update_.log(LogEvent::disk_space_low); break;
-        case DiskSpace::exhausted: update_.log(LogEvent::disk_space_exhausted); break;
+        case DiskSpace::sufficient: update_.log("the ledger has disk space again"); break;
+        case DiskSpace::low:
+            update_.log(
+                "the ledger is low on disk space: completing in-flight writes and refusing new "
+                "ones");
+            break;
+        case DiskSpace::exhausted:
+            update_.log(
+                "the ledger is out of disk space: refusing writes until space is available");
+            break;
     }
 }
 

@@ -10,7 +10,7 @@
 
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/components.h"
-#include "consensus/core/log_record.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
 #include "consensus/core/storage/stamp_clock.h"
 #include "consensus/core/types.h"
@@ -52,7 +52,7 @@ class Storage {
                        uint64_t fencing_number = 0);
     // Removes the entries from index `from` onwards, none of which may be confirmed. Clients that
     // are waiting for them are told that the outcome is unknown. `cause` is logged.
-    void truncate_from(Index from, const Cause& cause);
+    void truncate_from(Index from, const LogText& cause);
     // Adds `point` to this step's persist request, which allows the entries up to it to be deleted.
     void save_compaction_point(const CompactionPointPtr& point);
     // Discards all entries and continues the ledger after `point`.

@@ -460,17 +460,6 @@ std::string describe_recovery_reason(const Reason& reason) {
 
 }  // namespace
 
-std::string join_node_ids(const std::vector<NodeId>& nodes, const char* separator) {
-    std::string text;
-    for (const NodeId node : nodes)
-        text += fmt::format("{}{}", text.empty() ? "" : separator, node);
-    return text;
-}
-
-std::string describe(const std::vector<NodeId>& nodes) {
-    return (nodes.size() == 1 ? "node " : "nodes ") + join_node_ids(nodes, ", ");
-}
-
 std::string describe(const Reason& reason) {
     if (!reason) return {};
     for (const auto describe_category : {describe_cluster_reason, describe_master_reason,

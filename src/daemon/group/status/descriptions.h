@@ -1,4 +1,4 @@
-// Converts the reasons and log records that the core produces as values into human-readable
+// Converts the reasons and log lines that the core produces as values into human-readable
 // messages.
 #pragma once
 
@@ -6,8 +6,8 @@
 
 #include <memory>
 #include <string>
-#include <vector>
 
+#include "common/base/log.h"
 #include "consensus/core/reason.h"
 #include "consensus/core/update.h"
 
@@ -27,11 +27,13 @@ inline assent_cause_t to_cause(const Reason& reason) {
 inline assent_cause_t to_cause(const std::shared_ptr<const Reason>& reason) {
     return reason ? to_cause(*reason) : ASSENT_CAUSE_NONE;
 }
-// Returns the log message for the record.
-std::string describe(const LogRecord& record);
-// Describes a list of nodes, for example "nodes 1, 3".
-std::string describe(const std::vector<NodeId>& nodes);
-// Returns the node IDs with `separator` between them.
-std::string join_node_ids(const std::vector<NodeId>& nodes, const char* separator);
+// Formats the line, including its reason.
+inline std::string describe(const LogLine& line) {
+    return fmt::format("{}{}{}", line.text, line.reason ? ": " : "", describe(line.reason));
+}
+// Formats and logs a line from the core of `group`, if the line's level is enabled.
+inline void log_core_line(const std::string& group, const LogLine& line) {
+    ASSENT_LOG(line.is_debug ? LOG_DEBUG : LOG_NOTICE, "group {}: {}", group, describe(line));
+}
 
 }  // namespace assent

@@ -167,7 +167,7 @@ class Bench {
         prepare_requests_.insert(prepare_requests_.end(), update.prepare.begin(),
                                  update.prepare.end());
         deadline_ = update.deadline_us;
-        if (update.fatal) fatal_ = describe(*update.fatal);
+        if (update.fatal) fatal_ = update.fatal->message;
         if (update.first_invalidated_index)
             undone_indexes_.push_back(update.first_invalidated_index);
         for (const OutgoingMessage& out : on_cpg)

@@ -44,6 +44,7 @@ EXTRA_tests_unit_daemon_group_test_verdicts_SOURCES = \
 	tests/unit/daemon/group/test_digests.cc \
 	tests/unit/daemon/group/test_feed.cc \
 	tests/unit/daemon/group/test_ledger_holds.cc \
+	tests/unit/daemon/group/test_log_lines.cc \
 	tests/unit/daemon/group/test_peer_snapshots.cc \
 	tests/unit/daemon/group/test_restore_assessment.cc \
 	tests/unit/daemon/group/test_restore_coordinator.cc \
