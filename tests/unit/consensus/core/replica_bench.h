@@ -167,7 +167,7 @@ class Bench {
         prepare_requests_.insert(prepare_requests_.end(), update.prepare.begin(),
                                  update.prepare.end());
         deadline_ = update.deadline_us;
-        if (update.fatal) fatal_ = update.fatal->message;
+        if (update.fatal) exit_kind_ = update.fatal->kind;
         if (update.first_invalidated_index)
             undone_indexes_.push_back(update.first_invalidated_index);
         for (const OutgoingMessage& out : on_cpg)
@@ -230,8 +230,8 @@ class Bench {
     }
     // While the disk is hung, sync() has no effect.
     void set_disk_hung(bool is_hung) { is_disk_hung_ = is_hung; }
-    // Returns the message of the last fatal error, or an empty string if there was none.
-    const std::string& fatal() const { return fatal_; }
+    // Returns the kind of the last fatal error, or nothing if there was none.
+    std::optional<ExitKind> exit_kind() const { return exit_kind_; }
     // Returns the time until the replica's next deadline.
     int64_t time_to_deadline_us() const { return deadline_ - time_; }
     // Returns the ID of the last heartbeat that run_as_master() saw.
@@ -379,7 +379,7 @@ class Bench {
     Invariants invariants_;
     uint32_t nodes_;
     std::unique_ptr<Replica> replica_;
-    std::string fatal_;
+    std::optional<ExitKind> exit_kind_;
     std::vector<ListedNode> nodelist_;
     std::map<uint32_t, uint64_t> ledger_id_offsets_;
     bool drops_multicasts_ = false;

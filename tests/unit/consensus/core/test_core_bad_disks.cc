@@ -366,10 +366,10 @@ TEST(ForkedEpochTest, LedgerIsQuarantinedOnlyAfterMasterHasRecordedHiddenLoss) {
     };
     report();
     report();
-    EXPECT_EQ(bench.fatal(), "");
+    EXPECT_FALSE(bench.exit_kind());
     status.outline.lost = {state.known_confirmed};
     report();
-    EXPECT_NE(bench.fatal(), "");
+    EXPECT_EQ(bench.exit_kind(), ExitKind::quarantine);
 }
 
 // A ledger with the entries 2 to 5 of epoch 1, and 6 to 7 of epoch 3.

@@ -56,7 +56,7 @@ TEST(DivergedHistory, NodeQuarantinesDataOnlyIfMajorityHasOtherHistory) {
     EXPECT_FALSE(node.quarantines_on(heartbeat_for(other_history, 1, {})));
     EXPECT_EQ(node.view().last.index, Index(6)) << "no entry may be truncated";
     EXPECT_EQ(node.view().matched, Index(0)) << "no entry may count as matching that master";
-    EXPECT_EQ(node.fatal(), "");
+    EXPECT_FALSE(node.exit_kind());
     const Heartbeat announced = heartbeat_for(other_history, 1, {Index(5), Index(5)});
     EXPECT_FALSE(node.quarantines_on(announced))
         << "that master may be counting voters that were replaced long ago";
@@ -73,8 +73,7 @@ TEST(DivergedHistory, NodeQuarantinesDataOnlyIfMajorityHasOtherHistory) {
     EXPECT_FALSE(node.quarantines_on(announced)) << "the master has not recorded the loss";
     other.outline.lost = {node.replica().readiness().confirmed};
     node.receive(2, other);
-    EXPECT_NE(node.fatal(), "") << "a majority has the other history";
-    EXPECT_NE(node.fatal().find("will quarantine the local data"), std::string::npos);
+    EXPECT_EQ(node.exit_kind(), ExitKind::quarantine) << "a majority has the other history";
 }
 
 TEST(DivergedHistory, MasterWithSameHistoryIsFollowed) {
@@ -141,8 +140,7 @@ TEST(RolledBackMaster, ExitsWhenAckHasDifferentDigest) {
         Ack ack{last.epoch, last.index, last.index, {}};
         ack.digest = last.digest + !is_same;
         bench.receive(2, ack);
-        EXPECT_EQ(bench.fatal().find("rolled back while it was running") != std::string::npos,
-                  !is_same);
+        EXPECT_EQ(bench.exit_kind() == ExitKind::restart, !is_same);
     }
 }
 
@@ -155,8 +153,7 @@ TEST(RolledBackFollower, ExitsWhenPeerReportsHigherDurableIndex) {
         Status status = node.peer_status();
         status.observations[0].current_progress = {Epoch(1), {Epoch(1), Index(durable)}, Index(6)};
         node.receive(2, status);
-        EXPECT_EQ(node.fatal().find("rolled back while it was running") != std::string::npos,
-                  durable == 9);
+        EXPECT_EQ(node.exit_kind() == ExitKind::restart, durable == 9);
     }
 }
 

@@ -38,9 +38,7 @@ TEST(DroppedIncarnation, ExitsOnlyWhenListedContinuously) {
             bench.receive(2, dropping);
             bench.sleep(is_continuous ? 600'000 : 6'000'000);
         }
-        EXPECT_EQ(bench.fatal().find("rolled back while it was running") != std::string::npos,
-                  is_continuous)
-            << bench.fatal();
+        EXPECT_EQ(bench.exit_kind() == ExitKind::restart, is_continuous);
     }
 }
 

@@ -322,7 +322,7 @@ TEST(RolledBackLedger, ProcessExitsWhenPeerReportsHigherBallotOfSameIncarnation)
     bench.receive(2, status);
     status.observations[0].current_progress.ballot = Epoch(4);
     bench.receive(2, status);
-    EXPECT_NE(bench.fatal().find("rolled back while it was running"), std::string::npos);
+    EXPECT_EQ(bench.exit_kind(), ExitKind::restart);
 }
 
 // After a rollback within one epoch, the ballot is unchanged and the node is still the master.
@@ -336,17 +336,17 @@ TEST(RolledBackLedger, MasterExitsWhenFollowerHasMoreEntriesOfItsEpoch) {
     make_master(by_ack);
     const ReplicaView view = by_ack.view();
     by_ack.receive(2, Ack{view.state.ballot, next(view.last.index), next(view.last.index), {}});
-    EXPECT_NE(by_ack.fatal().find("rolled back while it was running"), std::string::npos);
+    EXPECT_EQ(by_ack.exit_kind(), ExitKind::restart);
     Bench by_status(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
     make_master(by_status);
     Status status = by_status.peer_status();
     status.ballot = view.state.ballot;
     status.last = view.last;
     by_status.receive(2, status);
-    EXPECT_EQ(by_status.fatal(), "");
+    EXPECT_FALSE(by_status.exit_kind());
     status.last.index = next(view.last.index);
     by_status.receive(2, status);
-    EXPECT_NE(by_status.fatal().find("rolled back while it was running"), std::string::npos);
+    EXPECT_EQ(by_status.exit_kind(), ExitKind::restart);
 }
 
 // The node is already a candidate, and gets the vote of a node that missed the later entries.
