@@ -72,10 +72,10 @@ Result<std::vector<EntryPtr>> decode_retained_entries(
 
 void encode_compaction_point(const CompactionPoint& compaction_point, std::string& out) {
     pb::CompactionPoint encoded;
-    fill(compaction_point.position, encoded.mutable_at());
-    fill(compaction_point.last_cancel, encoded.mutable_cancels_upto());
+    fill(compaction_point.position, encoded.mutable_position());
+    fill(compaction_point.last_cancel, encoded.mutable_last_cancel());
     for (const EpochRun& run : compaction_point.runs) {
-        pb::Run* r = encoded.add_runs();
+        pb::EpochRun* r = encoded.add_runs();
         r->set_epoch(run.epoch.value);
         r->set_first(run.first.value);
         r->set_digest(run.digest);
@@ -113,16 +113,16 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
         encoded.clients_size() > kMaxClients)
         return malformed_compaction_point("too many epoch runs, retained entries or clients");
     auto compaction_point = std::make_shared<CompactionPoint>();
-    compaction_point->position = position(encoded.at());
+    compaction_point->position = position(encoded.position());
     compaction_point->last_cancel =
-        encoded.has_cancels_upto()
-            ? position(encoded.cancels_upto())
+        encoded.has_last_cancel()
+            ? position(encoded.last_cancel())
             : Position{compaction_point->position.epoch,
                        std::max(Index(encoded.stored()), compaction_point->position.index)};
     if (compaction_point->last_cancel.index < compaction_point->position.index)
         return malformed_compaction_point(
             "the index of the last CANCEL entry is below the compaction index");
-    for (const pb::Run& r : encoded.runs())
+    for (const pb::EpochRun& r : encoded.runs())
         compaction_point->runs.push_back({Epoch(r.epoch()), Index(r.first()), r.digest()});
     if (!compaction_point->position.index ||
         !are_runs_valid(compaction_point->runs, compaction_point->position))

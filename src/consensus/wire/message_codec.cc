@@ -143,7 +143,7 @@ std::string find_periodic_topic(std::string_view bytes) {
                     if (ack.field() == pb::Ack::kRejectedFieldNumber) return {};
                 [[fallthrough]];
             case pb::Envelope::kHeartbeatFieldNumber:
-            case pb::Envelope::kHeartbeatAnswerFieldNumber:
+            case pb::Envelope::kHeartbeatResponseFieldNumber:
                 return std::string(group) + char(scanner.field());
             default: return {};
         }

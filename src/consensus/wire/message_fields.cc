@@ -31,51 +31,51 @@ constexpr int kMaxNames = 64;
 constexpr size_t kMaxNameBytes = 1024;
 constexpr int kMaxDetails = 16;
 
-void fill(const DecidedIndexes& from, pb::VerdictPair* to) {
+void fill(const DecidedIndexes& from, pb::DecidedIndexes* to) {
     to->set_confirm(from.confirm.value);
     to->set_stored(from.stored.value);
 }
 
-DecidedIndexes decided_indexes_of(const pb::VerdictPair& from) {
+DecidedIndexes decided_indexes_of(const pb::DecidedIndexes& from) {
     return {Index(from.confirm()), Index(from.stored())};
 }
 
 // Encodes a reason and its top-level details. More deeply nested details are omitted.
 void fill(const Reason& from, pb::Reason& to, bool with_details = true) {
-    to.set_why(uint32_t(from.code));
+    to.set_code(uint32_t(from.code));
     to.set_node(from.node.value);
     to.set_number(from.number);
     for (size_t i = 0; i < std::min<size_t>(from.nodes.size(), kMaxNodes); ++i)
         to.add_nodes(from.nodes[i].value);
     for (size_t i = 0; i < std::min<size_t>(from.problems.size(), kMaxNodes); ++i) {
         const NodeProblem& problem = from.problems[i];
-        pb::Reason::Trouble* encoded = to.add_troubles();
+        pb::Reason::NodeProblem* encoded = to.add_problems();
         encoded->set_node(problem.node.value);
-        encoded->set_trouble(uint32_t(problem.kind));
+        encoded->set_kind(uint32_t(problem.kind));
         if (problem.kind == ProblemKind::application)
             encoded->set_application(to_string(problem.application));
     }
     for (size_t i = 0; i < std::min<size_t>(from.names.size(), kMaxNames); ++i)
         to.add_names(from.names[i].substr(0, kMaxNameBytes));
     for (size_t i = 0; with_details && i < std::min<size_t>(from.details.size(), kMaxDetails); ++i)
-        fill(from.details[i], *to.add_more(), false);
+        fill(from.details[i], *to.add_details(), false);
 }
 
 void fill(const WriteAvailability& from, pb::WriteAvailability& to) {
-    to.set_write(from.can_write);
-    to.set_read(from.can_read);
+    to.set_can_write(from.can_write);
+    to.set_can_read(from.can_read);
     if (from.reason) fill(from.reason, *to.mutable_reason());
     to.set_blocked(from.blocked);
-    to.set_survives(from.tolerated_failures);
-    for (NodeId node : from.critical_nodes) to.add_needed(node.value);
+    to.set_tolerated_failures(from.tolerated_failures);
+    for (NodeId node : from.critical_nodes) to.add_critical_nodes(node.value);
     if (from.tolerance_reason) fill(from.tolerance_reason, *to.mutable_tolerance_reason());
     for (NodeId node : from.in_sync) to.add_in_sync(node.value);
-    for (const VoterChange& step : from.voter_changes) {
-        if (to.steps_size() >= kMaxVoterChanges) break;
-        pb::Step* s = to.add_steps();
-        s->set_node(step.node.value);
-        fill(step.description, *s->mutable_what());
-        fill(step.waits_for, *s->mutable_waits_for());
+    for (const VoterChange& change : from.voter_changes) {
+        if (to.voter_changes_size() >= kMaxVoterChanges) break;
+        pb::VoterChange* encoded = to.add_voter_changes();
+        encoded->set_node(change.node.value);
+        fill(change.description, *encoded->mutable_description());
+        fill(change.waits_for, *encoded->mutable_waits_for());
     }
 }
 
@@ -85,14 +85,14 @@ bool is_within_limits(const pb::Reason& r, bool with_details = true) {
     const auto is_short_enough = [](const std::string& name) {
         return name.size() <= kMaxNameBytes;
     };
-    return r.nodes_size() <= kMaxNodes && r.troubles_size() <= kMaxNodes &&
-           r.names_size() <= kMaxNames && r.more_size() <= (with_details ? kMaxDetails : 0) &&
+    return r.nodes_size() <= kMaxNodes && r.problems_size() <= kMaxNodes &&
+           r.names_size() <= kMaxNames && r.details_size() <= (with_details ? kMaxDetails : 0) &&
            std::all_of(r.names().begin(), r.names().end(), is_short_enough) &&
-           std::all_of(r.troubles().begin(), r.troubles().end(),
-                       [](const pb::Reason::Trouble& problem) {
+           std::all_of(r.problems().begin(), r.problems().end(),
+                       [](const pb::Reason::NodeProblem& problem) {
                            return problem.application().size() <= kMaxStateNameBytes;
                        }) &&
-           std::all_of(r.more().begin(), r.more().end(),
+           std::all_of(r.details().begin(), r.details().end(),
                        [](const pb::Reason& message) { return is_within_limits(message, false); });
 }
 
@@ -103,32 +103,33 @@ template <typename Enum> Enum enum_of(uint32_t number) {
 }
 
 Reason reason(const pb::Reason& from) {
-    Reason r{enum_of<ReasonCode>(from.why()), NodeId(from.node()), from.number()};
+    Reason r{enum_of<ReasonCode>(from.code()), NodeId(from.node()), from.number()};
     for (uint32_t node : from.nodes()) r.nodes.emplace_back(node);
-    for (const pb::Reason::Trouble& problem : from.troubles()) {
-        const auto kind = enum_of<ProblemKind>(problem.trouble());
+    for (const pb::Reason::NodeProblem& problem : from.problems()) {
+        const auto kind = enum_of<ProblemKind>(problem.kind());
         const bool application = kind == ProblemKind::application;
         r.problems.push_back(
             {NodeId(problem.node()), kind,
              application ? parse_app_state(problem.application(), false) : AppState::healthy});
     }
     r.names.assign(from.names().begin(), from.names().end());
-    for (const pb::Reason& message : from.more()) r.details.push_back(reason(message));
+    for (const pb::Reason& message : from.details()) r.details.push_back(reason(message));
     return r;
 }
 
 WriteAvailability availability(const pb::WriteAvailability& from) {
     WriteAvailability result;
-    result.can_write = from.write();
-    result.can_read = from.read();
+    result.can_write = from.can_write();
+    result.can_read = from.can_read();
     result.reason = reason(from.reason());
     result.blocked = from.blocked();
-    result.tolerated_failures = from.survives();
-    for (uint32_t node : from.needed()) result.critical_nodes.emplace_back(node);
+    result.tolerated_failures = from.tolerated_failures();
+    for (uint32_t node : from.critical_nodes()) result.critical_nodes.emplace_back(node);
     result.tolerance_reason = reason(from.tolerance_reason());
     for (uint32_t node : from.in_sync()) result.in_sync.emplace_back(node);
-    for (const pb::Step& s : from.steps())
-        result.voter_changes.push_back({NodeId(s.node()), reason(s.what()), reason(s.waits_for())});
+    for (const pb::VoterChange& encoded : from.voter_changes())
+        result.voter_changes.push_back(
+            {NodeId(encoded.node()), reason(encoded.description()), reason(encoded.waits_for())});
     return result;
 }
 
@@ -159,31 +160,31 @@ struct BodyEncoder {
         body.set_ledger_empty(message.ledger_empty);
         body.set_protocol_min(message.protocol_min);
         body.set_protocol_max(message.protocol_max);
-        body.set_answer_wanted(message.reply_requested);
-        body.set_no_space(message.disk_low);
-        body.set_full(message.disk_full);
-        body.set_application_state(to_string(message.application));
-        body.set_loaded_bytes(message.loading.bytes);
-        body.set_estimated_bytes(message.loading.estimated_total_bytes);
+        body.set_reply_requested(message.reply_requested);
+        body.set_disk_low(message.disk_low);
+        body.set_disk_full(message.disk_full);
+        body.set_application(to_string(message.application));
+        body.set_loading_bytes(message.loading.bytes);
+        body.set_loading_estimated_total_bytes(message.loading.estimated_total_bytes);
         if (message.availability) fill(*message.availability, *body.mutable_availability());
-        for (const PeerObservation& known : message.observations) {
-            pb::Known* k = body.add_known();
-            k->set_ledger(known.ledger.value);
-            k->set_incarnation(known.incarnation.value);
-            k->set_ballot(known.earlier_progress.ballot.value);
-            fill(known.earlier_progress.durable, k->mutable_durable());
-            k->set_accepted(known.earlier_progress.accepted.value);
-            k->set_ballot_now(known.current_progress.ballot.value);
-            fill(known.current_progress.durable, k->mutable_durable_now());
-            k->set_accepted_now(known.current_progress.accepted.value);
-            k->set_is_vouched_for(known.is_vouched_for);
+        for (const PeerObservation& observed : message.observations) {
+            pb::PeerObservation* encoded = body.add_observations();
+            encoded->set_ledger(observed.ledger.value);
+            encoded->set_incarnation(observed.incarnation.value);
+            encoded->set_earlier_ballot(observed.earlier_progress.ballot.value);
+            fill(observed.earlier_progress.durable, encoded->mutable_earlier_durable());
+            encoded->set_earlier_accepted(observed.earlier_progress.accepted.value);
+            encoded->set_current_ballot(observed.current_progress.ballot.value);
+            fill(observed.current_progress.durable, encoded->mutable_current_durable());
+            encoded->set_current_accepted(observed.current_progress.accepted.value);
+            encoded->set_is_vouched_for(observed.is_vouched_for);
         }
-        body.set_replaces(message.replaced_incarnation.value);
-        body.set_older_copy(message.rolled_back);
-        body.set_begins(message.epoch_digest);
-        for (NodeId node : message.diverged_nodes) body.add_differs(node.value);
+        body.set_replaced_incarnation(message.replaced_incarnation.value);
+        body.set_rolled_back(message.rolled_back);
+        body.set_epoch_digest(message.epoch_digest);
+        for (NodeId node : message.diverged_nodes) body.add_diverged_nodes(node.value);
         for (Incarnation incarnation : message.dropped_incarnations)
-            body.add_dropped(incarnation.value);
+            body.add_dropped_incarnations(incarnation.value);
         body.set_is_silent(message.is_silent);
         for (NodeId node : message.voters) body.add_voters(node.value);
         fill(message.outline, body.mutable_outline());
@@ -204,7 +205,7 @@ struct BodyEncoder {
         body.set_granted(message.granted);
         body.set_ballot(message.ballot.value);
         fill(message.last, body.mutable_last());
-        body.set_older_copy(message.rolled_back);
+        body.set_rolled_back(message.rolled_back);
         fill(message.confirmed, body.mutable_confirmed());
     }
     void operator()(const Propose& message) const {
@@ -212,7 +213,7 @@ struct BodyEncoder {
         body.set_epoch(message.epoch.value);
         fill(message.previous, body.mutable_previous());
         body.set_last(message.last.value);
-        fill(message.announced, body.mutable_verdicts());
+        fill(message.announced, body.mutable_announced());
     }
     void operator()(const StepDown& message) const {
         to.mutable_step_down()->set_epoch(message.epoch.value);
@@ -227,10 +228,11 @@ struct BodyEncoder {
         body.set_epoch(message.epoch.value);
         body.set_durable(message.durable.value);
         body.set_accepted(message.accepted.value);
-        body.set_lacks_state(message.needs_snapshot);
+        body.set_needs_snapshot(message.needs_snapshot);
         body.set_may_have_forgotten(message.may_have_forgotten);
         body.set_digest(message.digest);
-        if (message.needs_snapshot) fill(message.compaction_indexes, body.mutable_begins_with());
+        if (message.needs_snapshot)
+            fill(message.compaction_indexes, body.mutable_compaction_indexes());
         for (const Rejection& r : message.rejected) {
             pb::Rejection* rejection = body.add_rejected();
             rejection->set_index(r.index.value);
@@ -244,14 +246,14 @@ struct BodyEncoder {
         body.set_lease_us(message.lease_us);
         body.set_lease_delegated(message.lease_delegated);
         fill(message.last, body.mutable_last());
-        fill(message.announced, body.mutable_verdicts());
+        fill(message.announced, body.mutable_announced());
         body.set_durable(message.durable.value);
         body.set_accepted(message.accepted.value);
-        body.set_settled(message.ring_acknowledged);
-        fill(message.epoch_entry, body.mutable_begins());
+        body.set_ring_acknowledged(message.ring_acknowledged);
+        fill(message.epoch_entry, body.mutable_epoch_entry());
     }
     void operator()(const HeartbeatResponse& message) const {
-        pb::HeartbeatAnswer& body = *to.mutable_heartbeat_answer();
+        pb::HeartbeatResponse& body = *to.mutable_heartbeat_response();
         body.set_epoch(message.epoch.value);
         body.set_id(message.id);
         body.set_lease_granted(message.lease_granted);
@@ -264,7 +266,7 @@ struct BodyEncoder {
         pb::Fetch& body = *to.mutable_fetch();
         body.set_epoch(message.epoch.value);
         for (const EpochRun& run : message.runs) {
-            pb::Run* r = body.add_runs();
+            pb::EpochRun* r = body.add_runs();
             r->set_epoch(run.epoch.value);
             r->set_first(run.first.value);
             r->set_digest(run.digest);
@@ -272,7 +274,7 @@ struct BodyEncoder {
         fill(message.matched, body.mutable_matched());
         fill(message.last, body.mutable_last());
         body.set_id(message.id);
-        body.set_most_bytes(message.max_bytes);
+        body.set_max_bytes(message.max_bytes);
         body.set_window_bytes(message.window_bytes);
     }
     void operator()(const Entries& message) const {
@@ -281,7 +283,7 @@ struct BodyEncoder {
         body.set_id(message.id);
         fill(message.previous, body.mutable_previous());
         fill(message.last, body.mutable_last());
-        fill(message.announced, body.mutable_verdicts());
+        fill(message.announced, body.mutable_announced());
         body.set_skip_target(message.skip_target.value);
     }
 };
@@ -291,21 +293,21 @@ Error list_too_long(const char* list_name) {
 }
 
 Result<Message> status_of(const pb::Status& body) {
-    const bool too_many_nodes = body.connections_size() > kMaxNodes ||
-                                body.nodelist_size() > kMaxNodes || body.known_size() > kMaxNodes ||
-                                body.differs_size() > kMaxNodes || body.voters_size() > kMaxNodes ||
-                                body.availability().needed_size() > kMaxNodes ||
-                                body.availability().in_sync_size() > kMaxNodes;
+    const bool too_many_nodes =
+        body.connections_size() > kMaxNodes || body.nodelist_size() > kMaxNodes ||
+        body.observations_size() > kMaxNodes || body.diverged_nodes_size() > kMaxNodes ||
+        body.voters_size() > kMaxNodes || body.availability().critical_nodes_size() > kMaxNodes ||
+        body.availability().in_sync_size() > kMaxNodes;
     if (too_many_nodes) return list_too_long("nodes");
-    auto is_oversized = [](const pb::Step& s) {
-        return !is_within_limits(s.what()) || !is_within_limits(s.waits_for());
+    auto is_oversized = [](const pb::VoterChange& encoded) {
+        return !is_within_limits(encoded.description()) || !is_within_limits(encoded.waits_for());
     };
-    const auto& steps = body.availability().steps();
-    if (steps.size() > kMaxVoterChanges) return list_too_long("voter changes");
-    if (body.application_state().size() > kMaxStateNameBytes ||
+    const auto& changes = body.availability().voter_changes();
+    if (changes.size() > kMaxVoterChanges) return list_too_long("voter changes");
+    if (body.application().size() > kMaxStateNameBytes ||
         !is_within_limits(body.availability().reason()) ||
         !is_within_limits(body.availability().tolerance_reason()) ||
-        std::any_of(steps.begin(), steps.end(), is_oversized))
+        std::any_of(changes.begin(), changes.end(), is_oversized))
         return Error{"malformed message: a reason string is too long"};
     Status message;
     message.ballot = Epoch(body.ballot());
@@ -315,7 +317,7 @@ Result<Message> status_of(const pb::Status& body) {
     for (uint32_t node : body.connections()) message.connections.emplace_back(node);
     message.reaches_arbiters = body.reaches_arbiters();
     message.loss_percent = std::min(body.loss_percent(), 100u);
-    message.application = parse_app_state(body.application_state(), body.application_healthy());
+    message.application = parse_app_state(body.application(), body.application_healthy());
     message.preference = body.preference();
     message.application_version = body.application_version();
     message.has_waiting_readers = body.has_waiting_readers();
@@ -326,26 +328,28 @@ Result<Message> status_of(const pb::Status& body) {
     message.ledger_empty = body.ledger_empty();
     message.protocol_min = body.protocol_min();
     message.protocol_max = body.protocol_max();
-    message.reply_requested = body.answer_wanted();
-    message.disk_low = body.no_space();
-    message.disk_full = body.full();
-    message.loading = {body.loaded_bytes(), body.estimated_bytes()};
+    message.reply_requested = body.reply_requested();
+    message.disk_low = body.disk_low();
+    message.disk_full = body.disk_full();
+    message.loading = {body.loading_bytes(), body.loading_estimated_total_bytes()};
     if (body.has_availability()) message.availability = availability(body.availability());
-    for (const pb::Known& k : body.known()) {
-        const ReportedProgress earlier{Epoch(k.ballot()), position(k.durable()),
-                                       Index(k.accepted())};
+    for (const pb::PeerObservation& encoded : body.observations()) {
+        const ReportedProgress earlier{Epoch(encoded.earlier_ballot()),
+                                       position(encoded.earlier_durable()),
+                                       Index(encoded.earlier_accepted())};
         message.observations.push_back(
-            {LedgerId(k.ledger()),
-             Incarnation(k.incarnation()),
+            {LedgerId(encoded.ledger()),
+             Incarnation(encoded.incarnation()),
              earlier,
-             {Epoch(k.ballot_now()), position(k.durable_now()), Index(k.accepted_now())},
-             k.is_vouched_for()});
+             {Epoch(encoded.current_ballot()), position(encoded.current_durable()),
+              Index(encoded.current_accepted())},
+             encoded.is_vouched_for()});
     }
-    message.replaced_incarnation = Incarnation(body.replaces());
-    message.rolled_back = body.older_copy();
-    message.epoch_digest = body.begins();
-    for (uint32_t node : body.differs()) message.diverged_nodes.emplace_back(node);
-    for (uint64_t incarnation : body.dropped())
+    message.replaced_incarnation = Incarnation(body.replaced_incarnation());
+    message.rolled_back = body.rolled_back();
+    message.epoch_digest = body.epoch_digest();
+    for (uint32_t node : body.diverged_nodes()) message.diverged_nodes.emplace_back(node);
+    for (uint64_t incarnation : body.dropped_incarnations())
         message.dropped_incarnations.emplace_back(incarnation);
     message.is_silent = body.is_silent();
     for (uint32_t node : body.voters()) message.voters.emplace_back(node);
@@ -362,7 +366,7 @@ Result<Message> ack_of(const pb::Ack& body) {
     if (body.rejected_size() > int(kMaxRejections)) return list_too_long("rejected entries");
     Ack message{Epoch(body.epoch()),    Index(body.durable()),
                 Index(body.accepted()), {},
-                body.lacks_state(),     decided_indexes_of(body.begins_with()),
+                body.needs_snapshot(),  decided_indexes_of(body.compaction_indexes()),
                 body.digest(),          body.may_have_forgotten()};
     for (const pb::Rejection& r : body.rejected()) {
         if (r.reason().size() > kMaxReasonBytes)
@@ -375,9 +379,9 @@ Result<Message> ack_of(const pb::Ack& body) {
 Result<Message> fetch_of(const pb::Fetch& body) {
     if (body.runs_size() > int(kMaxFetchRuns)) return list_too_long("runs");
     Fetch message{Epoch(body.epoch()),   {},        position(body.matched()),
-                  position(body.last()), body.id(), body.most_bytes()};
+                  position(body.last()), body.id(), body.max_bytes()};
     message.window_bytes = body.window_bytes();
-    for (const pb::Run& r : body.runs())
+    for (const pb::EpochRun& r : body.runs())
         message.runs.push_back({Epoch(r.epoch()), Index(r.first()), r.digest()});
     return Message(std::move(message));
 }
@@ -425,7 +429,7 @@ Result<Message> message_of(const pb::Envelope& e) {
         case pb::Envelope::kVote: {
             const pb::Vote& body = e.vote();
             return Message(Vote{Epoch(body.epoch()), body.granted(), Epoch(body.ballot()),
-                                position(body.last()), body.older_copy(),
+                                position(body.last()), body.rolled_back(),
                                 position(body.confirmed())});
         }
         case pb::Envelope::kPropose: {
@@ -434,7 +438,7 @@ Result<Message> message_of(const pb::Envelope& e) {
                                    position(body.previous()),
                                    {},
                                    Index(body.last()),
-                                   decided_indexes_of(body.verdicts())});
+                                   decided_indexes_of(body.announced())});
         }
         case pb::Envelope::kStepDown: return Message(StepDown{Epoch(e.step_down().epoch())});
         case pb::Envelope::kTransfer:
@@ -443,12 +447,13 @@ Result<Message> message_of(const pb::Envelope& e) {
         case pb::Envelope::kHeartbeat: {
             const pb::Heartbeat& body = e.heartbeat();
             return Message(Heartbeat{Epoch(body.epoch()), body.id(), body.lease_us(),
-                                     position(body.last()), decided_indexes_of(body.verdicts()),
-                                     Index(body.durable()), Index(body.accepted()), body.settled(),
-                                     position(body.begins()), body.lease_delegated()});
+                                     position(body.last()), decided_indexes_of(body.announced()),
+                                     Index(body.durable()), Index(body.accepted()),
+                                     body.ring_acknowledged(), position(body.epoch_entry()),
+                                     body.lease_delegated()});
         }
-        case pb::Envelope::kHeartbeatAnswer: {
-            const pb::HeartbeatAnswer& body = e.heartbeat_answer();
+        case pb::Envelope::kHeartbeatResponse: {
+            const pb::HeartbeatResponse& body = e.heartbeat_response();
             return Message(HeartbeatResponse{Epoch(body.epoch()), body.id(), body.lease_granted(),
                                              clamp_duration_us(body.sync_us()),
                                              clamp_duration_us(body.cpu_wait_us()),
@@ -462,7 +467,7 @@ Result<Message> message_of(const pb::Envelope& e) {
                                    position(body.previous()),
                                    {},
                                    position(body.last()),
-                                   decided_indexes_of(body.verdicts()),
+                                   decided_indexes_of(body.announced()),
                                    nullptr,
                                    Index(body.skip_target())});
         }

@@ -38,7 +38,7 @@ std::string Handshake::hello(bool tls) const {
     hello.set_incarnation(local().key.incarnation.value);
     hello.set_nonce(local().nonce);
     hello.set_tls(tls);
-    hello.set_knows(!is_initiator_ && knows_peer());
+    hello.set_knows_peer(!is_initiator_ && knows_peer());
     for (const TlsKey& key : keys_.file_keys()) hello.add_keys(key.identity);
     return hello.SerializeAsString();
 }
@@ -52,7 +52,7 @@ bool Handshake::receive_hello(std::string_view payload) {
     remote().key.incarnation = Incarnation(hello.incarnation());
     remote().nonce = hello.nonce();
     wants_tls_ = hello.tls();
-    is_known_by_peer_ = hello.knows();
+    is_known_by_peer_ = hello.knows_peer();
     peer_has_key_file_ = hello.keys_size() > 0;
     choose_file_key(hello);
     return true;

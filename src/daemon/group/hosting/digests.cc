@@ -15,7 +15,7 @@ void Digests::append_digest(pb::Forwarded& forwarded, Index index, const Digest&
     sent.set_index(index.value);
     sent.set_value(digest.value);
     sent.set_span(span_);
-    sent.set_history(digest.history_digest);
+    sent.set_history_digest(digest.history_digest);
     sent.set_version(digest.version);
     sent.set_is_common(digest.is_common);
     sent.set_comparison_id(digest.comparison_id);
@@ -49,7 +49,7 @@ std::string Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
         // A different span means that the sender uses a different digest interval.
         if (digest.span() != span_) continue;
         store(from, Index(digest.index()),
-              {digest.value(), digest.history(), digest.version(), digest.comparison_id(),
+              {digest.value(), digest.history_digest(), digest.version(), digest.comparison_id(),
                digest.is_common()});
         if (divergence.empty()) divergence = check_divergence(Index(digest.index()));
     }

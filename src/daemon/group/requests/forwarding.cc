@@ -72,7 +72,7 @@ void Requests::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (!request.ParseFromString(forwarded.request())) return;
     const bool urgent = !request.ordered() && host_.is_renewal(request.write().data());
     submit({Origin::Kind::peer, from.value, forwarded.key(), Incarnation(forwarded.incarnation()),
-            forwarded.asker(), forwarded.relay(), urgent},
+            forwarded.user_key(), forwarded.relay(), urgent},
            std::move(request));
 }
 
@@ -93,7 +93,7 @@ bool Requests::forward_to_peer(PendingRequest& pending, NodeId node, bool relay)
     forwarded.set_key(pending.key);
     forwarded.set_incarnation(options_.incarnation.value);
     forwarded.set_relay(relay);
-    if (pending.request.has_read()) forwarded.set_asker(user_key_of(pending.origin));
+    if (pending.request.has_read()) forwarded.set_user_key(user_key_of(pending.origin));
     request.SerializeToString(forwarded.mutable_request());
     request.set_deadline_ms(deadline_ms);
     if (!send_to_peer(node, forwarded, pending.is_urgent())) return false;
@@ -142,7 +142,7 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     if (it == pending_requests_.end() || it->second.stage != Stage::peer || it->second.peer != from)
         return;
     PendingRequest& pending = it->second;
-    if (forwarded.at_work())
+    if (forwarded.is_responsive())
         pending.retry_after_us = ports_.clock.raw_us() + kRunningNoticeTimeoutUs;
     if (!forwarded.wait_notice().empty()) return relay_wait_notice(pending, forwarded);
     // An empty reply is ignored, because it would be parsed as DONE.
@@ -270,7 +270,7 @@ void Requests::maybe_send_running_notice(PendingRequest& pending, int64_t now_us
         return;
     pending.running_notice_us = now_us;
     pb::Forwarded notice = make_reply_envelope(pending.origin);
-    notice.set_at_work(true);
+    notice.set_is_responsive(true);
     send_to_peer(NodeId(uint32_t(pending.origin.id)), notice, true);
 }
 

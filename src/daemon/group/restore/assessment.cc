@@ -49,7 +49,7 @@ Config decode_config(const pb::LedgerSummary& ledger) {
 bool wins_final_election(const Survey& survey, const Config& config, const Ledgers& ledgers) {
     ArbiterVoteRequest request{kAbandonedEpoch, {}, {}, Epoch(find_newest(ledgers).last_epoch())};
     for (const auto& [node, ledger] : ledgers) {
-        if (!ledger->is_rolled_back()) request.voters.push_back({node, LedgerId(ledger->ledger())});
+        if (!ledger->rolled_back()) request.voters.push_back({node, LedgerId(ledger->ledger())});
     }
     return is_election_quorum(config, is_member_of(request.voters), [&](ArbiterId arbiter) {
         const auto found = survey.arbiter_records.find({config.cluster, arbiter});

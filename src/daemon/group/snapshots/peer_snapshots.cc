@@ -44,10 +44,10 @@ void PeerSnapshots::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
         if (!frame.ParseFromString(forwarded.to_client())) return;
         // A different transfer ID means that the sender has restarted or abandoned the transfer,
         // and is now sending a later state.
-        if (incoming_->transfer_id && forwarded.copy() != incoming_->transfer_id)
+        if (incoming_->transfer_id && forwarded.transfer_id() != incoming_->transfer_id)
             return fail("the sender restarted the transfer");
-        incoming_->transfer_id = forwarded.copy();
-        if (forwarded.at_work()) incoming_->sender_last_responsive_us = clock_.raw_us();
+        incoming_->transfer_id = forwarded.transfer_id();
+        if (forwarded.is_responsive()) incoming_->sender_last_responsive_us = clock_.raw_us();
         handle_incoming(frame, forwarded);
     }
 }
@@ -144,10 +144,11 @@ void PeerSnapshots::send_to_receiver(const Receiver& receiver, const pb::ServerF
     forwarded.set_group(group_);
     forwarded.set_key(receiver.key);
     forwarded.set_incarnation(receiver.incarnation);
-    forwarded.set_copy(receiver.transfer_id);
+    forwarded.set_transfer_id(receiver.transfer_id);
     forwarded.set_digest(receiver.digest);
     forwarded.set_epoch_digest(receiver.epoch_digest);
-    if (frame.has_snapshot_ack()) forwarded.set_at_work(host_->status().state != AppState::hung);
+    if (frame.has_snapshot_ack())
+        forwarded.set_is_responsive(host_->status().state != AppState::hung);
     frame.SerializeToString(forwarded.mutable_to_client());
     peers_.forward(receiver.node, forwarded.SerializeAsString());
 }

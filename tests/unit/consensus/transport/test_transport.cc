@@ -201,7 +201,7 @@ TEST_F(CpgModeTest, OnlyProposalsAndAcksMoveToCpg) {
     EXPECT_EQ(counters().acks.cpg, 1u);
 }
 
-TEST_F(CpgModeTest, HeartbeatAnswerCannotOvertakeItsAck) {
+TEST_F(CpgModeTest, HeartbeatResponseCannotOvertakeItsAck) {
     receive(kTwo, Heartbeat{});
     EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
     EXPECT_TRUE(uses_only_tcp(HeartbeatResponse{}, kTwo));

@@ -39,11 +39,12 @@ class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, pu
         return true;
     }
 
-    void receive_frame(uint64_t transfer_id, const pb::ServerFrame& frame, bool at_work = false) {
+    void receive_frame(uint64_t transfer_id, const pb::ServerFrame& frame,
+                       bool is_responsive = false) {
         pb::Forwarded f = to_sender_.back();
         f.clear_to_server();
-        f.set_copy(transfer_id);
-        f.set_at_work(at_work);
+        f.set_transfer_id(transfer_id);
+        f.set_is_responsive(is_responsive);
         f.set_epoch_digest(epoch_digest_);
         f.set_to_client(frame.SerializeAsString());
         peers_.on_forwarded(NodeId(2), f);

@@ -121,7 +121,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
         f.set_group("kv");
         f.set_key(key);
         f.set_incarnation(incarnation.value);
-        f.set_asker(user_key);
+        f.set_user_key(user_key);
         r.SerializeToString(f.mutable_request());
         requests_.on_forwarded(peer, f);
     }

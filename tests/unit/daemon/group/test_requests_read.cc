@@ -116,7 +116,7 @@ TEST_F(RequestsTest, RunningQueryStaysOnItsNodeAndIsAnnounced) {
     set_master(NodeId(3));
     wait(1'000'000);
     ASSERT_EQ(sent_.size(), 1u);
-    EXPECT_TRUE(sent_[0].f.at_work());
+    EXPECT_TRUE(sent_[0].f.is_responsive());
     requests_.on_application_response(queries_.at(0).first, std::string("slow"), Index(10));
     EXPECT_EQ(sent_.back().reply().result(), "slow");
 }
@@ -125,7 +125,7 @@ TEST_F(RequestsTest, ForwardedQueryIsRetriedOnlyAfterItsNoticesEnd) {
     set_master(NodeId(2));
     request(read_request(pb::LEVEL_MASTER));
     pb::Forwarded notice = make_reply_to(sent_.at(0));
-    notice.set_at_work(true);
+    notice.set_is_responsive(true);
     requests_.on_forwarded(NodeId(2), notice);
     set_master(NodeId(3));
     for (const int64_t us : {1'000'000, 1}) wait(us);
@@ -305,7 +305,7 @@ TEST_F(RequestsTest, ForwardedReadsTakeTurnsByUser) {
     master_ = NodeId(2);
     request(read_request(pb::LEVEL_MASTER));
     ASSERT_FALSE(sent_.empty());
-    EXPECT_NE(sent_.back().f.asker(), 0u);
+    EXPECT_NE(sent_.back().f.user_key(), 0u);
 }
 
 TEST_F(RequestsTest, ReadsOfAClosedSessionAreDropped) {

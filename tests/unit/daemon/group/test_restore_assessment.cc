@@ -73,9 +73,9 @@ TEST_F(RestoreAssessment, RolledBackOrWipedNodeDoesNotCount) {
     add_retired_node(1);
     pb::LedgerSummary& ledger = add_retired_node(2);
     EXPECT_TRUE(is_safe());
-    ledger.set_is_rolled_back(true);
+    ledger.set_rolled_back(true);
     EXPECT_FALSE(is_safe());
-    ledger.set_is_rolled_back(false);
+    ledger.set_rolled_back(false);
     ledger.set_ledger(7);
     EXPECT_FALSE(is_safe());
 }

@@ -59,7 +59,7 @@ class SnapshotSenderProgressTest : public testing::Test, public FakeEnvironment,
         pb::Forwarded forwarded;
         EXPECT_TRUE(forwarded.ParseFromString(bytes));
         EXPECT_FALSE(forwarded.to_client().empty());
-        reported_working_ = forwarded.at_work();
+        reported_working_ = forwarded.is_responsive();
         return true;
     }
     AppState state_ = AppState::healthy;
