@@ -247,7 +247,7 @@ pb::Request Clients::request_of(const Client& client, const Op& op) {
     if (world_.random().permille(setup_.short_deadline_permille))
         request.set_deadline_ms(uint64_t(world_.random().between(30, 1'500)));
     const auto identify = [&client](pb::ClientIdentity& id) {
-        id.set_creation_index(client.id.created_at.value);
+        id.set_creation_index(client.id.creation_index.value);
         id.set_random(client.id.random);
     };
     if (op.read) {

@@ -91,7 +91,7 @@ std::string dump_json(const Json& json) {
 }
 
 std::string format_client_id(const ClientIdParts& client) {
-    return fmt::format("{}-{:016x}", client.created_at, client.random);
+    return fmt::format("{}-{:016x}", client.creation_index, client.random);
 }
 
 std::optional<ClientIdParts> parse_client_id(std::string_view text) {
@@ -103,7 +103,7 @@ std::optional<ClientIdParts> parse_client_id(std::string_view text) {
         return error == std::errc() && end == digits.data() + digits.size();
     };
     ClientIdParts client;
-    if (!parse_number(text.substr(0, dash), 10, client.created_at)) return std::nullopt;
+    if (!parse_number(text.substr(0, dash), 10, client.creation_index)) return std::nullopt;
     if (!parse_number(text.substr(dash + 1), 16, client.random)) return std::nullopt;
     return client;
 }

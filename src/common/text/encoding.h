@@ -27,12 +27,12 @@ std::string dump_json(const Json& json);
 
 // The two parts of a client ID.
 struct ClientIdParts {
-    uint64_t created_at = 0;  // the confirm index at which the ID was issued
+    uint64_t creation_index = 0;  // the confirm index at which the ID was issued
     uint64_t random = 0;
     bool operator==(const ClientIdParts&) const = default;
 };
 
-// Formats a client ID as, for example, "12-89abcdef01234567": `created_at` in decimal, followed
+// Formats a client ID as, for example, "12-89abcdef01234567": `creation_index` in decimal, followed
 // by the random part as 16 hexadecimal digits.
 std::string format_client_id(const ClientIdParts& client);
 // Parses the output of format_client_id(). Returns nothing if `text` is malformed.

@@ -29,7 +29,7 @@ void ClientTable::record_decided(const DecidedEntry& decided_entry, uint32_t has
 // after the horizon must be new. An older client that is missing from the table is not added again,
 // because the outcomes of its earlier writes are lost.
 bool ClientTable::is_expired(const ClientId& id) const {
-    return horizon_ && id.created_at <= horizon_ && !clients_.count(id);
+    return horizon_ && id.creation_index <= horizon_ && !clients_.count(id);
 }
 
 RecordedOutcome ClientTable::find(const ClientId& id, uint64_t sequence) const {
@@ -123,7 +123,7 @@ uint64_t ClientTable::digest() const {
     auto mix = [&sum](uint64_t v) { sum = (sum ^ v) * 0x100000001b3ULL; };
     for (const ClientId& id : lru_order_) {
         const Client& client = clients_.at(id);
-        mix(id.created_at.value);
+        mix(id.creation_index.value);
         mix(id.random);
         mix(client.first_unanswered);
         for (const auto& [sequence, decided] : client.outcomes) {

@@ -41,13 +41,14 @@ uint64_t hash(const Config& config, uint64_t seed) {
 }  // namespace
 
 uint64_t compute_digest(uint64_t previous_digest, const Entry& entry) {
-    uint64_t digest = mix({previous_digest, entry.index.value, entry.epoch.value,
-                           uint64_t(entry.kind), entry.client.created_at.value, entry.client.random,
-                           entry.sequence, entry.first_unanswered, entry.announced.confirm.value,
-                           entry.announced.stored.value, entry.fencing_number},
-                          0);
+    uint64_t digest =
+        mix({previous_digest, entry.index.value, entry.epoch.value, uint64_t(entry.kind),
+             entry.client.creation_index.value, entry.client.random, entry.sequence,
+             entry.first_unanswered, entry.announced.confirm.value, entry.announced.stored.value,
+             entry.fencing_number},
+            0);
     if (entry.kind == EntryKind::cancel)
-        digest = mix({entry.cancel.index.value, entry.cancel.client.created_at.value,
+        digest = mix({entry.cancel.index.value, entry.cancel.client.creation_index.value,
                       entry.cancel.client.random, entry.cancel.sequence},
                      digest);
     if (entry.skip.index) digest = mix({entry.skip.index.value, entry.skip.step}, digest);

@@ -55,7 +55,7 @@ struct DecidedIndexes {
 // Identifies a client by the confirm index at which its ID was issued and by 64 random bits
 // (rule R10).
 struct ClientId {
-    Index created_at;
+    Index creation_index;
     uint64_t random = 0;
     auto operator<=>(const ClientId&) const = default;
 };

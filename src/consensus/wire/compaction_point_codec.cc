@@ -90,7 +90,7 @@ void encode_compaction_point(const CompactionPoint& compaction_point, std::strin
     encoded.set_horizon(compaction_point.clients.horizon.value);
     for (const ClientRecord& client : compaction_point.clients.clients) {
         pb::ClientRecord* record = encoded.add_clients();
-        record->set_creation_index(client.id.created_at.value);
+        record->set_creation_index(client.id.creation_index.value);
         record->set_random(client.id.random);
         record->set_first_unanswered(client.first_unanswered);
         record->set_last_written(client.last_written.value);

@@ -46,7 +46,7 @@ std::vector<Voter> voters_of(const google::protobuf::RepeatedPtrField<pb::Voter>
 void fill(const Arbitration& from, pb::Arbitration* to) {
     to->set_votes(from.votes);
     for (const ArbiterEndpoint& arbiter : from.arbiters) {
-        pb::ArbiterSeat* s = to->add_arbiters();
+        pb::ArbiterEndpoint* s = to->add_arbiters();
         s->set_address(arbiter.address);
         s->set_id(arbiter.id.value);
     }
@@ -56,14 +56,14 @@ void fill(const Arbitration& from, pb::Arbitration* to) {
 Arbitration arbitration_of(const pb::Arbitration& from) {
     if (from.arbiters().empty()) return {};
     Arbitration arbitration{from.votes(), {}};
-    for (const pb::ArbiterSeat& s : from.arbiters())
+    for (const pb::ArbiterEndpoint& s : from.arbiters())
         arbitration.arbiters.push_back({s.address(), ArbiterId(s.id())});
     return arbitration;
 }
 
 bool exceeds_limits(const pb::Arbitration& a) {
     return a.arbiters_size() > kMaxArbiters ||
-           std::any_of(a.arbiters().begin(), a.arbiters().end(), [](const pb::ArbiterSeat& s) {
+           std::any_of(a.arbiters().begin(), a.arbiters().end(), [](const pb::ArbiterEndpoint& s) {
                return s.address().size() > kMaxAddressBytes;
            });
 }
@@ -83,9 +83,9 @@ NestedFields::NestedFields(const Entry& entry) {
         config->set_cluster_low(entry.config->cluster.low);
         fill_voters(entry.config->voters, config->mutable_voters());
         fill_voters(entry.config->outgoing, config->mutable_outgoing());
-        config->set_origin_high(entry.config->ancestor.cluster.high);
-        config->set_origin_low(entry.config->ancestor.cluster.low);
-        config->set_origin_upto(entry.config->ancestor.last_index.value);
+        config->set_ancestor_cluster_high(entry.config->ancestor.cluster.high);
+        config->set_ancestor_cluster_low(entry.config->ancestor.cluster.low);
+        config->set_ancestor_last_index(entry.config->ancestor.last_index.value);
         config->set_arbiter_key(entry.config->arbiter_key);
         if (entry.config->arbitration)
             fill(entry.config->arbitration, config->mutable_arbitration());
@@ -94,7 +94,7 @@ NestedFields::NestedFields(const Entry& entry) {
     }
     if (entry.cancel != CancelTarget{}) {
         cancel.emplace().set_index(entry.cancel.index.value);
-        cancel->set_client_birth(entry.cancel.client.created_at.value);
+        cancel->set_client_creation_index(entry.cancel.client.creation_index.value);
         cancel->set_client_random(entry.cancel.client.random);
         cancel->set_sequence(entry.cancel.sequence);
     }
@@ -153,14 +153,15 @@ const char* validate(const pb::EntryRun& head) {
 void complete_first_entry(const pb::EntryRun& head, Entry* entry) {
     if (head.has_config()) {
         const pb::Config& c = head.config();
-        entry->config = std::make_shared<Config>(
-            Config{{c.cluster_high(), c.cluster_low()},
-                   voters_of(c.voters()),
-                   voters_of(c.outgoing()),
-                   {{c.origin_high(), c.origin_low()}, Index(c.origin_upto())},
-                   arbitration_of(c.arbitration()),
-                   arbitration_of(c.outgoing_arbitration()),
-                   c.arbiter_key()});
+        entry->config =
+            std::make_shared<Config>(Config{{c.cluster_high(), c.cluster_low()},
+                                            voters_of(c.voters()),
+                                            voters_of(c.outgoing()),
+                                            {{c.ancestor_cluster_high(), c.ancestor_cluster_low()},
+                                             Index(c.ancestor_last_index())},
+                                            arbitration_of(c.arbitration()),
+                                            arbitration_of(c.outgoing_arbitration()),
+                                            c.arbiter_key()});
     }
     entry->announced = {Index(head.announced_confirm()), Index(head.announced_stored())};
     entry->skip = {Index(head.skip_index()), head.skip_step()};
@@ -172,7 +173,7 @@ void complete_first_entry(const pb::EntryRun& head, Entry* entry) {
     if (head.has_cancel()) {
         const pb::CancelTarget& c = head.cancel();
         entry->cancel = {Index(c.index()),
-                         {Index(c.client_birth()), c.client_random()},
+                         {Index(c.client_creation_index()), c.client_random()},
                          c.sequence()};
     }
 }
@@ -196,7 +197,7 @@ template <typename Codec, typename EntryType>
 void visit_packed_fields(Codec& codec, EntryType& entry) {
     codec.visit_fixed64(entry.digest);
     codec.visit_fixed64(entry.client.random);
-    codec.visit_varint(entry.client.created_at.value);
+    codec.visit_varint(entry.client.creation_index.value);
     codec.visit_varint(entry.sequence);
     codec.visit_varint(entry.first_unanswered);
     codec.visit_presence(entry.stamp);

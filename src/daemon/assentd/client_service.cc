@@ -273,7 +273,7 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
     reply.set_cluster_high((*hosted)->cluster().high);
     reply.set_cluster_low((*hosted)->cluster().low);
     ClientId id = (*hosted)->create_client_id();
-    reply.mutable_client()->set_creation_index(id.created_at.value);
+    reply.mutable_client()->set_creation_index(id.creation_index.value);
     reply.mutable_client()->set_random(id.random);
 }
 

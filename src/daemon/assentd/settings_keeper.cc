@@ -146,7 +146,7 @@ void SettingsKeeper::follow(Group& group, const std::function<pb::Hosts()>& list
         write.mutable_settings()->set_version(std::max<uint64_t>(settings_.document.version(), 1) +
                                               1);
         const ClientId client = group.create_client_id();
-        request.mutable_client()->set_creation_index(client.created_at.value);
+        request.mutable_client()->set_creation_index(client.creation_index.value);
         request.mutable_client()->set_random(client.random);
         request.set_sequence(1);
         request.set_first_unanswered(1);

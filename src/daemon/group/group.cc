@@ -530,7 +530,7 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         }
     } else if (request.has_identity()) {
         const ClientId id = create_client_id();
-        reply.mutable_client()->set_creation_index(id.created_at.value);
+        reply.mutable_client()->set_creation_index(id.creation_index.value);
         reply.mutable_client()->set_random(id.random);
     } else if (participant_.is_retiring()) {
         reply.set_code(pb::BUSY);
@@ -648,7 +648,7 @@ LeaseKeeper::Hooks Group::lease_hooks() {
 void Group::end_leases(const std::vector<Lease>& leases) {
     if (!daemon_client_id_.random) daemon_client_id_ = create_client_id();
     pb::Request request;
-    request.mutable_client()->set_creation_index(daemon_client_id_.created_at.value);
+    request.mutable_client()->set_creation_index(daemon_client_id_.creation_index.value);
     request.mutable_client()->set_random(daemon_client_id_.random);
     request.set_sequence(++daemon_sequence_);
     request.set_first_unanswered(daemon_sequence_);

@@ -46,7 +46,7 @@ struct WriteOutcome : Command {
 
     Output run(Context& context) override {
         pb::Request request;
-        request.mutable_outcome()->mutable_client()->set_creation_index(client.created_at);
+        request.mutable_outcome()->mutable_client()->set_creation_index(client.creation_index);
         request.mutable_outcome()->mutable_client()->set_random(client.random);
         request.mutable_outcome()->set_sequence(sequence);
         pb::Reply reply = context.send(std::move(request));

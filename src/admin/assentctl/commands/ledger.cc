@@ -53,8 +53,8 @@ std::string format_stamp(const Entry& entry) {
 std::string format_entry_details(const Entry& entry) {
     if (entry.kind == EntryKind::write) {
         return fmt::format("\t{} bytes from client {}, sequence {}{}", entry.data.size(),
-                           format_client_id(
-                               ClientIdParts{entry.client.created_at.value, entry.client.random}),
+                           format_client_id(ClientIdParts{entry.client.creation_index.value,
+                                                          entry.client.random}),
                            entry.sequence, format_stamp(entry));
     }
     if (entry.kind == EntryKind::cancel)
@@ -93,7 +93,7 @@ std::string format_entry(const Entry& entry, bool is_json) {
         json["skips"] = {{"index", entry.skip.index.value}, {"step", entry.skip.step}};
     if (entry.kind == EntryKind::write) {
         json["client"] =
-            format_client_id(ClientIdParts{entry.client.created_at.value, entry.client.random});
+            format_client_id(ClientIdParts{entry.client.creation_index.value, entry.client.random});
         json["sequence"] = entry.sequence;
         if (entry.stamp) {
             json["stamp"] = {{"time_us", entry.stamp->time_us},

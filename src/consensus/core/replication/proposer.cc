@@ -358,7 +358,7 @@ void Proposer::handle_outcome_query(const event::QueryOutcome& query) {
     update_.log_debug(
         "CANCEL at {} for client {}-{} sequence {}: its outcome was requested, but the write was "
         "not found",
-        cancel->index, id.client.created_at, id.client.random, id.sequence);
+        cancel->index, id.client.creation_index, id.client.random, id.sequence);
     outcomes_.add_pending_write(*cancel);
     outcomes_.add_waiter(cancel->index, query.token);
     propose({cancel});

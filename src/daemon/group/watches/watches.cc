@@ -51,7 +51,7 @@ void Watches::add_write(pb::Watched& watched, const Entry& entry) {
     pb::WatchedWrite& write = *watched.add_writes();
     write.set_index(entry.index.value);
     write.set_epoch(entry.epoch.value);
-    write.mutable_client()->set_creation_index(entry.client.created_at.value);
+    write.mutable_client()->set_creation_index(entry.client.creation_index.value);
     auto& [client, client_hash] = client_hashes_[entry.client.random % client_hashes_.size()];
     if (client != entry.client.random) {
         client = entry.client.random;

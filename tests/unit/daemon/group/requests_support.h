@@ -86,7 +86,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     static pb::Request write(uint64_t sequence = 1, const std::string& data = "x") {
         pb::Request r;
         r.set_id(500 + sequence);
-        r.mutable_client()->set_creation_index(kClient.created_at.value);
+        r.mutable_client()->set_creation_index(kClient.creation_index.value);
         r.mutable_client()->set_random(kClient.random);
         r.set_sequence(sequence);
         r.set_first_unanswered(1);
@@ -104,7 +104,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     static pb::Request outcome() {
         pb::Request r;
         r.set_id(700);
-        r.mutable_outcome()->mutable_client()->set_creation_index(kClient.created_at.value);
+        r.mutable_outcome()->mutable_client()->set_creation_index(kClient.creation_index.value);
         r.mutable_outcome()->mutable_client()->set_random(kClient.random);
         r.mutable_outcome()->set_sequence(4);
         return r;

@@ -68,7 +68,7 @@ TEST_F(RequestsTest, RetriesAtNextMasterAfterNotMasterReply) {
     peer_is_not_master(sent_.at(0));
     ASSERT_EQ(sent_.size(), 2u);
     EXPECT_EQ(sent_[1].to, NodeId(3));
-    EXPECT_EQ(sent_[1].request().client().creation_index(), kClient.created_at.value);
+    EXPECT_EQ(sent_[1].request().client().creation_index(), kClient.creation_index.value);
     EXPECT_EQ(sent_[1].request().client().random(), kClient.random);
     EXPECT_EQ(sent_[1].request().sequence(), 6u);
     // The request had no effect on node 2, so this node may report that it had no effect.
