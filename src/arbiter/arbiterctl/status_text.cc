@@ -130,9 +130,9 @@ std::string format_summary(const pb::ArbiterStatus& status) {
         disconnected_clusters += entry.nodes_size() == 0;
     }
     std::string text;
-    if (!status.trouble().empty())
+    if (!status.disk_problem().empty())
         text += fmt::format("This arbiter cannot write its records: {}\n",
-                            escape_text(status.trouble()));
+                            escape_text(status.disk_problem()));
     for (const auto& entry : status.clusters()) text += format_warnings(entry);
     text += fmt::format("This arbiter serves {} with {}; {} connected.\n",
                         format_count(size_t(status.clusters_size()), "cluster"),
@@ -177,10 +177,11 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
     for (const auto& entry : status.clusters()) {
         const std::string name =
             entry.cluster().name().empty() ? "-" : escape_text(entry.cluster().name());
-        clusters.push_back(
-            {name, escape_text(entry.cluster().identity().substr(0, kShortIdDigits)),
-             format_node_ids(entry.nodes()),
-             entry.nodes_size() > 0 ? "now" : format_age(entry.cluster().heard_ms(), now_ms)});
+        clusters.push_back({name, escape_text(entry.cluster().identity().substr(0, kShortIdDigits)),
+                            format_node_ids(entry.nodes()),
+                            entry.nodes_size() > 0
+                                ? "now"
+                                : format_age(entry.cluster().last_contact_ms(), now_ms)});
         for (const auto& record : entry.groups()) {
             const bool abandoned = is_abandoned(record);
             ctl::TableRow row{escape_text(record.name()), display_name(entry.cluster()),
@@ -201,14 +202,14 @@ std::string status_json(const pb::ArbiterStatus& status) {
               {"started_ms", status.started_ms()},
               {"port", status.port()},
               {"syncs", status.syncs()}};
-    json["problem"] = status.trouble().empty() ? Json() : Json(status.trouble());
+    json["problem"] = status.disk_problem().empty() ? Json() : Json(status.disk_problem());
     json["clusters"] = Json::array();
     for (const auto& entry : status.clusters()) {
         Json cluster{{"key", entry.cluster().identity()},
-                     {"arbiter", format_hex(entry.cluster().arbiter())}};
+                     {"arbiter", format_hex(entry.cluster().id())}};
         ctl::add_bytes(cluster, "name", entry.cluster().name());
         cluster["last_contact_ms"] =
-            entry.cluster().heard_ms() ? Json(entry.cluster().heard_ms()) : Json();
+            entry.cluster().last_contact_ms() ? Json(entry.cluster().last_contact_ms()) : Json();
         cluster["nodes"] = Json::array();
         for (const auto& n : entry.nodes()) {
             Json node{{"node", n.node()}, {"address", n.address()}, {"version", n.software()}};

@@ -7,10 +7,10 @@
 namespace assent::arbiter {
 
 void to_proto(const ClusterRecord& from, pb::ArbiterCluster* to) {
-    to->set_arbiter(from.id.value);
+    to->set_id(from.id.value);
     to->set_identity(from.key.identity);
     to->set_name(from.name);
-    to->set_heard_ms(uint64_t(from.last_contact_ms));
+    to->set_last_contact_ms(uint64_t(from.last_contact_ms));
 }
 
 void to_proto(const ClusterRecord& cluster, ClusterId id, const GroupRecord& from,
@@ -26,10 +26,10 @@ void to_proto(const ClusterRecord& cluster, ClusterId id, const GroupRecord& fro
 }
 
 void from_proto(const pb::ArbiterCluster& from, ClusterRecord& to) {
-    to.id = ArbiterId(from.arbiter());
+    to.id = ArbiterId(from.id());
     to.key = {from.identity(), from.secret()};
     to.name = from.name();
-    to.last_contact_ms = to.persisted_contact_ms = int64_t(from.heard_ms());
+    to.last_contact_ms = to.persisted_contact_ms = int64_t(from.last_contact_ms());
 }
 
 GroupRecord group_from_proto(const pb::ArbiterGroup& from) {

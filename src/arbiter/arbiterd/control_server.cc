@@ -172,7 +172,7 @@ void ControlServer::fill_status(pb::ArbiterStatus* to) const {
     to->set_port(server_.port());
     to->set_syncs(store_.syncs());
     const std::string error = store_.last_error();
-    to->set_trouble(error.empty() ? store_.describe_disk_problem() : error);
+    to->set_disk_problem(error.empty() ? store_.describe_disk_problem() : error);
     for (const auto& [identity, cluster] : store_.clusters())
         fill_status(cluster, to->add_clusters());
 }

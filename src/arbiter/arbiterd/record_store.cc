@@ -87,9 +87,9 @@ void RecordStore::load(std::string_view bytes, std::map<uint64_t, std::string>& 
     for (const pb::ArbiterCluster& stored_cluster : batch.clusters()) {
         // A new arbiter ID means that the cluster was removed and added again, so discard its old
         // records.
-        if (!cluster_of(stored_cluster.arbiter())) clusters_.erase(stored_cluster.identity());
+        if (!cluster_of(stored_cluster.id())) clusters_.erase(stored_cluster.identity());
         from_proto(stored_cluster, clusters_[stored_cluster.identity()]);
-        identities[stored_cluster.arbiter()] = stored_cluster.identity();
+        identities[stored_cluster.id()] = stored_cluster.identity();
     }
     for (const pb::ArbiterGroup& stored_group : batch.groups()) {
         ClusterRecord* cluster = cluster_of(stored_group.arbiter());

@@ -157,7 +157,7 @@ void Server::close_connection(Id id, const std::string& reason) {
     const auto cluster_entry = cluster_connections_.find(connection.cluster);
     cluster_entry->second.erase(id);
     if (cluster_entry->second.empty()) cluster_connections_.erase(cluster_entry);
-    if (!connection.hello.was_refused_as_copy())
+    if (!connection.hello.is_refused_as_clone())
         holdoffs_[connection.cluster].since_us = raw_now_us();
     store_.record_contact(*connection.cluster, connection.cluster->name);
     ASSENT_INFO("node {} of cluster {} at {} disconnected: {}", connection.hello.node(),
@@ -256,7 +256,7 @@ void Server::admit(Id id) {
     ClusterRecord* cluster = store_.find(connection.stream->identity());
     if (!cluster) return close_connection(id, "the cluster was removed");
     // A known clone must not take the place of a node that has failed or is restarting.
-    if (hello.was_refused_as_copy()) {
+    if (hello.is_refused_as_clone()) {
         record_clone_attempt(*cluster);
         if (was_original_seen_recently(*cluster)) return refuse_clone(connection, *cluster);
     }
@@ -266,7 +266,7 @@ void Server::admit(Id id) {
         if (other.hello.node() != hello.node()) continue;
         // The node has configured this arbiter under two addresses. The node detects this from the
         // arbiter's ID, and counts the arbiter only once.
-        if (other.hello.process() == hello.process() &&
+        if (other.hello.process_id() == hello.process_id() &&
             other.hello.arbiter_address() != hello.arbiter_address())
             continue;
         challengers_[id] = other_id;
@@ -299,7 +299,7 @@ void Server::refuse(Connection& connection, const std::string& reason, bool is_c
     pb::ArbiterWelcome welcome;
     welcome.set_version(wire::kArbiterVersion);
     welcome.set_refused(reason);
-    welcome.set_is_copy(is_clone);
+    welcome.set_is_clone(is_clone);
     const auto stream = connection.stream;
     stream->push(welcome.SerializeAsString(), "");
     stream->finish();
@@ -328,7 +328,7 @@ void Server::record_clone_attempt(const ClusterRecord& cluster) {
 // Returns true if a node of the original cluster is connected, or may be about to reconnect.
 bool Server::was_original_seen_recently(const ClusterRecord& cluster) const {
     for (const Id id : connections_of(cluster)) {
-        if (!connections_.at(id)->hello.was_refused_as_copy()) return true;
+        if (!connections_.at(id)->hello.is_refused_as_clone()) return true;
     }
     return raw_now_us() - holdoffs_.at(&cluster).since_us < limits_.clone_holdoff_us;
 }
@@ -343,7 +343,7 @@ void Server::handle_probe_reply(Id id, Connection& connection, Id challenger) {
     // From now on, treat the connected nodes as the original cluster, even if they were once
     // refused.
     for (const Id member : connections_of(*connection.cluster))
-        connections_.at(member)->hello.set_was_refused_as_copy(false);
+        connections_.at(member)->hello.set_is_refused_as_clone(false);
     refuse_clone(*connections_.at(challenger), *connection.cluster);
 }
 

@@ -112,11 +112,11 @@ void ArbiterClient::connect() {
     hello.set_cluster_name(options_.cluster_name);
     hello.set_node(options_.node.value);
     hello.set_software(software_version());
-    hello.set_process(process_id_);
+    hello.set_process_id(process_id_);
     const std::string& configured =
         options_.configured_address.empty() ? endpoint_ : options_.configured_address;
     hello.set_arbiter_address(configured.substr(0, wire::kMaxArbiterAddressBytes));
-    hello.set_was_refused_as_copy(is_refused_as_clone_);
+    hello.set_is_refused_as_clone(is_refused_as_clone_);
     stream_->push(hello.SerializeAsString(), "");
     stream_->flush();
 }
@@ -185,7 +185,7 @@ void ArbiterClient::handle_welcome(std::string_view frame) {
     pb::ArbiterWelcome welcome;
     if (!welcome.ParseFromArray(frame.data(), int(frame.size())))
         return handle_failure("the arbiter sent a malformed welcome message");
-    if (welcome.is_copy()) is_refused_as_clone_ = true;
+    if (welcome.is_clone()) is_refused_as_clone_ = true;
     if (!welcome.refused().empty())
         return handle_failure(
             fmt::format("the arbiter refused the connection: {}", welcome.refused()));

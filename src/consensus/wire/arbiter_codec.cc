@@ -105,7 +105,7 @@ InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
 }
 
 std::string encode(const ArbiterRequestFrame& frame) {
-    pb::ArbiterQuestion encoded;
+    pb::ArbiterRequestFrame encoded;
     encoded.set_id(frame.id);
     encoded.set_probe_reply(frame.probe_reply);
     encoded.set_cluster_high(frame.cluster.high);
@@ -119,14 +119,14 @@ std::string encode(const ArbiterRequestFrame& frame) {
         pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
         for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
     } else if (const auto* vote = std::get_if<ArbiterVoteRequest>(&frame.request)) {
-        pb::VoteFor* v = encoded.mutable_vote();
+        pb::ArbiterVoteRequest* v = encoded.mutable_vote();
         v->set_epoch(vote->epoch.value);
         fill(vote->candidate, v->mutable_candidate());
         for (const Member& m : vote->voters) fill(m, v->add_voters());
         v->set_last_epoch(vote->last_epoch.value);
         v->set_last_index(vote->last_index.value);
     } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
-        fill(*set, encoded.mutable_record());
+        fill(*set, encoded.mutable_in_sync());
     } else if (const auto* retirement = std::get_if<ArbiterRetirement>(&frame.request)) {
         fill(retirement->confirmed, encoded.mutable_retirement());
     }
@@ -139,13 +139,13 @@ std::string encode(const ArbiterRequestFrame& frame) {
 }
 
 std::string encode(const ArbiterResponseFrame& frame) {
-    pb::ArbiterAnswer encoded;
+    pb::ArbiterResponseFrame encoded;
     encoded.set_id(frame.id);
-    encoded.set_yes(frame.granted);
+    encoded.set_granted(frame.granted);
     encoded.set_refused(frame.refused);
     encoded.set_disk_problem(frame.disk_problem.substr(0, kMaxRefusalBytes));
     for (const ClusterId& cluster : frame.retired) {
-        pb::ArbiterAnswer::Group& group = *encoded.add_retired();
+        pb::ArbiterResponseFrame::Group& group = *encoded.add_retired();
         group.set_cluster_high(cluster.high);
         group.set_cluster_low(cluster.low);
     }
@@ -169,7 +169,7 @@ std::string encode(const ArbiterResponseFrame& frame) {
 #pragma GCC diagnostic ignored "-Wmaybe-uninitialized"
 #endif
 Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
-    pb::ArbiterQuestion encoded;
+    pb::ArbiterRequestFrame encoded;
     if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
         return malformed_arbiter_message("truncated or corrupt data");
     if (encoded.group().size() > kMaxGroupNameBytes)
@@ -187,14 +187,14 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
     frame.requester = {std::move(*outline), encoded.has_proved_quorum(),
                        int64_t(std::min<uint64_t>(encoded.startup_wait_us(), INT64_MAX))};
     if (encoded.has_vote()) {
-        const pb::VoteFor& v = encoded.vote();
+        const pb::ArbiterVoteRequest& v = encoded.vote();
         if (size_t(v.voters_size()) > kMaxArbiterMembers)
             return malformed_arbiter_message("the list of voters is too long");
         frame.request =
             ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()), members_of(v.voters()),
                                Epoch(v.last_epoch()), Index(v.last_index())};
-    } else if (encoded.has_record()) {
-        InSyncSet set = in_sync_set_of(encoded.record());
+    } else if (encoded.has_in_sync()) {
+        InSyncSet set = in_sync_set_of(encoded.in_sync());
         if (const char* reason = set.epoch ? validate(set) : "the in-sync set has epoch 0")
             return malformed_arbiter_message(reason);
         frame.request = std::move(set);
@@ -215,13 +215,13 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
 #pragma GCC diagnostic pop
 
 Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
-    pb::ArbiterAnswer encoded;
+    pb::ArbiterResponseFrame encoded;
     if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
         return malformed_arbiter_message("truncated or corrupt data");
     if (encoded.refused().size() > kMaxRefusalBytes)
         return malformed_arbiter_message("the reason for the refusal is too long");
     ArbiterResponseFrame frame{encoded.id(),
-                               encoded.yes(),
+                               encoded.granted(),
                                {Epoch(encoded.ballot()), member_of(encoded.voted_for()),
                                 in_sync_set_of(encoded.in_sync()),
                                 entry_id_of(encoded.confirmed())},
@@ -234,7 +234,7 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
     frame.is_waiting = encoded.is_waiting();
     if (size_t(encoded.retired_size()) > kMaxReportedGroups)
         return malformed_arbiter_message("the list of retired groups is too long");
-    for (const pb::ArbiterAnswer::Group& group : encoded.retired())
+    for (const pb::ArbiterResponseFrame::Group& group : encoded.retired())
         frame.retired.push_back({group.cluster_high(), group.cluster_low()});
     if (encoded.has_notice()) {
         if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)

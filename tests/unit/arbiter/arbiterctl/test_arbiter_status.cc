@@ -18,7 +18,7 @@ pb::ArbiterStatus status() {
         pb::ArbiterClusterStatus* cluster = result.add_clusters();
         cluster->mutable_cluster()->set_name(name);
         cluster->mutable_cluster()->set_identity(std::string(name) + "0123456789abcdef");
-        cluster->mutable_cluster()->set_heard_ms(uint64_t(kNow - 3 * 3600'000));
+        cluster->mutable_cluster()->set_last_contact_ms(uint64_t(kNow - 3 * 3600'000));
     }
     for (uint32_t node : {2, 1}) result.mutable_clusters(0)->add_nodes()->set_node(node);
     pb::ArbiterGroup* kv = result.mutable_clusters(0)->add_groups();
@@ -73,7 +73,7 @@ TEST(ArbiterStatus, ExcludesAbandonedGroupFromSummary) {
 
 TEST(ArbiterStatus, ReportsDiskErrorFirst) {
     pb::ArbiterStatus full = status();
-    full.set_trouble("cannot write records.new: No space left on device");
+    full.set_disk_problem("cannot write records.new: No space left on device");
     EXPECT_TRUE(
         status_text(full, kNow).starts_with("This arbiter cannot write its records: cannot write"));
 }
