@@ -1,8 +1,8 @@
 # Unity builds. The sources of a library or program are compiled as a single file, which is faster
 # because the compiler spends most of its time on headers. A target declares this with two lines:
 #
-#   nodist_src_consensus_core_libassent_core_a_SOURCES = src/consensus/core/libassent_core_a.parts.cc
-#   EXTRA_src_consensus_core_libassent_core_a_SOURCES = src/consensus/core/replica.cc src/consensus/core/replica.h ...
+#   nodist_src_corosync_libassent_cmap_a_SOURCES = src/corosync/libassent_cmap_a.parts.cc
+#   EXTRA_src_corosync_libassent_cmap_a_SOURCES = src/corosync/query.cc src/corosync/query.h ...
 
 # The canonical names of all libraries and programs, such as src_consensus_core_libassent_core_a.
 all_targets = $(sort $(patsubst %_OBJECTS,%, \

@@ -126,8 +126,8 @@ void Arbiters::transmit(size_t arbiter_index, NodeId node, std::function<void()>
     measure_exchange(arbiter_index, node, delay_us);
 }
 
-// Mirrors src/arbiter/connection/arbiter_client.cc. A lost response also makes the node retransmit, because that
-// response carries the acknowledgement.
+// Mirrors src/arbiter/connection/arbiter_client.cc. A lost response also makes the node retransmit,
+// because that response carries the acknowledgement.
 void Arbiters::measure_exchange(size_t arbiter_index, NodeId node, int64_t request_delay_us) {
     constexpr int64_t kRetransmissionUs = 205'000, kTimeoutUs = 1'000'000;
     Connection& connection = arbiters_[arbiter_index].connections[node];

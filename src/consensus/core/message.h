@@ -1,4 +1,5 @@
-// The messages that nodes exchange. src/consensus/transport chooses between CPG and the peer connections.
+// The messages that nodes exchange. src/consensus/transport chooses between CPG and the peer
+// connections.
 //
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once

@@ -1,7 +1,7 @@
 // Usage: scenario_test [DIR|FILE...] [--rewrite]
 //
-// Runs scenario files, by default those in $ASSENT_SOURCE/tests/sim/scenario. Each line that is not a
-// comment and is not indented is a command. The lines below it, indented by two spaces, are the
+// Runs scenario files, by default those in $ASSENT_SOURCE/tests/sim/scenario. Each line that is not
+// a comment and is not indented is a command. The lines below it, indented by two spaces, are the
 // expected log lines and responses. Any other output is a failure. --rewrite replaces the expected
 // output with the actual output, for review. All delays are fixed, so the output is deterministic.
 //

@@ -1,4 +1,5 @@
-// Formats the documents of src/common/status as human-readable text. An unknown value is shown as "-".
+// Formats the documents of src/common/status as human-readable text. An unknown value is shown as
+// "-".
 #pragma once
 
 #include <string>

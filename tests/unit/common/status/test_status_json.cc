@@ -1,5 +1,5 @@
-// Tests the status's JSON codec and the causes of errors. tests/unit/daemon/group/test_status.cc checks
-// the document that the daemon writes.
+// Tests the status's JSON codec and the causes of errors. tests/unit/daemon/group/test_status.cc
+// checks the document that the daemon writes.
 #include <gtest/gtest.h>
 
 #include <cstdlib>

@@ -1,6 +1,6 @@
-// A fake environment for the classes in src/daemon/group: an in-memory ledger, a core that only records
-// events, and ports that discard their output. Tests override the functions that they want to
-// observe.
+// A fake environment for the classes in src/daemon/group: an in-memory ledger, a core that only
+// records events, and ports that discard their output. Tests override the functions that they want
+// to observe.
 #pragma once
 
 #include <cstdlib>

@@ -1,4 +1,5 @@
-# Unit tests of src/daemon/group. The code performs no I/O, so the tests use fakes (fake_environment.h).
+# Unit tests of src/daemon/group. The code performs no I/O, so the tests use fakes
+# (fake_environment.h).
 group_test_libs = src/daemon/group/libassent_group.a $(group_dependencies) \
 	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a \
 	src/consensus/wire/libassent_wire.a src/consensus/core/libassent_core.a \
