@@ -188,3 +188,7 @@ EXTRA_DIST += \
 	tests/sim/scenario/slow_disks.txt \
 	tests/sim/scenario/slow_voters.txt \
 	tests/sim/scenario/view_first.txt
+script_tests += tests/sim/scenario/rejects-missing-file
+EXTRA_DIST += tests/sim/scenario/rejects-missing-file
+scenario_log = tests/sim/scenario/rejects-missing-file.log
+$(scenario_log): tests/sim/scenario/scenario_test

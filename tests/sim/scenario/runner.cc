@@ -365,6 +365,7 @@ bool check(const std::filesystem::path& path, bool rewrite) {
     std::string expected = all.str();
     std::string actual;
     try {
+        if (expected.empty()) throw std::runtime_error("the file is missing, unreadable or empty");
         std::istringstream lines(expected);
         actual = play(lines);
     } catch (const std::exception& e) {
