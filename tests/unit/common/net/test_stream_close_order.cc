@@ -1,6 +1,6 @@
 // Bug (found in review): a connection that failed was closed before the groups had dropped the read
 // lease grants that depended on it. A voter takes the end of a connection as proof that the master
-// no longer counts its grant (core/lease.cc), which was briefly untrue.
+// no longer counts its grant (rule R8), which was briefly untrue.
 // Fix: the socket is closed only after its owner and the groups have been notified.
 #include <gtest/gtest.h>
 #include <sys/socket.h>
