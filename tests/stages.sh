@@ -43,12 +43,13 @@ run_campaigns() {
 }
 
 # run_fuzzers "MODE [SECONDS]" [TARGET...]
-# shellcheck disable=SC2046,SC2086 # Each word is one argument.
+# shellcheck disable=SC2086 # Each word is one argument.
 run_fuzzers() {
-    local targets=${*:2}
+    local targets=${*:2} options
     build fuzz-programs ${targets:+"fuzz_targets=$targets"}
-    in_build env $(print_variable sanitizer_options) \
-        "$top/tests/fuzz/run" $1 ${targets:-$(print_variable fuzz_targets)}
+    options=$(print_variable sanitizer_options)
+    targets=${targets:-$(print_variable fuzz_targets)}
+    in_build env $options "$top/tests/fuzz/run" $1 ${targets:?}
 }
 
 section check "Stages of ./check [tools/install-deps check]"
