@@ -11,8 +11,6 @@ using status::ReplicationMode;
 using status::ReplicationPath;
 using status::TcpReason;
 
-namespace {}  // namespace
-
 // Incoming events.
 
 bool Transport::observe(const Event& event, int64_t now_us) {
