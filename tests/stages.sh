@@ -31,15 +31,11 @@ run_simulator() {
 
 # run_campaigns FIRST-SEED
 run_campaigns() {
-    local ledger_test=tests/unit/consensus/ledger/test_ledger campaign
+    local ledger_test=tests/unit/consensus/ledger/test_ledger
     build tests/sim/sim "$ledger_test"
     LEDGER_SEEDS=2000 in_build "$ledger_test" --gtest_filter='LedgerCrash.*'
     grep '^[^#]' "$top/tests/sim/regression-seeds" | in_build xargs -r -L 1 -P "$JOBS" tests/sim/sim
-    grep '^[^#]' "$top/tests/sim/campaigns" | while read -ra campaign; do
-        echo "sim --start $1 --seeds ${campaign[*]}"
-        run_simulator --start "$1" --seeds "${campaign[@]}"
-        echo "${campaign[0]} passed, 0 failed"
-    done
+    run_simulator --start "$1" --campaigns "$top/tests/sim/campaigns"
 }
 
 # run_fuzzers "MODE [SECONDS]" [TARGET...]

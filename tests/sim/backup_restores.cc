@@ -18,7 +18,7 @@ std::string BackupRestores::run() {
     if (!world_.master() || !world_.master()->app().applied()) return {};
     save_backup();
     accepts_unsaved_writes_ = world_.random().one_in(2);
-    world_.begin_backup_restore();
+    world_.abandon_history();
     world_.on_application_refused = [this](NodeId node) {
         world_.fail_divergence(fmt::format("R22: the application of node {} is refused", node));
     };

@@ -6,7 +6,10 @@
 #include <cstdio>
 #include <cstdlib>
 #include <ctime>
+#include <fstream>
+#include <iterator>
 #include <memory>
+#include <sstream>
 
 #include <poll.h>
 #include <unistd.h>
@@ -31,11 +34,28 @@ const char* commit() {
     return from_environment && *from_environment ? from_environment : software_version();
 }
 
+void print_coverage(const Counts& c) {
+    for (size_t i = 0; i < kExceptions; ++i) {
+        if (c.forks[i] || c.lost_writes[i] || c.runs > 1)
+            fmt::print("exception \"{}\": {} runs forked, {} confirmed writes lost\n",
+                       name(Exception(i)), c.forks[i], c.lost_writes[i]);
+    }
+    for (size_t i = 0; i < c.recoveries.size(); ++i) {
+        if (c.recoveries[i] || c.runs > 1)
+            fmt::print("recovery \"{}\": {} runs\n", kRecoveryPathNames[i], c.recoveries[i]);
+    }
+    fmt::print("{} of {} runs ({:.1f} %) were not fully checked, and {} of those ended early\n",
+               c.partly_checked, c.runs,
+               100.0 * double(c.partly_checked) / double(std::max<uint64_t>(c.runs, 1)), c.excused);
+}
+
 class Campaign {
   public:
     explicit Campaign(const Command& command)
         : command_(command), end_(command.run.seed + command.seeds),
           terminal_(isatty(STDERR_FILENO)) {}
+
+    const Counts& counts() const { return counts_; }
 
     int execute() {
         uint32_t jobs = uint32_t(std::min<uint64_t>(command_.jobs, command_.seeds));
@@ -153,18 +173,6 @@ class Campaign {
         double cpu = std::max(double(c.cpu_us), 1.0) / 1e6;
         double days = double(c.simulated_us) / 1e6 / 86'400;
         if (command_.verbose) print_details();
-        if (c.excused)
-            fmt::print("{} runs ended early in a state in which the protocol makes no guarantees\n",
-                       c.excused);
-        for (size_t i = 0; i < kExceptions; ++i) {
-            if (c.forks[i] || c.lost_writes[i] || c.runs > 1)
-                fmt::print("exception \"{}\": {} runs forked, {} confirmed writes lost\n",
-                           name(Exception(i)), c.forks[i], c.lost_writes[i]);
-        }
-        if (c.forced_recoveries)
-            fmt::print(
-                "{} runs permanently lost all nodes except one and performed a forced recovery\n",
-                c.forced_recoveries);
         fmt::print(
             "{} runs, {} failed, {:.0f} s simulated, {} steps, {} entries decided; clients: {} "
             "operations: {} writes confirmed, {} cancelled, {} unknown, {} reads; {:.0f} "
@@ -203,8 +211,42 @@ class Campaign {
     int64_t last_progress_us_ = now_us();
 };
 
+int run_campaign_file(const Command& defaults) {
+    std::ifstream file(defaults.campaign_file);
+    if (!file) throw std::runtime_error("cannot open " + defaults.campaign_file);
+    Counts totals;
+    int code = 0;
+    for (std::string line; std::getline(file, line) && (!code || defaults.keep_going);) {
+        if (line.empty() || line.starts_with('#')) continue;
+        std::istringstream words("--seeds " + line);
+        const auto command =
+            parse_command({std::istream_iterator<std::string>(words), {}}, defaults);
+        if (!command) throw std::runtime_error("invalid campaign: " + line);
+        fmt::print("sim --start {} --seeds {}\n", command->run.seed, line);
+        std::fflush(stdout);
+        Campaign campaign(*command);
+        code = std::max(code, campaign.execute());
+        totals.add(campaign.counts());
+    }
+    print_coverage(totals);
+    if (code) return code;
+    // Other seeds than the standard ones may miss a path by chance.
+    if (defaults.run.seed == 1 && std::ranges::count(totals.recoveries, 0u)) {
+        fmt::print("FAIL: no run took one of the recovery paths above. Add a campaign that does\n");
+        return exit_code(Outcome::liveness);
+    }
+    fmt::print("{} passed, 0 failed\n", totals.runs);
+    return 0;
+}
+
 }  // namespace
 
-int run_campaign(const Command& command) { return Campaign(command).execute(); }
+int run_campaign(const Command& command) {
+    if (!command.campaign_file.empty()) return run_campaign_file(command);
+    Campaign campaign(command);
+    const int code = campaign.execute();
+    print_coverage(campaign.counts());
+    return code;
+}
 
 }  // namespace assent::sim

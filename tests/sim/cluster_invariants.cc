@@ -84,6 +84,14 @@ void ClusterInvariants::record_vote(NodeId node, const NodeState& state) {
 
 void ClusterInvariants::on_rollback(NodeId node) { rolled_back_nodes_.insert(node); }
 
+void ClusterInvariants::on_resume(NodeId node) {
+    Member& member = members_[node];
+    const auto master = masters_.find(member.durable.state.ballot);
+    if (master == masters_.end() || master->second.incarnation != member.incarnation) return;
+    master->second.was_resumed = true;
+    member.master_epoch = master->first;
+}
+
 // The node never took part in an epoch above its ballot, so it may now reuse those epochs.
 void ClusterInvariants::on_forced_recovery(NodeId node) {
     recovering_node_ = node;
@@ -252,6 +260,9 @@ void ClusterInvariants::check_log_matching(NodeId node, const EntryPtr& entry,
     auto [it, inserted] =
         known_entries_.try_emplace(entry->position(), KnownEntry{entry, previous});
     if (inserted) return;
+    // The digests distinguish the entries of a resumed master (R16). I3 fails if both are confirmed.
+    const auto master = masters_.find(entry->epoch);
+    if (master != masters_.end() && master->second.was_resumed) return;
     bool same = it->second.entry == entry || is_same_entry(*it->second.entry, *entry);
     require(same, "I2", "two different entries exist at {}, one of them on node {}",
             entry->position(), node);
@@ -344,7 +355,7 @@ bool ClusterInvariants::has_acked(const Voter& voter, const Entry& entry) const 
     const auto lost = lost_ledgers_.find(voter.ledger);
     const auto acked = [&entry](const Ledger& ledger) {
         const Entry* stored_entry = ledger.at(entry.index);
-        return stored_entry && stored_entry->epoch == entry.epoch &&
+        return stored_entry && stored_entry->digest == entry.digest &&
                (entry.kind != EntryKind::write || ledger.accepted_index >= entry.index);
     };
     const bool here = it != members_.end() && it->second.durable.state.ledger == voter.ledger;
@@ -477,7 +488,7 @@ void ClusterInvariants::check_ack(NodeId node, const Ack& ack) {
             ack.epoch);
     if (master == masters_.end()) return;
     const Member& member = members_[master->second.node];
-    if (member.master_epoch != ack.epoch) return;
+    if (member.master_epoch != ack.epoch || master->second.was_resumed) return;
     const Entry* local_entry = durable.at(ack.durable);
     const Entry* master_entry = member.requested.at(ack.durable);
     require(!ack.durable ||

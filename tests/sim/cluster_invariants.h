@@ -25,6 +25,9 @@ class ClusterInvariants {
     // Records that the node's disk was rolled back, so its next start may find less than it
     // acknowledged.
     void on_rollback(NodeId node);
+    // Records, after on_restart(), that the node's process was resumed from a snapshot of its
+    // memory. If it was master then, it continues its epoch and may use positions a second time.
+    void on_resume(NodeId node);
     // Records a forced recovery on `node`, which has all decided entries and gets a new cluster ID.
     // The votes and acknowledgements of all other nodes no longer apply.
     void on_forced_recovery(NodeId node);
@@ -87,6 +90,7 @@ class ClusterInvariants {
     struct Master {
         NodeId node;
         Incarnation incarnation;
+        bool was_resumed = false;
     };
     struct KnownEntry {
         EntryPtr entry;

@@ -152,11 +152,12 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
         const std::optional<Position> previous = replica.position_at(prior(entry->index));
         const bool is_new =
             links_.try_emplace(entry->digest, Link{entry, previous ? previous->digest : 0}).second;
-        if (is_new && entry->loss) recorded_losses_.push_back(entry->loss->last);
+        if (is_new && entry->loss) record_loss(node.id(), *entry);
         if (is_new && entry->kind == EntryKind::epoch)
             check_evidence_is_heeded(node, entry->digest);
         if (is_new && entry->kind == EntryKind::cancel && entry->cancel.index) {
             const Digest write = find_ancestor(entry->digest, entry->cancel.index);
+            if (write) links_.at(write).has_cancel = true;
             links_.at(entry->digest).follows_lost_acceptances =
                 write && is_confirmed_write(write) &&
                 find_excuse(write, /*was_cancelled=*/true) == Exception::no_intact_copy;
@@ -165,6 +166,20 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
     const auto is_config = [](const EntryPtr& entry) { return entry->config != nullptr; };
     if (unit.truncate_from || unit.resets_ledger || std::ranges::any_of(unit.append, is_config))
         hosts_[node.id()].is_voter = !node.view().observer;
+}
+
+// A write can be lost although the ledger has it, because its outcome has changed.
+void DurabilityOracle::record_loss(NodeId master, const Entry& entry) {
+    const EntryId& lost = recorded_losses_.emplace_back(entry.loss->last);
+    world_.count_recovery(RecoveryPath::loss_recorded);
+    if (!has_injected_loss_ || is_unaffected(lost.position.digest, entry.digest))
+        world_.fail_divergence(
+            fmt::format("R24: node {} reports the loss of {}, which no fault has caused", master,
+                        lost.position));
+}
+
+bool DurabilityOracle::is_unaffected(Digest entry, Digest end) const {
+    return is_in_history(entry, end) && !links_.at(entry).has_cancel;
 }
 
 void DurabilityOracle::on_sync(NodeId n, const Persist& unit) {
@@ -186,6 +201,9 @@ void DurabilityOracle::on_sync(NodeId n, const Persist& unit) {
 
 void DurabilityOracle::on_quarantine(Node& node, bool was_compared) {
     if (is_stopped_) return;
+    if (!has_injected_loss_)
+        world_.fail_divergence(
+            fmt::format("R16: node {} quarantines its ledger without a fault", node.id()));
     quarantined_.push_back({node.replica().readiness().confirmed, was_compared});
     Host& host = hosts_[node.id()];
     // Only the writes of which this ledger was the last copy count as discarded.
@@ -323,6 +341,7 @@ void DurabilityOracle::on_disk_loss(NodeId n, uint64_t end, bool is_new_voter) {
     host.end = end;
     host.fault_us = world_.schedule().now();
     disk_loss_us_ = host.fault_us;
+    has_injected_loss_ = true;
     if (is_new_voter) {
         host.shortened_to.reset();
         host.forgotten_ballot = Epoch();
@@ -338,7 +357,10 @@ void DurabilityOracle::on_disk_loss(NodeId n, uint64_t end, bool is_new_voter) {
     });
 }
 
+// Any other node depends on a peer, which knows its later state.
 void DurabilityOracle::on_memory_rollback(NodeId n) {
+    const auto is_self = [n](const Voter& voter) { return voter.node == n; };
+    if (!can_reach_quorum(world_.node(n).replica().config(), is_self)) return;
     add_blind_action(kHypervisor, {Exception::resumed_with_memory, 0, {hosts_[n].end}});
 }
 
@@ -348,6 +370,7 @@ void DurabilityOracle::on_arbiter_revert(size_t arbiter, int64_t copied_us) {
         reverted_arbiters_.try_emplace(arbiter, copied_us, now_us).first->second;
     kept_until_us = std::min(kept_until_us, copied_us);
     disk_loss_us_ = fault_us = now_us;
+    has_injected_loss_ = true;
 }
 
 void DurabilityOracle::on_arbiter_grant(size_t arbiter, int64_t uptime_us) {

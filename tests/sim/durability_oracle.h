@@ -74,7 +74,7 @@ class DurabilityOracle {
     // Records that an arbiter that has run for `uptime_us` has granted a vote or a set.
     void on_arbiter_grant(size_t arbiter, int64_t uptime_us);
     void on_loss_accepted();
-    // Ends all checks, because an operator replaces the cluster with a backup.
+    // Ends all checks, because an operator replaces the cluster.
     void stop() { is_stopped_ = true; }
     bool is_stopped() const { return is_stopped_; }
 
@@ -90,6 +90,8 @@ class DurabilityOracle {
         // When a node first delivered the entry, or -1, and whether it was cancelled then.
         int64_t delivered_us = -1;
         bool is_cancelled = false;
+        // Some history has a CANCEL for the entry.
+        bool has_cancel = false;
         // For a CANCEL of a confirmed write: no disk had an acceptance when it was proposed. That
         // cannot be determined later, because an accepted index also passes cancelled writes.
         bool follows_lost_acceptances = false;
@@ -135,6 +137,8 @@ class DurabilityOracle {
     bool is_confirmed_write(Digest entry) const;
     // Returns whether a voter's intact disk has the entry, and its acceptance if that is required.
     bool has_intact_copy(Digest entry, bool needs_acceptance) const;
+    // Returns whether the history that ends with `end` certainly has the entry and its outcome.
+    bool is_unaffected(Digest entry, Digest end) const;
     bool is_recorded_as_lost(const EntryId& entry) const;
     // Returns whether the history that ends with `end` has another entry at the same position and
     // from the same master. Only a master that was resumed with its memory can append both.
@@ -142,6 +146,7 @@ class DurabilityOracle {
     std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
 
     void record_entries(Node& node, const Persist& unit);
+    void record_loss(NodeId master, const Entry& entry);
     void record_delivery(NodeId n, const DecidedEntry& decided);
     void switch_history(NodeId n, Digest end);
     void record_lost_write(NodeId n, Digest write, std::optional<Exception> exception);
@@ -165,6 +170,8 @@ class DurabilityOracle {
     std::multimap<uint64_t, BlindAction> blind_actions_;
     // A fault has erased data since all nodes last agreed, and when the last such fault occurred.
     std::optional<int64_t> disk_loss_us_;
+    // A fault has erased data at any time in this run.
+    bool has_injected_loss_ = false;
     // A fault has erased a ballot that no other voter had reached.
     bool has_lost_only_ballot_ = false;
     // The confirmed writes that some node has removed from its ledger without a fault.

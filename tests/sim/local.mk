@@ -99,7 +99,7 @@ sim_world = \
 	tests/sim/node_lease.cc \
 	tests/sim/rollback_tracker.cc tests/sim/rollback_tracker.h \
 	tests/sim/attached_app.cc tests/sim/attached_app.h \
-	tests/sim/random.h tests/sim/schedule.h \
+	tests/sim/random.h tests/sim/recovery_paths.h tests/sim/schedule.h \
 	tests/sim/lossy_host.h tests/sim/packet_loss.h tests/sim/path_counts.h \
 	tests/sim/peer_network.cc tests/sim/peer_network.h \
 	tests/sim/world.cc tests/sim/world.h tests/sim/failure_kind.h
@@ -124,6 +124,7 @@ sim_runner = \
 	tests/sim/incidents.cc tests/sim/incidents.h \
 	tests/sim/forced_recovery.cc tests/sim/forced_recovery.h \
 	tests/sim/aimed.cc tests/sim/nemesis.cc tests/sim/nemesis.h \
+	tests/sim/operator.cc tests/sim/operator.h \
 	tests/sim/options.cc tests/sim/options.h \
 	tests/sim/planted.h \
 	tests/sim/random_setup.cc tests/sim/random_setup.h \

@@ -55,7 +55,7 @@ int trace_one(const RunOptions& run) {
 
 int main(int argc, char** argv) {
     using namespace assent;
-    auto command = sim::parse_command(argc, argv);
+    auto command = sim::parse_command({argv + 1, argv + argc});
     if (!command) {
         std::fputs(sim::kUsageText, stderr);
         return sim::kUsage;

@@ -147,6 +147,7 @@ void Node::start() {
     }
     if (found.lost_data) {
         world_.log(fmt::format("node {} has lost synced records to damage", id_.value));
+        world_.count_recovery(RecoveryPath::ledger_cut);
         world_.cluster().on_rollback(id_);
         world_.rollbacks().on_rollback(id_);
         write_gap_ = {};
@@ -295,7 +296,12 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     if (!world_.has_forked()) {
         const auto& [state, entries, accepted_index] = opened.content;
         world_.cluster().on_restart(id_, options_.incarnation, state, entries, accepted_index);
+        world_.cluster().on_resume(id_);
+        world_.rollbacks().on_start(id_, options_.incarnation, state.ballot);
+        accepts_.record_restart(accepted_index);
     }
+    // The machine's clock does not show that its read lease has expired.
+    world_.allow_stale_reads(options_.read_lease_us);
     std::unique_ptr<Replica> replica = recover_replica(snapshot.found, snapshot.applied);
     for (const auto& [now, event, wall_ms] : snapshot.events) {
         Event replayed = event;
@@ -517,6 +523,7 @@ std::unique_ptr<ports::ProgressPage> Node::share_progress_page(uint64_t) {
 
 void Node::request_quarantine(const std::string&, const std::optional<NodeState>& rejoin_state) {
     world_.durability().on_quarantine(*this, /*was_compared=*/!rejoin_state);
+    world_.count_recovery(rejoin_state ? RecoveryPath::rejoin : RecoveryPath::quarantine);
     disk_.set_initial_state(rejoin_state);
     quarantine_requested_ = true;
 }
@@ -722,7 +729,9 @@ void Node::process_batch() {
 // The daemon exits, and systemd restarts it.
 void Node::handle_fatal_error(const std::string& reason) {
     world_.log(fmt::format("node {} exits: {}", id_.value, reason));
-    if (!was_resumed_ && !world_.rollbacks().is_superseded(id_)) {
+    if (was_resumed_ && !quarantine_requested_) {
+        world_.count_recovery(RecoveryPath::exit_after_resume);
+    } else if (quarantine_requested_ || !world_.rollbacks().is_superseded(id_)) {
         world_.fail(FailureKind::safety,
                     fmt::format("node {} exited although no data was lost: {}", id_.value, reason));
     }
@@ -763,9 +772,10 @@ void Node::shuffle_sources() {
 
 // Checks around each step of the core.
 
-void Node::before_step(const Replica&, const Event& event) {
+void Node::before_step(const Replica& replica, const Event& event) {
     event_kind_ = event.index();
-    if (memory_) memory_->events.emplace_back(now(), event, wall_ms());
+    if (memory_)
+        memory_->events.emplace_back(now(), event, replica.needs_wall_clock() ? wall_ms() : 0);
     if (const auto* application = std::get_if<event::ApplicationStateChanged>(&event))
         accepts_.set_healthy(can_accept_writes(application->state));
     if (const auto* connections = std::get_if<event::Connections>(&event))
@@ -816,6 +826,10 @@ bool Node::after_step(const Replica& replica, const Update& update) {
     ReplicaView after = replica.view();
     const std::string violation = invariants_->check(before_, after, update);
     if (!violation.empty() && !world_.durability().is_stopped()) world_.fail_divergence(violation);
+    if (after.state.rolled_back != before_.state.rolled_back) {
+        world_.count_recovery(after.state.rolled_back ? RecoveryPath::rollback_detected
+                                                      : RecoveryPath::caught_up_after_rollback);
+    }
     if (!world_.has_forked()) check_known_ballot(update);
     if (world_.has_forked()) {
         before_ = std::move(after);

@@ -72,7 +72,6 @@ class Node : private ports::Clients,
     // Marks the disks as belonging to an abandoned cluster. The invariant checks ignore the node
     // until it is wiped.
     void mark_abandoned() { abandoned_ = true; }
-    bool was_resumed() const { return was_resumed_; }
     bool is_abandoned() const { return abandoned_; }
     // A backup of all disks. It can be restored only while the daemon is stopped.
     struct Copy {

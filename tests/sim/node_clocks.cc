@@ -90,11 +90,8 @@ Now Node::clock() const {
                         current_suspend_us * rates_.raw_ppm / 1'000'000};
 }
 
-// All wall clocks are exact. Only runs with claims record the time in EPOCH entries.
-int64_t Node::wall_ms() const {
-    return options_.application_version ? (kWallClockStartUs + world_.schedule().now()) / 1000 : 0;
-}
-
+// All wall clocks are exact.
+int64_t Node::wall_ms() const { return wall_us() / 1000; }
 int64_t Node::wall_us() const { return kWallClockStartUs + world_.schedule().now(); }
 
 int64_t Node::until_raw(int64_t raw_us) const {

@@ -87,6 +87,7 @@ bool apply_flag(Command& command, const std::string& arg) {
 bool apply_option(Command& command, const std::string& arg, const std::string& text) {
     uint64_t value = 0;
     if (arg == "--mutant") return command.mutant = text, !text.empty();
+    if (arg == "--campaigns") return command.campaign_file = text, !text.empty();
     if (arg == "--replication") {
         command.run.replication = text;
         return text == "auto" || text == "cpg" || text == "tcp" || text == "mixed";
@@ -123,6 +124,7 @@ Selecting runs:
   --seed N            run only seed N
   --seeds N           run N seeds
   --start N           start with seed N (default: 1)
+  --campaigns FILE    run each line of FILE, such as tests/sim/campaigns
   --jobs N            use N processes
   --keep-going        continue after a failure
   --no-shrink         do not search for a smaller failing run
@@ -153,12 +155,13 @@ Output:
   --verbose           print how often each fault and rare branch occurred
 )";
 
-std::optional<Command> parse_command(int argc, char** argv) {
-    Command command;
-    for (int i = 1; i < argc; ++i) {
-        std::string arg = argv[i];
+std::optional<Command> parse_command(const std::vector<std::string>& words, Command command) {
+    for (size_t i = 0; i < words.size(); ++i) {
+        const std::string& arg = words[i];
         if (apply_flag(command, arg)) continue;
-        if (i + 1 >= argc || !apply_option(command, arg, argv[++i])) return std::nullopt;
+        if (++i < words.size() && apply_option(command, arg, words[i])) continue;
+        if (arg != "--help") fmt::print(stderr, "sim: unknown option, or invalid value: {}\n", arg);
+        return std::nullopt;
     }
     if (!command.seeds) command.seeds = kDefaultSeeds;
     return command;

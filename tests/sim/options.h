@@ -16,14 +16,16 @@ struct Command {
     bool keep_going = false;
     bool shrink = true;
     bool verbose = false;
+    // A file in the format of tests/sim/campaigns, or an empty string.
+    std::string campaign_file;
     std::string mutant;
     bool list_mutants = false;
 };
 
 extern const char* const kUsageText;
 
-// Returns nothing if the command line is invalid.
-std::optional<Command> parse_command(int argc, char** argv);
+// Applies the options in `words` to `command`. Prints an error and returns nothing if one is invalid.
+std::optional<Command> parse_command(const std::vector<std::string>& words, Command command = {});
 
 // Returns the command line that reproduces `run`.
 std::string replay_command(const Command& command, const RunOptions& run);

@@ -13,6 +13,7 @@
 #include "forced_recovery.h"
 #include "incidents.h"
 #include "nemesis.h"
+#include "operator.h"
 #include "random_setup.h"
 #include "restores.h"
 #include "subscribers.h"
@@ -30,8 +31,6 @@ constexpr int64_t kSlowEntryUs = 60'000;
 // The time after which all messages in flight have arrived.
 constexpr int64_t kInFlightDrainUs = 10'000'000;
 constexpr int64_t kProbeUs = 5'000'000;
-constexpr int64_t kOperatorIntervalUs = 10'000'000;
-constexpr Token kOperatorToken{~uint64_t(0)};
 // The first number of the faults that are injected after a forced recovery.
 constexpr uint32_t kFirstPostRecoveryFault = 200'000;
 
@@ -72,10 +71,11 @@ class Run {
             (recovery_random_.one_in(6) || options_.aim == "last-resort"))
             run_forced_recovery();
         if (!world_.is_interrupted()) run_recovery_phase();
-        if (setup_.has_incidents && !world_.is_interrupted()) run_incidents();
+        if (setup_.has_incidents && !world_.is_interrupted() && !needs_operator_) run_incidents();
         if (!world_.has_forked()) clients_.check_history();
-        if (world_.has_forked() && !world_.is_over()) {
-            check_agreement();
+        const bool is_partly_checked = world_.has_forked() || needs_operator_;
+        if (is_partly_checked && !world_.is_over()) {
+            check_convergence();
         } else if (options_.backups && !world_.is_over()) {
             run_backup_restores();
         }
@@ -98,6 +98,7 @@ class Run {
         result.counts.reads = clients_.reads();
         result.counts.claims = claimants_.grant_count();
         result.counts.simulated_us = uint64_t(world_.schedule().now());
+        result.counts.partly_checked = is_partly_checked || world_.is_excused();
         result.counts.excused = world_.is_excused();
         if (const auto exception = world_.fork_exception())
             result.counts.forks[size_t(*exception)] = 1;
@@ -105,7 +106,7 @@ class Run {
         result.counts.faults = nemesis_.counts();
         for (uint32_t n = 1; n <= setup_.nodes; ++n)
             result.counts.paths.add(world_.node(NodeId(n)).count_paths());
-        result.counts.forced_recoveries = had_forced_recovery_;
+        result.counts.recoveries = world_.recoveries();
         result.counts.cpu_us = cpu_us() - cpu;
         result.faults_us = std::min(faults_us_, world_.schedule().now() - faults_from_ + 1);
         result.clients = clients_setup_.clients;
@@ -176,55 +177,37 @@ class Run {
             world_.schedule().after(random.between(0, 4'000'000), [this] { change_preference(); });
     }
 
-    // After an unavoidable data loss, checks that all nodes converge or report that they have
-    // diverged.
-    void check_agreement() {
+    // After an unavoidable loss or outage, checks that all nodes reach the same state and accept
+    // writes again, if necessary with the operator's help.
+    void check_convergence() {
         online_ = world_.all_nodes();
         nemesis_.stop({});
         clients_.stop();
         claimants_.stop();
         subscribers_.stop();
         world_.restore_nodelist();
-        call_operator();
-        limit_ = world_.schedule().now() + 3 * kRecoveryUs;
-        if (!world_.run(limit_, [this] { return world_.check_step_limit() || all_agree(); }) &&
-            !world_.has_failed() && !all_report_divergence())
-            world_.fail_divergence("nodes have different data but do not report it:" +
-                                   describe_nodes());
-        if (all_agree()) world_.durability().check_final_history(*world_.master());
-        check_watches_of_lost_history();
-    }
-
-    void call_operator() {
-        if (std::exchange(is_operator_on_call_, true)) return;
-        world_.on_response = [this](Node& node, const Response& response) {
-            if (response.token != kOperatorToken) return;
-            const Reason& reason = operator_reasons_[node.id()] =
-                response.detail ? *response.detail : Reason();
-            world_.log(
-                fmt::format("node {} responds to the operator: {}", node.id(), describe(reason)));
+        operator_.permit_all_remedies();
+        const auto has_converged = [this] {
+            return all_agree() && world_.master()->replica().availability().can_write;
         };
-        accept_losses_periodically();
+        world_.run(world_.schedule().now() + 5 * kRecoveryUs +
+                       slow_read_allowance_us(world_.size()),
+                   [&] { return world_.check_step_limit() || has_converged(); });
+        if (world_.is_over()) return;
+        if (has_converged()) {
+            world_.durability().check_final_history(*world_.master());
+            check_watches_of_lost_history();
+        } else if (has_lost_all_states()) {
+            world_.end_inconclusively("no application has the state of the compacted entries");
+        } else {
+            world_.fail(FailureKind::liveness, "the nodes do not converge:" + describe_nodes());
+        }
     }
 
-    // The operator accepts a loss only if an exception has caused it. A group that waits for any
-    // other reason fails the run.
-    void accept_losses_periodically() {
-        world_.schedule().after(kOperatorIntervalUs, [this] {
-            Node* best = nullptr;
-            for (NodeId n : online_) {
-                Node& node = world_.node(n);
-                if (node.is_running() && node.status().lacks_confirmed_writes &&
-                    (!best || node.replica().last() > best->replica().last()))
-                    best = &node;
-            }
-            if (best && (world_.has_forked() || world_.durability().find_exception())) {
-                world_.log(fmt::format("the operator accepts the loss on node {}", best->id()));
-                world_.durability().on_loss_accepted();
-                best->enqueue(event::AcceptLoss{kOperatorToken, /*is_confirmed=*/true});
-            }
-            accept_losses_periodically();
-        });
+    // Returns the additional time in which `nodes` nodes fetch the entire ledger from slow disks.
+    int64_t slow_read_allowance_us(uint32_t nodes) {
+        if (setup_.read.max_us <= 1'000'000) return 0;
+        return 3 * kRecoveryUs + int64_t(world_.cluster().decided().value) * kSlowEntryUs * nodes;
     }
 
     // A watcher that is beyond the end of the restored history must be notified, although no
@@ -269,21 +252,6 @@ class Run {
         return true;
     }
 
-    // Two histories without a majority must both be preserved. Returns whether every node that has
-    // not caught up reports, with a reason, that it cannot accept writes.
-    bool all_report_divergence() {
-        const Node* master = world_.master();
-        return std::all_of(online_.begin(), online_.end(), [&](NodeId n) {
-            Node& node = world_.node(n);
-            if (!node.is_running()) return false;
-            const WriteAvailability availability = node.availability();
-            const bool caught_up = master &&
-                                   node.replica().matched() == master->replica().last().index &&
-                                   node.replica().applied() == master->replica().applied();
-            return caught_up || (!availability.can_write && availability.reason);
-        });
-    }
-
     void interrupt_bootstrap() {
         Disk& disk = world_.node(random_.one_in(2) ? NodeId(1) : world_.any_node()).disk();
         disk.crash_at(uint64_t(random_.between(1, 40)), Disk::ExitCause::power);
@@ -311,7 +279,7 @@ class Run {
             return fail_liveness("the forced recovery did not complete: " +
                                  forced_recovery_.last_reply());
         forced_recovery_.end();
-        had_forced_recovery_ = true;
+        world_.count_recovery(RecoveryPath::forced_recovery);
         world_.restore_nodelist();
         for (NodeId n : others) {
             world_.schedule().after(recovery_random_.between(0, 2'000'000),
@@ -536,7 +504,7 @@ class Run {
                        return reason.code == ReasonCode::non_voter_is_ahead && reason.node == n;
                    };
                    return asks_for_recovery(world_.node(n).availability().reason) ||
-                          asks_for_recovery(operator_reasons_[n]);
+                          asks_for_recovery(operator_.last_response(n));
                });
     }
 
@@ -564,15 +532,11 @@ class Run {
         claimants_.stop();
         subscribers_.stop();
         watchers_.use_full_window();
-        call_operator();
+        operator_.start();
         // A node and then the arbiters may each wait for the nodes that stay off (R23).
         limit_ = world_.schedule().now() + kRecoveryUs +
                  2 * std::min(setup_.options.startup_wait_us, kRecoveryUs);
-        // Allow more time if ledger reads are slow, because a node may have to fetch the entire
-        // ledger. After a forced recovery, all nodes except one must do so.
-        if (setup_.read.max_us > 1'000'000)
-            limit_ += 3 * kRecoveryUs + int64_t(world_.cluster().decided().value) * kSlowEntryUs *
-                                            (had_forced_recovery_ ? world_.size() : 1);
+        limit_ += slow_read_allowance_us(world_.had_forced_recovery() ? world_.size() : 1);
         if (!wait_until([this] { return clients_.is_idle() && has_master(); })) {
             fail_liveness("operations are still pending or there is no master:" +
                           clients_.describe_pending());
@@ -659,28 +623,11 @@ class Run {
 
     void fail_liveness(const std::string& description) {
         if (world_.is_interrupted()) return;
-        if (has_lost_quorum())
-            return world_.end_inconclusively("too many disks were lost for an election");
-        if (std::ranges::any_of(online_, [this](NodeId n) { return world_.node(n).was_resumed(); }))
-            return world_.end_inconclusively("a process has not noticed that it was rolled back");
-        if (is_only_copy_offline())
-            return world_.end_inconclusively("only an offline node has the last confirmed entry");
-        if (is_newest_copy_on_non_voter())
-            return world_.end_inconclusively("only a non-voter has the most recent ledger");
-        if (has_lost_all_states())
-            return world_.end_inconclusively(
-                "no application has the state of the compacted entries");
-        if (is_in_sync_set_offline())
-            return world_.end_inconclusively(
-                "no running node has the most recently confirmed entries");
-        if (voter_change_needs_offline_node())
-            return world_.end_inconclusively(
-                "the voters began to change after the others were switched off");
-        if (reverted_config_needs_offline_node())
-            return world_.end_inconclusively("a rollback has made an offline node indispensable");
-        if (new_arbiters_lost())
-            return world_.end_inconclusively(
-                "a node and most arbiters were lost while the arbiters were being added");
+        needs_operator_ = has_lost_quorum() || is_only_copy_offline() ||
+                          is_newest_copy_on_non_voter() || has_lost_all_states() ||
+                          is_in_sync_set_offline() || voter_change_needs_offline_node() ||
+                          reverted_config_needs_offline_node() || new_arbiters_lost();
+        if (needs_operator_) return world_.log("the faults explain why " + description);
         world_.fail(FailureKind::liveness, description + describe_nodes());
     }
 
@@ -810,10 +757,9 @@ class Run {
     DeliveryChecks delivery_checks_{world_};
     Incidents incidents_{world_, sessions_};
     BackupRestores backup_restores_{world_, sessions_, options_.claims ? 4u : 0u};
-    bool had_forced_recovery_ = false;
-    bool is_operator_on_call_ = false;
-    // The reason in each node's last response to the operator.
-    std::map<NodeId, Reason> operator_reasons_;
+    Operator operator_{world_};
+    // The faults have left a state that needs the offline nodes or an operator.
+    bool needs_operator_ = false;
     int64_t faults_from_ = 0;
     int64_t limit_ = 0;
     // The nodes that run during the recovery phase.
@@ -832,12 +778,13 @@ void Counts::add(const Counts& other) {
     confirmed += other.confirmed;
     cancelled += other.cancelled;
     unknown += other.unknown;
+    partly_checked += other.partly_checked;
     excused += other.excused;
     for (size_t i = 0; i < kExceptions; ++i) {
         forks[i] += other.forks[i];
         lost_writes[i] += other.lost_writes[i];
     }
-    forced_recoveries += other.forced_recoveries;
+    for (size_t i = 0; i < recoveries.size(); ++i) recoveries[i] += other.recoveries[i];
     reads += other.reads;
     claims += other.claims;
     simulated_us += other.simulated_us;

@@ -8,6 +8,7 @@
 
 #include "path_counts.h"
 #include "rare_branches.h"
+#include "recovery_paths.h"
 #include "durability_oracle.h"
 #include "failure_kind.h"
 #include "fault.h"
@@ -61,13 +62,14 @@ struct Counts {
     uint64_t confirmed = 0;
     uint64_t cancelled = 0;
     uint64_t unknown = 0;
-    // Runs that ended early in a state in which the protocol makes no guarantees.
+    // Runs that skipped some checks, because of a fork or because the group needed an operator.
+    uint64_t partly_checked = 0;
+    // Those of them that did not have to converge either, because no remedy exists.
     uint64_t excused = 0;
     // For each exception, the runs whose history forked under it, and the writes that it excused.
     ExceptionCounts forks{};
     ExceptionCounts lost_writes{};
-    // Runs in which all nodes except one were permanently lost.
-    uint64_t forced_recoveries = 0;
+    RecoveryCounts recoveries{};
     uint64_t reads = 0;
     // The number of claims that were granted.
     uint64_t claims = 0;

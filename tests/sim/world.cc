@@ -520,9 +520,7 @@ void World::log(const std::string& line) {
     if (on_log_line) on_log_line(line);
 }
 
-void World::begin_backup_restore() {
-    // After a forced recovery, the checks can no longer track which node belongs to which cluster.
-    if (recovered_node_) return end_inconclusively("operators restore a backup");
+void World::abandon_history() {
     durability_.stop();
     has_forked_ = true;
 }
@@ -547,8 +545,8 @@ void World::fail(FailureKind kind, const std::string& description) {
     if (kind == FailureKind::safety && (fork_exception_ = durability_.find_exception())) {
         log(fmt::format("the history forks ({}): {}", name(*fork_exception_), description));
         has_forked_ = true;
-        // After a forced recovery, the checks cannot track which node belongs to which cluster.
-        if (recovered_node_) end_inconclusively("the history has forked after a forced recovery");
+        // After a forced recovery, the oracle cannot track which node belongs to which cluster.
+        if (recovered_node_) durability_.stop();
         return;
     }
     failure_ = kind;

@@ -15,6 +15,7 @@
 #include "durability_oracle.h"
 #include "failure_kind.h"
 #include "node.h"
+#include "recovery_paths.h"
 #include "rollback_tracker.h"
 #include "peer_network.h"
 
@@ -239,8 +240,11 @@ class World {
     bool has_forked() const { return has_forked_; }
     // Returns the exception under which that happened.
     std::optional<Exception> fork_exception() const { return fork_exception_; }
-    // Ends the checks that assume a single history, because an operator restores a backup.
-    void begin_backup_restore();
+    // Ends the checks that assume a single history, and those of the oracle, because an operator
+    // replaces the cluster with a backup or with one of several ledgers.
+    void abandon_history();
+    void count_recovery(RecoveryPath path) { recoveries_[size_t(path)] = 1; }
+    const RecoveryCounts& recoveries() const { return recoveries_; }
     bool had_forced_recovery() const { return bool(recovered_node_); }
     bool is_interrupted() const { return is_over() || has_forked_; }
     void fail_divergence(const std::string& description);
@@ -265,6 +269,7 @@ class World {
     RollbackTracker rollbacks_;
     DurabilityOracle durability_{*this};
     std::optional<Exception> fork_exception_;
+    RecoveryCounts recoveries_{};
     bool excused_ = false;
     bool has_forked_ = false;
     std::vector<ListedNode> nodelist_;

@@ -35,13 +35,6 @@ RunOptions run_with_kill_and_slow_disk() {
     }
 }
 
-std::optional<Command> parse(std::vector<std::string> arguments) {
-    arguments.insert(arguments.begin(), "sim");
-    std::vector<char*> argv;
-    for (std::string& w : arguments) argv.push_back(w.data());
-    return parse_command(int(argv.size()), argv.data());
-}
-
 TEST(SimFaults, AllKindsOccurInTwoHundredSeeds) {
     FaultCounts counts{};
     for (uint64_t seed = 1; seed <= 200; ++seed) {
@@ -103,7 +96,7 @@ TEST(SimShrink, FindsTheTwoFaultsThatCauseTheFailure) {
 }
 
 TEST(SimOptions, ReplayCommandReproducesRun) {
-    Command c = parse({"--seed", "12", "--mutant", "some"}).value();
+    Command c = parse_command({"--seed", "12", "--mutant", "some"}).value();
     RunOptions run = c.run;
     run.faults = {3, 7};
     run.all_faults = false;
@@ -114,8 +107,8 @@ TEST(SimOptions, ReplayCommandReproducesRun) {
     EXPECT_EQ(line,
               "./check sim --seed 12 --mutant some --seconds 1.250001 --clients 2 --salt 1 "
               "--faults 3,7");
-    Command reparsed = parse({"--seed", "12", "--mutant", "some", "--seconds", "1.250001",
-                              "--clients", "2", "--salt", "1", "--faults", "7,3"})
+    Command reparsed = parse_command({"--seed", "12", "--mutant", "some", "--seconds", "1.250001",
+                                      "--clients", "2", "--salt", "1", "--faults", "7,3"})
                            .value();
     EXPECT_EQ(reparsed.run.faults_us, run.faults_us);
     EXPECT_EQ(reparsed.run.faults, run.faults);
@@ -123,13 +116,13 @@ TEST(SimOptions, ReplayCommandReproducesRun) {
 }
 
 TEST(SimOptions, RejectsInvalidArguments) {
-    EXPECT_FALSE(parse({"--nodes", "8"}));
-    EXPECT_FALSE(parse({"--jobs", "0"}));
-    EXPECT_FALSE(parse({"--seed"}));
-    EXPECT_FALSE(parse({"--seed", "x"}));
-    EXPECT_FALSE(parse({"--faults", "1,,2"}));
-    EXPECT_FALSE(parse({"--seconds", "0"}));
-    EXPECT_FALSE(parse({"--what"}));
+    EXPECT_FALSE(parse_command({"--nodes", "8"}));
+    EXPECT_FALSE(parse_command({"--jobs", "0"}));
+    EXPECT_FALSE(parse_command({"--seed"}));
+    EXPECT_FALSE(parse_command({"--seed", "x"}));
+    EXPECT_FALSE(parse_command({"--faults", "1,,2"}));
+    EXPECT_FALSE(parse_command({"--seconds", "0"}));
+    EXPECT_FALSE(parse_command({"--what"}));
 }
 
 }  // namespace

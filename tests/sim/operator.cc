@@ -1,0 +1,109 @@
+#include "operator.h"
+
+#include "consensus/core/text.h"
+#include "daemon/group/status/descriptions.h"
+
+namespace assent::sim {
+namespace {
+
+constexpr int64_t kOperatorIntervalUs = 10'000'000;
+constexpr Token kAcceptToken{~uint64_t(0)};
+constexpr Token kPlanToken{kAcceptToken.value - 1};
+constexpr Token kRecoverToken{kAcceptToken.value - 2};
+
+// The text is used instead of the code, because the text is under test.
+bool advises(const Reason& reason, std::string_view command) {
+    return describe(reason).find(fmt::format("'assentctl {}", command)) != std::string::npos;
+}
+
+}  // namespace
+
+void Operator::start() {
+    if (std::exchange(is_started_, true)) return;
+    world_.on_response = [this](Node& node, const Response& response) {
+        if (response.token >= kRecoverToken) handle_response(node, response);
+    };
+    world_.schedule().after(kOperatorIntervalUs, [this] { read_statuses(); });
+}
+
+void Operator::permit_all_remedies() {
+    start();
+    may_discard_data_ = true;
+    statuses_.clear();
+}
+
+void Operator::read_statuses() {
+    world_.schedule().after(kOperatorIntervalUs, [this] { read_statuses(); });
+    Node* behind = nullptr;
+    bool is_recovery_advised = false;
+    for (const NodeId n : world_.all_nodes()) {
+        Node& node = world_.node(n);
+        if (!node.is_running()) continue;
+        const Reason reason = node.availability().reason;
+        if (advises(reason, "repair accept-loss") &&
+            (!behind || node.replica().last() > behind->replica().last()))
+            behind = &node;
+        if (std::exchange(statuses_[n], reason.code) != reason.code || !may_discard_data_) continue;
+        is_recovery_advised |=
+            advises(reason, "repair recover") || advises(responses_[n], "repair recover");
+        if (reason.code == ReasonCode::master_diverged && is_master_in_minority(node))
+            return remove_data(n);
+    }
+    if (is_recovery_advised) request_recovery_plans();
+    if (behind) accept_loss(*behind);
+}
+
+void Operator::accept_loss(Node& node) {
+    if (!world_.has_forked() && !world_.durability().find_exception()) return;
+    world_.log(fmt::format("the operator accepts the loss on node {}", node.id()));
+    world_.durability().on_loss_accepted();
+    node.enqueue(event::AcceptLoss{kAcceptToken, /*is_confirmed=*/true});
+}
+
+void Operator::request_recovery_plans() {
+    responses_.clear();
+    for (const NodeId n : world_.all_nodes()) world_.node(n).enqueue(event::Recover{kPlanToken});
+}
+
+void Operator::force_recovery(NodeId leader) {
+    world_.log(fmt::format("the operator forces a recovery on node {}", leader));
+    world_.abandon_history();
+    leader_ = leader;
+    world_.node(leader).enqueue(event::Recover{kRecoverToken, /*force=*/true});
+}
+
+void Operator::handle_response(Node& node, const Response& response) {
+    const NodeId n = node.id();
+    const Reason reason = response.detail ? *response.detail : Reason();
+    world_.log(fmt::format("node {} responds to the operator: {}", n, describe(reason)));
+    if (response.token == kAcceptToken) {
+        responses_[n] = reason;
+        if (reason.code == ReasonCode::loss_accepted)
+            world_.count_recovery(RecoveryPath::loss_accepted);
+    } else if (response.token == kPlanToken) {
+        if (response.kind == ResponseKind::needs_force && !leader_) force_recovery(n);
+    } else if (std::exchange(leader_, NodeId()) && response.kind == ResponseKind::done) {
+        world_.count_recovery(RecoveryPath::recovery_after_advice);
+        for (const NodeId other : world_.all_nodes()) {
+            if (other != n) world_.schedule().after(0, [this, other] { remove_data(other); });
+        }
+    }
+}
+
+bool Operator::is_master_in_minority(const Node& node) const {
+    return !can_reach_quorum(node.replica().config(), [&](const Voter& voter) {
+        const Node& other = world_.node(voter.node);
+        return other.is_running() && other.view().state.ledger == voter.ledger &&
+               other.replica().master() == node.replica().master() &&
+               other.availability().reason.code != ReasonCode::master_diverged;
+    });
+}
+
+void Operator::remove_data(NodeId n) {
+    world_.log(fmt::format("the operator removes the data of node {}", n));
+    world_.node(n).stop();
+    world_.node(n).wipe();
+    world_.boot(n);
+}
+
+}  // namespace assent::sim
