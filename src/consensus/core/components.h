@@ -23,7 +23,6 @@ class ClusterView;
 class Compaction;
 class Context;
 class Departure;
-class DivergenceDetector;
 class Durability;
 class Election;
 class FetchServer;
@@ -32,9 +31,9 @@ class Handover;
 class HardState;
 class Heartbeats;
 class InSyncTracker;
+class LedgerTrust;
 class LocalApplication;
 class Log;
-class LossDetector;
 class MasterState;
 class Mastership;
 class Outbox;
@@ -46,14 +45,13 @@ class ReadLease;
 class ReadLeaseGrantor;
 class ReadQueue;
 class Reconfiguration;
-class RollbackDetector;
 class StaleFlags;
-class StartupWait;
 class StatusSender;
 class Storage;
 class Suitability;
 class UpdateBuilder;
 class VoterHealth;
+struct Verdict;
 
 // References to all components of one replica. A constructor copies the references that it needs.
 // It may read the options, but must not call other components, which may not be constructed yet.
@@ -103,11 +101,8 @@ struct Components {
     ArbiterClient& arbiters;  // requests to the arbiters
     InSyncTracker& in_sync;   // the in-sync set
 
-    // rollback/: rules R15, R16, R23 and R24
-    RollbackDetector& rollback;      // rollbacks of this node
-    DivergenceDetector& divergence;  // conflicts between ledgers
-    StartupWait& startup_wait;       // distrust of the disk after a boot
-    LossDetector& losses;            // confirmed entries that this ledger lacks
+    // trust/: rules R15, R16, R23 and R24
+    LedgerTrust& trust;  // rollbacks, diverged histories and lost entries
 
     // status/: health and availability
     StaleFlags& stale;                  // whether the following are out of date

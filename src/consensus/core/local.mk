@@ -69,12 +69,11 @@ core_sources = \
 	src/consensus/core/replication/progress_tracker.h \
 	src/consensus/core/replication/proposal_window.h \
 	src/consensus/core/replication/proposer.cc src/consensus/core/replication/proposer.h \
-	src/consensus/core/rollback/divergence_detector.cc \
-	src/consensus/core/rollback/divergence_detector.h \
-	src/consensus/core/rollback/loss_detector.cc src/consensus/core/rollback/loss_detector.h \
-	src/consensus/core/rollback/rollback_detector.cc \
-	src/consensus/core/rollback/rollback_detector.h \
-	src/consensus/core/rollback/startup_wait.cc src/consensus/core/rollback/startup_wait.h \
+	src/consensus/core/trust/divergence.cc \
+	src/consensus/core/trust/ledger_trust.cc \
+	src/consensus/core/trust/ledger_trust.h \
+	src/consensus/core/trust/loss.cc \
+	src/consensus/core/trust/rollback.cc \
 	src/consensus/core/status/availability_monitor.cc \
 	src/consensus/core/status/availability_monitor.h \
 	src/consensus/core/status/conversions.h \

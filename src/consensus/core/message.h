@@ -120,8 +120,8 @@ struct Status {
     std::vector<NodeId> voters{};
     // The sender's ledger, with the losses that a quorum has stored (rule R24).
     LedgerOutline outline{};
-    EntryId confirmed{};  // see LossDetector::confirmed()
-    EntryId missing{};    // see LossDetector::missing()
+    EntryId confirmed{};  // see LedgerTrust::confirmed()
+    EntryId missing{};    // see LedgerTrust::missing()
     // A write whose outcome on the sender differs from its outcome on the sender's master.
     EntryId disputed{};
 };

@@ -34,10 +34,6 @@
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/progress_tracker.h"
 #include "consensus/core/replication/proposer.h"
-#include "consensus/core/rollback/divergence_detector.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
-#include "consensus/core/rollback/startup_wait.h"
 #include "consensus/core/status/availability_monitor.h"
 #include "consensus/core/status/reporter.h"
 #include "consensus/core/status/stale_flags.h"
@@ -48,6 +44,7 @@
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent {
@@ -105,26 +102,25 @@ class Replica::Impl {
     // The deadline that was computed in the last full step.
     int64_t deadline_us_ = kNever;
     // References to the members below, from which each component copies the ones that it needs.
-    const core::Components components_{options,      context,
-                                       update,       outbox,
-                                       log,          durability,
-                                       hard_state,   storage,
-                                       compaction,   proposer,
-                                       follower,     progress,
-                                       canceller,    outcomes,
-                                       application,  fetch_server,
-                                       master_state, election,
-                                       mastership,   handover,
-                                       departure,    suitability,
-                                       heartbeats,   reads,
-                                       read_lease,   read_lease_grantor,
-                                       view,         peers,
-                                       bootstrap,    reconfiguration,
-                                       arbiters,     in_sync,
-                                       rollback,     divergence,
-                                       startup_wait, losses,
-                                       stale,        status_sender,
-                                       voter_health, availability};
+    const core::Components components_{options,       context,
+                                       update,        outbox,
+                                       log,           durability,
+                                       hard_state,    storage,
+                                       compaction,    proposer,
+                                       follower,      progress,
+                                       canceller,     outcomes,
+                                       application,   fetch_server,
+                                       master_state,  election,
+                                       mastership,    handover,
+                                       departure,     suitability,
+                                       heartbeats,    reads,
+                                       read_lease,    read_lease_grantor,
+                                       view,          peers,
+                                       bootstrap,     reconfiguration,
+                                       arbiters,      in_sync,
+                                       trust,         stale,
+                                       status_sender, voter_health,
+                                       availability};
 
   public:
     // The components are public only so that Replica's accessors below can read them.
@@ -161,10 +157,7 @@ class Replica::Impl {
     core::Reconfiguration reconfiguration{components_};
     core::ArbiterClient arbiters{components_};
     core::InSyncTracker in_sync{components_};
-    core::RollbackDetector rollback;
-    core::DivergenceDetector divergence{components_};
-    core::StartupWait startup_wait{components_};
-    core::LossDetector losses{components_};
+    core::LedgerTrust trust;
     core::StaleFlags stale;
     core::StatusSender status_sender{components_};
     core::VoterHealth voter_health{components_};
@@ -177,7 +170,7 @@ Replica::Impl::Impl(const Options& replica_options, RecoveredLedger&& recovered)
       durability(recovered.last.index, recovered.accepted_index),
       hard_state(recovered.state, durability), storage(components_, recovered.accepted_index),
       compaction(components_, recovered.compaction_point), outcomes(components_, recovered),
-      application(components_, recovered.accepted_index), rollback(components_, recovered) {
+      application(components_, recovered.accepted_index), trust(components_, recovered) {
     ASSENT_ASSERT(outcomes.confirm_index() <= recovered.last.index);
     ASSENT_ASSERT(hard_state.self().node == options.node);
     log.restore(recovered.last, std::move(recovered.runs), std::move(recovered.configs),
@@ -225,7 +218,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
         [&](event::Skip& request) { directive_proposer.handle_skip(request); },
         [&](event::ProposeMembers& request) { proposer.handle_members(request); },
-        [&](event::AcceptLoss& request) { losses.handle_accept_loss(request); },
+        [&](event::AcceptLoss& request) { directive_proposer.handle_accept_loss(request); },
 
         // The ledger
         [&](event::Persisted& persisted) { handle_persisted(persisted.seq); },
@@ -318,8 +311,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
     application.set_first_ledger_index(start.first);
     storage.start();
     read_lease_grantor.start();
-    rollback.start();
-    losses.start();
+    trust.start();
     status_sender.start_round();
     update.log("start: ballot {}, last {}, accepted {}{}", hard_state.ballot(), log.last(),
                application.accepted_index(), hard_state.cluster() ? "" : ", no cluster yet");
@@ -362,7 +354,6 @@ void Replica::Impl::handle_abandon_request(Token token) {
     bootstrap.cancel_request(token);
     handover.cancel_request(token);
     directive_proposer.cancel_request(token);
-    losses.cancel_request(token);
     outcomes.cancel_waiter(token);
     if (!proposer.cancel_queued_write(token)) reads.cancel_read(token);
 }
@@ -371,10 +362,8 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
     if (!peers.record_status(header, status)) return;
     election.record_report(header, status);
     stale.invalidate_availability();
-    rollback.check_peer_status(header, status);
-    losses.handle_status(header, status);
-    divergence.handle_status(header, status);
-    startup_wait.handle_status(header, status);
+    election.enforce(trust.handle_observation(header, status));
+    election.enforce(trust.handle_status(header, status));
     if (status.reply_requested) status_sender.respond_to_request();
     election.yield_to_higher_ballot(header, status);
     bootstrap.maybe_bootstrap();
@@ -382,9 +371,8 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
 }
 
 void Replica::Impl::handle_view(const event::View& new_view) {
-    rollback.expect_checks_from(new_view.members);
+    trust.handle_view(new_view.members);
     view.set_view(new_view);
-    startup_wait.refresh();
     // Messages may have been lost and nodes may have restarted, even if the members are the same.
     // All nodes therefore report their state again (rule R2).
     election.restart_round();
@@ -452,9 +440,9 @@ void Replica::Impl::handle_connection_closed(NodeId node) {
 void Replica::Impl::finish_step() {
     // First make all changes that must be written, so that one persist request covers the whole
     // step.
-    startup_wait.refresh();
-    losses.review();
-    rollback.maybe_finish_recovery();
+    election.enforce(trust.review());
+    trust.save_conclusions();
+    directive_proposer.record_losses();
     application.advance_accepted_index();
     if (master_state.is_master()) {
         canceller.cancel_rejected_writes();
@@ -473,7 +461,7 @@ void Replica::Impl::finish_step() {
     handover.check_election();
     departure.advance();
     directive_proposer.complete_requests();
-    divergence.maybe_quarantine_ledger();
+    if (trust.maybe_quarantine_ledger()) arbiters.refresh_records(options.heartbeat_us);
     status_sender.check_diverged_nodes();
     availability.refresh();
     outbox.flush();
@@ -498,7 +486,7 @@ void Replica::Impl::advance_as_master() {
 void Replica::Impl::advance_as_follower() {
     deliver_decided_entries();
     follower.send_ack_if_changed();
-    if (master_state.master() || losses.is_behind()) arbiters.poll_waiting_arbiters();
+    if (master_state.master() || trust.missing()) arbiters.poll_waiting_arbiters();
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;
@@ -547,10 +535,12 @@ WriteAvailability Replica::evaluate_availability() const {
 const WriteAvailability& Replica::availability() const { return impl_->availability.current(); }
 
 bool Replica::needs_wall_clock() const {
-    return !master() || impl_->losses.has_unrecorded_losses();
+    return !master() || !impl_->trust.list_unrecorded_losses().empty();
 }
 
-NodeState Replica::make_rejoin_state() const { return impl_->losses.make_rejoin_state(); }
+NodeState Replica::make_rejoin_state() const {
+    return impl_->trust.make_rejoin_state(impl_->election.highest_known_epoch());
+}
 
 bool Replica::is_master() const { return impl_->master_state.is_master(); }
 NodeId Replica::master() const { return impl_->master_state.master(); }

@@ -17,11 +17,10 @@
 #include "consensus/core/options.h"
 #include "consensus/core/reads/heartbeats.h"
 #include "consensus/core/replication/progress_tracker.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/status/stale_flags.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update.h"
 #include "consensus/core/update_builder.h"
 
@@ -31,10 +30,9 @@ ArbiterClient::ArbiterClient(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), progress_(components.progress), peers_(components.peers),
       update_(components.update), departure_(components.departure), election_(components.election),
-      heartbeats_(components.heartbeats), losses_(components.losses), in_sync_(components.in_sync),
-      rollback_(components.rollback), master_state_(components.master_state),
-      stale_(components.stale), sessions_(options_.incarnation.value),
-      bids_(options_.master_timeout_us) {}
+      heartbeats_(components.heartbeats), in_sync_(components.in_sync), trust_(components.trust),
+      master_state_(components.master_state), stale_(components.stale),
+      sessions_(options_.incarnation.value), bids_(options_.master_timeout_us) {}
 
 bool ArbiterClient::is_majority_connected() const {
     return is_arbiter_majority(log_.config(),
@@ -133,7 +131,7 @@ void ArbiterClient::send_to(const std::string& address, const ArbiterRequest& re
     auto message = sessions_.start_request(address, request, context_.now_us(), cluster);
     if (!message) return;
     message->is_overdue = is_overdue;
-    message->requester = {losses_.make_outline(), has_proved_quorum_to(*sessions_.find(address)),
+    message->requester = {trust_.make_outline(), has_proved_quorum_to(*sessions_.find(address)),
                           options_.startup_wait_us};
     update_.add_arbiter_request(std::move(*message));
 }
@@ -247,7 +245,7 @@ void ArbiterClient::retire_replaced_arbiters() {
     constexpr int64_t kRetirementTimeoutUs = 600'000'000;
     const Config* previous = log_.previous_config();
     if (previous && previous->outgoing_arbitration && retiring_config_ != log_.configs().back() &&
-        losses_.confirmed().position.index >= log_.config_index()) {
+        trust_.confirmed().position.index >= log_.config_index()) {
         retiring_config_ = log_.configs().back();
         retiring_until_us_ = context_.now_us() + kRetirementTimeoutUs;
         const std::set<std::string> current = list_current_addresses();
@@ -267,7 +265,7 @@ void ArbiterClient::retire_replaced_arbiters() {
         const auto* pending = session && session->last_request
                                   ? std::get_if<ArbiterRetirement>(&session->last_request->request)
                                   : nullptr;
-        send_to(address, pending ? *pending : ArbiterRetirement{losses_.confirmed()}, {});
+        send_to(address, pending ? *pending : ArbiterRetirement{trust_.confirmed()}, {});
     }
 }
 
@@ -341,11 +339,11 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
     const auto is_responder = [&](const ArbiterEndpoint& endpoint) {
         return endpoint.id == session.id;
     };
-    losses_.handle_arbiter_record(
-        response.record,
+    const bool is_in_config =
         std::ranges::any_of(log_.config().arbitration.arbiters, is_responder) ||
-            std::ranges::any_of(log_.config().outgoing_arbitration.arbiters, is_responder));
-    rollback_.check_arbiter_record(response.address, response.record.in_sync);
+        std::ranges::any_of(log_.config().outgoing_arbitration.arbiters, is_responder);
+    election_.enforce(
+        trust_.handle_arbiter_record(response.address, response.record, is_in_config));
     departure_.copy_final_entries(response.record.in_sync);
     election_.retry_vote_requests_if_unblocked();
 

@@ -144,9 +144,8 @@ class ArbiterClient {
     Departure& departure_;
     Election& election_;
     Heartbeats& heartbeats_;
-    LossDetector& losses_;
     InSyncTracker& in_sync_;
-    RollbackDetector& rollback_;
+    LedgerTrust& trust_;
     MasterState& master_state_;
     StaleFlags& stale_;
 

@@ -17,21 +17,18 @@
 #include "consensus/core/membership/reconfiguration.h"
 #include "consensus/core/membership/voter_sets.h"
 #include "consensus/core/options.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/startup_wait.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/reads/read_lease_grantor.h"
 #include "consensus/core/replication/follower.h"
 #include "consensus/core/replication/outcome_tracker.h"
-#include "consensus/core/rollback/divergence_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/status/stale_flags.h"
 #include "consensus/core/status/status_sender.h"
 #include "consensus/core/status/voter_health.h"
 #include "consensus/core/storage/durability.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
@@ -45,17 +42,14 @@ constexpr int64_t kRankDelayUs = 60'000;
 }  // namespace
 
 Election::Election(const Components& components)
-    : options_(components.options), losses_(components.losses),
-      startup_wait_(components.startup_wait), log_(components.log),
-      durability_(components.durability), outcomes_(components.outcomes),
-      suitability_(components.suitability), view_(components.view),
+    : options_(components.options), log_(components.log), durability_(components.durability),
+      outcomes_(components.outcomes), suitability_(components.suitability), view_(components.view),
       reconfiguration_(components.reconfiguration), voter_health_(components.voter_health),
       departure_(components.departure), context_(components.context), update_(components.update),
       outbox_(components.outbox), hard_state_(components.hard_state),
       follower_(components.follower), mastership_(components.mastership),
       read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
-      bootstrap_(components.bootstrap), arbiters_(components.arbiters),
-      rollback_(components.rollback), divergence_(components.divergence),
+      bootstrap_(components.bootstrap), arbiters_(components.arbiters), trust_(components.trust),
       status_sender_(components.status_sender), master_state_(components.master_state),
       stale_(components.stale) {}
 
@@ -122,11 +116,22 @@ void Election::raise_ballot(Epoch epoch, NodeId voted_for, const LogText& cause)
     election_at_us_ = kNever;
 }
 
+void Election::enforce(const Verdict& verdict) {
+    if (verdict.voids_votes || verdict.must_resign) campaign_.reset();
+    if (verdict.voids_votes) {
+        outbox_.discard_promises();
+        mastership_.revoke_unstored_epoch();
+    }
+    if (verdict.must_resign && master_state_.is_master()) mastership_.step_down(verdict.cause);
+    if (verdict.min_ballot > hard_state_.ballot())
+        raise_ballot(verdict.min_ballot, NodeId(), verdict.cause);
+    if (verdict.may_unblock_votes) retry_vote_requests_if_unblocked();
+}
+
 void Election::reset_follower_state() {
     master_state_.set_master(NodeId());
     follower_.begin_epoch();
-    divergence_.begin_epoch();
-    rollback_.begin_epoch();
+    trust_.begin_epoch();
 }
 
 void Election::handle_mastership_ended() {
@@ -245,7 +250,7 @@ Epoch Election::highest_known_epoch() const {
 
 void Election::schedule_election() {
     if (!context_.is_started() || master_state_.has_live_master() || !is_eligible() ||
-        rollback_.is_check_pending()) {
+        trust_.is_check_pending()) {
         election_at_us_ = kNever;
         minority_since_us_ = 0;
         return;
@@ -263,8 +268,7 @@ void Election::schedule_election() {
         return is_seeking_master(voter);
     });
     const auto is_supporter = [&](const Voter& voter) {
-        if (!is_seeking_master(voter) ||
-            divergence_.is_missing_entries_of({voter.node, voter.ledger}))
+        if (!is_seeking_master(voter) || trust_.is_missing_entries_of({voter.node, voter.ledger}))
             return false;
         if (voter.node != options_.node && reports_.at(voter.node).status.is_silent) return false;
         return all_present || voter.node == options_.node ||
@@ -312,8 +316,7 @@ bool Election::is_eligible() const {
     const bool has_cluster =
         hard_state_.cluster() && hard_state_.cluster() == log_.config().cluster;
     if (!has_cluster || !view_.has_quorum() || !view_.contains(options_.node)) return false;
-    if (role() != Role::follower || !rollback_.can_vote_for(log_.last())) return false;
-    if (!startup_wait_.can_vote_for(log_.last()) || losses_.is_behind()) return false;
+    if (role() != Role::follower || !trust_.can_campaign()) return false;
     return reconfiguration_.is_current_or_previous_voter();
 }
 
@@ -432,7 +435,7 @@ int64_t Election::next_deadline_us() const {
         if (log_.has_arbiters() && now_us < campaign_->arbiter_request_at_us)
             deadline_us = std::min(deadline_us, campaign_->arbiter_request_at_us);
     }
-    const int64_t rollback_check_deadline_us = rollback_.check_deadline_us();
+    const int64_t rollback_check_deadline_us = trust_.check_deadline_us();
     if (now_us < rollback_check_deadline_us)
         deadline_us = std::min(deadline_us, rollback_check_deadline_us);
     for (const auto& [node, deferred] : deferred_requests_) {
@@ -467,7 +470,7 @@ void Election::advance_campaign() {
     if (!campaign_->has_sent_request) {
         campaign_->has_sent_request = true;
         VoteRequest request{hard_state_.ballot(), log_.last(), campaign_->is_handover, nullptr,
-                            losses_.make_outline()};
+                            trust_.make_outline()};
         // The first CONFIG lets nodes that have no cluster ID yet see that they are voters.
         if (log_.last_index() && log_.epoch_at(Index(1)) == Epoch(0))
             request.first_config = log_.first_config();
@@ -519,7 +522,7 @@ void Election::handle_vote(const Header& header, const Vote& vote) {
             header.from);
     // After a rollback, even a more recent ledger may be missing some of the voter's confirmed
     // entries (rule R16).
-    const bool has_same_history = divergence_.verify_voter_history(header, vote.confirmed);
+    const bool has_same_history = trust_.verify_voter_history(header, vote.confirmed);
     if (is_trusted && has_same_history && find_voter(log_.config(), header.from, header.ledger)) {
         campaign_->tally.add_vote({header.from, header.ledger});
     }
@@ -609,7 +612,7 @@ void Election::check_vote_timeouts() {
 
 bool Election::is_vote_blocked() const {
     return context_.now_us() < read_lease_grantor_.promise().expires_us() ||
-           rollback_.is_check_pending();
+           trust_.is_check_pending();
 }
 
 void Election::handle_vote_request(const Header& header, const VoteRequest& request) {
@@ -619,7 +622,7 @@ void Election::handle_vote_request(const Header& header, const VoteRequest& requ
     const bool is_new_epoch = request.epoch > hard_state_.ballot();
     const bool is_exempt =
         read_lease_grantor_.promise().is_exempt(header.from, context_.now_us()) &&
-        !rollback_.is_check_pending();
+        !trust_.is_check_pending();
     if (is_new_epoch && is_vote_blocked() && !is_exempt) {
         deferred_requests_[header.from] = {header, request,
                                            context_.now_us() + options_.master_timeout_us};
@@ -659,18 +662,8 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
             update_report(header, request.epoch, request.last);
             abandon_campaign({"node {} is a candidate for epoch {}", candidate, request.epoch});
         }
-    } else if (!rollback_.can_vote_for(request.last)) {
-        update_.log("vote for node {} denied: this ledger was rolled back and must catch up first",
-                    candidate);
-    } else if (!startup_wait_.can_vote_for(request.last)) {
-        update_.log(
-            "vote for node {} denied: this node has booted, and another voter has a more recent "
-            "ledger",
-            candidate);
-    } else if (!losses_.can_vote_for(request.outline)) {
-        // A higher epoch does not prove that the candidate has the confirmed entries (rule R24).
-        update_.log("vote for node {} denied: the candidate's ledger lacks a confirmed entry",
-                    candidate);
+    } else if (const LogText objection = trust_.find_objection(request)) {
+        update_.log("vote for node {} denied: {}", candidate, objection);
     } else {
         cast_vote(header, request);
         vote.granted = true;

@@ -81,8 +81,8 @@ class Election {
     // Becomes master if this node is campaigning and has enough votes. Otherwise sends any vote
     // requests that are due.
     void advance_campaign();
-    // Ends the campaign, if any, without logging or scheduling anything.
-    void cancel_campaign() { campaign_.reset(); }
+    // Gives up the roles and the epochs that LedgerTrust no longer permits.
+    void enforce(const Verdict& verdict);
     // Retries and expires deferred vote requests, and abandons a campaign that has timed out.
     void check_vote_timeouts();
     // Forgets the master if it has timed out or left the view.
@@ -195,8 +195,6 @@ class Election {
 
     // Components that this class reads but does not modify.
     const Options& options_;
-    const LossDetector& losses_;
-    const StartupWait& startup_wait_;
     const Log& log_;
     const Durability& durability_;
     const OutcomeTracker& outcomes_;
@@ -216,8 +214,7 @@ class Election {
     PeerTable& peers_;
     Bootstrap& bootstrap_;
     ArbiterClient& arbiters_;
-    RollbackDetector& rollback_;
-    DivergenceDetector& divergence_;
+    LedgerTrust& trust_;
     StatusSender& status_sender_;
     MasterState& master_state_;
     StaleFlags& stale_;

@@ -24,6 +24,7 @@
 #include "consensus/core/replication/proposer.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
+#include "consensus/core/storage/storage.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
@@ -36,7 +37,8 @@ Mastership::Mastership(const Components& components)
       handover_(components.handover), heartbeats_(components.heartbeats), reads_(components.reads),
       read_lease_(components.read_lease), read_lease_grantor_(components.read_lease_grantor),
       reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
-      in_sync_(components.in_sync), master_state_(components.master_state) {}
+      in_sync_(components.in_sync), master_state_(components.master_state),
+      storage_(components.storage) {}
 
 void Mastership::begin(std::vector<Member> electors,
                        std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
@@ -89,6 +91,14 @@ void Mastership::step_down_for_reelection(const LogText& cause) {
     end(cause);
     read_lease_grantor_.revoke();
     election_.skip_rank_delay();
+}
+
+void Mastership::revoke_unstored_epoch() {
+    if (!master_state_.is_master() || master_state_.is_epoch_entry_stored()) return;
+    const Index epoch_entry = master_state_.epoch_entry_index();
+    const LogText loss{"previously stored entries are missing from the ledger"};
+    step_down(loss);
+    storage_.truncate_from(epoch_entry, loss);
 }
 
 void Mastership::handle_tick() {

@@ -32,6 +32,9 @@ class Mastership {
     void step_down(const LogText& cause);
     // Broadcasts STEP_DOWN and ends the mastership in order to campaign again in a higher epoch.
     void step_down_for_reelection(const LogText& cause);
+    // If this node is a master whose EPOCH entry is not stored, steps down and removes the entries
+    // of its epoch, because they would make a rolled-back ledger look the most recent (rule R15).
+    void revoke_unstored_epoch();
 
     // Performs the master's periodic work: sends heartbeats, and steps down or hands over if
     // needed.
@@ -67,6 +70,7 @@ class Mastership {
     ArbiterClient& arbiters_;
     InSyncTracker& in_sync_;
     MasterState& master_state_;
+    Storage& storage_;
 
     // The number of consecutive masterships that ended because the EPOCH entry was not stored.
     uint32_t epoch_entry_timeout_count_ = 0;

@@ -17,8 +17,6 @@
 #include "consensus/core/options.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
-#include "consensus/core/rollback/divergence_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/status/availability_monitor.h"
 #include "consensus/core/status/voter_health.h"
 #include "consensus/core/storage/compaction.h"
@@ -26,6 +24,7 @@
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update.h"
 #include "consensus/core/update_builder.h"
 
@@ -44,11 +43,11 @@ Bootstrap::Bootstrap(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       durability_(components.durability), outcomes_(components.outcomes),
       application_(components.application), view_(components.view),
-      divergence_(components.divergence), voter_health_(components.voter_health),
-      availability_(components.availability), master_state_(components.master_state),
-      update_(components.update), hard_state_(components.hard_state), storage_(components.storage),
+      voter_health_(components.voter_health), availability_(components.availability),
+      master_state_(components.master_state), update_(components.update),
+      hard_state_(components.hard_state), storage_(components.storage),
       compaction_(components.compaction), election_(components.election), peers_(components.peers),
-      arbiters_(components.arbiters), rollback_(components.rollback) {}
+      arbiters_(components.arbiters), trust_(components.trust) {}
 
 // The first start
 
@@ -199,7 +198,7 @@ void Bootstrap::maybe_finish() {
         election_.clear_reports();
         peers_.clear_statuses();
         arbiters_.forget_records();
-        rollback_.reset_for_new_cluster();
+        trust_.reset_for_new_cluster();
     }
     hard_state_.set_cluster(config.cluster);
     if (pending_request_) {
@@ -335,7 +334,7 @@ Reason Bootstrap::explain_recovery_refusal() const {
         // The newest CONFIG cannot be used to predict an election if it belongs to an interrupted
         // recovery, or if all of its voters have older ledgers than this node.
         const bool is_config_usable = log_.config().cluster == hard_state_.cluster() &&
-                                      divergence_.find_non_voter_ahead() != options_.node;
+                                      voter_health_.find_non_voter_ahead() != options_.node;
         const bool waits_forever =
             options_.startup_wait_us == kNever && availability_.explain_startup_wait();
         // A node that lacks confirmed entries cannot win, but still refuses older ledgers.
@@ -350,7 +349,7 @@ Reason Bootstrap::explain_recovery_refusal() const {
     // The cluster has a master or can elect one, so it needs no recovery.
     if (availability_.lacks_confirmed_entries()) return availability_.evaluate().reason;
     if (!view_.is_quorate()) return {ReasonCode::majority_not_quorate};
-    if (divergence_.has_diverged_from_master())
+    if (trust_.has_diverged_from_master())
         return {ReasonCode::diverged_master_exists, master_state_.master()};
     return has_master ? Reason{ReasonCode::master_exists, master_state_.master()}
                       : Reason{ReasonCode::majority_present};
@@ -367,7 +366,7 @@ Reason Bootstrap::find_better_recovery_node() const {
         if (!view_.contains(node) || status.last <= log_.last()) continue;
         // A node that is waiting for a snapshot has no complete state to recover from.
         if (status.application == AppState::loading || lacks_local_writes(status)) continue;
-        if (divergence_.has_different_history({node, peers_.find(node)->ledger_id()})) continue;
+        if (trust_.has_different_history({node, peers_.find(node)->ledger_id()})) continue;
         Reason reason{ReasonCode::other_node_is_ahead, node};
         reason.positions = {status.last, log_.last()};
         return reason;
@@ -402,8 +401,7 @@ Reason Bootstrap::make_recovery_plan() const {
     if (log_.config().cluster != hard_state_.cluster())
         notes.push_back({ReasonCode::plan_incomplete_ledger});
     if (hard_state_.is_rolled_back()) notes.push_back({ReasonCode::plan_rolled_back});
-    for (Reason& history : divergence_.describe_other_histories())
-        notes.push_back(std::move(history));
+    for (Reason& history : trust_.describe_other_histories()) notes.push_back(std::move(history));
     if (application_.needs_snapshot() && application_.state() == AppState::loading) {
         notes.push_back(
             {ReasonCode::plan_snapshot_missing, NodeId(), application_.compacted_index().value});

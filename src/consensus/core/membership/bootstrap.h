@@ -87,7 +87,6 @@ class Bootstrap {
     const OutcomeTracker& outcomes_;
     const LocalApplication& application_;
     const ClusterView& view_;
-    const DivergenceDetector& divergence_;
     const VoterHealth& voter_health_;
     const AvailabilityMonitor& availability_;
     const MasterState& master_state_;
@@ -99,7 +98,7 @@ class Bootstrap {
     Election& election_;
     PeerTable& peers_;
     ArbiterClient& arbiters_;
-    RollbackDetector& rollback_;
+    LedgerTrust& trust_;
 
     // The operator's request that is waiting for the new CONFIG to become durable, or 0.
     Token pending_request_;

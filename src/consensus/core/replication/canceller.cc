@@ -13,9 +13,6 @@
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/voter_sets.h"
 #include "consensus/core/options.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
-#include "consensus/core/rollback/startup_wait.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
@@ -24,13 +21,13 @@
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
 
 Canceller::Canceller(const Components& components)
-    : options_(components.options), losses_(components.losses), rollback_(components.rollback),
-      startup_wait_(components.startup_wait), log_(components.log),
+    : options_(components.options), trust_(components.trust), log_(components.log),
       hard_state_(components.hard_state), storage_(components.storage),
       progress_(components.progress), outcomes_(components.outcomes),
       application_(components.application), in_sync_(components.in_sync),
@@ -94,7 +91,7 @@ bool Canceller::is_provably_unconfirmed(Index index, LostAcceptances lost) const
     // No earlier master has seen an entry of the current epoch.
     if (log_.epoch_at(index) == hard_state_.ballot()) return true;
     // Another host has seen the entry confirmed, so the voters have forgotten their acceptance.
-    if (index <= losses_.confirmed().position.index) return false;
+    if (index <= trust_.confirmed().position.index) return false;
 
     // An inherited entry was not confirmed if the voters that may have accepted it are too few for
     // any quorum that an earlier master could have used. That includes every configuration since
@@ -126,7 +123,7 @@ bool Canceller::is_possible_acceptor(const Voter& voter, Index index, LostAccept
     return !std::ranges::all_of(log_.configs_since(index), [&](const EntryPtr& entry) {
         return holds_for_all_voters(*entry->config, [&](const Voter& other) {
             return denies_acceptance(other.node, index) ||
-                   startup_wait_.has_given_up(voter, other.node);
+                   trust_.has_wait_expired(voter, other.node);
         });
     });
 }
@@ -144,8 +141,7 @@ bool Canceller::denies_acceptance(NodeId node, Index index) const {
 
 bool Canceller::may_have_forgotten_acceptances(const Voter& voter) const {
     if (voter.node == options_.node) {
-        return voter.ledger != hard_state_.ledger_id() ||
-               rollback_.may_have_forgotten_acceptances();
+        return voter.ledger != hard_state_.ledger_id() || trust_.may_have_forgotten_acceptances();
     }
     const FollowerProgress* follower = progress_.find(voter);
     return !follower || follower->may_have_forgotten;

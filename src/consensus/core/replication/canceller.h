@@ -51,9 +51,7 @@ class Canceller {
 
     // Components that this class reads but does not modify.
     const Options& options_;
-    const LossDetector& losses_;
-    const RollbackDetector& rollback_;
-    const StartupWait& startup_wait_;
+    const LedgerTrust& trust_;
     const Log& log_;
     const HardState& hard_state_;
     const Storage& storage_;

@@ -1,12 +1,19 @@
 #include "consensus/core/replication/directive_proposer.h"
 
 #include "consensus/core/context.h"
+#include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/fencing_number.h"
+#include "consensus/core/membership/cluster_view.h"
+#include "consensus/core/membership/peer_table.h"
+#include "consensus/core/options.h"
 #include "consensus/core/reads/heartbeats.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/proposer.h"
+#include "consensus/core/status/availability_monitor.h"
+#include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
@@ -22,9 +29,12 @@ Reason describe_directive(const Entry& entry) {
 }  // namespace
 
 DirectiveProposer::DirectiveProposer(const Components& components)
-    : log_(components.log), outcomes_(components.outcomes), master_state_(components.master_state),
+    : options_(components.options), log_(components.log), hard_state_(components.hard_state),
+      view_(components.view), peers_(components.peers), availability_(components.availability),
+      outcomes_(components.outcomes), master_state_(components.master_state),
       context_(components.context), update_(components.update), proposer_(components.proposer),
-      heartbeats_(components.heartbeats) {}
+      heartbeats_(components.heartbeats), election_(components.election), trust_(components.trust) {
+}
 
 // The EPOCH entry must be stored, so that a SKIP entry announces the outcome of its target.
 bool DirectiveProposer::can_propose() const {
@@ -32,12 +42,18 @@ bool DirectiveProposer::can_propose() const {
            proposer_.can_propose();
 }
 
+std::shared_ptr<Entry> DirectiveProposer::make_history_entry(int64_t wall_ms,
+                                                             uint64_t min_fencing_number) {
+    auto entry = proposer_.make_entry(EntryKind::history);
+    entry->data = std::to_string(context_.draw_random());
+    entry->fencing_number =
+        choose_first_fencing_number(log_.last_fencing_number(), wall_ms, min_fencing_number);
+    return entry;
+}
+
 void DirectiveProposer::handle_new_history(const event::NewHistory& request) {
     if (!can_propose()) return update_.reply(request.token, ResponseKind::not_master);
-    const auto entry = proposer_.make_entry(EntryKind::history);
-    entry->data = std::to_string(context_.draw_random());
-    entry->fencing_number = choose_first_fencing_number(log_.last_fencing_number(), request.wall_ms,
-                                                        request.min_fencing_number);
+    const auto entry = make_history_entry(request.wall_ms, request.min_fencing_number);
     proposer_.propose({entry});
     pending_requests_[request.token] = entry;
 }
@@ -80,6 +96,90 @@ void DirectiveProposer::complete_requests() {
 
 void DirectiveProposer::cancel_request(Token token) {
     if (pending_requests_.erase(token)) update_.reply(token, ResponseKind::unknown);
+    if (!accept_request_ || token != accept_request_) return;
+    update_.reply(std::exchange(accept_request_, Token()), ResponseKind::unknown);
+    trust_.set_loss_accepted(false);
+}
+
+// Losses
+
+void DirectiveProposer::record_losses() {
+    const std::vector<Loss> losses = trust_.list_unrecorded_losses();
+    // The wall clock is provided from the step after the one that found the loss.
+    if (!losses.empty() && !trust_.missing() && can_propose() && context_.wall_ms()) {
+        // Clients may have seen the lost writes and their fencing numbers (rule R19).
+        std::vector batch{make_history_entry(context_.wall_ms(), 0)};
+        for (const Loss& loss : losses) {
+            update_.log(
+                "ALARM: the confirmed entries up to {} are lost, because a disk was reverted or "
+                "damaged. The group starts a new history. Run 'assentctl check'",
+                loss.last.position);
+            batch.push_back(proposer_.make_entry(EntryKind::loss, batch.size()));
+            batch.back()->loss = std::make_shared<Loss>(loss);
+        }
+        proposer_.propose(batch);
+    }
+    if (accept_request_) advance_accept_request();
+}
+
+NodeId DirectiveProposer::find_more_recent_node() const {
+    for (const auto& [node, status] : peers_.latest_statuses()) {
+        if (view_.contains(node) && status.missing && status.last > log_.last()) return node;
+    }
+    return {};
+}
+
+// Only these states can keep a node from campaigning indefinitely (rules R9, R15 and R23).
+Reason DirectiveProposer::explain_lasting_obstacle() const {
+    Reason obstacle = availability_.explain_election_obstacle();
+    const bool is_lasting = obstacle.code == ReasonCode::non_voter_is_ahead ||
+                            hard_state_.is_rolled_back() || options_.startup_wait_us == kNever;
+    return is_lasting ? obstacle : Reason();
+}
+
+void DirectiveProposer::handle_accept_loss(const event::AcceptLoss& request) {
+    const auto refuse = [&](ResponseKind kind, Reason reason) {
+        update_.reply_with_reason(request.token, kind, std::move(reason));
+    };
+    if (master_state_.is_master() && !trust_.missing()) {
+        Reason losses{ReasonCode::losses_recorded};
+        for (const Loss& loss : log_.list_unacknowledged_losses())
+            losses.positions.push_back(loss.last.position);
+        for (const Loss& loss : trust_.list_unrecorded_losses())
+            losses.positions.push_back(loss.last.position);
+        if (losses.positions.empty())
+            return update_.reply_with_reason(request.token, ResponseKind::done,
+                                             {ReasonCode::no_loss});
+        if (!request.is_confirmed) return refuse(ResponseKind::needs_force, std::move(losses));
+    } else if (master_state_.has_live_master() || !trust_.missing()) {
+        return update_.reply(request.token, ResponseKind::not_master);
+    } else if (const NodeId node = find_more_recent_node()) {
+        return refuse(ResponseKind::refused, {ReasonCode::accept_loss_elsewhere, node});
+    } else if (Reason obstacle = explain_lasting_obstacle()) {
+        return refuse(ResponseKind::refused, std::move(obstacle));
+    } else if (!request.is_confirmed) {
+        return refuse(ResponseKind::needs_force, trust_.explain_missing());
+    }
+    if (accept_request_) update_.reply(accept_request_, ResponseKind::unknown);
+    accept_request_ = request.token;
+    acknowledgement_ = Index();
+    trust_.set_loss_accepted(true);
+    election_.schedule_election();
+}
+
+void DirectiveProposer::advance_accept_request() {
+    if (!master_state_.is_master()) {
+        if (acknowledgement_ || master_state_.has_live_master() || trust_.missing())
+            cancel_request(accept_request_);
+    } else if (acknowledgement_) {
+        if (outcomes_.stored_index() < acknowledgement_) return;
+        update_.reply_with_reason(std::exchange(accept_request_, Token()), ResponseKind::done,
+                                  {ReasonCode::loss_accepted}, acknowledgement_);
+    } else if (trust_.list_unrecorded_losses().empty() && can_propose()) {
+        const auto entry = proposer_.make_entry(EntryKind::loss);
+        proposer_.propose({entry});
+        acknowledgement_ = entry->index;
+    }
 }
 
 }  // namespace assent::core

@@ -1,4 +1,4 @@
-// Appends the operator's HISTORY and SKIP entries on the master (rules R19 and R20). A request is
+// Appends the HISTORY, SKIP and LOSS entries on the master (rules R19, R20 and R24). A request is
 // complete once its entry is stored, so it needs no application and does not wait for undecided
 // writes.
 //
@@ -19,6 +19,10 @@ class DirectiveProposer {
 
     void handle_new_history(const event::NewHistory& request);
     void handle_skip(const event::Skip& request);
+    void handle_accept_loss(const event::AcceptLoss& request);
+    // Appends the losses that LedgerTrust has found, and their acknowledgement if an operator has
+    // requested it. Call it in every step, before the persist request.
+    void record_losses();
     // Responds to the requests whose entries are stored, or to all requests if this node is no
     // longer the master that received them.
     void complete_requests();
@@ -27,9 +31,20 @@ class DirectiveProposer {
 
   private:
     bool can_propose() const;
+    // Returns a node that lacks confirmed entries as well, but has a more recent ledger, or 0.
+    NodeId find_more_recent_node() const;
+    // Explains why no election would follow the acceptance of a loss, or returns an empty reason.
+    Reason explain_lasting_obstacle() const;
+    std::shared_ptr<Entry> make_history_entry(int64_t wall_ms, uint64_t min_fencing_number);
+    void advance_accept_request();
 
     // Components that this class reads but does not modify.
+    const Options& options_;
     const Log& log_;
+    const HardState& hard_state_;
+    const ClusterView& view_;
+    const PeerTable& peers_;
+    const AvailabilityMonitor& availability_;
     const OutcomeTracker& outcomes_;
     const MasterState& master_state_;
     // Components that this class modifies.
@@ -37,9 +52,14 @@ class DirectiveProposer {
     UpdateBuilder& update_;
     Proposer& proposer_;
     Heartbeats& heartbeats_;
+    Election& election_;
+    LedgerTrust& trust_;
 
     // The entry for which each pending request is waiting.
     std::map<Token, EntryPtr> pending_requests_;
+    // The pending request to accept a loss, and its LOSS entry once that has been appended.
+    Token accept_request_;
+    Index acknowledgement_;
 };
 
 }  // namespace assent::core

@@ -12,33 +12,29 @@
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/options.h"
-#include "consensus/core/rollback/startup_wait.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/reads/read_lease_grantor.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
-#include "consensus/core/rollback/divergence_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/storage/compaction.h"
 #include "consensus/core/storage/durability.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
 
 Follower::Follower(const Components& components)
-    : options_(components.options), startup_wait_(components.startup_wait),
-      context_(components.context), log_(components.log), durability_(components.durability),
-      hard_state_(components.hard_state), application_(components.application),
-      suitability_(components.suitability), view_(components.view), rollback_(components.rollback),
-      master_state_(components.master_state), update_(components.update),
+    : options_(components.options), context_(components.context), log_(components.log),
+      durability_(components.durability), hard_state_(components.hard_state),
+      application_(components.application), suitability_(components.suitability),
+      view_(components.view), master_state_(components.master_state), update_(components.update),
       outbox_(components.outbox), storage_(components.storage), compaction_(components.compaction),
       outcomes_(components.outcomes), election_(components.election),
       read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
-      divergence_(components.divergence), pacer_(options_.incarnation.value, options_.fetch_bytes) {
-}
+      trust_(components.trust), pacer_(options_.incarnation.value, options_.fetch_bytes) {}
 
 void Follower::begin_epoch() {
     pacer_.begin_epoch();
@@ -68,7 +64,7 @@ void Follower::handle_propose(const Header& header, Propose& proposal) {
     const DecidedIndexes announced = proposal.announced;
     // Append only if this ledger has the entry that precedes the proposal, because that implies
     // that all earlier entries match too (rule R3; Raft paper, section 5.3).
-    if (divergence_.verify_previous_entry(proposal.previous, {})) {
+    if (trust_.verify_previous_entry(proposal.previous, {})) {
         if (append_entries(proposal.previous, proposal.entries) &&
             is_waiting_for_disk(proposal.entries)) {
             buffer_proposal(std::move(proposal));
@@ -95,16 +91,30 @@ bool Follower::append_entries(const Position& previous, const std::vector<EntryP
         // already has, and the entries after those may have been acknowledged (rule R3).
         if (!log_.contains(entry->position())) {
             const bool is_conflict = entry->index <= log_.last_index();
-            if (is_conflict && !divergence_.truncate_conflict(entry->index, entry->epoch))
-                return false;
+            if (is_conflict && !truncate_conflict(entry->index, entry->epoch)) return false;
             if (entry->epoch < log_.last().epoch) return false;
-            if (!divergence_.verify_outcomes_unchanged(*entry)) return false;
+            if (!trust_.verify_outcomes_unchanged(*entry)) return false;
             if (is_disk_backlogged() || !storage_.has_space_for(*entry)) break;
             storage_.append(entry);
         }
         last_matching = entry->index;
     }
     advance_matched_index(last_matching);
+    return true;
+}
+
+bool Follower::truncate_conflict(Index from, Epoch master_entry_epoch) {
+    if (!trust_.verify_truncation(from)) return false;
+    // The entries are undecided, so the master's version wins (rule R3; Raft paper, section 5.3).
+    const Epoch local_epoch = *log_.epoch_at(from);
+    if (local_epoch == master_entry_epoch) {
+        storage_.truncate_from(from, {"the master has a different entry at that index"});
+    } else {
+        storage_.truncate_from(
+            from,
+            {"the master's entry at that index has epoch {}, but the local entry had epoch {}",
+             master_entry_epoch, local_epoch});
+    }
     return true;
 }
 
@@ -176,7 +186,7 @@ void Follower::handle_persisted() {
     // Resume only the proposals that were waiting for the disk. A proposal that did not match this
     // ledger must wait for a fetch.
     if (epoch_state_.proposals.empty() || !epoch_state_.matched_index ||
-        divergence_.has_diverged_from_master())
+        trust_.has_diverged_from_master())
         return;
     if (epoch_state_.proposals.front().message.previous.index <= epoch_state_.matched_index)
         append_buffered_proposals();
@@ -187,7 +197,7 @@ void Follower::handle_persisted() {
 void Follower::send_ack(bool even_if_unchanged) {
     if (!master_state_.master() || !epoch_state_.matched_index) return;
     // This node may have promised a later master not to support this one (rule R23).
-    if (startup_wait_.is_silent()) return;
+    if (trust_.is_silent()) return;
     // The ballot must be durable first. Otherwise this node could crash, forget the epoch, and let
     // an earlier master overwrite the entries that it has acknowledged (rule R1).
     if (!hard_state_.is_durable()) return;
@@ -197,7 +207,7 @@ void Follower::send_ack(bool even_if_unchanged) {
     ack.digest = log_.position_at(ack.durable).digest;
     // The master treats "durable but not accepted" as proof that this node never accepted an entry
     // (rule R7). A node that may have lost data cannot guarantee that (rules R15 and R23).
-    ack.may_have_forgotten = rollback_.may_have_forgotten_acceptances();
+    ack.may_have_forgotten = trust_.may_have_forgotten_acceptances();
     if (!even_if_unchanged && ack == last_ack_) return;
     last_ack_ = ack;
     // The master must have applied this much before it can provide a usable snapshot (rule R11).
@@ -211,11 +221,11 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
     if (!election_.follow_master(header, heartbeat.epoch)) return;
     const bool is_read_lease_granted = read_lease_grantor_.handle_request(header, heartbeat);
     epoch_state_.master_last_index = heartbeat.last.index;
-    divergence_.set_master_epoch_entry(heartbeat.epoch_entry);
+    trust_.set_master_epoch_entry(heartbeat.epoch_entry);
     if (heartbeat.ring_acknowledged && header.ring == view_.ring())
         epoch_state_.established_ring = view_.ring();
 
-    if (divergence_.verify_previous_entry(heartbeat.last, {})) {
+    if (trust_.verify_previous_entry(heartbeat.last, {})) {
         advance_matched_index(heartbeat.last.index);
         epoch_state_.missing_index = Index();
     } else if (epoch_state_.missing_index && epoch_state_.missing_index <= heartbeat.last.index) {
@@ -232,7 +242,7 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
     // The ACK goes first, so that a master that was rolled back detects this before the heartbeat
     // response allows it to serve a read (rule R15).
     send_ack(/*even_if_unchanged=*/true);
-    if (startup_wait_.is_silent()) return;
+    if (trust_.is_silent()) return;
     HeartbeatResponse response{heartbeat.epoch, heartbeat.id, is_read_lease_granted,
                                durability_.typical_sync_us(), suitability_.reported_cpu_wait_us()};
     response.declines_proposals = epoch_state_.has_discarded_proposal && pacer_.is_pipelining();
@@ -258,7 +268,7 @@ void Follower::expect_missing_entries() { epoch_state_.missing_index = next(log_
 // Catching up
 
 void Follower::maybe_fetch(const LogText& cause) {
-    if (divergence_.has_diverged_from_master() || !master_state_.master()) return;
+    if (trust_.has_diverged_from_master() || !master_state_.master()) return;
     if (!pacer_.can_request(context_.now_us()) || is_disk_backlogged()) return;
     // With a full disk, fetch only until the existing entries are matched with the new master. That
     // allows them to be decided and applied, which may free space.
@@ -268,7 +278,7 @@ void Follower::maybe_fetch(const LogText& cause) {
 
     const NodeId server = choose_fetch_server();
     Fetch fetch = make_fetch(pacer_.start_request(context_.now_us()));
-    if (divergence_.take_refetch_request()) {
+    if (trust_.take_refetch_request()) {
         fetch.last = fetch.matched = log_.position_at(outcomes_.confirm_index());
         fetch.runs.clear();
     }
@@ -356,7 +366,7 @@ bool Follower::append_fetched_entries(const Entries& response) {
         epoch_state_.skip_target = response.skip_target;
         epoch_state_.server_last_index = response.last.index;
     }
-    return divergence_.verify_previous_entry(response.previous, response.entries) &&
+    return trust_.verify_previous_entry(response.previous, response.entries) &&
            append_entries(response.previous, response.entries);
 }
 

@@ -118,6 +118,9 @@ class Follower {
     // contain `previous`. Skips entries that are already present, and truncates conflicting ones.
     // Returns false if an entry is invalid or contradicts a decided one.
     bool append_entries(const Position& previous, const std::vector<EntryPtr>& entries);
+    // Truncates the ledger from index `from`, where the master has a different entry. Returns false
+    // and keeps the entries if any of them is decided.
+    bool truncate_conflict(Index from, Epoch master_entry_epoch);
     // Like append_entries(), but first verifies that the ledger contains `response.previous`.
     bool append_fetched_entries(const Entries& response);
     // Raises the matched index to `upto`, and applies deferred indexes that have become usable.
@@ -147,7 +150,6 @@ class Follower {
 
     // Components that this class reads but does not modify.
     const Options& options_;
-    const StartupWait& startup_wait_;
     const Context& context_;
     const Log& log_;
     const Durability& durability_;
@@ -155,7 +157,6 @@ class Follower {
     const LocalApplication& application_;
     const Suitability& suitability_;
     const ClusterView& view_;
-    const RollbackDetector& rollback_;
     const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;
@@ -166,7 +167,7 @@ class Follower {
     Election& election_;
     ReadLeaseGrantor& read_lease_grantor_;
     PeerTable& peers_;
-    DivergenceDetector& divergence_;
+    LedgerTrust& trust_;
 
     // The state that is reset whenever the epoch changes.
     EpochState epoch_state_;

@@ -13,10 +13,10 @@
 #include "consensus/core/reads/heartbeats.h"
 #include "consensus/core/reads/read_lease.h"
 #include "consensus/core/replication/outcome_tracker.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
@@ -27,7 +27,7 @@ ProgressTracker::ProgressTracker(const Components& components)
       master_state_(components.master_state), update_(components.update),
       outcomes_(components.outcomes), mastership_(components.mastership),
       heartbeats_(components.heartbeats), read_lease_(components.read_lease),
-      peers_(components.peers), in_sync_(components.in_sync), rollback_(components.rollback) {}
+      peers_(components.peers), in_sync_(components.in_sync), trust_(components.trust) {}
 
 void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
     if (!master_state_.is_master()) return;
@@ -38,14 +38,9 @@ void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
     // such an ACK, because counting it could confirm a write that the follower has not stored.
     if (!follower || ack.accepted > ack.durable) return;
 
-    // A follower acknowledges only entries that match this master's ledger. If the master does not
-    // have them, its own machine must have been rolled back while it was running (rule R16).
     const Position acknowledged{log_.epoch_at(ack.durable).value_or(ack.epoch), ack.durable,
                                 ack.digest};
-    if (!log_.contains(acknowledged)) {
-        rollback_.exit_after_live_rollback(header.from, {"this node at entry {}", acknowledged});
-        return;
-    }
+    if (!trust_.verify_ack(header.from, acknowledged)) return;
     if (ack.durable > follower->progress.durable &&
         find_voter(log_.config(), header.from, header.ledger)) {
         last_progress_us_ = context_.now_us();

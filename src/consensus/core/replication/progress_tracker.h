@@ -124,7 +124,7 @@ class ProgressTracker {
     ReadLease& read_lease_;
     PeerTable& peers_;
     InSyncTracker& in_sync_;
-    RollbackDetector& rollback_;
+    LedgerTrust& trust_;
 
     // The record of each node that has responded in this epoch.
     std::map<NodeId, FollowerProgress> followers_;

@@ -18,8 +18,6 @@
 #include "consensus/core/membership/voter_sets.h"
 #include "consensus/core/message.h"
 #include "consensus/core/options.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/startup_wait.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/reads/read_queue.h"
 #include "consensus/core/replication/canceller.h"
@@ -27,11 +25,11 @@
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/progress_tracker.h"
 #include "consensus/core/replication/proposer.h"
-#include "consensus/core/rollback/divergence_detector.h"
 #include "consensus/core/status/stale_flags.h"
 #include "consensus/core/status/voter_health.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
@@ -122,14 +120,13 @@ std::optional<uint32_t> count_tolerated_failures(const std::vector<Node>& nodes,
 }  // namespace
 
 AvailabilityMonitor::AvailabilityMonitor(const Components& components)
-    : options_(components.options), losses_(components.losses),
-      startup_wait_(components.startup_wait), context_(components.context), log_(components.log),
+    : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), canceller_(components.canceller),
       outcomes_(components.outcomes), election_(components.election),
       handover_(components.handover), reads_(components.reads), view_(components.view),
       peers_(components.peers), bootstrap_(components.bootstrap),
       reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
-      in_sync_(components.in_sync), divergence_(components.divergence),
+      in_sync_(components.in_sync), trust_(components.trust),
       voter_health_(components.voter_health), master_state_(components.master_state),
       update_(components.update), proposer_(components.proposer), progress_(components.progress),
       application_(components.application), stale_(components.stale) {}
@@ -218,7 +215,7 @@ WriteAvailability AvailabilityMonitor::evaluate_requests() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
     const NodeId master = master_state_.master();
-    if (master && divergence_.has_diverged_from_master())
+    if (master && trust_.has_diverged_from_master())
         return lasting_outage({ReasonCode::master_diverged, master});
     if (!master_state_.has_live_master()) return evaluate_without_master();
     // Requests are forwarded to the master only over the peer connection, never over CPG.
@@ -232,7 +229,7 @@ WriteAvailability AvailabilityMonitor::evaluate_as_follower() const {
 }
 
 Reason AvailabilityMonitor::explain_election_obstacle() const {
-    if (const NodeId node = divergence_.find_non_voter_ahead(); node && !election_.is_candidate())
+    if (const NodeId node = voter_health_.find_non_voter_ahead(); node && !election_.is_candidate())
         return {ReasonCode::non_voter_is_ahead, node};
     if (Reason missing = explain_missing_voters()) return missing;
     if (Reason booting = explain_startup_wait()) return booting;
@@ -240,7 +237,7 @@ Reason AvailabilityMonitor::explain_election_obstacle() const {
     // Enough voters are present, so some of them must have diverged or been rolled back.
     const bool histories_have_diverged =
         std::ranges::any_of(log_.config().voters, [this](const Voter& voter) {
-            return peers_.is_present(voter) && divergence_.has_different_history(voter);
+            return peers_.is_present(voter) && trust_.has_different_history(voter);
         });
     Reason reason =
         reason_with_problems(histories_have_diverged ? ReasonCode::histories_diverged
@@ -252,7 +249,7 @@ Reason AvailabilityMonitor::explain_election_obstacle() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
     if (log_.config().voters.empty()) return lasting_outage({ReasonCode::ledger_empty});
-    if (lacks_confirmed_entries()) return lasting_outage(losses_.explain_missing());
+    if (lacks_confirmed_entries()) return lasting_outage(trust_.explain_missing());
     if (Reason obstacle = explain_election_obstacle()) return lasting_outage(std::move(obstacle));
     const auto is_responding = [this](const Voter& voter) {
         return peers_.is_present(voter) && peers_.is_responding(voter.node);
@@ -317,12 +314,12 @@ WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
 
 // A node that is merely outdated waits for an election, or for the nodes that are in sync.
 bool AvailabilityMonitor::lacks_confirmed_entries() const {
-    if (master_state_.has_live_master() || !losses_.is_behind()) return false;
+    if (master_state_.has_live_master() || !trust_.missing()) return false;
     const bool is_holder_present = std::ranges::any_of(view_.members(), [this](NodeId node) {
         const Status* status = peers_.latest_status(node);
-        return status && status->outline.contains(losses_.missing());
+        return status && status->outline.contains(trust_.missing());
     });
-    if (is_holder_present) return log_.last() > losses_.missing().position;
+    if (is_holder_present) return log_.last() > trust_.missing().position;
     // A peer whose STATUS is absent or outdated may have the entry.
     const auto is_behind = [this](const Voter& voter) {
         const Status* status = peers_.latest_status(voter.node);
@@ -333,15 +330,7 @@ bool AvailabilityMonitor::lacks_confirmed_entries() const {
 }
 
 Reason AvailabilityMonitor::explain_startup_wait() const {
-    if (startup_wait_.is_silent()) {
-        const int64_t until_us = startup_wait_.silent_until_us();
-        constexpr int64_t kSecondUs = 1'000'000;
-        // The time is rounded up to five seconds, because each new reason is logged.
-        const int64_t seconds = (until_us - context_.now_us()) / (5 * kSecondUs) * 5 + 5;
-        return {.code = ReasonCode::awaiting_voters_after_boot,
-                .number = until_us == kNever ? 0 : uint64_t(seconds),
-                .nodes = startup_wait_.list_awaited_nodes()};
-    }
+    if (trust_.is_silent()) return trust_.explain_silence();
     Reason booting{ReasonCode::voters_booting};
     const auto is_ready = [&](const Voter& voter) {
         return peers_.is_present(voter) && !std::ranges::count(booting.nodes, voter.node);

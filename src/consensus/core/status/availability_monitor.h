@@ -83,8 +83,6 @@ class AvailabilityMonitor {
 
     // Components that this class reads but does not modify.
     const Options& options_;
-    const LossDetector& losses_;
-    const StartupWait& startup_wait_;
     const Context& context_;
     const Log& log_;
     const HardState& hard_state_;
@@ -99,7 +97,7 @@ class AvailabilityMonitor {
     const Reconfiguration& reconfiguration_;
     const ArbiterClient& arbiters_;
     const InSyncTracker& in_sync_;
-    const DivergenceDetector& divergence_;
+    const LedgerTrust& trust_;
     const VoterHealth& voter_health_;
     const MasterState& master_state_;
     // Components that this class modifies.

@@ -15,8 +15,6 @@
 #include "consensus/core/membership/voter_sets.h"
 #include "consensus/core/message.h"
 #include "consensus/core/options.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/startup_wait.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/reads/read_lease.h"
 #include "consensus/core/replication/follower.h"
@@ -30,13 +28,13 @@
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 
 namespace assent::core {
 
 Reporter::Reporter(const Components& components)
-    : options_(components.options), losses_(components.losses),
-      startup_wait_(components.startup_wait), context_(components.context), log_(components.log),
-      durability_(components.durability), hard_state_(components.hard_state),
+    : options_(components.options), trust_(components.trust), context_(components.context),
+      log_(components.log), durability_(components.durability), hard_state_(components.hard_state),
       storage_(components.storage), follower_(components.follower), progress_(components.progress),
       outcomes_(components.outcomes), application_(components.application),
       election_(components.election), suitability_(components.suitability),
@@ -104,7 +102,7 @@ void Reporter::fill_status(status::Status& out) const {
     out.writes.confirmed = outcomes_.counters().confirmed;
     out.writes.cancelled = outcomes_.counters().cancelled;
     out.lacks_confirmed_writes = availability_.lacks_confirmed_entries();
-    for (const Loss& loss : losses_.list_unacknowledged_losses())
+    for (const Loss& loss : log_.list_unacknowledged_losses())
         out.losses.push_back({loss.last.position.epoch.value, loss.last.position.index.value,
                               loss.holder.value, uint64_t(loss.time_ms)});
     for (const Progress& progress : list_nodes()) add_member(progress, out);
@@ -122,7 +120,7 @@ status::NodeState Reporter::get_node_state() const {
 GroupReadiness Reporter::make_readiness() const {
     const bool can_campaign = find_voter(log_.config(), options_.node, hard_state_.ledger_id()) &&
                               view_.contains(options_.node) && !hard_state_.is_rolled_back() &&
-                              !startup_wait_.is_silent() && log_.has_arbiters() &&
+                              !trust_.is_silent() && log_.has_arbiters() &&
                               arbiters_.is_majority_connected();
     const bool has_working_disk =
         storage_.disk_space() == DiskSpace::sufficient && !suitability_.is_local_disk_stalled();
@@ -131,7 +129,7 @@ GroupReadiness Reporter::make_readiness() const {
             .ledger = hard_state_.ledger_id(),
             .is_ready = can_campaign && has_working_disk && has_application,
             .is_preferred = master_state_.is_master() && suitability_.preference() > 0,
-            .confirmed = losses_.confirmed(),
+            .confirmed = trust_.confirmed(),
             .epoch_digest = log_.runs().empty() ? 0 : log_.runs().back().digest};
 }
 

@@ -38,8 +38,7 @@ class Reporter {
 
     // Components that this class reads but does not modify.
     const Options& options_;
-    const LossDetector& losses_;
-    const StartupWait& startup_wait_;
+    const LedgerTrust& trust_;
     const Context& context_;
     const Log& log_;
     const Durability& durability_;

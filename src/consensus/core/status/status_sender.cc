@@ -11,22 +11,19 @@
 #include "consensus/core/event.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
-#include "consensus/core/options.h"
 #include "consensus/core/membership/voter_sets.h"
-#include "consensus/core/reads/heartbeats.h"
-#include "consensus/core/rollback/loss_detector.h"
-#include "consensus/core/rollback/startup_wait.h"
+#include "consensus/core/options.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/quorum.h"
+#include "consensus/core/reads/heartbeats.h"
 #include "consensus/core/replication/local_application.h"
-#include "consensus/core/rollback/divergence_detector.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/status/availability_monitor.h"
 #include "consensus/core/status/stale_flags.h"
 #include "consensus/core/storage/durability.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/view.h"
 
 namespace assent::core {
@@ -39,15 +36,14 @@ constexpr int64_t kStatusRoundIntervalUs = 250'000;
 }  // namespace
 
 StatusSender::StatusSender(const Components& components)
-    : options_(components.options), heartbeats_(components.heartbeats), losses_(components.losses),
-      startup_wait_(components.startup_wait), log_(components.log),
+    : options_(components.options), heartbeats_(components.heartbeats), log_(components.log),
       durability_(components.durability), hard_state_(components.hard_state),
       storage_(components.storage), application_(components.application),
       suitability_(components.suitability), view_(components.view), arbiters_(components.arbiters),
-      rollback_(components.rollback), divergence_(components.divergence),
-      availability_(components.availability), master_state_(components.master_state),
-      context_(components.context), outbox_(components.outbox), election_(components.election),
-      peers_(components.peers), stale_(components.stale) {}
+      trust_(components.trust), availability_(components.availability),
+      master_state_(components.master_state), context_(components.context),
+      outbox_(components.outbox), election_(components.election), peers_(components.peers),
+      stale_(components.stale) {}
 
 Status StatusSender::make_status() const {
     Status status;
@@ -62,9 +58,9 @@ Status StatusSender::make_status() const {
     status.ledger_empty = !log_.last_index();
     if (!log_.runs().empty()) status.epoch_digest = log_.runs().back().digest;
     status.rolled_back = hard_state_.is_rolled_back();
-    status.is_silent = startup_wait_.is_silent();
-    status.missing = losses_.missing();
-    status.diverged_nodes = divergence_.list_diverged_nodes();
+    status.is_silent = trust_.is_silent();
+    status.missing = trust_.missing();
+    status.diverged_nodes = trust_.list_diverged_nodes();
     status.disk_low = storage_.disk_space() != DiskSpace::sufficient;
     status.disk_full = storage_.disk_space() == DiskSpace::exhausted;
     status.sync_us = durability_.typical_sync_us();
@@ -85,9 +81,7 @@ Status StatusSender::make_status() const {
 }
 
 void StatusSender::describe_history(Status& status) const {
-    status.outline = losses_.make_stored_outline();
-    status.confirmed = losses_.confirmed();
-    status.disputed = divergence_.disputed_entry();
+    trust_.describe_ledger(status);
     status.voters = node_ids_of(select_voters(log_.config(), [this](const Voter& voter) {
         return voter.node != options_.node || voter.ledger == hard_state_.ledger_id();
     }));
@@ -110,7 +104,6 @@ void StatusSender::send(bool wants_responses) {
     status.reply_requested = wants_responses;
     status.observations = peers_.summarize_reports();
     describe_history(status);
-    status.replaced_incarnation = rollback_.replaced_incarnation();
     status.dropped_incarnations = peers_.take_dropped_incarnations();
     announced_diverged_nodes_ = status.diverged_nodes;
     // Peers assume that the reported ballot is durable. If a crash lost it, they would wrongly
@@ -138,19 +131,18 @@ void StatusSender::respond_to_request() {
 }
 
 void StatusSender::check_diverged_nodes() {
-    if (!divergence_.has_possible_divergence() && announced_diverged_nodes_.empty()) return;
-    if (divergence_.list_diverged_nodes() != announced_diverged_nodes_) stale_.invalidate_status();
+    if (trust_.list_diverged_nodes() != announced_diverged_nodes_) stale_.invalidate_status();
 }
 
 bool StatusSender::should_run_rounds() const {
-    if (!master_state_.has_live_master() || rollback_.is_check_pending() ||
-        divergence_.has_diverged_from_master())
+    if (!master_state_.has_live_master() || trust_.is_check_pending() ||
+        trust_.has_diverged_from_master())
         return true;
     // This node cannot finish recovering from a rollback or report rejections until the master has
     // checked it for a rollback.
     const bool needs_master_check = hard_state_.is_rolled_back() || hard_state_.is_unverified() ||
                                     !application_.is_accepting_implicitly();
-    return needs_master_check && !rollback_.is_checked_by(master_state_.master());
+    return needs_master_check && !trust_.is_checked_by(master_state_.master());
 }
 
 void StatusSender::send_if_due() {

@@ -62,8 +62,6 @@ class StatusSender {
     // Components that this class reads but does not modify.
     const Options& options_;
     const Heartbeats& heartbeats_;
-    const LossDetector& losses_;
-    const StartupWait& startup_wait_;
     const Log& log_;
     const Durability& durability_;
     const HardState& hard_state_;
@@ -72,8 +70,7 @@ class StatusSender {
     const Suitability& suitability_;
     const ClusterView& view_;
     const ArbiterClient& arbiters_;
-    const RollbackDetector& rollback_;
-    const DivergenceDetector& divergence_;
+    const LedgerTrust& trust_;
     const AvailabilityMonitor& availability_;
     const MasterState& master_state_;
     // Components that this class modifies.

@@ -19,10 +19,10 @@
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/progress_tracker.h"
-#include "consensus/core/rollback/divergence_detector.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 
 namespace assent::core {
 
@@ -33,13 +33,13 @@ VoterHealth::VoterHealth(const Components& components)
       outcomes_(components.outcomes), application_(components.application),
       suitability_(components.suitability), view_(components.view), peers_(components.peers),
       reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
-      in_sync_(components.in_sync), divergence_(components.divergence),
+      in_sync_(components.in_sync), trust_(components.trust),
       master_state_(components.master_state) {}
 
 ProblemKind VoterHealth::diagnose(const Voter& voter) const {
     if (!view_.contains(voter.node)) return ProblemKind::absent;
     if (!peers_.is_present(voter)) return ProblemKind::different_ledger;
-    if (divergence_.has_different_history(voter)) return ProblemKind::diverged;
+    if (trust_.has_different_history(voter)) return ProblemKind::diverged;
     const bool has_master = master_state_.has_live_master();
     if (!has_master && !can_vote(voter)) return ProblemKind::rolled_back;
     const Status* status = peers_.latest_status(voter.node);
@@ -120,17 +120,17 @@ bool VoterHealth::is_alone_without_snapshot(const std::vector<Member>& members) 
 }
 
 bool VoterHealth::can_vote(const Voter& voter) const {
-    if (!peers_.is_present(voter) || divergence_.is_missing_entries_of({voter.node, voter.ledger}))
+    if (!peers_.is_present(voter) || trust_.is_missing_entries_of({voter.node, voter.ledger}))
         return false;
     // A voter with a different history refuses to vote for this node if its own ledger is more
     // recent.
     const Status* status = peers_.latest_status(voter.node);
-    if (divergence_.has_different_history(voter) && (!status || status->last > log_.last()))
+    if (trust_.has_different_history(voter) && (!status || status->last > log_.last()))
         return false;
     const bool is_rolled_back =
         voter.node == options_.node ? hard_state_.is_rolled_back() : status && status->rolled_back;
     if (!is_rolled_back) return true;
-    // This predicts the result of RollbackDetector::can_vote_for() on that voter.
+    // This predicts the result of LedgerTrust::find_objection() on that voter.
     const bool all_present = holds_for_all_voters(log_.config(), [this](const Voter& other) {
         return peers_.is_present(other);
     });
@@ -163,6 +163,27 @@ std::vector<NodeId> VoterHealth::list_blocking_non_voters() const {
         if (is_missing || last_entry_of(node) > most_recent) blocking.push_back(node);
     }
     return blocking;
+}
+
+NodeId VoterHealth::find_non_voter_ahead() const {
+    if (master_state_.has_live_master() || log_.config().voters.empty()) return {};
+    NodeId most_recent = options_.node;
+    Position last = log_.last();
+    bool is_voter = reconfiguration_.is_current_or_previous_voter();
+    for (const auto& [node, status] : peers_.latest_statuses()) {
+        if (!view_.contains(node) || status.last <= last) continue;
+        most_recent = node;
+        last = status.last;
+        is_voter = std::ranges::binary_search(status.voters, node);
+    }
+    const auto is_behind = [&](const Voter& voter) {
+        // The most recent ledger may be on a disk that has replaced this voter's disk.
+        if (voter.node == most_recent) return !peers_.is_present(voter);
+        if (voter.node == options_.node) return log_.last() < last;
+        const Status* status = peers_.latest_status(voter.node);
+        return view_.contains(voter.node) && status && status->last < last;
+    };
+    return !is_voter && holds_for_all_voters(log_.config(), is_behind) ? most_recent : NodeId();
 }
 
 bool VoterHealth::has_space(NodeId node) const {

@@ -40,6 +40,9 @@ class VoterHealth {
     // rolled-back node from voting. A node does so if it is absent or has a more recent ledger than
     // all voters.
     std::vector<NodeId> list_blocking_non_voters() const;
+    // Returns the node that cannot be a candidate although its ledger is more recent than those of
+    // all voters, or 0. This can happen after a restore or a rollback, and prevents any election.
+    NodeId find_non_voter_ahead() const;
 
     // Returns false if `node` is known to lack disk space for new writes.
     bool has_space(NodeId node) const;
@@ -76,7 +79,7 @@ class VoterHealth {
     const Reconfiguration& reconfiguration_;
     const ArbiterClient& arbiters_;
     const InSyncTracker& in_sync_;
-    const DivergenceDetector& divergence_;
+    const LedgerTrust& trust_;
     const MasterState& master_state_;
 };
 

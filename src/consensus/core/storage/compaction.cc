@@ -9,10 +9,10 @@
 #include "consensus/core/options.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
-#include "consensus/core/rollback/divergence_detector.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
 #include "consensus/core/storage/storage.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
@@ -72,7 +72,7 @@ std::vector<EntryPtr> select_directives(const std::vector<EntryPtr>& directives,
 Compaction::Compaction(const Components& components, CompactionPointPtr point)
     : options_(components.options), log_(components.log), hard_state_(components.hard_state),
       update_(components.update), storage_(components.storage), outcomes_(components.outcomes),
-      application_(components.application), divergence_(components.divergence),
+      application_(components.application), trust_(components.trust),
       latest_point_(std::move(point)) {}
 
 void Compaction::maybe_create_point() {
@@ -111,7 +111,7 @@ bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& 
         return true;
     // Installing the point would replace confirmed entries with different ones.
     if (point->position.index <= outcomes_.confirm_index() || !has_same_epoch_starts(*point)) {
-        divergence_.handle_confirmed_conflict(point->position.index);
+        trust_.handle_confirmed_conflict(point->position.index);
         return false;
     }
     update_.log(

@@ -44,7 +44,7 @@ class Compaction {
     Storage& storage_;
     OutcomeTracker& outcomes_;
     LocalApplication& application_;
-    DivergenceDetector& divergence_;
+    LedgerTrust& trust_;
 
     // The newest compaction point, or null if there is none.
     CompactionPointPtr latest_point_;

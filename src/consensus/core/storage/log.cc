@@ -97,6 +97,18 @@ Index Log::find_first_skip_target(Index after) const {
     return first;
 }
 
+std::vector<Loss> Log::list_unacknowledged_losses() const {
+    std::vector<Loss> losses;
+    for (const EntryPtr& directive : directives_) {
+        if (directive->loss) {
+            losses.push_back(*directive->loss);
+        } else if (directive->kind == EntryKind::loss) {
+            losses.clear();
+        }
+    }
+    return losses;
+}
+
 void Log::append(const EntryPtr& entry) {
     ASSENT_ASSERT(entry->index == next(last_.index));
     ASSENT_ASSERT(entry->epoch >= last_.epoch);

@@ -97,6 +97,8 @@ class Log {
     const std::vector<EntryPtr>& directives() const { return directives_; }
     // Returns the lowest index that a SKIP entry after index `after` names, or 0 if there is none.
     Index find_first_skip_target(Index after) const;
+    // Returns the recorded losses that no operator has acknowledged, oldest first.
+    std::vector<Loss> list_unacknowledged_losses() const;
     // Returns the fencing number of the entry at `index`, which must be in memory or be the last
     // released entry.
     uint64_t fencing_number_at(Index index) const {

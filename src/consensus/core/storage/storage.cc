@@ -11,22 +11,21 @@
 #include "consensus/core/replication/follower.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
-#include "consensus/core/rollback/rollback_detector.h"
 #include "consensus/core/status/stale_flags.h"
 #include "consensus/core/storage/durability.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
+#include "consensus/core/trust/ledger_trust.h"
 #include "consensus/core/update_builder.h"
 
 namespace assent::core {
 
 Storage::Storage(const Components& components, Index accepted_index)
     : options_(components.options), context_(components.context), follower_(components.follower),
-      rollback_(components.rollback), master_state_(components.master_state),
-      update_(components.update), log_(components.log), durability_(components.durability),
-      hard_state_(components.hard_state), outcomes_(components.outcomes),
-      application_(components.application), stale_(components.stale),
-      saved_accepted_index_(accepted_index) {}
+      trust_(components.trust), master_state_(components.master_state), update_(components.update),
+      log_(components.log), durability_(components.durability), hard_state_(components.hard_state),
+      outcomes_(components.outcomes), application_(components.application),
+      stale_(components.stale), saved_accepted_index_(accepted_index) {}
 
 Index Storage::matched_index() const {
     return master_state_.is_master() ? log_.last_index() : follower_.matched_index();
@@ -94,7 +93,7 @@ void Storage::truncate_from(Index from, const LogText& cause) {
     update_.log("truncated the ledger from index {} (last entry was {}): {}", from, log_.last(),
                 cause);
     // Peers and arbiters may still remember the entries that are removed here. Record their highest
-    // epoch so that the rollback detector does not mistake this truncation for a rollback.
+    // epoch so that LedgerTrust does not mistake this truncation for a rollback.
     highest_truncated_epoch_ = std::max(highest_truncated_epoch_, log_.last().epoch);
     // After a rollback, the application may already have received outcomes for these entries from
     // an earlier incarnation. Report the first index whose outcome may now change. Removing a
@@ -122,7 +121,7 @@ void Storage::report_invalidated_outcomes(Index from) {
 
 void Storage::report_invalidated_cancel_target(Index target) {
     // An earlier process cannot have delivered an entry that was appended after this one started.
-    if (target <= rollback_.last_index_at_start()) report_invalidated_outcomes(target);
+    if (target <= trust_.last_index_at_start()) report_invalidated_outcomes(target);
 }
 
 void Storage::save_compaction_point(const CompactionPointPtr& point) {

@@ -79,7 +79,7 @@ class Storage {
     const Options& options_;
     const Context& context_;
     const Follower& follower_;
-    const RollbackDetector& rollback_;
+    const LedgerTrust& trust_;
     const MasterState& master_state_;
     // Components that this class modifies.
     UpdateBuilder& update_;

@@ -77,14 +77,14 @@ EXTRA_tests_unit_consensus_core_test_rules_SOURCES = \
 	tests/unit/consensus/core/replication/test_slow_ledger_reads.cc \
 	tests/unit/consensus/core/replication/test_stalled_member.cc \
 	tests/unit/consensus/core/replication/test_unsynced_entry_limit.cc \
-	tests/unit/consensus/core/rollback/test_changed_outcome_after_restore.cc \
-	tests/unit/consensus/core/rollback/test_cluster_restored_without_arbiter.cc \
-	tests/unit/consensus/core/rollback/test_compaction_point_from_restored_node.cc \
-	tests/unit/consensus/core/rollback/test_diverged_histories.cc \
-	tests/unit/consensus/core/rollback/test_dropped_incarnation.cc \
-	tests/unit/consensus/core/rollback/test_late_heartbeat.cc \
-	tests/unit/consensus/core/rollback/test_reordered_progress_reports.cc \
-	tests/unit/consensus/core/rollback/test_rolled_back_ledger.cc
+	tests/unit/consensus/core/trust/test_changed_outcome_after_restore.cc \
+	tests/unit/consensus/core/trust/test_cluster_restored_without_arbiter.cc \
+	tests/unit/consensus/core/trust/test_compaction_point_from_restored_node.cc \
+	tests/unit/consensus/core/trust/test_diverged_histories.cc \
+	tests/unit/consensus/core/trust/test_dropped_incarnation.cc \
+	tests/unit/consensus/core/trust/test_late_heartbeat.cc \
+	tests/unit/consensus/core/trust/test_reordered_progress_reports.cc \
+	tests/unit/consensus/core/trust/test_rolled_back_ledger.cc
 tests_unit_consensus_core_test_rules_LDADD = tests/support/libmemory_env.a \
 	src/consensus/ledger/libassent_ledger.a src/daemon/group/libassent_descriptions.a \
 	src/consensus/transport/libassent_transport.a src/consensus/core/libassent_invariants.a \
