@@ -362,8 +362,8 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
     if (!peers.record_status(header, status)) return;
     election.record_report(header, status);
     stale.invalidate_availability();
-    election.enforce(trust.handle_observation(header, status));
     election.enforce(trust.handle_status(header, status));
+    election.retry_vote_requests_if_unblocked();
     if (status.reply_requested) status_sender.respond_to_request();
     election.yield_to_higher_ballot(header, status);
     bootstrap.maybe_bootstrap();

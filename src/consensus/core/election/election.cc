@@ -125,7 +125,6 @@ void Election::enforce(const Verdict& verdict) {
     if (verdict.must_resign && master_state_.is_master()) mastership_.step_down(verdict.cause);
     if (verdict.min_ballot > hard_state_.ballot())
         raise_ballot(verdict.min_ballot, NodeId(), verdict.cause);
-    if (verdict.may_unblock_votes) retry_vote_requests_if_unblocked();
 }
 
 void Election::reset_follower_state() {

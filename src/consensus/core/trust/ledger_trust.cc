@@ -46,7 +46,7 @@ void LedgerTrust::start() {
 Verdict LedgerTrust::handle_status(const Header& header, const Status& status) {
     collect_evidence(header, status);
     if (status.ledger_empty) unmatched_confirmed_positions_.erase({header.from, header.ledger});
-    return record_report(header.from, status);
+    return check_observations(header.from, status);
 }
 
 Verdict LedgerTrust::review() {

@@ -36,8 +36,6 @@ struct [[nodiscard]] Verdict {
     Epoch min_ballot{};
     // The reason for `must_resign` or `min_ballot`.
     LogText cause{};
-    // A peer has checked this process, so deferred vote requests may be answered.
-    bool may_unblock_votes = false;
 };
 
 class LedgerTrust {
@@ -102,9 +100,7 @@ class LedgerTrust {
 
     // Evidence. Each verify function records a contradiction, and then returns false.
 
-    // Compares this node's state with what the sender remembers about it.
-    Verdict handle_observation(const Header& header, const Status& status);
-    // Compares this ledger with that of the sender. Call it after handle_observation().
+    // Compares this node's state with the sender's, and with what the sender remembers about it.
     Verdict handle_status(const Header& header, const Status& status);
     // `is_in_config` is false if this node's configuration does not include the arbiter.
     Verdict handle_arbiter_record(const std::string& address, const ArbiterRecord& record,
@@ -149,8 +145,7 @@ class LedgerTrust {
   private:
     // What one peer has said about this process.
     struct Witness {
-        bool has_checked = false;
-        // The end of the peer's ledger when it first saw this process after a boot.
+        // The end of the peer's ledger when it first checked this process for a rollback.
         std::optional<Position> first_last;
         int64_t last_report_us = 0;
         // The period during which the peer has kept dropping this process's messages.
@@ -196,7 +191,7 @@ class LedgerTrust {
     LogText find_live_rollback_evidence(const Status& status,
                                         const ReportedProgress& reported) const;
     std::optional<Index> recovery_target() const;
-    Verdict record_report(NodeId sender, const Status& status);
+    Verdict check_observations(NodeId sender, const Status& status);
     Verdict handle_later_incarnation(NodeId peer, Incarnation later);
     Verdict mark_rolled_back(const LogText& cause);
     void check_dropped_messages(NodeId sender, const Status& status);

@@ -43,7 +43,7 @@ void LedgerTrust::handle_view(const std::vector<NodeId>& members) {
 
 bool LedgerTrust::is_checked_by(NodeId node) const {
     const auto witness = witnesses_.find(node);
-    return node == options_.node || (witness != witnesses_.end() && witness->second.has_checked);
+    return node == options_.node || (witness != witnesses_.end() && witness->second.first_last);
 }
 
 bool LedgerTrust::is_check_pending() const { return context_.now_us() < check_deadline_us(); }
@@ -98,9 +98,7 @@ std::vector<NodeId> LedgerTrust::list_other_voters() const {
 
 std::vector<NodeId> LedgerTrust::list_awaited_nodes() const {
     std::vector<NodeId> nodes = list_other_voters();
-    std::erase_if(nodes, [this](NodeId node) {
-        return witnesses_.contains(node) && witnesses_.at(node).first_last;
-    });
+    std::erase_if(nodes, [this](NodeId node) { return is_checked_by(node); });
     return nodes;
 }
 
@@ -139,25 +137,6 @@ bool LedgerTrust::has_wait_expired(const Voter& booted, NodeId absent) const {
     return context_.now_us() >= add_wait(since_us);
 }
 
-Verdict LedgerTrust::record_report(NodeId sender, const Status& status) {
-    // Only a STATUS that mentions this incarnation was certainly sent after the boot.
-    const auto record =
-        std::ranges::find(status.observations, hard_state_.ledger_id(), &PeerObservation::ledger);
-    if (!hard_state_.is_unverified() || record == status.observations.end() ||
-        record->incarnation != options_.incarnation)
-        return {};
-    Witness& witness = witnesses_[sender];
-    witness.last_report_us = context_.now_us();
-    is_vouched_for_ = is_vouched_for_ || record->is_vouched_for;
-    if (witness.first_last) return {.may_unblock_votes = true};
-    witness.first_last = status.last;
-    // This node may have voted in the sender's epoch, and must neither vote in it again nor support
-    // the master of an earlier one (rules R1 and R2).
-    return {.min_ballot = status.ballot,
-            .cause = {"node {} is in epoch {}", sender, status.ballot},
-            .may_unblock_votes = true};
-}
-
 Reason LedgerTrust::explain_silence() const {
     constexpr int64_t kSecondUs = 1'000'000;
     const int64_t until_us = silent_until_us();
@@ -182,8 +161,7 @@ void LedgerTrust::announce_silence() {
 
 // Detection
 
-Verdict LedgerTrust::handle_observation(const Header& header, const Status& status) {
-    const NodeId sender = header.from;
+Verdict LedgerTrust::check_observations(NodeId sender, const Status& status) {
     const auto record =
         std::ranges::find(status.observations, hard_state_.ledger_id(), &PeerObservation::ledger);
     const bool has_record = record != status.observations.end();
@@ -199,7 +177,13 @@ Verdict LedgerTrust::handle_observation(const Header& header, const Status& stat
         return {};
     }
 
-    witnesses_[sender].has_checked = true;
+    // Only a STATUS that mentions this incarnation was certainly sent after the start.
+    Witness& witness = witnesses_[sender];
+    const bool is_first = !witness.first_last;
+    if (is_first) witness.first_last = status.last;
+    witness.last_report_us = context_.now_us();
+    is_vouched_for_ = is_vouched_for_ || record->is_vouched_for;
+
     Verdict verdict;
     const ReportedProgress& before_restart = record->earlier_progress;
     if (before_restart.ballot > caught_up_epoch_ && is_ahead_of_startup_state(before_restart)) {
@@ -208,11 +192,12 @@ Verdict LedgerTrust::handle_observation(const Header& header, const Status& stat
              "{}",
              sender, before_restart.ballot, before_restart.durable, before_restart.accepted});
     }
-    // Restore the forgotten ballot, because this node may already have voted in that epoch and must
-    // not vote in it again (rules R2 and R15).
+    // This node may have voted in the forgotten epoch, and after a boot also in the sender's. It must
+    // neither vote there again nor support the master of an earlier epoch (rules R1 and R2).
     verdict.min_ballot = before_restart.ballot;
-    verdict.cause = {"this node's stored epoch is lower than an epoch that it reported earlier"};
-    verdict.may_unblock_votes = true;
+    if (is_first && hard_state_.is_unverified())
+        verdict.min_ballot = std::max(verdict.min_ballot, status.ballot);
+    verdict.cause = {"this node may have forgotten a vote in epoch {}", verdict.min_ballot};
     durable_before_restart_ =
         std::max(durable_before_restart_, {before_restart.ballot, before_restart.durable.index});
     return verdict;
