@@ -56,8 +56,8 @@ bool ArbiterClient::is_majority_waiting() const {
 bool ArbiterClient::has_proved_quorum_to(const ArbiterSession& session) const {
     if (master_state_.is_master() && heartbeats_.has_proved_quorum_since(session.connected_us))
         return true;
-    // No quorum can form without the arbiter, but no other master can depend on it either.
-    return session.is_waiting && peers_.is_self_indispensable();
+    // All quorums share a node, so nothing depends on what the arbiter may have forgotten.
+    return session.is_waiting && peers_.has_indispensable_voter();
 }
 
 bool ArbiterClient::can_verify(ArbiterId id) const {

@@ -1,6 +1,7 @@
 #include "consensus/core/membership/peer_table.h"
 
 #include <algorithm>
+#include <functional>
 #include <variant>
 
 #include "consensus/core/context.h"
@@ -129,17 +130,19 @@ LedgerId PeerTable::current_ledger_id(NodeId node) const {
     return peer && view_.contains(node) ? peer->ledger_id() : LedgerId();
 }
 
-bool PeerTable::is_self_indispensable() const {
+bool PeerTable::has_indispensable_voter() const {
     const auto has_nothing_newer = [this](NodeId node) {
         const Status* status = latest_status(node);
         return node == options_.node ||
                (status && view_.contains(node) && status->last <= log_.last());
     };
-    const auto is_other_voter = [this](const Voter& voter) {
-        return voter.node != options_.node && is_present(voter);
-    };
     const Config& config = log_.config();
-    return !can_reach_quorum(config, is_other_voter) &&
+    const auto is_indispensable = [&](const Voter& voter) {
+        return !can_reach_quorum(config, [&](const Voter& other) {
+            return other.node != voter.node && is_present(other);
+        });
+    };
+    return !holds_for_all_voters(config, std::not_fn(is_indispensable)) &&
            holds_for_all_voters(config,
                                 [&](const Voter& voter) {
                                     return has_nothing_newer(voter.node);

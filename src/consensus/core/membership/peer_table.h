@@ -39,9 +39,9 @@ class PeerTable {
     // Returns whether `voter` is in the view and is not known to have a different ledger ID.
     bool is_present(const Voter& voter) const;
     // Returns whether the nodes of all voters and of the nodelist are present, none has a more
-    // recent ledger than this one, and the other voters cannot form a quorum even with the
+    // recent ledger than this one, and one voter is part of every quorum, even with the
     // arbiters. That is the case if the other voters have new disks.
-    bool is_self_indispensable() const;
+    bool has_indispensable_voter() const;
     // Returns whether `node` has sent a message, or the view has changed, within the last master
     // timeout. This is meaningful only while there is no master, because all nodes then send STATUS
     // periodically.

@@ -199,23 +199,30 @@ std::vector<EntryPtr> make_ledger_with_voter_change(uint32_t nodes, std::vector<
 }
 
 // Without the arbiter, the old voters have no quorum, and no master could verify its record.
-TEST_F(BootedNodeTest, VerifiesArbiterWhilePeerWithNewDiskBecomesVoter) {
-    bench.emplace(2, Bench::member_state(1),
-                  make_ledger_with_voter_change(2, {{NodeId(1), LedgerId(101), 1},
-                                                    {NodeId(2), LedgerId(1'102), 1}}));
-    bench->replace_disk(2);
-    bench->connect_all_nodes();
-    bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
-    bool has_proved_quorum = false;
-    for (int round = 0; round < 20; ++round) {
-        bench->receive(2, make_peer_status(Epoch(1), bench->view().last));
-        bench->sleep(100'000);
-        for (const OutgoingArbiterRequest& request : bench->take_arbiter_requests()) {
-            has_proved_quorum |= request.requester.has_proved_quorum;
-            bench->deliver(event::ArbiterResponse{"a", request.id, false, {}, /*is_waiting=*/true});
+TEST_F(BootedNodeTest, VerifiesArbiterWhileNodeWithNewDiskBecomesVoter) {
+    for (const uint32_t replaced : {1, 2}) {
+        NodeState state = Bench::member_state(1);
+        std::vector<Voter> voters{{NodeId(1), LedgerId(101), 1}, {NodeId(2), LedgerId(102), 1}};
+        voters[replaced - 1].ledger = LedgerId(1'100 + replaced);
+        state.ledger = voters[0].ledger;
+        bench.emplace(2, state, make_ledger_with_voter_change(2, voters));
+        if (replaced == 2) bench->replace_disk(2);
+        bench->connect_all_nodes();
+        bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+        Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
+        status.observations[0].ledger = state.ledger;
+        bool has_proved_quorum = false;
+        for (int round = 0; round < 20; ++round) {
+            bench->receive(2, status);
+            bench->sleep(100'000);
+            for (const OutgoingArbiterRequest& request : bench->take_arbiter_requests()) {
+                has_proved_quorum |= request.requester.has_proved_quorum;
+                bench->deliver(
+                    event::ArbiterResponse{"a", request.id, false, {}, /*is_waiting=*/true});
+            }
         }
+        EXPECT_TRUE(has_proved_quorum) << "node " << replaced << " has the new disk";
     }
-    EXPECT_TRUE(has_proved_quorum);
 }
 
 TEST_F(BootedNodeTest, RemovedVoterWithMostRecentLedgerMayAcceptLoss) {
