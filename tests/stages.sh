@@ -97,7 +97,7 @@ stage_man() {
 
 section ci "./check ci adds [tools/install-deps ci]"
 
-stage "sim ..." "2,410 simulated clusters, or those that the options select"
+stage "sim ..." "2,530 simulated clusters, or those that the options select"
 stage_sim() {
     if (($#)); then make_in tests/sim/sim && run_simulator "$@"; else run_campaigns 1; fi
 }

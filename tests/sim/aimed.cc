@@ -33,8 +33,10 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"new-arbiters-lost", &Nemesis::no_op},
     // Every run ends with a forced recovery after the fault phase.
     {"last-resort", &Nemesis::no_op},
-    // Performed after the fault phase by Restores::forget_accepts().
+    // Performed after the fault phase by Restores.
     {"forgotten-accepts", &Nemesis::no_op},
+    {"idle-restore", &Nemesis::no_op},
+    {"resumed-master", &Nemesis::no_op},
 };
 
 bool Nemesis::is_aim(const std::string& name) {

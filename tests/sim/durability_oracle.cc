@@ -79,12 +79,6 @@ bool DurabilityOracle::is_recorded_as_lost(const EntryId& entry) const {
                                [&](const EntryId& lost) { return is_at_or_before(entry, lost); });
 }
 
-bool DurabilityOracle::has_twin(const EntryId& entry, Digest end) const {
-    const auto twin = links_.find(find_ancestor(end, entry.position.index));
-    return twin != links_.end() && twin->second.entry->epoch == entry.position.epoch &&
-           is_in_history(entry.epoch_digest, end);
-}
-
 // Ordinary events
 
 void DurabilityOracle::on_start(Node& node) {
@@ -96,6 +90,7 @@ void DurabilityOracle::on_start(Node& node) {
     host.reporters.clear();
     host.last_unchecked_epoch = node.view().state.ballot;
     host.evidence.clear();
+    if (!std::exchange(host.has_exited, false)) host.known_write = 0;
 }
 
 void DurabilityOracle::on_status(Node& receiver, const Header& header, const Status& status) {
@@ -120,6 +115,10 @@ void DurabilityOracle::on_evidence(NodeId n, const EntryId& confirmed) {
 
 void DurabilityOracle::on_step(Node& node, const Update& update) {
     if (is_stopped_) return;
+    if (update.fatal) {
+        hosts_[node.id()].has_exited = update.fatal->kind == ExitKind::restart;
+        return;
+    }
     if (update.persist) record_entries(node, *update.persist);
     for (const DecidedEntry& decided : update.decided_entries) record_delivery(node.id(), decided);
     for (const OutgoingMessage& out : update.messages) check_vote_after_rollback(node, out);
@@ -163,6 +162,12 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
                 find_excuse(write, /*was_cancelled=*/true) == Exception::no_intact_copy;
         }
     }
+    const Digest known = hosts_[node.id()].known_write;
+    if (known && (unit.truncate_from || unit.resets_ledger) &&
+        !is_in_history(known, replica.last().digest))
+        world_.fail_divergence(
+            fmt::format("R16: node {} discards the confirmed write {} without a quarantine",
+                        node.id(), links_.at(known).entry->position()));
     const auto is_config = [](const EntryPtr& entry) { return entry->config != nullptr; };
     if (unit.truncate_from || unit.resets_ledger || std::ranges::any_of(unit.append, is_config))
         hosts_[node.id()].is_voter = !node.view().observer;
@@ -172,7 +177,9 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
 void DurabilityOracle::record_loss(NodeId master, const Entry& entry) {
     const EntryId& lost = recorded_losses_.emplace_back(entry.loss->last);
     world_.count_recovery(RecoveryPath::loss_recorded);
-    if (!has_injected_loss_ || is_unaffected(lost.position.digest, entry.digest))
+    // A resumed master also reports the writes that it can no longer compare.
+    const bool is_in_doubt = resumed_node_ && entry.loss->holder == resumed_node_;
+    if (!has_injected_loss_ || (is_unaffected(lost.position.digest, entry.digest) && !is_in_doubt))
         world_.fail_divergence(
             fmt::format("R24: node {} reports the loss of {}, which no fault has caused", master,
                         lost.position));
@@ -199,12 +206,12 @@ void DurabilityOracle::on_sync(NodeId n, const Persist& unit) {
     }
 }
 
-void DurabilityOracle::on_quarantine(Node& node, bool was_compared) {
+void DurabilityOracle::on_quarantine(Node& node) {
     if (is_stopped_) return;
     if (!has_injected_loss_)
         world_.fail_divergence(
             fmt::format("R16: node {} quarantines its ledger without a fault", node.id()));
-    quarantined_.push_back({node.replica().readiness().confirmed, was_compared});
+    quarantined_.push_back(node.replica().readiness().confirmed);
     Host& host = hosts_[node.id()];
     // Only the writes of which this ledger was the last copy count as discarded.
     for (Digest entry = std::exchange(host.end, 0);
@@ -217,6 +224,7 @@ void DurabilityOracle::on_quarantine(Node& node, bool was_compared) {
 void DurabilityOracle::record_delivery(NodeId n, const DecidedEntry& decided) {
     const Digest digest = decided.entry->digest;
     Link& link = links_.at(digest);
+    if (!decided.cancel && decided.entry->kind == EntryKind::write) hosts_[n].known_write = digest;
     if (link.delivered_us >= 0) {
         if (decided.cancel && !link.is_cancelled) {
             record_lost_write(n, digest,
@@ -312,12 +320,10 @@ void DurabilityOracle::check_final_history(const Node& master) {
     if (is_stopped_ || world_.has_failed()) return;
     const Digest end = master.replica().last().digest;
     if (!history_.empty() && !is_in_history(history_.back(), end)) switch_history(master.id(), end);
-    for (const auto& [entry, was_compared] : quarantined_) {
+    for (const EntryId& entry : quarantined_) {
         const Digest digest = entry.position.digest;
         if (!links_.contains(digest) || is_in_history(digest, end) || is_recorded_as_lost(entry))
             continue;
-        // An outline cannot distinguish the two entries (see the limits of rule R24).
-        if (!was_compared && has_twin(entry, end)) continue;
         // A later fault may have erased the entry from the history that replaced the ledger.
         const auto lost = lost_writes_.find(digest);
         if (lost != lost_writes_.end() && lost->second == Exception::no_intact_copy) continue;
@@ -339,6 +345,7 @@ void DurabilityOracle::on_disk_loss(NodeId n, uint64_t end, bool is_new_voter) {
     Host& host = hosts_[n];
     const Epoch ballot = world_.node(n).disk().synced().state.ballot;
     host.end = end;
+    host.has_exited = false;
     host.fault_us = world_.schedule().now();
     disk_loss_us_ = host.fault_us;
     has_injected_loss_ = true;
@@ -361,6 +368,7 @@ void DurabilityOracle::on_disk_loss(NodeId n, uint64_t end, bool is_new_voter) {
 void DurabilityOracle::on_memory_rollback(NodeId n) {
     const auto is_self = [n](const Voter& voter) { return voter.node == n; };
     if (!can_reach_quorum(world_.node(n).replica().config(), is_self)) return;
+    resumed_node_ = n;
     add_blind_action(kHypervisor, {Exception::resumed_with_memory, 0, {hosts_[n].end}});
 }
 

@@ -60,9 +60,8 @@ class DurabilityOracle {
     void on_evidence(NodeId n, const EntryId& confirmed);
     void on_step(Node& node, const Update& update);
     void on_sync(NodeId n, const Persist& unit);
-    // Records that the node is about to move its ledger to a quarantine directory. `was_compared`
-    // is false if the node has seen only the outline of the ledger that replaces its own.
-    void on_quarantine(Node& node, bool was_compared);
+    // Records that the node is about to move its ledger to a quarantine directory.
+    void on_quarantine(Node& node);
 
     // Records that a fault has shortened the node's ledger to the entry with the digest `end`, or
     // has replaced the ledger if `is_new_voter` is set. Call it before the disk changes.
@@ -101,6 +100,10 @@ class DurabilityOracle {
     struct Host {
         Digest end = 0;
         bool is_voter = false;
+        // The last confirmed write that the node has delivered. A crash may make the node forget
+        // that confirmation, but an exit that it has chosen itself must not.
+        Digest known_write = 0;
+        bool has_exited = false;
         // The nodes from which the current process has received a STATUS.
         std::set<NodeId> reporters;
         // The last epoch in which the node can have voted before it knew of a rollback.
@@ -115,11 +118,6 @@ class DurabilityOracle {
         std::optional<Digest> shortened_to;
         Epoch forgotten_ballot;
         int64_t fault_us = 0;
-    };
-    struct QuarantinedLedger {
-        EntryId last_confirmed;
-        // See on_quarantine().
-        bool was_compared = false;
     };
     // An action of a host that could not know what it had forgotten.
     struct BlindAction {
@@ -140,9 +138,6 @@ class DurabilityOracle {
     // Returns whether the history that ends with `end` certainly has the entry and its outcome.
     bool is_unaffected(Digest entry, Digest end) const;
     bool is_recorded_as_lost(const EntryId& entry) const;
-    // Returns whether the history that ends with `end` has another entry at the same position and
-    // from the same master. Only a master that was resumed with its memory can append both.
-    bool has_twin(const EntryId& entry, Digest end) const;
     std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
 
     void record_entries(Node& node, const Persist& unit);
@@ -178,7 +173,10 @@ class DurabilityOracle {
     std::set<Digest> discarded_;
     std::map<Digest, Exception> lost_writes_;
     std::vector<EntryId> recorded_losses_;
-    std::vector<QuarantinedLedger> quarantined_;
+    // The last confirmed entry of each quarantined ledger.
+    std::vector<EntryId> quarantined_;
+    // The node that was resumed with its memory and could decide without its peers.
+    NodeId resumed_node_;
     int64_t next_review_us_ = 0;
 };
 

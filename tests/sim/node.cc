@@ -522,7 +522,7 @@ std::unique_ptr<ports::ProgressPage> Node::share_progress_page(uint64_t) {
 }
 
 void Node::request_quarantine(const std::string&, const std::optional<NodeState>& rejoin_state) {
-    world_.durability().on_quarantine(*this, /*was_compared=*/!rejoin_state);
+    world_.durability().on_quarantine(*this);
     world_.count_recovery(rejoin_state ? RecoveryPath::rejoin : RecoveryPath::quarantine);
     disk_.set_initial_state(rejoin_state);
     quarantine_requested_ = true;

@@ -8,10 +8,13 @@ namespace assent::sim {
 
 Restores::Restores(World& world, Nemesis& nemesis, Clients& clients, const RunOptions& options)
     : world_(world), nemesis_(nemesis), clients_(clients), random_(options.seed ^ 0xc0b1e5),
-      plan_(draw_plan(options.aim)) {}
+      plan_(draw_plan(options.aim)),
+      is_aimed_(options.aim == "idle-restore" || options.aim == "resumed-master") {}
 
 Restores::Plan Restores::draw_plan(const std::string& aim) {
     if (aim == "forgotten-accepts") return Plan::forgotten_accepts;
+    if (aim == "idle-restore") return Plan::disks;
+    if (aim == "resumed-master") return Plan::memory;
     const uint64_t draw = random_.below(8);
     return draw < 2 ? Plan::disks : draw == 2 ? Plan::memory : Plan::none;
 }
@@ -60,6 +63,11 @@ void Restores::back_up(int64_t faults_us) {
 // epochs and indexes are reused.
 void Restores::restore() {
     if (copies_.size() < world_.size() || !world_.cluster().decided()) return;
+    // Without clients, the restored machines hold an election but confirm no write.
+    if (is_aimed_) {
+        clients_.stop();
+        world_.run_for(3'000'000);
+    }
     nemesis_.stop(world_.all_nodes());
     world_.log("all machines are restored from backups taken at different times");
     on_cluster_restore();
@@ -68,8 +76,9 @@ void Restores::restore() {
         world_.arbiters().restore(i, directory);
         world_.arbiters().start(i);
     }
-    const NodeId spared =
-        random_.one_in(3) ? world_.all_nodes()[random_.below(world_.size())] : NodeId();
+    const NodeId spared = is_aimed_ || random_.one_in(3)
+                              ? world_.all_nodes()[random_.below(world_.size())]
+                              : NodeId();
     for (const auto& [n, copy] : copies_) {
         if (n == spared) {
             world_.power_off(n);
@@ -118,11 +127,19 @@ void Restores::forget_accepts() {
 void Restores::save_memory(int64_t faults_us) {
     for (NodeId n : world_.all_nodes()) world_.node(n).record_events();
     const int64_t at_us = random_.between(2'000'000, 2'000'000 + faults_us);
+    // The master continues alone if its arbiters permit that.
+    world_.schedule().after(at_us - 1'000'000, [this] {
+        for (NodeId n : world_.all_nodes()) {
+            if (!is_aimed_ || !world_.master() || n == world_.master()->id()) continue;
+            world_.power_off(n);
+            world_.node(n).boot_later(random_.between(1'300'000, 3'000'000));
+        }
+    });
     for (int64_t later_us = 0; later_us < 300'000; later_us += 10'000) {
         world_.schedule().after(at_us + later_us, [this] {
             const Node* master = world_.master();
             if (!snapshots_.empty() || !master) return;
-            const NodeId n = random_.one_in(2) ? master->id() : world_.any_node();
+            const NodeId n = is_aimed_ || random_.one_in(2) ? master->id() : world_.any_node();
             if (auto memory = world_.node(n).memory()) snapshots_.emplace(n, std::move(memory));
         });
     }
@@ -138,12 +155,21 @@ void Restores::resume_from_snapshots() {
         const int64_t off_us = random_.one_in(2) ? 0 : random_.between(0, 4'000'000);
         world_.power_off(n);
         world_.schedule().after(off_us, [this, n = n, memory = memory] {
+            if (is_aimed_ && !random_.one_in(3)) cut_off(n, random_.between(0, 3'000'000));
             world_.start_corosync(n);
             world_.node(n).resume_from_snapshot(*memory);
         });
     }
     world_.run_for(8'000'000);
     for (int i = 0; world_.setup().arbiters && i < 10; ++i) check_in_sync_members();
+}
+
+void Restores::cut_off(NodeId n, int64_t for_us) {
+    world_.split(world_.isolating_partition(n));
+    for (size_t i = 0; i < world_.arbiters().size(); ++i) world_.arbiters().cut(i, n, true);
+    world_.schedule().after(for_us, [this] { world_.heal(); });
+    world_.schedule().after(random_.between(0, 2 * for_us),
+                            [this] { world_.arbiters().repair_all(); });
 }
 
 // A member of the arbiters' in-sync set can be elected without the other nodes, so it must have

@@ -34,6 +34,7 @@ class Restores {
     void forget_accepts();
     void save_memory(int64_t faults_us);
     void resume_from_snapshots();
+    void cut_off(NodeId n, int64_t for_us);
     void check_in_sync_members();
 
     World& world_;
@@ -41,6 +42,8 @@ class Restores {
     Clients& clients_;
     Random random_;
     const Plan plan_;
+    // The run aims at the hardest case of its plan.
+    const bool is_aimed_;
     // The disk backups that back_up() has taken.
     std::map<NodeId, Node::Copy> copies_;
     std::map<size_t, Arbiters::StateDirectory> arbiter_backups_;

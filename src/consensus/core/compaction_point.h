@@ -15,6 +15,8 @@ namespace assent {
 
 // The maximum number of entries of each kind of directive that a compaction point keeps.
 constexpr size_t kMaxDirectivesPerKind = 1'024;
+// The maximum number of epochs that a compaction point lists individually.
+constexpr size_t kMaxRunsInPoint = 16'384;
 
 struct CompactionPoint {
     // The last entry that the compaction point covers.

@@ -282,7 +282,7 @@ bool Replica::Impl::admit_message(const event::MessageReceived& received) {
 }
 
 void Replica::Impl::dispatch_message(event::MessageReceived& received) {
-    if (!admit_message(received)) return;
+    if (trust.is_exiting() || !admit_message(received)) return;
     const Header& header = received.header;
     const Overloaded handlers{
         // Replication

@@ -317,6 +317,9 @@ struct NodeState {
     // A confirmed entry that this node must not forget, although its ledger may lack the entry or
     // the proof of its confirmation (rule R24).
     EntryId known_confirmed{};
+    // The last write that this node confirmed alone before it learned of a history that went on
+    // without it, or 0. That history may have another entry at the same position (rule R16).
+    Index contested_index{};
     bool operator==(const NodeState&) const = default;
 };
 

@@ -111,6 +111,7 @@ std::string encode_state(const StateBlock& state_block) {
     writer.put(confirmed.position.digest);
     writer.put(confirmed.epoch_digest);
     writer.put(state_block.salt);
+    writer.put(state_block.state.contested_index.value);
     seal_block(block);
     return block;
 }
@@ -139,6 +140,7 @@ BlockError decode_state(std::string_view bytes, StateBlock& block) {
     confirmed.position.digest = reader.get<uint64_t>();
     confirmed.epoch_digest = reader.get<uint64_t>();
     block.salt = reader.get<uint32_t>();
+    block.state.contested_index = Index(reader.get<uint64_t>());
     // Both `sequence` and `forgotten_start_count` must be below UINT32_MAX, because the next start
     // number has to exceed them.
     const bool is_valid = block.first_segment >= 1 && block.last_segment < UINT32_MAX &&

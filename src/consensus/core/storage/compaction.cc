@@ -19,9 +19,6 @@ namespace assent::core {
 
 namespace {
 
-// The maximum number of epochs that a compaction point lists individually.
-constexpr size_t kMaxRunsInPoint = 16'384;
-
 // Returns the runs that begin at or before index `upto`.
 std::vector<EpochRun> select_runs(const std::vector<EpochRun>& runs, Index upto) {
     const auto end = std::find_if(runs.begin(), runs.end(),
@@ -33,11 +30,6 @@ std::vector<EpochRun> select_runs(const std::vector<EpochRun>& runs, Index upto)
     if (!selected.empty() && selected.front() != runs.front())
         selected.front() = {selected.front().epoch, runs.front().first};
     return selected;
-}
-
-// Returns the lowest index from which `runs` is certain not to be affected by merging.
-Index first_unmerged_index(const std::vector<EpochRun>& runs) {
-    return runs.size() >= kMaxRunsInPoint ? runs[1].first : Index();
 }
 
 // Returns the CONFIG entries up to index `upto` that are still needed. These are the last two, and
@@ -103,17 +95,10 @@ bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& 
                     point->position);
         return false;
     }
+    if (!trust_.verify_compaction_point(*point)) return false;
     // Keep the ledger if it contains the point, because this node may have acknowledged the entries
-    // that follow it (Raft paper, section 7). Below the confirm index the digest may no longer be
-    // known, so the first entries of the epochs are compared as well (rule R16).
-    const bool is_below_confirmed = point->position.index < outcomes_.confirm_index();
-    if (log_.contains(point->position) && (!is_below_confirmed || has_same_epoch_starts(*point)))
-        return true;
-    // Installing the point would replace confirmed entries with different ones.
-    if (point->position.index <= outcomes_.confirm_index() || !has_same_epoch_starts(*point)) {
-        trust_.handle_confirmed_conflict(point->position.index);
-        return false;
-    }
+    // that follow it (Raft paper, section 7).
+    if (log_.contains(point->position)) return true;
     update_.log(
         "resetting the ledger to start after {}: node {} has compacted the entries after {}",
         point->position, server, log_.last());
@@ -128,17 +113,6 @@ void Compaction::install_point(const CompactionPointPtr& point) {
     storage_.reset_to(point);
     latest_point_ = point;
     delivered_bytes_at_point_ = outcomes_.delivered_bytes();
-}
-
-bool Compaction::has_same_epoch_starts(const CompactionPoint& point) const {
-    const Log remote_log(point.position, point.runs);
-    const Index from =
-        std::max(first_unmerged_index(point.runs), first_unmerged_index(log_.runs()));
-    const Index upto = std::min(outcomes_.confirm_index(), point.position.index);
-    return std::all_of(log_.runs().begin(), log_.runs().end(), [&](const EpochRun& run) {
-        const bool is_comparable = run.first >= from && run.first <= upto;
-        return !is_comparable || remote_log.has_epoch_start({run.epoch, run.first, run.digest});
-    });
 }
 
 }  // namespace assent::core

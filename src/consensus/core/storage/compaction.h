@@ -31,10 +31,6 @@ class Compaction {
     void install_point(const CompactionPointPtr& point);
 
   private:
-    // Returns whether this ledger and `point` agree on the first entry of each epoch. Only epochs
-    // that begin at or before both the confirm index and the position of `point` are compared.
-    bool has_same_epoch_starts(const CompactionPoint& point) const;
-
     // Components that this class reads but does not modify.
     const Options& options_;
     const Log& log_;

@@ -71,6 +71,11 @@ class HardState {
         state_.forgotten_start_count = start_count;
         is_dirty_ = true;
     }
+    // See NodeState::contested_index.
+    void set_contested_index(Index index) {
+        state_.contested_index = index;
+        is_dirty_ = true;
+    }
     // Sets how long this node must wait after a restart before it votes.
     void set_longest_read_lease_us(uint64_t duration_us) {
         state_.longest_lease_us = duration_us;

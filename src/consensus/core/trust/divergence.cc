@@ -20,6 +20,15 @@
 
 namespace assent::core {
 
+namespace {
+
+// Returns the lowest index from which `runs` is certain not to be affected by merging.
+Index first_unmerged_index(const std::vector<EpochRun>& runs) {
+    return runs.size() >= kMaxRunsInPoint ? runs[1].first : Index();
+}
+
+}  // namespace
+
 // Comparing with the master
 
 bool LedgerTrust::verify_previous_entry(const Position& previous,
@@ -126,6 +135,7 @@ Index LedgerTrust::find_outcome_changed_by(const Entry& entry) const {
                : Index();
 }
 
+// The master's ledger differs from a confirmed entry at `index` or before it.
 void LedgerTrust::handle_confirmed_conflict(Index index) {
     comparison_.conflict_index =
         comparison_.conflict_index ? std::min(comparison_.conflict_index, index) : index;
@@ -163,6 +173,83 @@ void LedgerTrust::report_master_rollback(Index index) {
         "while it was running",
         master_state_.master(), index);
     stale_.invalidate_status();
+}
+
+// Comparing with a compacted history
+
+bool LedgerTrust::verify_compaction_point(const CompactionPoint& point) {
+    const Index confirm = protected_index();
+    const Index index = point.position.index;
+    // Below the confirm index, the digest may no longer be known.
+    if (log_.contains(point.position) && (index >= confirm || has_same_epoch_starts(point)))
+        return true;
+    const Index last_write = confirmed().position.index;
+    if (last_write && last_write < index && !has_same_writes(point)) {
+        handle_confirmed_conflict(last_write);
+    } else if (index <= confirm || !has_same_epoch_starts(point)) {
+        handle_confirmed_conflict(index);
+    } else {
+        return true;
+    }
+    return false;
+}
+
+bool LedgerTrust::has_same_epoch_starts(const CompactionPoint& point) const {
+    const Log remote_log(point.position, point.runs);
+    const Index from =
+        std::max(first_unmerged_index(point.runs), first_unmerged_index(log_.runs()));
+    const Index upto = std::min(protected_index(), point.position.index);
+    return std::all_of(log_.runs().begin(), log_.runs().end(), [&](const EpochRun& run) {
+        const bool is_comparable = run.first >= from && run.first <= upto;
+        return !is_comparable || remote_log.has_epoch_start({run.epoch, run.first, run.digest});
+    });
+}
+
+// Returns whether the history of `point`, which is longer, includes confirmed(). The point has no
+// digest for that entry, so its epochs and its client table (rule R10) are compared instead.
+bool LedgerTrust::has_same_writes(const CompactionPoint& point) const {
+    const EntryId last = confirmed();
+    const Index index = last.position.index;
+    if (index <= follower_.matched_index()) return true;
+    const LedgerOutline outline{point.position, point.runs, {}};
+    if (index >= first_unmerged_index(point.runs) && outline.lacks(last)) return false;
+
+    ClientTable table(options_.max_clients, options_.max_outcomes);
+    table.restore(point.clients);
+    bool has_last_write = false;
+    for (const ClientRecord& client : outcomes_.clients().records().clients) {
+        for (const auto& [sequence, own] : client.outcomes) {
+            const RecordedOutcome other = table.find(client.id, sequence);
+            // The table does not remember the eviction of a client whose ID is from a later index.
+            if (other.outcome == Outcome::unknown || client.id.creation_index > client.last_written)
+                continue;
+            if (other.index != own.index || !digests_agree(other.hash, own.hash)) return false;
+            has_last_write = has_last_write || own.index == index;
+        }
+    }
+    // A false alarm after a resume is better than a silent loss.
+    return has_last_write || !hard_state_.state().contested_index;
+}
+
+// No master can follow one that decides alone, unless it has that master's vote. If the group has
+// moved on regardless, this process was probably resumed from a snapshot of its memory. It cannot
+// know which of its writes came after the resume.
+void LedgerTrust::save_contested_write() {
+    const Index saved = hard_state_.state().contested_index;
+    if (master_state_.is_master() && !saved) return;
+    const bool has_voted = hard_state_.voted_for() && hard_state_.voted_for() != options_.node;
+    last_shared_ = std::max(last_shared_, log_.position_at(follower_.matched_index()));
+    if (has_voted && !saved) last_shared_ = std::max(last_shared_, log_.last());
+
+    const Index confirm = std::min(std::max(outcomes_.confirm_index(), saved), log_.last_index());
+    const Position last = find_last_write(confirm).position;
+    if (last <= last_shared_) {
+        if (saved) hard_state_.set_contested_index(Index());
+    } else if (saved != last.index && !master_state_.is_master() &&
+               (is_exiting() || !evidence_.empty() || hard_state_.is_rolled_back() ||
+                master_state_.master())) {
+        hard_state_.set_contested_index(last.index);
+    }
 }
 
 // Choosing between two histories
@@ -208,7 +295,8 @@ bool LedgerTrust::maybe_quarantine_ledger() {
 void LedgerTrust::dispute_hidden_loss(const Status& master) {
     const EntryId last = confirmed();
     const bool is_lost =
-        comparison_.conflict_index && comparison_.conflict_index <= last.position.index;
+        hard_state_.state().contested_index ||
+        (comparison_.conflict_index && comparison_.conflict_index <= last.position.index);
     if (!is_lost || comparison_.disputed_entry || master.outline.lacks(last)) return;
     comparison_.disputed_entry = last;
     stale_.invalidate_status();

@@ -4,6 +4,7 @@
 #include "consensus/core/options.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/storage/hard_state.h"
+#include "consensus/core/update_builder.h"
 
 namespace assent::core {
 
@@ -41,6 +42,12 @@ void LedgerTrust::describe_ledger(Status& status) const {
 void LedgerTrust::start() {
     arbiter_deadline_us_ = context_.now_us() + kResponseTimeoutUs;
     add_evidence({.entry = hard_state_.state().known_confirmed});
+    const Index contested = hard_state_.state().contested_index;
+    if (contested && contested <= log_.last_index()) {
+        add_evidence({.entry = find_last_write(contested)});
+    } else {
+        last_shared_ = log_.last();
+    }
 }
 
 Verdict LedgerTrust::handle_status(const Header& header, const Status& status) {
@@ -52,6 +59,7 @@ Verdict LedgerTrust::handle_status(const Header& header, const Status& status) {
 Verdict LedgerTrust::review() {
     announce_silence();
     discard_settled_evidence();
+    if (is_exiting()) return {.must_resign = true, .cause = {"this machine was rolled back"}};
     const EntryId entry = missing();
     if (!entry) return {};
     // No master of an earlier epoch has the entry, so this node must not support one.
@@ -61,6 +69,13 @@ Verdict LedgerTrust::review() {
 }
 
 void LedgerTrust::save_conclusions() {
+    save_contested_write();
+    if (is_exiting()) {
+        // The next process would otherwise take the last confirmed writes for undecided ones.
+        if (!hard_state_.state().contested_index || hard_state_.is_durable())
+            update_.request_exit(ExitKind::restart, exit_message_);
+        return;
+    }
     if (const EntryId entry = missing()) save_missing_entry(entry);
     if (context_.now_us() >= next_sample_us_) save_confirmed_entry();
     maybe_finish_recovery();
@@ -68,6 +83,7 @@ void LedgerTrust::save_conclusions() {
 
 void LedgerTrust::reset_for_new_cluster() {
     evidence_.clear();
+    last_shared_ = log_.last();
     hard_state_.set_known_confirmed({});
     mark_caught_up();
 }

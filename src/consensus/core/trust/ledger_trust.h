@@ -57,6 +57,8 @@ class LedgerTrust {
     bool is_checked_by(NodeId node) const;
     // Returns whether this node has booted, and must not acknowledge entries or heartbeats either.
     bool is_silent() const;
+    // Returns whether this process exits after its next sync, and must ignore all messages.
+    bool is_exiting() const { return bool(exit_message_); }
     // Explains for whom a silent node waits.
     Reason explain_silence() const;
     // Returns false if this node is known to remember every entry that it has accepted.
@@ -120,8 +122,9 @@ class LedgerTrust {
     bool verify_truncation(Index from);
     // Verifies that appending the master's `entry` leaves all delivered outcomes unchanged.
     bool verify_outcomes_unchanged(const Entry& entry);
-    // Records that the master's ledger differs from a confirmed entry at `index` or before it.
-    void handle_confirmed_conflict(Index index);
+    // Verifies that the history of the master's compaction point has all confirmed entries of this
+    // ledger, or that this ledger has the point.
+    bool verify_compaction_point(const CompactionPoint& point);
     // Returns whether the next FETCH must start at the confirm index, and clears that request.
     bool take_refetch_request() { return std::exchange(comparison_.needs_refetch, false); }
     // Records or withdraws an operator's consent to lose the entries that are missing now.
@@ -207,9 +210,13 @@ class LedgerTrust {
     Index protected_index() const;
     bool is_accounted_for_by(const Status& master) const;
     bool shares_history_with_master(const Voter& voter) const;
+    bool has_same_epoch_starts(const CompactionPoint& point) const;
+    bool has_same_writes(const CompactionPoint& point) const;
     bool verify_master_epoch();
+    void handle_confirmed_conflict(Index index);
     void handle_outcome_conflict(Index index);
     void report_master_rollback(Index index);
+    void save_contested_write();
     void dispute_hidden_loss(const Status& master);
 
     // loss.cc
@@ -270,8 +277,13 @@ class LedgerTrust {
     // The last epoch in which this process caught up with a master, or 0. Losses from that epoch
     // and earlier ones have been repaired.
     Epoch caught_up_epoch_;
+    // Set once a peer has proved that this process was rolled back while it was running.
+    LogText exit_message_;
 
     Comparison comparison_;
+    // The confirmed entries after this position may exist only here, because this node confirmed
+    // them alone.
+    Position last_shared_;
     // The last confirmed entry of each voter, if that entry was missing from this ledger.
     std::map<Member, Position> unmatched_confirmed_positions_;
 

@@ -236,6 +236,8 @@ void LedgerTrust::save_missing_entry(const EntryId& entry) {
 bool LedgerTrust::is_obstructing_holder(const Evidence& evidence) const {
     const Status* status = peers_.latest_status(evidence.holder);
     if (!status || !view_.contains(evidence.holder) || !log_.last_index()) return false;
+    // An outline cannot show whether the holder has a contested write.
+    if (hard_state_.state().contested_index) return false;
     const LedgerOutline& holder = status->outline;
     // The holder must have the durable entries that this node is about to give up.
     if (!holder.contains(evidence.entry) || !holder.contains(find_last_write(log_.last_index())))

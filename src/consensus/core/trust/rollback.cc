@@ -49,6 +49,7 @@ bool LedgerTrust::is_checked_by(NodeId node) const {
 bool LedgerTrust::is_check_pending() const { return context_.now_us() < check_deadline_us(); }
 
 int64_t LedgerTrust::check_deadline_us() const {
+    if (is_exiting()) return kNever;
     if (is_silent()) return silent_until_us();
     // This runs in every step, so return early in the common case.
     if (context_.now_us() >= std::max(peer_deadline_us_, arbiter_deadline_us_)) return 0;
@@ -205,9 +206,12 @@ Verdict LedgerTrust::check_observations(NodeId sender, const Status& status) {
 
 // A follower acknowledges only entries that match this master's ledger (rule R16).
 bool LedgerTrust::verify_ack(NodeId follower, const Position& acknowledged) {
-    if (log_.contains(acknowledged)) return true;
-    exit_after_live_rollback(follower, {"this node at entry {}", acknowledged});
-    return false;
+    if (!log_.contains(acknowledged)) {
+        exit_after_live_rollback(follower, {"this node at entry {}", acknowledged});
+        return false;
+    }
+    last_shared_ = std::max(last_shared_, acknowledged);
+    return true;
 }
 
 bool LedgerTrust::is_ahead_of_startup_state(const ReportedProgress& reported) const {
@@ -291,11 +295,10 @@ Verdict LedgerTrust::handle_arbiter_record(const std::string& address, const Arb
 
 // The state in memory cannot be trusted, but the next process goes through the normal checks.
 void LedgerTrust::exit_after_live_rollback(NodeId peer, const LogText& evidence) {
-    update_.request_exit(
-        ExitKind::restart,
-        {"node {} has seen {}, but this process is at entry {} and epoch {}: this machine was "
-         "rolled back while it was running. assentd is exiting and must be restarted",
-         peer, evidence, log_.last(), hard_state_.ballot()});
+    exit_message_ = {
+        "node {} has seen {}, but this process is at entry {} and epoch {}: this machine was "
+        "rolled back while it was running. assentd is exiting and must be restarted",
+        peer, evidence, log_.last(), hard_state_.ballot()};
 }
 
 Verdict LedgerTrust::mark_rolled_back(const LogText& cause) {

@@ -42,6 +42,7 @@ inline std::shared_ptr<CompactionPoint> compaction_point_at(Position at,
     compaction_point->runs = {{Epoch(0), Index(1)}, {Epoch(1), Index(2)}};
     if (at.epoch > Epoch(1)) compaction_point->runs.push_back({at.epoch, at.index});
     compaction_point->configs = std::move(configs);
+    compaction_point->clients.horizon = at.index;  // all clients have been evicted
     return compaction_point;
 }
 

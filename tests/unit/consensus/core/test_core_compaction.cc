@@ -8,7 +8,7 @@ namespace {
 CompactionPointPtr point_with_client(Position at) {
     auto compaction_point = compaction_point_at(at, Bench::bootstrapped_ledger(3));
     compaction_point->clients.clients = {
-        {{Index(0), 77}, 5, at.index, {{5, {Outcome::confirmed, 17, at.index}}}}};
+        {{Index(0), 77}, 50, at.index, {{50, {Outcome::confirmed, 17, at.index}}}}};
     return compaction_point;
 }
 
@@ -110,7 +110,7 @@ TEST_F(LedgerResetTest, FollowerContinuesAfterCompactionPoint) {
                               {Epoch(3), Index(110)},
                               {}});
     EXPECT_EQ(bench_.view().last, (Position{Epoch(3), Index(101)}));
-    EXPECT_EQ(bench_.replica().clients().find({Index(0), 77}, 5).outcome, Outcome::confirmed);
+    EXPECT_EQ(bench_.replica().clients().find({Index(0), 77}, 50).outcome, Outcome::confirmed);
 }
 
 // In seed 80009074, two of three nodes accepted writes on top of a state that only the third node

@@ -100,6 +100,27 @@ TEST(DivergedHistory, CompactionPointOfOtherHistoryIsRefused) {
     }
 }
 
+// A master that is resumed with its memory forks the history within one epoch. The last confirmed
+// write of this node has the index and the sequence number 5.
+TEST(DivergedHistory, CompactionPointMustNotContradictConfirmedWrite) {
+    const auto is_installed = [](uint64_t next_epoch_start, const ClientRecord& client) {
+        ConnectedBench node(make_history("mine", 6));
+        const Position end{Epoch(2), Index(900), 5};
+        node.receive(2, Heartbeat{Epoch(2), 1, 0, end, {}, {}, {}});
+        const auto point = compaction_point_at(end, Bench::bootstrapped_ledger(3));
+        point->runs[2].first = Index(next_epoch_start);
+        point->clients.clients = {client};
+        node.receive(2, Entries{Epoch(2), 1, end, {}, end, {}, point});
+        return node.view().last == end;
+    };
+    const ClientId id{Index(0), 77};
+    EXPECT_TRUE(is_installed(6, {id, 6, Index(9), {}}));
+    EXPECT_FALSE(is_installed(5, {id, 6, Index(9), {}})) << "the epoch ends before the write";
+    EXPECT_TRUE(is_installed(20, {id, 5, Index(5), {{5, {Outcome::confirmed, 0, Index(5)}}}}));
+    EXPECT_FALSE(is_installed(20, {id, 5, Index(9), {{5, {Outcome::confirmed, 0, Index(9)}}}}));
+    EXPECT_FALSE(is_installed(20, {id, 5, Index(4), {}})) << "the client has never sent the write";
+}
+
 TEST(DivergedHistory, CandidateLackingVotersConfirmedEntryIsNotElected) {
     const std::vector<EntryPtr> own_history = make_history("mine", 6);
     for (const bool is_same : {false, true}) {
