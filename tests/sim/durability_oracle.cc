@@ -381,10 +381,13 @@ void DurabilityOracle::on_arbiter_revert(size_t arbiter, int64_t copied_us) {
     has_injected_loss_ = true;
 }
 
+int64_t DurabilityOracle::startup_wait_us() const {
+    return was_wait_ended_ ? kEndedWaitUs : world_.setup().options.startup_wait_us;
+}
+
 void DurabilityOracle::on_arbiter_grant(size_t arbiter, int64_t uptime_us) {
     const auto reverted = reverted_arbiters_.find(arbiter);
-    if (reverted == reverted_arbiters_.end() || uptime_us < world_.setup().options.startup_wait_us)
-        return;
+    if (reverted == reverted_arbiters_.end() || uptime_us < startup_wait_us()) return;
     add_blind_action(kFirstArbiter + arbiter,
                      {Exception::arbiter_wait_expired, 0, {}, reverted->second.first});
 }
@@ -395,7 +398,7 @@ void DurabilityOracle::on_loss_accepted() {
 
 void DurabilityOracle::record_promise(Node& node) {
     Host& host = hosts_[node.id()];
-    const int64_t wait_us = world_.setup().options.startup_wait_us;
+    const int64_t wait_us = startup_wait_us();
     const int64_t now_us = node.clock().raw_us;
     const Config& config = node.replica().config();
     std::optional<Exception> exception;

@@ -73,6 +73,7 @@ class DurabilityOracle {
     // Records that an arbiter that has run for `uptime_us` has granted a vote or a set.
     void on_arbiter_grant(size_t arbiter, int64_t uptime_us);
     void on_loss_accepted();
+    void on_wait_ended() { was_wait_ended_ = true; }
     // Ends all checks, because an operator replaces the cluster.
     void stop() { is_stopped_ = true; }
     bool is_stopped() const { return is_stopped_; }
@@ -132,6 +133,7 @@ class DurabilityOracle {
     // Returns the digest of the entry at `index` in the history that ends with `end`, or 0.
     Digest find_ancestor(Digest end, Index index) const;
     bool is_in_history(Digest entry, Digest end) const;
+    int64_t startup_wait_us() const;
     bool is_confirmed_write(Digest entry) const;
     // Returns whether a voter's intact disk has the entry, and its acceptance if that is required.
     bool has_intact_copy(Digest entry, bool needs_acceptance) const;
@@ -153,6 +155,7 @@ class DurabilityOracle {
 
     World& world_;
     bool is_stopped_ = false;
+    bool was_wait_ended_ = false;
     std::unordered_map<Digest, Link> links_;
     // The history that was confirmed last, starting at index 1.
     std::vector<Digest> history_;

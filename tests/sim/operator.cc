@@ -10,6 +10,7 @@ constexpr int64_t kOperatorIntervalUs = 10'000'000;
 constexpr Token kAcceptToken{~uint64_t(0)};
 constexpr Token kPlanToken{kAcceptToken.value - 1};
 constexpr Token kRecoverToken{kAcceptToken.value - 2};
+constexpr Token kIgnoredToken{kAcceptToken.value - 3};
 
 // The text is used instead of the code, because the text is under test.
 bool advises(const Reason& reason, std::string_view command) {
@@ -40,17 +41,32 @@ void Operator::read_statuses() {
         Node& node = world_.node(n);
         if (!node.is_running()) continue;
         const Reason reason = node.availability().reason;
+        const auto is_advised = [&](std::string_view command) {
+            return advises(reason, command) || advises(responses_[n], command);
+        };
+        if (is_advised("repair end-wait")) end_wait(node);
         if (advises(reason, "repair accept-loss") &&
             (!behind || node.replica().last() > behind->replica().last()))
             behind = &node;
         if (std::exchange(statuses_[n], reason.code) != reason.code || !may_discard_data_) continue;
-        is_recovery_advised |=
-            advises(reason, "repair recover") || advises(responses_[n], "repair recover");
+        is_recovery_advised |= is_advised("repair recover");
         if (reason.code == ReasonCode::master_diverged && is_master_in_minority(node))
             return remove_data(n);
     }
     if (is_recovery_advised) request_recovery_plans();
     if (behind) accept_loss(*behind);
+}
+
+// A limited wait must end by itself, and so must any wait while all hosts run with their disks.
+void Operator::end_wait(Node& node) {
+    const auto is_running = [this](NodeId n) { return world_.node(n).is_running(); };
+    if (world_.setup().options.startup_wait_us != kNever ||
+        (!may_discard_data_ && std::ranges::all_of(world_.all_nodes(), is_running)))
+        return;
+    world_.log(fmt::format("the operator ends the wait on node {}", node.id()));
+    world_.durability().on_wait_ended();
+    world_.count_recovery(RecoveryPath::wait_ended);
+    node.enqueue(event::EndWait{kIgnoredToken, /*is_confirmed=*/true});
 }
 
 void Operator::accept_loss(Node& node) {

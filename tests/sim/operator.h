@@ -12,7 +12,7 @@ class Operator {
   public:
     explicit Operator(World& world) : world_(world) {}
 
-    // From now on, accepts the losses that an exception of DurabilityOracle explains.
+    // From now on, ends unlimited waits for offline nodes, and accepts the losses that an exception of DurabilityOracle explains.
     void start();
     // From now on, also follows the advice that discards data. All hosts must be running.
     void permit_all_remedies();
@@ -22,6 +22,7 @@ class Operator {
   private:
     void read_statuses();
     void handle_response(Node& node, const Response& response);
+    void end_wait(Node& node);
     void accept_loss(Node& node);
     // The steps of `assentctl repair recover`.
     void request_recovery_plans();

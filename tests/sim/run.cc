@@ -276,8 +276,8 @@ class Run {
         forced_recovery_.begin(survivor);
         limit_ = world_.schedule().now() + kRecoveryUs;
         if (!wait_until([this] { return forced_recovery_.is_done(); }))
-            return fail_liveness("the forced recovery did not complete: " +
-                                 forced_recovery_.last_reply());
+            return world_.fail(FailureKind::liveness, "the forced recovery did not complete: " +
+                                                          forced_recovery_.last_reply());
         forced_recovery_.end();
         world_.count_recovery(RecoveryPath::forced_recovery);
         world_.restore_nodelist();
@@ -287,12 +287,18 @@ class Run {
         }
         const Index before = world_.cluster().decided();
         int64_t probe_at = 0;
-        if (!wait_until([&] {
-                probe_again(survivor, probe_at);
-                return world_.cluster().decided().value > before.value + 5;
-            }))
-            return fail_liveness("the recovered cluster makes no progress:" +
-                                 clients_.describe_pending());
+        const auto has_progressed = [&] {
+            probe_again(survivor, probe_at);
+            return world_.cluster().decided().value > before.value + 5;
+        };
+        // If the survivor has booted again, it waits for the nodes of the old cluster (R23).
+        if (setup_.options.startup_wait_us == kNever && !wait_until(has_progressed)) {
+            for (NodeId n : others) forced_recovery_.wipe_abandoned_node(n);
+            limit_ += kRecoveryUs;
+        }
+        if (!wait_until(has_progressed))
+            return world_.fail(FailureKind::liveness, "the recovered cluster makes no progress:" +
+                                                          clients_.describe_pending());
         post_recovery_nemesis_.start();
         world_.run_for(faults_us_ / 2);
         for (NodeId n : others) forced_recovery_.wipe_abandoned_node(n);
@@ -519,7 +525,7 @@ class Run {
 
     void run_recovery_phase() {
         std::vector<NodeId> off;
-        if (setup_.has_incidents || options_.backups || setup_.options.startup_wait_us == kNever) {
+        if (setup_.has_incidents || options_.backups) {
             world_.restore_nodelist();
         } else {
             off = choose_offline_nodes(choose_removed_nodes());

@@ -7,6 +7,10 @@
 
 namespace assent {
 
+// The wait after a boot once an operator has ended it (rule R23). It is not 0, because a peer that is
+// running must not count as absent between two of its reports.
+constexpr int64_t kEndedWaitUs = 3'000'000;
+
 struct Options {
     NodeId node;
     // Identifies this run of the process. It must increase with each start on the same ledger.

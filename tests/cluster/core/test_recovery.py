@@ -8,6 +8,7 @@ import shutil
 import pytest
 
 from assentcluster import Cluster, Load, wait_for
+from assentcluster.arbiters import Arbiters
 from assentcluster.state_backup import back_up_state, restore_state
 
 SHORT_STARTUP_WAIT = "startup_wait_ms: 2000\n"
@@ -194,3 +195,45 @@ def test_node_with_lost_writes_quarantines_its_data():
         )
         assert len(cluster[1].status()["quarantined"]) == 1
         assert cluster[2].status()["losses"]
+
+
+@pytest.mark.parametrize("arbiter_count", [0, 1])
+def test_operator_ends_unlimited_wait_without_removing_a_node(arbiter_count):
+    settings = Arbiters.conf(arbiter_count) + "\nstartup_wait_ms: forever\n"
+    with (
+        Cluster(3 - arbiter_count, assent=settings) as cluster,
+        Arbiters(cluster, arbiter_count) as arbiters,
+    ):
+        master = cluster.start()
+        if arbiter_count:
+            arbiters.start(master)
+            arbiters.wait_agreed(60)
+            wait_for(
+                lambda: master.ctl("status", group="_settings").json["tolerated_failures"],
+                60,
+                "the settings to use the arbiter",
+            )
+        booted, dead = cluster[1], cluster[2]
+        assert "No group" in booted.ctl("repair", "end-wait", as_json=False).out
+        dead.daemon.stop()
+        # The second round shows that the command does not change the setting.
+        for value in "12":
+            for process in [booted.daemon] + [arbiter.daemon for arbiter in arbiters]:
+                process.stop()
+                booted.erase_watermarks()
+            for process in [booted.daemon] + [arbiter.daemon for arbiter in arbiters]:
+                process.start()
+            wait_for(lambda: "repair end-wait" in booted.status()["reason"], 30, "the advice")
+            assert booted.ctl("repair", "end-wait", "--dry-run").rc == 0
+            assert booted.ctl("put", "other", value).rc != 0
+            assert booted.ctl("repair", "end-wait", "--yes", timeout=30).rc == 0
+            for group in ("kv", "_settings"):
+                wait_for(
+                    lambda group=group: booted.ctl("status", group=group).json["can_write"],
+                    30,
+                    f"group {group} to resume",
+                )
+            booted.put("key", value)
+        dead.daemon.start()
+        cluster.wait_converged()
+        assert dead.get("key", level="local") == "2"

@@ -89,6 +89,54 @@ struct NewHistory : Command {
     }
 };
 
+struct EndWait : Command {
+    admin::Consent consent;
+
+    void declare(Arguments& arguments) override { arguments.add_consent(consent); }
+    Output run(Context& context) override {
+        const admin::Session& session = context.session;
+        std::vector<std::string> groups = session.select_groups(session.deadline());
+        if (!session.has_group && !std::ranges::count(groups, kSettingsGroup))
+            groups.emplace_back(kSettingsGroup);
+        admin::TypedPlan<std::string> plan;
+        // A group that is closed, for example because of damage, must not hold back the others.
+        std::string skipped;
+        for (const std::string& group : groups) {
+            const pb::Reply reply = send(session, group, false);
+            if (reply.code() == pb::NEEDS_FORCE) {
+                plan.add(group, "Ending the wait of group " + group);
+            } else if (reply.cause() == ASSENT_CAUSE_GROUP_NOT_OPEN) {
+                skipped += fmt::format("\nGroup {} was skipped: {}", group, reply.reason());
+            } else {
+                require_done(reply, "cannot examine group " + group);
+            }
+        }
+        if (plan.steps.empty())
+            return format_outcome(
+                {{}, true, "No group on this node waits after a boot." + skipped});
+        plan.consequences.emplace_back(
+            "This node will trust its own disk and those of the arbiters. If one of them was "
+            "reverted or damaged, confirmed writes that only the absent nodes have can be lost. "
+            "Those nodes stay members.");
+        admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
+            require_done(send(session, group, true), "cannot end the wait of group " + group);
+            admin::wait_until("group " + group, session.timeout_or(admin::Seconds(30)),
+                              [&] { return send(session, group, false).reason(); });
+        });
+        outcome.summary =
+            "This node no longer waits. If other nodes have booted, run the command there too." +
+            skipped;
+        return format_outcome(outcome);
+    }
+
+    static pb::Reply send(const admin::Session& session, const std::string& group,
+                          bool is_confirmed) {
+        pb::Request request;
+        request.mutable_end_wait()->set_is_confirmed(is_confirmed);
+        return session.send_once(group, request, admin::deadline_after(admin::Seconds(10)));
+    }
+};
+
 // Only the node that receives the request writes its copy of the settings back.
 void warn_about_newer_copies(const admin::Session& session, admin::Plan& plan) {
     const uint64_t own = read_local_settings(session).settings().version();
@@ -179,6 +227,7 @@ struct Skip : Command {
 std::unique_ptr<Command> make_repair_bootstrap() { return std::make_unique<Bootstrap>(); }
 std::unique_ptr<Command> make_repair_new_history() { return std::make_unique<NewHistory>(); }
 std::unique_ptr<Command> make_repair_accept_loss() { return std::make_unique<AcceptLoss>(); }
+std::unique_ptr<Command> make_repair_end_wait() { return std::make_unique<EndWait>(); }
 std::unique_ptr<Command> make_repair_skip() { return std::make_unique<Skip>(); }
 
 }  // namespace assent::ctl

@@ -336,7 +336,7 @@ Reason Bootstrap::explain_recovery_refusal() const {
         const bool is_config_usable = log_.config().cluster == hard_state_.cluster() &&
                                       voter_health_.find_non_voter_ahead() != options_.node;
         const bool waits_forever =
-            options_.startup_wait_us == kNever && availability_.explain_startup_wait();
+            trust_.startup_wait_us() == kNever && availability_.explain_startup_wait();
         // A node that lacks confirmed entries cannot win, but still refuses older ledgers.
         const bool is_obstructed = std::ranges::any_of(view_.members(), [this](NodeId node) {
             const Status* status = peers_.latest_status(node);

@@ -6,7 +6,6 @@
 #include "consensus/core/fencing_number.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
-#include "consensus/core/options.h"
 #include "consensus/core/reads/heartbeats.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/proposer.h"
@@ -29,8 +28,8 @@ Reason describe_directive(const Entry& entry) {
 }  // namespace
 
 DirectiveProposer::DirectiveProposer(const Components& components)
-    : options_(components.options), log_(components.log), hard_state_(components.hard_state),
-      view_(components.view), peers_(components.peers), availability_(components.availability),
+    : log_(components.log), hard_state_(components.hard_state), view_(components.view),
+      peers_(components.peers), availability_(components.availability),
       outcomes_(components.outcomes), master_state_(components.master_state),
       context_(components.context), update_(components.update), proposer_(components.proposer),
       heartbeats_(components.heartbeats), election_(components.election), trust_(components.trust) {
@@ -133,7 +132,7 @@ NodeId DirectiveProposer::find_more_recent_node() const {
 Reason DirectiveProposer::explain_lasting_obstacle() const {
     Reason obstacle = availability_.explain_election_obstacle();
     const bool is_lasting = obstacle.code == ReasonCode::non_voter_is_ahead ||
-                            hard_state_.is_rolled_back() || options_.startup_wait_us == kNever;
+                            hard_state_.is_rolled_back() || trust_.startup_wait_us() == kNever;
     return is_lasting ? obstacle : Reason();
 }
 

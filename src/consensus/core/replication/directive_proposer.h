@@ -39,7 +39,6 @@ class DirectiveProposer {
     void advance_accept_request();
 
     // Components that this class reads but does not modify.
-    const Options& options_;
     const Log& log_;
     const HardState& hard_state_;
     const ClusterView& view_;

@@ -343,6 +343,16 @@ Reason AvailabilityMonitor::explain_startup_wait() const {
     return booting.nodes.empty() || voter_health_.can_form_quorum(is_ready) ? Reason() : booting;
 }
 
+bool AvailabilityMonitor::is_waiting_after_boot() const {
+    if (trust_.is_silent()) return true;
+    if (evaluate().can_write) return false;
+    if (arbiters_.is_majority_waiting()) return true;
+    if (trust_.startup_wait_us() <= kEndedWaitUs) return false;
+    // A vote or a CANCEL can wait for a voter too, although this node is not silent.
+    if (master_state_.is_master()) return bool(explain_entry_in_doubt());
+    return hard_state_.is_unverified() && !master_state_.has_live_master();
+}
+
 Reason AvailabilityMonitor::explain_missing_voters() const {
     const Config& config = log_.config();
     const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };

@@ -38,6 +38,8 @@ class AvailabilityMonitor {
     Reason explain_election_obstacle() const;
     // Like explain_election_obstacle(), but considers only the wait after a boot (rule R23).
     Reason explain_startup_wait() const;
+    // Returns whether event::EndWait may help this node to serve.
+    bool is_waiting_after_boot() const;
 
   private:
     // Returns when the cached availability must be evaluated again.

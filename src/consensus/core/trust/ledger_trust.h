@@ -59,6 +59,8 @@ class LedgerTrust {
     bool is_silent() const;
     // Returns whether this process exits after its next sync, and must ignore all messages.
     bool is_exiting() const { return bool(exit_message_); }
+    // Returns how long this node and its arbiters wait after a boot, or kNever.
+    int64_t startup_wait_us() const;
     // Explains for whom a silent node waits.
     Reason explain_silence() const;
     // Returns false if this node is known to remember every entry that it has accepted.
@@ -129,6 +131,9 @@ class LedgerTrust {
     bool take_refetch_request() { return std::exchange(comparison_.needs_refetch, false); }
     // Records or withdraws an operator's consent to lose the entries that are missing now.
     void set_loss_accepted(bool is_accepted);
+    // Records an operator's request to stop waiting for absent hosts, or that the outage has ended.
+    void end_wait() { is_wait_ended_ = true; }
+    void handle_outage_ended();
 
     // The course of a step
 
@@ -268,6 +273,7 @@ class LedgerTrust {
     int64_t arbiter_deadline_us_ = 0;
     // A master has proved its quorum without this node since this process started.
     bool is_vouched_for_ = false;
+    bool is_wait_ended_ = false;
     // The result of is_silent() in the previous step.
     bool was_silent_ = false;
     // The highest incarnation of this ledger that was lost in a rollback, or 0.

@@ -66,8 +66,16 @@ int64_t LedgerTrust::check_deadline_us() const {
 
 // The wait after a boot
 
+int64_t LedgerTrust::startup_wait_us() const {
+    return std::min(options_.startup_wait_us, is_wait_ended_ ? kEndedWaitUs : kNever);
+}
+
+void LedgerTrust::handle_outage_ended() {
+    if (!hard_state_.is_unverified()) is_wait_ended_ = false;
+}
+
 int64_t LedgerTrust::add_wait(int64_t start_us) const {
-    return options_.startup_wait_us == kNever ? kNever : start_us + options_.startup_wait_us;
+    return startup_wait_us() == kNever ? kNever : start_us + startup_wait_us();
 }
 
 bool LedgerTrust::is_silent() const { return context_.now_us() < silent_until_us(); }
@@ -80,7 +88,7 @@ int64_t LedgerTrust::silent_until_us() const {
     if (!hard_state_.is_unverified() || is_vouched_for_) return 0;
     if (!joined_us_) return kNever;
     if (list_other_voters().empty())
-        return *joined_us_ + std::min(options_.startup_wait_us, kSoleVoterWaitUs);
+        return *joined_us_ + std::min(startup_wait_us(), kSoleVoterWaitUs);
     return list_awaited_nodes().empty() ? 0 : add_wait(*joined_us_);
 }
 
@@ -156,7 +164,8 @@ void LedgerTrust::announce_silence() {
     const std::vector<NodeId> awaited = list_awaited_nodes();
     if (!was_silent_ && !is_vouched_for_ && !awaited.empty())
         update_.log(
-            "startup_wait_ms has passed without a report from {}: this node now trusts its disk",
+            "the wait after the boot has ended without a report from {}: this node now trusts its "
+            "disk",
             describe(awaited));
 }
 

@@ -30,8 +30,8 @@ std::string describe_startup_wait(const Reason& reason) {
         "waits for node {} {}{}",
         join_node_ids(reason.nodes, ", node "), limit,
         reason.number ? ""
-                      : ". If those nodes are permanently lost, run 'assentctl repair recover "
-                        "--dry-run'");
+                      : ". Start those nodes, or run 'assentctl repair end-wait' here if this disk "
+                        "is intact");
 }
 
 std::string describe_missing_entries(const Reason& reason) {
@@ -231,7 +231,8 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::arbiters_booting:
             return "the arbiters have just started, and do not trust their disks until a master "
                    "has verified their records or startup_wait_ms has passed. Start the other "
-                   "nodes, or wait";
+                   "nodes, or wait. If the arbiters' disks are intact, you can also run 'assentctl "
+                   "repair end-wait' on each running node";
         case ReasonCode::confirmed_entries_missing: return describe_missing_entries(reason);
         case ReasonCode::election_in_progress:
             return "no master: this node has started an election";

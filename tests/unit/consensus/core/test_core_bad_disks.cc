@@ -64,6 +64,29 @@ TEST_F(BootedNodeTest, NeverStartsAloneWithUnlimitedWait) {
     EXPECT_EQ(record.ballot, Epoch());
 }
 
+TEST_F(BootedNodeTest, OperatorEndsUnlimitedWaitOnce) {
+    boot(kNever);
+    bench->deliver(event::EndWait{Token(1), false});
+    EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::needs_force);
+    EXPECT_EQ(run(10 * kOneSecondUs), Role::follower);
+    bench->deliver(event::EndWait{Token(2), true});
+    EXPECT_EQ(run(4 * kOneSecondUs), Role::master);
+
+    bench->take_arbiter_requests();
+    bench->deliver(event::ArbiterConnection{"a", ArbiterId()});
+    bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+    EXPECT_EQ(bench->take_arbiter_requests().at(0).requester.startup_wait_us, kNever);
+}
+
+TEST_F(BootedNodeTest, EndedWaitStillHeedsRunningPeers) {
+    boot(kNever);
+    bench->deliver(event::EndWait{Token(1), true});
+    bench->connect_all_nodes();
+    bench->receive(2, make_peer_status(Epoch(1), {Epoch(1), Index(9)}));
+    EXPECT_EQ(run(2 * kOneSecondUs), Role::follower);
+    EXPECT_FALSE(is_vote_granted(Epoch(2), {Epoch(1), Index(8)}));
+}
+
 TEST_F(BootedNodeTest, AdoptsBallotAndVotesOnlyForLedgerOfFirstReport) {
     boot(kNever);
     bench->connect_all_nodes();
@@ -125,7 +148,7 @@ TEST_F(BootedNodeTest, RefusesToAcceptLossIfNoElectionCouldFollow) {
     bench->deliver(event::AcceptLoss{Token(1), true});
     const Response response = bench->take_responses().at(0);
     EXPECT_EQ(response.kind, ResponseKind::refused);
-    EXPECT_NE(reason_of(response).find("assentctl repair recover --dry-run"), std::string::npos);
+    EXPECT_NE(reason_of(response).find("assentctl repair end-wait"), std::string::npos);
 }
 
 TEST_F(BootedNodeTest, ForcedRecoveryIgnoresNewerLedgerThatLacksConfirmedWrite) {
