@@ -126,7 +126,9 @@ void Peer::record_stale_message(const Header& header, const Message& message) {
 
 void Peer::record_message(const event::MessageReceived& received) {
     if (received.via_cpg) {
+        if (received.header.sequence <= cpg_sequence_) status_sequence_ = 0;
         cpg_sequence_ = received.header.sequence;
+        cpg_ring_sequence_ = received.header.ring.sequence;
         last_cpg_incarnation_ = received.header.incarnation;
         incarnation_that_left_cpg_ = Incarnation();
     } else {

@@ -30,6 +30,11 @@ class Peer {
     bool is_foreign() const { return is_foreign_; }
     // Returns the sequence number of the last CPG message from the current incarnation, or 0.
     uint64_t cpg_sequence() const { return cpg_sequence_; }
+    // Returns whether CPG has delivered this message before. A process that was resumed from a
+    // snapshot of its memory uses sequence numbers again, but in a later ring.
+    bool is_cpg_duplicate(const Header& header) const {
+        return header.sequence <= cpg_sequence_ && header.ring.sequence <= cpg_ring_sequence_;
+    }
     // Returns the incarnation whose process is known to have exited, or 0 if there is none.
     Incarnation exited_incarnation() const;
     // Returns whether `received` was sent by an earlier incarnation. Call only for a message that
@@ -81,6 +86,8 @@ class Peer {
     int64_t last_heard_us_ = 0;
     bool is_foreign_ = false;
     uint64_t cpg_sequence_ = 0;
+    // The sequence number of the ring in which that message was sent.
+    uint64_t cpg_ring_sequence_ = 0;
     // The CPG sequence number of the newest STATUS from the current incarnation.
     uint64_t status_sequence_ = 0;
 

@@ -48,7 +48,7 @@ bool PeerTable::admit(const event::MessageReceived& received) {
     Peer& peer = peers_by_node_.at(header.from);
     if (received.via_cpg) {
         const uint64_t previous = peer.cpg_sequence();
-        if (header.sequence <= previous) return drop("duplicate message", received);
+        if (peer.is_cpg_duplicate(header)) return drop("duplicate message", received);
         if (follows_cpg_gap(received)) {
             update_.log("gap in the CPG messages: node {} sent message {} after message {}",
                         header.from, header.sequence, previous);

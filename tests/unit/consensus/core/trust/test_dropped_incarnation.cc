@@ -42,5 +42,27 @@ TEST(DroppedIncarnation, ExitsOnlyWhenListedContinuously) {
     }
 }
 
+// The machine may also be rolled back within one incarnation, whose sequence numbers then repeat.
+TEST(DroppedIncarnation, ResumedProcessIsHeardAgainInLaterRing) {
+    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    const auto is_heard = [&](uint64_t ring, uint64_t sequence, uint64_t confirmed) {
+        Header header;
+        header.from = NodeId(2);
+        header.ledger = kMember2.ledger;
+        header.incarnation = Incarnation(kEarlierIncarnation);
+        header.cluster = bench.view().state.cluster;
+        header.ring = {NodeId(1), ring};
+        header.sequence = sequence;
+        Status status = bench.peer_status();
+        status.missing = {{Epoch(1), Index(confirmed)}, 0};
+        bench.deliver(event::MessageReceived{header, status, true});
+        return bench.view().state.known_confirmed == status.missing;
+    };
+    EXPECT_TRUE(is_heard(4, 1'000, 5));
+    EXPECT_FALSE(is_heard(4, 10, 6));
+    EXPECT_TRUE(is_heard(8, 11, 7));
+    EXPECT_TRUE(is_heard(8, 12, 8));
+}
+
 }  // namespace
 }  // namespace assent
