@@ -303,6 +303,7 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     // The machine's clock does not show that its read lease has expired.
     world_.allow_stale_reads(options_.read_lease_us);
     std::unique_ptr<Replica> replica = recover_replica(snapshot.found, snapshot.applied);
+    std::vector<std::string> arbiters;
     for (const auto& [now, event, wall_ms] : snapshot.events) {
         Event replayed = event;
         // Mark the replayed tokens, because the new group issues the same token values again.
@@ -314,7 +315,8 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
             std::ranges::for_each(requests->writes, mark);
             std::ranges::for_each(requests->reads, mark);
         }
-        replica->step(now, std::move(replayed), wall_ms);
+        const Update update = replica->step(now, std::move(replayed), wall_ms);
+        if (update.arbiters) arbiters = *update.arbiters;
     }
     memory_ = std::make_shared<MachineSnapshot>(snapshot);
     ring_ = snapshot.ring;
@@ -322,10 +324,11 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     world_.durability().on_start(*this);
     world_.durability().on_memory_rollback(id_);
     was_resumed_ = true;
-    for (const std::string& address : world_.arbiters().addresses())
+    for (const std::string& address : arbiters)
         enqueue(event::ArbiterConnection{address, ArbiterId()});
     enqueue(event::Connections{});
     join_cluster();
+    set_addresses(arbiters);
 }
 
 void Node::boot_later(int64_t delay_us) {

@@ -25,6 +25,7 @@ void Restores::schedule_copies(int64_t faults_us) {
 }
 
 void Restores::execute() {
+    has_fault_phase_ended_ = true;
     if (world_.is_over()) return;
     if (plan_ == Plan::disks) restore();
     if (plan_ == Plan::memory) resume_from_snapshots();
@@ -129,8 +130,9 @@ void Restores::save_memory(int64_t faults_us) {
     const int64_t at_us = random_.between(2'000'000, 2'000'000 + faults_us);
     // The master continues alone if its arbiters permit that.
     world_.schedule().after(at_us - 1'000'000, [this] {
+        if (!is_aimed_ || has_fault_phase_ended_) return;
         for (NodeId n : world_.all_nodes()) {
-            if (!is_aimed_ || !world_.master() || n == world_.master()->id()) continue;
+            if (!world_.master() || n == world_.master()->id()) continue;
             world_.power_off(n);
             world_.node(n).boot_later(random_.between(1'300'000, 3'000'000));
         }

@@ -44,6 +44,7 @@ class Restores {
     const Plan plan_;
     // The run aims at the hardest case of its plan.
     const bool is_aimed_;
+    bool has_fault_phase_ended_ = false;
     // The disk backups that back_up() has taken.
     std::map<NodeId, Node::Copy> copies_;
     std::map<size_t, Arbiters::StateDirectory> arbiter_backups_;
