@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from ..arbiters import Arbiters
 from ..cluster import Cluster
+from ..host import Host
 from ..runbook import Operator
 from ..shim import Shim
 from ..wait import wait_for
@@ -160,6 +161,46 @@ class Deployment:
                 os.kill(pid, number)
         return pids
 
+    @contextmanager
+    def freeze(self, host):
+        """Stops all processes of `host` and the clocks of its services, as a hypervisor does."""
+        self._signal_all(host, signal.SIGSTOP)
+        self._pause([host])
+        for shim in self.shims[host]:
+            shim.rate(-1_000_000)
+        yield
+        for shim in self.shims[host]:
+            shim.rate(0)
+        self._signal_all(host, signal.SIGCONT)
+
+    @contextmanager
+    def run_clone(self, host):
+        """Boots a copy of `host`, which must be frozen and cut off, and then switches it off."""
+        cluster, port = self.cluster, 10 + next(self._serial) % 90
+        clone = Host(port, f"{cluster.directory}/clone{port}", cluster.build, cluster.switches)
+        try:
+            clone.node, clone.address = host.node, host.address
+            self.replicas[clone] = self.application.create_process(clone)
+            mac = host.run("ip", "-br", "link", "show", "eth0").stdout.split()[2]
+            script = f"""hostname node{host.node}; ip link set eth0 address {mac}
+                ip addr flush eth0; ip addr add {host.address}/24 dev eth0"""
+            for path in (
+                *NODE_DISKS,
+                "/var/lib/corosync",
+                "/etc/corosync",
+                "/etc/assent",
+                "/etc/default",
+            ):
+                script += f"\nmkdir -p {path}; cp -a {host.namespaces.path(path)}/. {path}"
+            clone.permit_bootstrap(False)
+            clone.run("sh", "-ec", script, timeout=DEADLINE_S)
+            self.start(clone)
+            yield
+        finally:
+            self._kill_all(clone)
+            self.replicas.pop(clone, None)
+            clone.close()
+
     def _kill_all(self, host):
         is_node = host in self.replicas
         for process in [*self.list_services(host), *host.processes()] if is_node else [host.daemon]:
@@ -270,15 +311,15 @@ class Deployment:
             self.put(writer, "latest", self.add_key(writer))
             self.read(reader)
 
-    def compact_ledgers(self):
+    def compact_ledgers(self, hosts=None):
         """Writes until all ledgers have dropped entries, so an empty replica needs a snapshot."""
-        master = self.find_master()
+        master = hosts[0] if hosts else self.find_master()
         index = master.indexes()["last"]
 
         def write_ballast():
             for _ in range(6):
                 self.put(master, "ballast", BALLAST)
-            return all(host.indexes()["first"] > index for host in self.hosts)
+            return all(host.indexes()["first"] > index for host in hosts or self.hosts)
 
         self.wait(write_ballast, "the ledgers to be compacted")
 

@@ -229,6 +229,46 @@ def lose_writes_after_wait(deployment, host):
     backup.unlink()
 
 
+def resume_lone_master(deployment, host):
+    """The frozen `host` is a snapshot with memory, and a clone continues in its place. After a
+    compaction, `host` resumes and confirms a write before it reaches any other host.
+    """
+    [other] = deployment.list_others(host)
+    [accept_loss] = deployment.operator.steps("Lost writes", 1)
+
+    def wait_for_status(member, field, value):
+        for group in ("kv", "_settings"):
+            deployment.wait(
+                lambda group=group: member.ctl("status", group=group).json[field] == value,
+                f"{field} of {group} to be {value}",
+            )
+
+    deployment.cut_power(other)
+    write_without(deployment, other)
+    wait_for_status(host, "in_sync", [host.node])
+    with deployment.freeze(host):
+        deployment.cluster.switch.unplug(host.node)
+        with deployment.run_clone(host):
+            deployment.start(other)
+            wait_for_status(other, "tolerated_failures", 1)
+        write_without(deployment, host)
+        deployment.compact_ledgers([other])
+    deployment.application.put(host, "lost", "x")
+    deployment.cluster.switch.heal()
+
+    # The daemon exits for the quarantine, and perhaps first because of the rollback.
+    def has_rejoined():
+        deployment.start(host)
+        return other.status()["tolerated_failures"] == 1
+
+    deployment.wait(has_rejoined, "the resumed node to rejoin")
+    for member in deployment.hosts:
+        deployment.wait_reported(member, "data-lost")
+    assert "assentctl backup --quarantined" in host.ctl("check", as_json=False, timeout=20).out
+    assert not other.ctl("status", group="_settings").json["losses"], "an idle group lost nothing"
+    accept_loss(other)
+
+
 OPERATIONS = {
     operation.__name__: operation
     for operation in (
@@ -239,9 +279,10 @@ OPERATIONS = {
         destroy_last_arbiter_block,
         revert_arbiter,
         lose_writes_after_wait,
+        resume_lone_master,
     )
 }
-ARBITER_OPERATIONS = {"destroy_last_arbiter_block", "revert_arbiter"}
+ARBITER_OPERATIONS = {"destroy_last_arbiter_block", "revert_arbiter", "resume_lone_master"}
 # The value of startup_wait_ms for a cell that has only this operation. Other cells use the default.
 STARTUP_WAITS = {
     "revert_node_that_boots_first": "forever",
