@@ -37,6 +37,13 @@ size_t Arbiters::index_of(const std::string& address) const {
 
 // Connections.
 
+bool Arbiters::has_arbiter(ArbiterId wanted) const {
+    for (size_t i = 0; i < size(); ++i) {
+        if (id(i) == wanted) return true;
+    }
+    return false;
+}
+
 void Arbiters::process_up(NodeId node) {
     incarnation_[node] = ++incarnations_;
     paths_.try_emplace(node);

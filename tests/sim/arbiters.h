@@ -37,6 +37,7 @@ class Arbiters {
     size_t size() const { return arbiters_.size(); }
     std::vector<std::string> addresses() const;
     ArbiterId id(size_t arbiter_index) const { return arbiters_[arbiter_index].id; }
+    bool has_arbiter(ArbiterId wanted) const;
     ArbiterRecord durable(size_t arbiter_index, const ClusterId& cluster) const;
 
     // Reports that a node's daemon has started or exited. Its connections end when it exits.

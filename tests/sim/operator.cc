@@ -50,8 +50,7 @@ void Operator::read_statuses() {
             behind = &node;
         if (std::exchange(statuses_[n], reason.code) != reason.code || !may_discard_data_) continue;
         is_recovery_advised |= is_advised("repair recover");
-        if (reason.code == ReasonCode::master_diverged && is_master_in_minority(node))
-            return remove_data(n);
+        if (must_choose_history(node)) return remove_data(n);
     }
     if (is_recovery_advised) request_recovery_plans();
     if (behind) accept_loss(*behind);
@@ -106,13 +105,18 @@ void Operator::handle_response(Node& node, const Response& response) {
     }
 }
 
-bool Operator::is_master_in_minority(const Node& node) const {
-    return !can_reach_quorum(node.replica().config(), [&](const Voter& voter) {
+bool Operator::must_choose_history(const Node& node) const {
+    const auto has_diverged = [](const Node& any) {
+        return any.is_running() && any.availability().reason.code == ReasonCode::master_diverged;
+    };
+    const auto follows_master = [&](const Voter& voter) {
         const Node& other = world_.node(voter.node);
         return other.is_running() && other.view().state.ledger == voter.ledger &&
-               other.replica().master() == node.replica().master() &&
-               other.availability().reason.code != ReasonCode::master_diverged;
-    });
+               other.replica().master() == node.replica().master() && !has_diverged(other);
+    };
+    const auto exists = [this](ArbiterId id) { return world_.arbiters().has_arbiter(id); };
+    return has_diverged(node) &&
+           !is_election_quorum(node.replica().config(), follows_master, exists);
 }
 
 void Operator::remove_data(NodeId n) {

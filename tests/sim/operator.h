@@ -16,6 +16,9 @@ class Operator {
     void start();
     // From now on, also follows the advice that discards data. All hosts must be running.
     void permit_all_remedies();
+    // Returns whether the node has diverged from its master, and must keep its ledger because no
+    // quorum of its own configuration supports that master (rule R16).
+    bool must_choose_history(const Node& node) const;
     // Returns the reason in the node's last response to the operator.
     const Reason& last_response(NodeId n) { return responses_[n]; }
 
@@ -27,8 +30,6 @@ class Operator {
     // The steps of `assentctl repair recover`.
     void request_recovery_plans();
     void force_recovery(NodeId leader);
-    // Returns whether so few of the node's voters follow its master that it must keep its ledger.
-    bool is_master_in_minority(const Node& node) const;
     void remove_data(NodeId n);
 
     World& world_;

@@ -422,12 +422,7 @@ class Run {
     // an offline node.
     bool new_arbiters_lost() {
         const auto on = [this](const Voter& v) { return is_online(v.node); };
-        const auto exists = [this](ArbiterId id) {
-            for (size_t i = 0; i < world_.arbiters().size(); ++i) {
-                if (world_.arbiters().id(i) == id) return true;
-            }
-            return false;
-        };
+        const auto exists = [this](ArbiterId id) { return world_.arbiters().has_arbiter(id); };
         bool needs_more = false;
         for (NodeId n : online_) {
             if (!world_.node(n).is_running()) continue;
@@ -632,7 +627,10 @@ class Run {
         needs_operator_ = has_lost_quorum() || is_only_copy_offline() ||
                           is_newest_copy_on_non_voter() || has_lost_all_states() ||
                           is_in_sync_set_offline() || voter_change_needs_offline_node() ||
-                          reverted_config_needs_offline_node() || new_arbiters_lost();
+                          reverted_config_needs_offline_node() || new_arbiters_lost() ||
+                          std::ranges::any_of(online_, [this](NodeId n) {
+                              return operator_.must_choose_history(world_.node(n));
+                          });
         if (needs_operator_) return world_.log("the faults explain why " + description);
         world_.fail(FailureKind::liveness, description + describe_nodes());
     }
