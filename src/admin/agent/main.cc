@@ -26,24 +26,33 @@ namespace assent::agent {
 using namespace admin;
 namespace {
 
+// The time for which a host can finish its join after its token has expired, and for which it can
+// repeat the command after it has received its vote.
+constexpr int64_t kTokenGraceMs = 300'000;
+
 pb::IssuedToken* find_valid_token(pb::AgentState& state, const std::string& identity) {
-    for (pb::IssuedToken& token : *state.mutable_tokens())
-        if (token.identity() == identity && token.expires_ms() > wall_now_ms()) return &token;
+    for (pb::IssuedToken& token : *state.mutable_tokens()) {
+        const int64_t end_ms = token.expires_ms() + (token.used_by().empty() ? 0 : kTokenGraceMs);
+        if (token.identity() == identity && end_ms > wall_now_ms()) return &token;
+    }
     return nullptr;
 }
 
-// Binds the token to the first host that presents it, before any secret is sent. The token does not
-// expire while that host keeps using it.
-void redeem_token(const std::string& identity, const std::string& host_secret) {
-    constexpr int64_t kGraceMs = 300'000;
+// Binds the token to the first host that presents it, before any secret is sent. No use extends
+// the token's life, and an expired token obtains no secrets.
+void redeem_token(const std::string& identity, const pb::AgentRequest& request) {
     update_agent_state([&](pb::AgentState& state) {
         pb::IssuedToken* token = find_valid_token(state, identity);
-        if (token && token->used_by().empty()) token->set_used_by(host_secret);
-        if (!token || !net::are_proofs_equal(token->used_by(), host_secret))
+        if (!token || (token->expires_ms() <= wall_now_ms() && !request.has_change()))
+            fail("the token has expired. Create a new one with 'assentctl cluster token'");
+        if (token->used_by().empty()) token->set_used_by(request.host_secret());
+        if (!net::are_proofs_equal(token->used_by(), request.host_secret()))
             fail(
                 "another host has already used the token. Create a new one with 'assentctl "
                 "cluster token'");
-        token->set_expires_ms(std::max(token->expires_ms(), wall_now_ms() + kGraceMs));
+        if (std::ranges::count(request.change().intents(), pb::NodeIntent::MEMBER,
+                               &pb::NodeIntent::state))
+            token->set_expires_ms(std::min(token->expires_ms(), wall_now_ms() + kTokenGraceMs));
     });
 }
 
@@ -138,7 +147,7 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
             reply.set_conf_digest(digest_corosync_conf());
         } else {
             if (!request.what_case()) print_progress(from.ip() + " has presented a join token.");
-            redeem_token(connection.identity(), request.host_secret());
+            redeem_token(connection.identity(), request);
             serve_new_node(request, applier, reply);
         }
     } catch (const Failure& failure) {

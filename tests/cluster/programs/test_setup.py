@@ -211,6 +211,27 @@ def test_tokens_expire_and_admit_only_one_user():
         assert len(arbiter.status()["clusters"]) == 1
 
 
+def test_use_of_a_token_never_extends_its_life():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+
+        def list_expiries():
+            tokens = alpha.ctl("cluster", "token", "--list").json["tokens"]
+            return [token["expires_ms"] for token in tokens]
+
+        operator.ctl(alpha, "cluster create")
+        operator.ctl(alpha, "cluster token --ttl 15")
+        issued = list_expiries()
+        operator.ctl(beta, "cluster join --dry-run TOKEN")
+        assert list_expiries() == issued
+        wait_for(lambda: not list_expiries(), 30, "the token to expire", interval=0.5)
+        assert "has expired" in operator.ctl(beta, "cluster join TOKEN", 1)
+
+        operator.ctl(alpha, "cluster token --ttl 7200")
+        issued = list_expiries()
+        operator.ctl(beta, "cluster join TOKEN")
+        assert list_expiries()[0] < issued[0] - 3_600_000
+
+
 def test_absent_node_follows_the_removal_and_reuse_of_a_group():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
