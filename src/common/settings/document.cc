@@ -87,6 +87,36 @@ void add_key(pb::ClusterSettings& document, const std::string& identity, const s
                   fmt::format("the name of the key \"{}\" must not contain a slash", identity));
 }
 
+std::set<std::string> list_access(const pb::ClusterSettings& document) {
+    const Section section = get_values(document);
+    const Values values(section);
+    std::set<std::string> items;
+    const auto add_items = [&](const std::string& key) {
+        for (const std::string& name : values.list(key)) items.insert(key + "=" + name);
+    };
+    for (const Setting& setting : list_settings()) {
+        if (!setting.grants_access()) continue;
+        const std::string name(setting.name);
+        if (name.starts_with('*'))
+            for (const std::string& group : values.list("groups"))
+                add_items(group + name.substr(1));
+        else
+            add_items(name);
+    }
+    if (values.number("client_port")) items.insert("client_tls=" + values.text("client_tls"));
+    for (const pb::ClientKey& key : document.keys())
+        items.insert(fmt::format("key:{}={}", format_identity(key), key.secret()));
+    return items;
+}
+
+bool reduces_access(const pb::ClusterSettings& before, const pb::ClusterSettings& after) {
+    Section values = get_values(before);
+    values["groups"] = Values(get_values(after)).text("groups");
+    pb::ClusterSettings remaining = before;
+    set_values(remaining, values);
+    return !std::ranges::includes(list_access(after), list_access(remaining));
+}
+
 void validate_word(const std::string& word) {
     const auto is_allowed = [](unsigned char c) {
         return c > ' ' && c < 0x7f && std::string_view("{}#,").find(char(c)) == std::string::npos;

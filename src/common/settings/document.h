@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 
 #include "common/base/failure.h"
@@ -40,6 +41,11 @@ std::string format_identity(const pb::ClientKey& key);
 // Adds a key with such an identity.
 void add_key(pb::ClusterSettings& document, const std::string& identity, const std::string& secret,
              int64_t created_ms);
+
+// Returns one item for each key, with its secret, and for each permission of each client.
+std::set<std::string> list_access(const pb::ClusterSettings& document);
+// Returns whether `after` lacks such an item. The permissions in a removed group do not count.
+bool reduces_access(const pb::ClusterSettings& before, const pb::ClusterSettings& after);
 
 // Check the bounds, and that no name or address can inject lines into corosync.conf. They throw
 // Failure with exit code 78.

@@ -63,6 +63,11 @@ struct Setting {
     bool is_secret = false;
 
     bool is_list() const { return type >= Type::groups; }
+    // Returns whether the value lists clients that have some access.
+    bool grants_access() const {
+        return name == "*.user" || (is_list() && applies == Applies::on_reload &&
+                                    type != Type::groups && type != Type::arbiters);
+    }
     // Returns the name of the program that uses the setting.
     std::string_view program() const {
         return name.starts_with("assent-") ? name.substr(0, name.find('.')) : "assentd";

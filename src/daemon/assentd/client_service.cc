@@ -46,6 +46,10 @@ pb::Reply refuse_permission(const net::SessionInfo& session, Permission needed,
                         describe_missing_permission(session, needed, group));
 }
 
+pb::Reply refuse_locked_out_client() {
+    return make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT, kOutdatedPermissions);
+}
+
 template <typename Reply> void copy_refusal(const pb::Reply& refusal, Reply& reply) {
     reply.set_code(refusal.code());
     reply.set_cause(refusal.cause());
@@ -129,6 +133,27 @@ void ClientService::apply_settings() {
     const bool is_polling = permission_lookup_.is_running();
     permission_lookup_.start(granted_);
     if (!is_polling) poll_permission_lookup();
+}
+
+// The user of a group's application is exempt in that group, because it has all of the data anyway,
+// and because the other nodes depend on its writes, such as the expiry of leases.
+bool ClientService::is_locked_out(const net::SessionInfo& session, const std::string& group) const {
+    if (!keeper_.has_outdated_permissions()) return false;
+    if (!session.local) return true;
+    if (session.uid == 0 || session.uid == ::geteuid()) return false;
+    const HostedGroup* hosted = groups_.find(group);
+    return hosted ? hosted->application_user() != session.uid : !session.trusted;
+}
+
+void ClientService::review_permissions(const pb::Hosts& hosts) {
+    keeper_.review_permissions(hosts, has_applied_permissions());
+    if (!keeper_.has_outdated_permissions()) return;
+    const auto is_refused = [this](const net::SessionInfo& session) {
+        for (auto& [name, group] : groups_)
+            if (group->sessions().contains(session.id) && is_locked_out(session, name)) return true;
+        return !session.local;
+    };
+    server_.close_if(is_refused, pb::BUSY, kOutdatedPermissions, ASSENT_CAUSE_SETTINGS_NOT_CURRENT);
 }
 
 // A package may create a user later, and a directory service may be unreachable during a boot.
@@ -238,6 +263,9 @@ pb::Reply ClientService::reject_unknown_group(const std::string& name) const {
 void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& hello,
                              pb::HelloReply& reply) {
     reply.set_version(software_version());
+    // A local program needs a session without a group to learn that it must refuse its own clients.
+    if (is_locked_out(session, hello.group()) && !(session.local && hello.group().empty()))
+        return copy_refusal(refuse_locked_out_client(), reply);
     if (!session.local && !keeper_.accepts_keys())
         return copy_refusal(
             make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
@@ -283,6 +311,8 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
     std::optional<pb::Reply> reply;
     if (request.has_settings()) {
         reply = answer_settings_request(session, request.settings().trusts_local_copy());
+    } else if (is_locked_out(session, name)) {
+        reply = refuse_locked_out_client();
     } else if (const std::string delay = hosted ? "" : explain_closed_group(name); !delay.empty()) {
         reply = make_refusal(hooks_.get_node() ? pb::BUSY : pb::NO_MAJORITY,
                              ASSENT_CAUSE_GROUP_NOT_OPEN, delay);
@@ -385,18 +415,27 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     const Permission needed =
         trusts_local_copy || !session.local ? Permission::admin : Permission::status;
     if (permission < needed) return refuse_permission(session, needed, kSettingsGroup);
+    HostedGroup* etcd = groups_.find(settings::Values(all.values).text("assent-etcd.group"));
+    const bool is_etcd_user = etcd && etcd->application_user() == session.uid;
+    pb::LocalSettings local;
+    pb::Reply reply;
+    if (is_locked_out(session, kSettingsGroup)) {
+        if (trusts_local_copy) return refuse_locked_out_client();
+        if (is_etcd_user) *local.mutable_settings() = select_program_settings(all, true);
+        local.set_is_provisional(!is_etcd_user);
+        local.set_has_outdated_permissions(true);
+        reply.set_result(local.SerializeAsString());
+        return reply;
+    }
     if (trusts_local_copy && !keeper_.trust_local_copy())
         return make_refusal(pb::NO_MAJORITY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
                             "this node has no copy of the settings. Start the other nodes");
-    HostedGroup* etcd = groups_.find(settings::Values(all.values).text("assent-etcd.group"));
     const GroupConfig* config =
         all.config.find_group(settings::Values(all.values).text("assent-etcd.group"));
-    const bool is_etcd_user = etcd && etcd->application_user() == session.uid;
     // The program must not start without its secrets merely because the group is still closed.
     if (permission < Permission::admin && config && !etcd)
         return make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN,
                             explain_closed_group(config->name));
-    pb::LocalSettings local;
     *local.mutable_settings() =
         permission == Permission::admin ? all.document : select_program_settings(all, is_etcd_user);
     local.set_is_current(keeper_.is_current());
@@ -404,7 +443,7 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     local.set_is_provisional(all.is_provisional);
     local.set_node(hooks_.get_node().value);
     local.set_has_secrets(permission == Permission::admin);
-    pb::Reply reply;
+    local.set_has_outdated_permissions(keeper_.has_outdated_permissions());
     reply.set_result(local.SerializeAsString());
     return reply;
 }

@@ -37,6 +37,8 @@ class ClientService : public ports::Clients {
     // Applies the keeper's keys at once, and its permissions when their names have been resolved.
     void apply_settings();
     bool has_applied_permissions() const { return !permissions_changed_; }
+    // Calls SettingsKeeper::review_permissions(), and closes the sessions that are then refused.
+    void review_permissions(const pb::Hosts& hosts);
     // Retries the names that are unknown on this host. Must be called periodically.
     void retry_unknown_names();
 
@@ -67,6 +69,7 @@ class ClientService : public ports::Clients {
 
   private:
     net::ClientServer::Handlers make_handlers();
+    bool is_locked_out(const net::SessionInfo& session, const std::string& group) const;
     void on_hello(const net::SessionInfo& session, const pb::Hello& hello, pb::HelloReply& reply);
     void on_request(const net::SessionInfo& session, pb::Request&& request);
     // Returns the reply to a request that concerns no single group, or nothing for other requests.

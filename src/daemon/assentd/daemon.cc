@@ -256,7 +256,9 @@ ClientService::Hooks Daemon::make_client_hooks() {
                 return host_reports_->current_reports();
             },
             [this] {
-                if (report_count_) report_groups();
+                if (!report_count_) return;
+                clients_.review_permissions(host_reports_->current_reports());
+                report_groups();
             },
             [this] {
                 recovery_end_us_ = raw_now_us() + kRecoveryVoteUs;
@@ -282,6 +284,7 @@ void Daemon::apply_settings() {
     log_set_level(level);
     clients_.apply_settings();
     if (report_count_) {
+        clients_.review_permissions(host_reports_->current_reports());
         groups_.update(keeper_.settings());
         announce_settings_to_groups();
         listen_for_clients();
@@ -454,6 +457,7 @@ pb::HostState Daemon::describe_host_state() {
     state.set_settings_version(keeper_.settings().document.version());
     state.set_settings_level(settings::kSupportedLevel);
     state.set_settings_digest(keeper_.digest());
+    state.set_permissions_digest(keeper_.permissions_digest());
     state.set_has_applied_settings(keeper_.is_current() && clients_.has_applied_permissions());
     std::map<std::string, uint32_t> counts;
     for (const net::SessionInfo* session : clients_.server().established_sessions())
@@ -491,8 +495,9 @@ void Daemon::run_periodic_tasks() {
     if (HostedGroup* hosted = groups_.find(keeper_.config().quorum_group))
         arbiters_->set_key((*hosted)->arbiter_key());
     update_nodes_serving_all_groups();
-    const std::string problems = report_problems();
     const pb::Hosts hosts = host_reports_->current_reports();
+    clients_.review_permissions(hosts);
+    const std::string problems = report_problems();
     const std::string ledger_damage = groups_.describe_ledger_damage();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {

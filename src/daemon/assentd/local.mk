@@ -5,6 +5,7 @@ daemon_sources = \
 	src/daemon/assentd/client_service.cc src/daemon/assentd/client_service.h \
 	src/daemon/assentd/group_set.cc src/daemon/assentd/group_set.h \
 	src/daemon/assentd/peer_network.cc src/daemon/assentd/peer_network.h \
+	src/daemon/assentd/peer_permissions.cc src/daemon/assentd/peer_permissions.h \
 	src/daemon/assentd/settings_keeper.cc src/daemon/assentd/settings_keeper.h \
 	src/daemon/assentd/file_stores.cc src/daemon/assentd/file_stores.h \
 	src/daemon/assentd/guard.cc src/daemon/assentd/guard.h \

@@ -8,6 +8,7 @@
 #include "common/base/scoped_signal_block.h"
 #include "consensus/ledger/directory.h"
 #include "common/net/key_file.h"
+#include "common/net/token_key.h"
 #include "common/base/quarantine_files.h"
 #include "daemon/assentd/file_stores.h"
 #include "common/settings/document.h"
@@ -18,6 +19,12 @@ namespace {
 
 constexpr int64_t kSettingsTimeoutUs = 2'000'000;
 constexpr int64_t kSettingsRetryUs = 100'000;
+// The third periodic review exceeds this time, which allows for an election.
+constexpr int64_t kPermissionsGraceUs = 2'500'000;
+
+std::string digest_permissions(const pb::ClusterSettings& document) {
+    return net::digest_secret(fmt::format("{}", fmt::join(settings::list_access(document), "\n")));
+}
 
 std::string make_copy_path(const DaemonOptions& options) {
     return options.state_dir + "/" + settings::kCopyName;
@@ -78,13 +85,15 @@ NodeSettings read_node_settings(const DaemonOptions& options) {
 SettingsKeeper::SettingsKeeper(Loop& loop, ledger::Env& env, const DaemonOptions& options,
                                std::function<void()> on_change)
     : loop_(loop), env_(env), options_(options), on_change_(std::move(on_change)),
-      settings_(read_node_settings(options)) {}
+      settings_(read_node_settings(options)),
+      permissions_digest_(digest_permissions(settings_.document)) {}
 
 uint32_t SettingsKeeper::digest() const { return crc32c(settings_.document.SerializeAsString()); }
 
 std::vector<std::string> SettingsKeeper::list_problems() const {
     std::vector<std::string> problems{file_problem_, cluster_problem_, copy_problem_};
     std::erase(problems, "");
+    if (has_outdated_permissions_) problems.emplace_back(kOutdatedPermissions);
     return problems;
 }
 
@@ -108,10 +117,30 @@ void SettingsKeeper::reload() try {
     on_change_();
 }
 
+void SettingsKeeper::review_permissions(const pb::Hosts& hosts, bool are_applied) {
+    if (settings_.is_provisional) return;
+    const int64_t now_us = raw_now_us();
+    const uint64_t version = settings_.document.version();
+    for (int i = 1; i < hosts.hosts_size(); ++i)
+        if (pb::HostState state; state.ParseFromString(hosts.hosts(i).state()))
+            peer_permissions_.observe(hosts.hosts(i).node(), state, version, is_current_, now_us);
+    peer_permissions_.dismiss_adopted(version, permissions_digest_);
+    const int64_t pending_since_us = peer_permissions_.pending_since_us();
+    // The read either delivers the peer's permissions, or proves that they are obsolete.
+    if (pending_since_us != kNever && step_ == Step::done) step_ = Step::read_current;
+    if (are_applied) reduction_since_us_ = kNever;
+    has_outdated_permissions_ =
+        std::min(pending_since_us, reduction_since_us_) < now_us - kPermissionsGraceUs ||
+        (has_outdated_permissions_ && reduction_since_us_ != kNever);
+}
+
 bool SettingsKeeper::trust_local_copy() {
     if (settings_.is_provisional) return false;
     if (!accepts_keys()) ASSENT_WARNING("accepting keys that may be outdated, as requested");
     is_trusted_ = true;
+    peer_permissions_.dismiss_before(raw_now_us());
+    reduction_since_us_ = kNever;
+    has_outdated_permissions_ = false;
     return true;
 }
 
@@ -154,7 +183,8 @@ void SettingsKeeper::follow(Group& group, const std::function<pb::Hosts()>& list
     } else {
         return;
     }
-    next_request_us_ = raw_now_us() + kSettingsTimeoutUs;
+    last_request_us_ = raw_now_us();
+    next_request_us_ = last_request_us_ + kSettingsTimeoutUs;
     loop_.defer([] {});
     group.on_request(kSession, std::move(request));
 }
@@ -212,9 +242,14 @@ void SettingsKeeper::advance(const pb::Reply& reply) {
 void SettingsKeeper::adopt(pb::ClusterSettings document, bool is_current) try {
     const bool is_new = settings_.is_provisional ||
                         document.SerializeAsString() != settings_.document.SerializeAsString();
-    if (!is_new && (is_current_ || !is_current)) return;
+    if (!is_new && !is_current) return;
+    if (!is_new && is_current_) return peer_permissions_.dismiss_before(last_request_us_);
+    const bool is_reduction = settings::reduces_access(settings_.document, document);
     settings_ = combine_settings(settings_.values, std::move(document), false,
                                  "the cluster's settings and " + options_.assent_conf);
+    permissions_digest_ = digest_permissions(settings_.document);
+    if (is_reduction) reduction_since_us_ = std::min(reduction_since_us_, raw_now_us());
+    if (is_current) peer_permissions_.dismiss_before(last_request_us_);
     ASSENT_INFO("using version {} of the cluster's settings", settings_.document.version());
     cluster_problem_.clear();
     is_current_ |= is_current;

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "common/base/loop.h"
+#include "daemon/assentd/peer_permissions.h"
 #include "daemon/group/group.h"
 #include "consensus/ledger/env.h"
 #include "proto/settings.pb.h"
@@ -34,12 +35,18 @@ struct NodeSettings {
 // Reads the settings with which assentd would start. Throws Failure if assent.conf is invalid.
 NodeSettings read_node_settings(const DaemonOptions& options);
 
+// Explains SettingsKeeper::has_outdated_permissions() to clients and to the operator.
+inline constexpr char kOutdatedPermissions[] =
+    "this node serves only local root, because it cannot apply the cluster's newer permissions. "
+    "Use another node. On this node, check the disk, the lookup of users and 'assentctl -g "
+    "_settings status'";
+
 class SettingsKeeper {
   public:
     // The session under which the keeper sends requests to the group. No client has this ID.
     static constexpr uint64_t kSession = UINT64_MAX;
 
-    // Calls `on_change` after the settings or accepts_keys() have changed, but never while a group
+    // Calls `on_change` after the settings or is_current() have changed, but never while a group
     // is handling an input. Throws like read_node_settings().
     SettingsKeeper(Loop& loop, ledger::Env& env, const DaemonOptions& options,
                    std::function<void()> on_change);
@@ -47,15 +54,24 @@ class SettingsKeeper {
     const NodeSettings& settings() const { return settings_; }
     const DaemonConfig& config() const { return settings_.config; }
     uint32_t digest() const;
+    // See pb::HostState::permissions_digest.
+    const std::string& permissions_digest() const { return permissions_digest_; }
     // Returns whether a quorum has confirmed the settings since assentd started.
     bool is_current() const { return is_current_; }
-    bool accepts_keys() const { return is_current_ || is_trusted_; }
+    bool accepts_keys() const { return (is_current_ || is_trusted_) && !has_outdated_permissions_; }
+    // Returns whether the node has learned of newer permissions, and has not applied them in time.
+    bool has_outdated_permissions() const { return has_outdated_permissions_; }
     // Returns the problems that the operator must solve.
     std::vector<std::string> list_problems() const;
 
     // Reads assent.conf again. If the file is invalid, the previous settings stay in effect.
     void reload();
-    // Overrides the wait for current settings. Returns false if the node has no copy.
+    // Updates has_outdated_permissions() from `hosts`, whose first report is this host's.
+    // `are_applied` states whether the permissions of settings() are in effect. Must be called
+    // every second, and when the settings or `are_applied` have changed.
+    void review_permissions(const pb::Hosts& hosts, bool are_applied);
+    // Overrides the wait for current settings, and for the newer permissions that are known so far.
+    // Returns false if the node has no copy.
     bool trust_local_copy();
     // Returns the votes of the leaving nodes in this node's settings, which are then not current.
     void prepare_recovery();
@@ -85,6 +101,12 @@ class SettingsKeeper {
     bool is_trusted_ = false;
     std::string file_problem_, cluster_problem_, copy_problem_;
 
+    std::string permissions_digest_;
+    PeerPermissions peer_permissions_;
+    // The time since which a reduction of access has been adopted, but is not in effect.
+    int64_t reduction_since_us_ = kNever;
+    bool has_outdated_permissions_ = false;
+
     Step step_ = Step::read_local;
     // The group's applied index when the steps last began.
     Index followed_index_;
@@ -92,6 +114,7 @@ class SettingsKeeper {
     uint64_t confirmed_version_ = 0;
     bool expects_loss_ = false;
     uint64_t last_request_id_ = 0;
+    int64_t last_request_us_ = 0;
     // The next request waits until this time, or until the previous request has succeeded.
     int64_t next_request_us_ = 0;
 

@@ -6,6 +6,7 @@ EXTRA_tests_unit_daemon_assentd_test_daemon_SOURCES = \
 	tests/unit/daemon/assentd/test_file_descriptor_exhaustion.cc \
 	tests/unit/daemon/assentd/test_host_reports.cc \
 	tests/unit/daemon/assentd/test_lease_page.cc \
+	tests/unit/daemon/assentd/test_peer_permissions.cc \
 	tests/unit/daemon/assentd/test_permissions.cc \
 	tests/unit/daemon/assentd/test_stored_settings.cc
 tests_unit_daemon_assentd_test_daemon_LDADD = $(src_daemon_assentd_assentd_LDADD) $(GTEST_LIBS)
