@@ -46,6 +46,7 @@ bool AccessControl::is_in_trusted_network(const Peer& peer) const {
 }
 
 bool AccessControl::is_trusted(const Peer& peer) const {
+    if (is_locked_out(peer)) return false;
     const std::set<std::string>& names = policy_.certificate_names;
     return (peer.uid && policy_.local_uids.contains(*peer.uid)) ||
            (peer.certificate_name &&
@@ -54,6 +55,10 @@ bool AccessControl::is_trusted(const Peer& peer) const {
 }
 
 Status AccessControl::check_connection(const Peer& peer) const {
+    if (is_locked_out(peer))
+        return {Code::unavailable,
+                "assent-etcd: this node cannot apply the cluster's newer permissions: use another "
+                "node"};
     if (peer.has_tls || peer.is_loopback() || is_in_trusted_network(peer)) return {};
     return make_denial("the client needs TLS, because its address is not in trusted_networks");
 }

@@ -21,6 +21,8 @@ struct AccessPolicy {
     // The common names of client certificates. The name "*" stands for every verified certificate.
     std::set<std::string> certificate_names;
     std::vector<Network> trusted_networks;
+    // The node cannot apply a newer policy, so it refuses all clients except local root.
+    bool is_outdated = false;
     bool operator==(const AccessPolicy&) const = default;
 };
 
@@ -38,6 +40,8 @@ class AccessControl {
     void set_policy(AccessPolicy policy) { policy_ = std::move(policy); }
     const AuthTable& auth() const { return *replica_.store().auth(); }
 
+    // Returns whether the client is refused because the policy is outdated.
+    bool is_locked_out(const Peer& peer) const { return policy_.is_outdated && peer.uid != 0u; }
     // Returns whether the policy includes the client.
     bool is_trusted(const Peer& peer) const;
     // Returns an error unless passwords and tokens may be used on the connection.

@@ -618,7 +618,7 @@ void ReplicaService::get_page(const Peer& peer, std::string_view path,
     const size_t mark = path.find('?');
     const std::string_view query = mark == path.npos ? "" : path.substr(mark + 1);
     path = path.substr(0, mark);
-    if (health_.get_page(path, query, done)) return;
+    if (health_.get_page(path, query, access_.is_locked_out(peer), done)) return;
     if (path == "/metrics") return done(make_metrics_page(peer));
     if (path == "/version") {
         return done({200, "application/json",

@@ -23,11 +23,11 @@ Page make_probe_page(const char* problem) {
 
 }  // namespace
 
-bool HealthPages::get_page(std::string_view path, std::string_view query,
+bool HealthPages::get_page(std::string_view path, std::string_view query, bool is_locked_out,
                            const std::function<void(Page)>& done) {
     if (path == "/health") {
         const bool ignores_alarm = has_parameter(query, "exclude=NOSPACE");
-        check_reads(!has_parameter(query, "serializable=true"),
+        check_reads(is_locked_out, !has_parameter(query, "serializable=true"),
                     [this, ignores_alarm, done](const char* problem) {
                         const bool is_full = replica_.store().metadata().no_space_member() != 0;
                         if (!problem && is_full && !ignores_alarm) problem = "ALARM NOSPACE";
@@ -42,7 +42,7 @@ bool HealthPages::get_page(std::string_view path, std::string_view query,
         const bool is_linearizable = path == "/readyz"
                                          ? !has_parameter(query, "exclude=linearizable_read")
                                          : path == "/readyz/linearizable_read";
-        check_reads(is_linearizable,
+        check_reads(is_locked_out, is_linearizable,
                     [done](const char* problem) { done(make_probe_page(problem)); });
     } else {
         return false;
@@ -50,7 +50,8 @@ bool HealthPages::get_page(std::string_view path, std::string_view query,
     return true;
 }
 
-void HealthPages::check_reads(bool is_linearizable, CheckDone done) {
+void HealthPages::check_reads(bool is_locked_out, bool is_linearizable, CheckDone done) {
+    if (is_locked_out) return done("this node has outdated permissions");
     if (!replica_.state().is_serving) return done("this node is not serving");
     if (!is_linearizable) return done(nullptr);
     if (pending_count_ >= kMaxHealthChecks) return done("too many requests");

@@ -17,14 +17,15 @@ class HealthPages {
         : replica_(replica), timeout_us_(timeout_us) {}
 
     // Returns false if `path` is not one of the pages. Otherwise it calls `done`, now or later.
-    bool get_page(std::string_view path, std::string_view query,
+    // The node is not ready for a client that `is_locked_out`.
+    bool get_page(std::string_view path, std::string_view query, bool is_locked_out,
                   const std::function<void(Page)>& done);
 
   private:
     // Receives the reason why the node is not healthy, or null.
     using CheckDone = std::function<void(const char* problem)>;
 
-    void check_reads(bool is_linearizable, CheckDone done);
+    void check_reads(bool is_locked_out, bool is_linearizable, CheckDone done);
 
     Replica& replica_;
     const int64_t timeout_us_;

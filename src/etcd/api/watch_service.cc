@@ -111,6 +111,12 @@ class WatchService::Impl {
 
     void recheck_access() {
         follow_store();
+        // After this error, a client resumes its watches on another node.
+        for (auto next = streams_.begin(); next != streams_.end();) {
+            const StreamPtr stream = *next++;
+            const Status status = check_access_(*stream->call, std::string_view("\0", 1), {});
+            if (status.code == Code::unavailable) finish(*stream, status);
+        }
         const bool was_enabled =
             std::exchange(checked_auth_, replica_.store().auth())->is_enabled();
         if (!was_enabled && checked_auth_->is_enabled()) {

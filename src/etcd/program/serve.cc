@@ -44,6 +44,18 @@ AccessPolicy make_access_policy(const Config& config) {
             config.trusted_networks};
 }
 
+// Blocks. Returns nothing if assentd cannot provide the cluster's settings.
+std::optional<AccessPolicy> fetch_access_policy(const Config& config) {
+    if (!config.follows_cluster) return make_access_policy(config);
+    const auto local = lib::fetch_local_settings(config.socket);
+    if (!local || (local->is_provisional() && !local->has_outdated_permissions()))
+        return std::nullopt;
+    AccessPolicy policy =
+        make_access_policy(convert_settings(settings::get_values(local->settings())));
+    policy.is_outdated = local->has_outdated_permissions();
+    return policy;
+}
+
 TlsFiles select_tls_files(const Config& config) {
     if (config.tls_listen.empty()) return {};
     TlsFiles files;
@@ -62,20 +74,11 @@ void keep_access_policy_current(Loop& loop, Worker& worker, const Config& config
                                 EtcdService& service) {
     loop.timer_once(kReloadIntervalUs, [&] {
         const auto policy = std::make_shared<std::optional<AccessPolicy>>();
-        worker.submit(
-            [&config, policy] {
-                if (!config.follows_cluster) {
-                    *policy = make_access_policy(config);
-                } else if (const auto local = lib::fetch_local_settings(config.socket);
-                           local && !local->is_provisional()) {
-                    *policy = make_access_policy(
-                        convert_settings(settings::get_values(local->settings())));
-                }
-            },
-            [&, policy] {
-                if (*policy) service.set_access_policy(std::move(**policy));
-                keep_access_policy_current(loop, worker, config, service);
-            });
+        worker.submit([&config, policy] { *policy = fetch_access_policy(config); },
+                      [&, policy] {
+                          if (*policy) service.set_access_policy(std::move(**policy));
+                          keep_access_policy_current(loop, worker, config, service);
+                      });
     });
 }
 
@@ -170,6 +173,7 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
     }
     std::vector<Fd> listeners = open_listeners(endpoints, std::move(inherited_sockets));
 
+    const std::optional<AccessPolicy> policy = fetch_access_policy(config);
     Loop loop;
     std::optional<Failure> fatal_error;
     const auto replica = load_replica(loop, config, [&](const Failure& failure) {
@@ -187,8 +191,8 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
                              timeout_us);
 
     const ServiceOptions options = make_service_options(config, abandoned_leases);
-    const auto service =
-        EtcdService::create(loop, *replica, *replica, options, make_access_policy(config));
+    const auto service = EtcdService::create(loop, *replica, *replica, options,
+                                             policy ? *policy : make_access_policy(config));
     Worker user_worker(loop);
     keep_access_policy_current(loop, user_worker, config, *service);
     keep_urls_announced(loop, *replica, config);

@@ -23,6 +23,8 @@ constexpr unsigned kMaxConnections = 2048;
 constexpr unsigned kMaxConnectionsPerAddress = kMaxConnections - 128;
 // Leaves room for the rest of a write, whose limit is 1 MiB.
 constexpr size_t kMaxBodyBytes = 1'000'000;
+constexpr char kOutdatedKeys[] =
+    "this node cannot apply the cluster's newer permissions. Use another node";
 
 std::string read_pem_file(const std::string& path) {
     if (path.empty()) return {};
@@ -58,11 +60,14 @@ Gateway::Gateway(const Settings& settings, lib::Reactor& reactor)
 }
 
 void Gateway::adopt_settings(const Result<pb::LocalSettings>& local) {
-    key_problem_ = !local ? local.error()
+    key_problem_ = !local                              ? local.error()
+                   : local->has_outdated_permissions() ? kOutdatedKeys
                    : local->accepts_keys()
                        ? ""
                        : "no quorum has confirmed this node's keys since assentd started";
     if (!local) return;
+    has_outdated_permissions_ = local->has_outdated_permissions();
+    if (has_outdated_permissions_) return;
     std::vector<net::TlsKey> keys;
     const Section values = settings::get_values(local->settings());
     const auto names = settings::Values(values).list("assent-gateway.keys");
@@ -217,11 +222,16 @@ void Gateway::handle(const std::shared_ptr<http::Exchange>& exchange) {
     for (auto& [name, group] : groups_) {
         const std::string& prefix = prefixes.emplace_back(fmt::format("/v1/{}/", name));
         if (!path.starts_with(prefix)) continue;
-        const auto is_permitted = [this, user, generation = keys_.generation_of(user)] {
-            return keys_.generation_of(user) == generation;
+        const auto find_refusal =
+            [this, user,
+             generation = keys_.generation_of(user)]() -> std::optional<calls::Outcome> {
+            if (keys_.generation_of(user) != generation)
+                return {{ASSENT_CALL_NOT_DONE, pb::NOT_PERMITTED, "the key has been revoked"}};
+            if (has_outdated_permissions_) return {{ASSENT_CALL_NOT_DONE, pb::BUSY, kOutdatedKeys}};
+            return std::nullopt;
         };
         return group.serve({exchange, path.substr(prefix.size()), net::get_principal(user),
-                            is_permitted, lib::Clock::now() + timeout_});
+                            find_refusal, lib::Clock::now() + timeout_});
     }
     exchange->respond(make_refusal(
         404, fmt::format(

@@ -55,6 +55,8 @@ class Gateway {
     std::vector<std::string> origins_;
     // Why the keys may be outdated, or empty.
     std::string key_problem_;
+    // Unlike the other problems, this also ends the watches.
+    bool has_outdated_permissions_ = false;
     std::future<Result<pb::LocalSettings>> key_fetch_;
     std::map<std::string, GroupService, std::less<>> groups_;
     bool is_stopping_ = false;

@@ -173,10 +173,7 @@ void GroupService::cancel_read(const Watch& watch) {
 void GroupService::send_change(const std::shared_ptr<Watch>& watch, const pb::Reply& reply) {
     http::Exchange& exchange = *watch->visit.exchange;
     std::optional<calls::WatchCursor::Change> change = watch->cursor.consume_reply(reply);
-    if (!watch->visit.is_permitted())
-        change = {{ASSENT_CALL_NOT_DONE, pb::NOT_PERMITTED, "the key has been revoked"},
-                  false,
-                  true};
+    if (auto refusal = watch->visit.find_refusal()) change = {std::move(*refusal), false, true};
     const std::string text = change ? format_events(*change, watch->style) : ": keepalive\n\n";
     const bool is_final = change && change->is_final;
     if (std::exchange(watch->is_streaming, true))

@@ -15,8 +15,8 @@ struct Visit {
     // The part of the path that follows the group.
     std::string name;
     std::string user;
-    // Returns whether the user's key is still valid.
-    std::function<bool()> is_permitted;
+    // Returns the error for the user if the key is no longer accepted.
+    std::function<std::optional<calls::Outcome>()> find_refusal;
     lib::Time deadline;
 };
 
