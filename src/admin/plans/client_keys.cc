@@ -123,10 +123,14 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
         next = again.document;
         plan.identity = again.identity;
     });
-    const std::string late = wait_for_settings(session, document.version());
-    if (change.kind == KeyChange::Kind::revoke_previous)
-        return {plan, true, "All connected nodes accept only the newest key." + late};
-    if (plan.identity.empty()) return {plan, true, "All connected nodes refuse the key." + late};
+    const auto late = wait_for_settings(session, document.version(), facts.nodes);
+    if (plan.identity.empty()) {
+        const char* key = change.kind == KeyChange::Kind::revoke ? "key" : "previous key";
+        return {plan, true,
+                late.empty() ? fmt::format("All nodes refuse the {}.", key)
+                             : "Stored the revocation.",
+                late};
+    }
     key_line = net::format_key_line({plan.identity, change.secret});
     const Section values = settings::get_values(document);
     const std::vector<std::string> grants = list_key_grants(values, change.name);
@@ -140,7 +144,9 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
             change.name);
     if (!values.contains("client_port") && !std::ranges::count(grants, "assent-gateway.keys"))
         summary += "\nTo accept remote clients, run: assentctl config set client_port=5408";
-    return {plan, true, summary + late};
+    Outcome outcome{plan, true, summary};
+    report_late_nodes(late, false, outcome);
+    return outcome;
 }
 
 }  // namespace assent::admin

@@ -4,6 +4,7 @@
 
 #include "admin/plans/system.h"
 #include "common/base/clock.h"
+#include "common/base/crc32c.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 
@@ -23,6 +24,24 @@ template <typename Message> Message parse_result(const pb::Reply& reply, const c
     return message;
 }
 
+// A version alone is no proof, because a node may have kept one that a recovery has lost. If the
+// hosts disagree, their settings are therefore compared with the confirmed ones.
+std::set<uint32_t> find_confirmed_nodes(const Session& session,
+                                        const std::map<uint32_t, pb::HostState>& hosts,
+                                        uint64_t version) {
+    std::set<uint32_t> nodes, digests;
+    for (const auto& [node, host] : hosts) {
+        if (!host.has_applied_settings() || host.settings_version() < version) continue;
+        nodes.insert(node);
+        digests.insert(host.settings_digest());
+    }
+    if (digests.size() <= 1) return nodes;
+    const uint32_t current = crc32c(read_settings(session).SerializeAsString());
+    std::erase_if(nodes,
+                  [&](uint32_t node) { return hosts.at(node).settings_digest() != current; });
+    return nodes;
+}
+
 }  // namespace
 
 DaemonConfig ClusterFacts::config() const { return parse_config(settings::get_values(document)); }
@@ -40,6 +59,11 @@ pb::LocalSettings read_local_settings(const Session& session, bool trusts_local_
     auto local =
         parse_result<pb::LocalSettings>(session.call("", request, make_request_deadline(session)),
                                         "cannot read the settings");
+    if (!local.has_secrets() && local.has_outdated_permissions())
+        fail(
+            "this node cannot apply the cluster's newer permissions. Run the command as root, or "
+            "on another node",
+            ExitCode::busy);
     if (!local.has_secrets())
         fail("only administrators can read the settings. See 'admins' in assent.conf(5)",
              ExitCode::not_permitted);
@@ -216,29 +240,40 @@ pb::ClusterSettings update_settings(const Session& session,
     }
 }
 
-std::string wait_for_settings(const Session& session, uint64_t version) try {
-    std::vector<std::string> late;
-    for (const TimePoint deadline = make_request_deadline(session);;) {
-        const auto hosts = read_host_states(session);
-        const auto has_applied = [version](const auto& host) {
-            return host.second.has_applied_settings() && host.second.settings_version() >= version;
-        };
-        if (!std::ranges::all_of(hosts, has_applied) && pause_before_retry(deadline)) continue;
-        for (const auto& member :
-             status::list_members(read_group_status(session, kSettingsGroup))) {
-            if (const auto host = hosts.find(member.node);
-                host == hosts.end() || !has_applied(*host))
-                late.push_back(member.name.empty() ? std::to_string(member.node) : member.name);
-        }
-        return late.empty() ? ""
-                            : fmt::format(
-                                  "\nThese nodes use the previous settings until they "
-                                  "reach a quorum: {}.",
-                                  fmt::join(late, ", "));
+std::vector<std::string> wait_for_settings(const Session& session, uint64_t version,
+                                           const Nodelist& nodelist) {
+    std::map<uint32_t, std::string> names;
+    for (const pb::NodeIntent& node : nodelist) names[node.id()] = describe_node(node);
+    std::set<uint32_t> confirmed;
+    try {
+        const TimePoint deadline = make_request_deadline(session);
+        std::map<uint32_t, pb::HostState> hosts;
+        do {
+            hosts = read_host_states(session);
+            confirmed = find_confirmed_nodes(session, hosts, version);
+        } while (confirmed.size() < hosts.size() && pause_before_retry(deadline));
+        const auto members = status::list_members(read_group_status(session, kSettingsGroup));
+        if (members.empty()) fail("the status of the settings is unavailable");
+        for (const auto& member : members) names.try_emplace(member.node, member.name);
+        for (const auto& [node, host] : hosts) names.try_emplace(node);
+    } catch (const Failure& failure) {
+        print_progress(fmt::format("Cannot verify the change: {}.", failure.what()));
+        if (names.empty()) return {"all nodes"};
     }
-} catch (const Failure& failure) {
-    return fmt::format("\nWarning: some nodes may not have applied the change yet ({}).",
-                       failure.what());
+    std::vector<std::string> late;
+    for (const auto& [node, name] : names)
+        if (!confirmed.contains(node)) late.push_back(name.empty() ? std::to_string(node) : name);
+    return late;
+}
+
+void report_late_nodes(const std::vector<std::string>& nodes, bool reduces_access,
+                       Outcome& outcome) {
+    if (reduces_access)
+        outcome.unconfirmed_nodes = nodes;
+    else if (!nodes.empty())
+        outcome.summary +=
+            fmt::format("\nThese nodes use the previous settings until they reach a quorum: {}.",
+                        fmt::join(nodes, ", "));
 }
 
 }  // namespace assent::admin

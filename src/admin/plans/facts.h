@@ -74,10 +74,15 @@ pb::ClusterSettings update_settings(const Session& session,
                                     const std::function<void(pb::ClusterSettings&)>& change);
 // Waits until assentd has written back its copy with this version, if the group had lost it.
 void wait_for_write_back(const Session& session, uint64_t version);
-// Waits until all connected nodes have applied `version`. Returns a sentence, preceded by a
-// newline, about the nodes that will apply it later, or an empty string. Never throws, because the
-// command must still report the change that it has made.
-std::string wait_for_settings(const Session& session, uint64_t version);
+// Waits until all connected nodes have applied `version`. Returns the names of the nodes that have
+// not confirmed it, including those in `nodelist`. Never throws, because the command must still
+// report the change that it has made.
+std::vector<std::string> wait_for_settings(const Session& session, uint64_t version,
+                                           const Nodelist& nodelist = {});
+// Adds that result to the outcome of a change. `reduces_access` states whether it has withdrawn a
+// key or a permission.
+void report_late_nodes(const std::vector<std::string>& nodes, bool reduces_access,
+                       Outcome& outcome);
 
 // Returns the time limit for each step of a command.
 inline Seconds step_timeout(const Session& session) { return session.timeout_or(Seconds(120)); }

@@ -71,6 +71,8 @@ struct Outcome {
     bool is_executed = false;
     // The result and any next steps, in complete sentences.
     std::string summary;
+    // The nodes that may still grant access that the command has withdrawn.
+    std::vector<std::string> unconfirmed_nodes{};
 };
 
 // Returns whether the command should now execute `plan`, which is false for a dry run. Throws

@@ -185,11 +185,7 @@ void plan_effects(const Section& before, const Section& after, const Names& keys
             continue;
         if (setting.applies == settings::Applies::on_restart) restarts.insert(setting.program());
         const Names lost = subtract(old_values.list(key), new_values.list(key));
-        const bool grants_access =
-            setting.name == "*.user" ||
-            (setting.is_list() && setting.applies == settings::Applies::on_reload &&
-             setting.type != settings::Type::groups && setting.type != settings::Type::arbiters);
-        if (grants_access && !lost.empty())
+        if (setting.grants_access() && !lost.empty())
             plan.consequences.push_back(
                 fmt::format("{} will lose the access that {} grants.", fmt::join(lost, ", "), key));
         if (setting.type == settings::Type::principals && !key.ends_with(".status") &&
@@ -389,6 +385,7 @@ Outcome run_settings_change(
     const ClusterFacts facts = collect_facts(session);
     SettingsPlan plan = make_plan(facts);
     const DaemonConfig config = parse_config(settings::get_values(plan.document));
+    Names late;
     const auto execute = [&](const SettingsStep& step) {
         if (step.kind == SettingsStep::send_key)
             return send_arbiter_key(session, step.name, *token);
@@ -396,7 +393,7 @@ Outcome run_settings_change(
             return bootstrap_new_groups(session, consent.overrides(kAbsentNodes));
         if (step.kind == SettingsStep::write) {
             const uint64_t version = write_values(session, facts.document, plan.document);
-            plan.advice += wait_for_settings(session, version);
+            late = wait_for_settings(session, version, facts.nodes);
             return;
         }
         try {
@@ -412,6 +409,7 @@ Outcome run_settings_change(
     Outcome outcome = plan.run(consent, execute, [&] { return make_plan(collect_facts(session)); });
     outcome.summary = plan.steps.empty() ? "The settings already have these values."
                                          : "Changed the settings." + plan.advice;
+    report_late_nodes(late, settings::reduces_access(facts.document, plan.document), outcome);
     return outcome;
 }
 

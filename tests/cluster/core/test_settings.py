@@ -90,7 +90,7 @@ def test_key_that_was_revoked_while_a_node_was_down_does_not_work_there():
         cluster.wait_converged()
         assert read_with_key(node3, revoked).rc == 0
         node3.daemon.stop()
-        run_ctl(node2, "key", "revoke", "old", "--yes")
+        run_ctl(node2, "key", "revoke", "old", "--yes", code=113)
         cluster.switch.cut(3)
         node3.daemon.start()
         local_read = ("get", "--level", "local", "k")

@@ -240,7 +240,7 @@ def test_recovery_takes_the_newer_copy_of_a_node_that_has_lost_its_ledger():
         set_up_nodes(operator, alpha, beta, gamma)
         operator.ctl(alpha, "key add leaked")
         operator.systemctl(alpha, "stop", "assentd")
-        operator.ctl(beta, "-t 10 key revoke leaked --yes")
+        operator.ctl(beta, "-t 10 key revoke leaked --yes", 113)
         operator.systemctl(beta, "stop", "assentd")
         beta.run("rm", "-r", "/var/lib/assent/_settings")
         for process in gamma.processes():

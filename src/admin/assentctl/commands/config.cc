@@ -252,11 +252,12 @@ struct TrustLocalKeys : ChangeCommand {
             return {plan, true, "This node already accepts the keys of remote clients."};
         plan.steps.emplace_back("Accepting the keys in this node's copy of the settings");
         plan.consequences.emplace_back(
-            "Keys that were revoked while this node was offline will work here until the settings "
-            "have a quorum.");
+            "Keys and permissions whose revocation this node has missed will work here until it "
+            "receives the cluster's settings.");
         if (!approve_plan(plan, consent)) return {plan, false, ""};
         read_local_settings(context.session, true);
-        return {plan, true, "This node accepts remote clients until assentd restarts."};
+        return {plan, true,
+                "This node accepts clients until assentd restarts or misses a further change."};
     }
 };
 

@@ -1,6 +1,6 @@
 #include "admin/assentctl/output/output.h"
 
-#include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <cerrno>
 #include <cstring>
@@ -136,12 +136,25 @@ Output format_outcome(const admin::Outcome& outcome) {
             text += fmt::format("  {}. {}\n", i + 1, plan.steps[i]);
         for (const std::string& consequence : plan.consequences) text += consequence + "\n";
     }
-    return {escape_lines(text + outcome.summary),
-            {{"outcome", outcome.is_executed ? "done" : "plan"},
-             {"summary", outcome.summary},
-             {"steps", plan.steps},
-             {"consequences", plan.consequences},
-             {"overridden_checks", refusals_to_json(plan.refusals)}}};
+    Output output{escape_lines(text + outcome.summary),
+                  {{"outcome", outcome.is_executed ? "done" : "plan"},
+                   {"summary", outcome.summary},
+                   {"steps", plan.steps},
+                   {"consequences", plan.consequences},
+                   {"overridden_checks", refusals_to_json(plan.refusals)}}};
+    if (outcome.unconfirmed_nodes.empty()) return output;
+    output.json["outcome"] = "unconfirmed";
+    output.json["unconfirmed_nodes"] = outcome.unconfirmed_nodes;
+    output.code = ExitCode::not_acknowledged;
+    output.error =
+        CommandError{.message = fmt::format("these nodes have not confirmed the change, and may "
+                                            "still grant the previous access: {}",
+                                            fmt::join(outcome.unconfirmed_nodes, ", ")),
+                     .has_heading = false,
+                     .advice =
+                         "Stop each of them that is running but cut off. 'assentctl cluster "
+                         "status' shows when a node has the new settings."};
+    return output;
 }
 
 Output format_write_reply(const pb::Reply& reply, const Context& context) {
