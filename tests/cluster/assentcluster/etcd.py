@@ -142,7 +142,9 @@ class Client:
                     connection.sock
                 ), "the connection has no socket, which Patroni needs to cancel a watch"
                 for line in response:
-                    yield json.loads(line)["result"]
+                    if "error" in (message := json.loads(line)):
+                        raise ValueError(f"the watch has failed: {message}")
+                    yield message["result"]
         except http.client.HTTPException as error:
             raise OSError(repr(error)) from error
 

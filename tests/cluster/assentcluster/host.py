@@ -1,5 +1,6 @@
 """One host of a test cluster, with its namespaces, directories, corosync and assentd."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -149,6 +150,23 @@ class Host:
         """Runs `assentctl config set`, which must succeed."""
         result = self.ctl("config", "set", "--yes", *arguments, timeout=60)
         assert result.rc == 0, str(result)
+
+    @contextlib.contextmanager
+    def block_settings(self):
+        """Restarts assentd, which accepts its keys but cannot open the group of the settings."""
+        path = self.namespaces.path("/var/lib/assent/_settings")
+        self.daemon.stop(30)
+        os.rename(path, path + ".hidden")
+        os.mknod(path)
+        self.daemon.start()
+        wait_for(lambda: self.status()["can_write"], 60, f"node {self.node} to return")
+        assert self.ctl("key", "trust-local", "--yes").rc == 0
+        yield
+        # assentd must not create an empty directory in between.
+        self.daemon.pause()
+        os.unlink(path)
+        os.rename(path + ".hidden", path)
+        self.daemon.resume()
 
     def write_secret(self, name, content):
         """Atomically creates or replaces /etc/corosync/<name>, readable only by its owner."""

@@ -1,7 +1,7 @@
 """Tests assent-etcd as its own user, with the settings of the cluster and of assent.conf."""
 
 import os
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -28,22 +28,60 @@ EXIT_CONFIG = 78
 
 
 @contextmanager
+def create_server(host, etcd_section=ETCD_SECTION):
+    host.write_assent_conf(host.read_assent_conf() + etcd_section)
+    host.run("install", "-d", "-o", "nobody", "/var/lib/etcd")
+    server = Server(host, options=())
+    # The build directory may be inaccessible to other users, so libtool's wrapper is bypassed.
+    host.run("mount", "--mkdir", "--bind", host.build.directory, "/run/build")
+    library = "LD_LIBRARY_PATH=/run/build/src/client/libassent/.libs"
+    server.argv = ["env", library, *NOBODY, "/run/build/src/etcd/program/.libs/assent-etcd"]
+    try:
+        yield server
+    finally:
+        server.kill()
+        print("".join(server.log_tail(15)))
+
+
+@contextmanager
 def create_node(etcd_section=ETCD_SECTION):
     """Yields a cluster of one node, its host and its assent-etcd. Nothing is running yet."""
-    with Cluster(1, assent=SETTINGS) as cluster:
-        host = cluster[1]
-        host.write_assent_conf(host.read_assent_conf() + etcd_section)
-        host.run("install", "-d", "-o", "nobody", "/var/lib/etcd")
-        server = Server(host, options=())
-        # The build directory may be inaccessible to other users, so libtool's wrapper is bypassed.
-        host.run("mount", "--mkdir", "--bind", cluster.build.directory, "/run/build")
-        library = "LD_LIBRARY_PATH=/run/build/src/client/libassent/.libs"
-        server.argv = ["env", library, *NOBODY, "/run/build/src/etcd/program/.libs/assent-etcd"]
-        try:
-            yield cluster, host, server
-        finally:
-            server.kill()
-            print("".join(server.log_tail(15)))
+    with Cluster(1, assent=SETTINGS) as cluster, create_server(cluster[1], etcd_section) as server:
+        yield cluster, cluster[1], server
+
+
+@pytest.mark.time_limit(180)
+def test_node_with_outdated_permissions_serves_only_root():
+    settings = SETTINGS + "assent-etcd.local_users: root,4711,4712\n"
+    with Cluster(assent=settings) as cluster, ExitStack() as stack:
+        servers = [stack.enter_context(create_server(host)) for host in cluster]
+        cluster.start()
+        for server in servers:
+            server.start()
+        root, revoked, kept = (Client(cluster[3], PORT, uid=uid) for uid in (0, 4711, 4712))
+
+        def try_put(client):
+            return client.request("kv/put", {"key": text("k")})[0]
+
+        with cluster[3].block_settings():
+            revoked.wait_ready().put("k")
+            watch = revoked.watch(key=text("watched"))
+            assert next(watch)["created"]
+            change = ("config", "set", "--yes", "assent-etcd.local_users=root,4712")
+            cluster[1].ctl(*change, limit=60)
+            wait_for(lambda: try_put(revoked) == 504, 20, "the refusal", 0.2)
+            root.put("watched")
+            with pytest.raises(ValueError, match="newer permissions"):
+                next(watch)
+            assert try_put(root) == 200
+            assert kept.get_page("/health")[0] == 503
+            servers[2].stop()
+            servers[2].start()
+            root, revoked = (Client(cluster[3], PORT, uid=uid) for uid in (0, 4711))
+            root.wait_ready()
+            assert try_put(revoked) == 504 and try_put(root) == 200
+        wait_for(lambda: try_put(kept) == 200, 30, "the new permissions", 0.2)
+        assert try_put(revoked) == 403
 
 
 @pytest.mark.ci

@@ -141,6 +141,34 @@ def test_ordinary_user_follows_the_settings_and_the_keys():
         assert gateway.request("total", user="bob")[0] == 200
 
 
+@pytest.mark.time_limit(180)
+@pytest.mark.parametrize("user", [(), NOBODY], ids=["root", "nobody"])
+def test_node_with_outdated_permissions_accepts_no_key(user):
+    with start_tenants() as tenants:
+        tenants.cluster[1].change_settings("kv.write=nobody")
+        gateway = Gateway(tenants, 3, user=user)
+
+        def wait_code(name, code):
+            wait_for(
+                lambda: gateway.request("total", user=name)[0] == code,
+                DEADLINE_S,
+                f"the status code {code} for {name}",
+                interval=0.2,
+            )
+
+        with gateway.host.block_settings():
+            wait_code("bob", 200)
+            watch = gateway.watch("bob", "get?name=w", user="bob")
+            wait_event(watch, "data: 0\n\n")
+            tenants.run_ctl(1, "key", "revoke", "bob", "--yes", code=113)
+            wait_code("bob", 503)
+            tenants.open_client(1).call("add", "w")
+            assert watch.wait_exit(2 * DEADLINE_S) == 0
+            assert "data: 1\n" not in watch.log_tail(0)
+        wait_code("alice", 200)
+        assert gateway.request("total", user="bob")[0] == 401
+
+
 @pytest.mark.ci
 @pytest.mark.time_limit(180)
 def test_calls_errors_watches_and_credentials():

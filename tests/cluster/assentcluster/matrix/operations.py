@@ -12,6 +12,7 @@ import shutil
 import time
 
 from .. import jobs, small_disk
+from ..installation import NOBODY
 from ..wait import wait_for
 from .checks import check_replicas
 from .deployment import DEADLINE_S
@@ -78,6 +79,28 @@ def drain(deployment, host):
     write_without(deployment, host)
     with deployment.watch_return(host):
         deployment.start(host)
+
+
+def miss_revocation(deployment, host):
+    """Withdraws a user's permission while the master cannot read the cluster's settings."""
+    other = deployment.list_others(host)[0]
+
+    def is_served():
+        return (
+            host.run(*NOBODY, host.build.program("assentctl"), "status", check=False).returncode
+            == 0
+        )
+
+    other.change_settings("kv.status=nobody")
+    with host.block_settings():
+        deployment.wait(is_served, "the user to be served")
+        if deployment.find_master() != host:
+            deployment.change_master(host)
+        result = other.ctl("config", "set", "--yes", "--unset", "kv.status", limit=DEADLINE_S)
+        assert result.rc == 113, str(result)
+        deployment.wait(lambda: not is_served(), "the user to be refused")
+        deployment.wait_reported(host, "settings-rejected")
+        deployment.write_round()
 
 
 def lose_application_directory(deployment, host):
@@ -451,6 +474,7 @@ OPERATIONS = {
     for operation in (
         restart,
         drain,
+        miss_revocation,
         lose_application_directory,
         damage_file,
         lose_disk,
