@@ -34,7 +34,7 @@ def wait_write(host, key="probe"):
 
 
 def wait_refusal(host, other):
-    text = f"node {other.node} has the latest confirmed writes"
+    text = f"node {other.node} has the latest confirmed writes: start that node"
     wait_for(lambda: text in host.ctl("status", as_json=False).out, 60, f'"{text}"', 0.2)
 
 

@@ -248,7 +248,9 @@ Reason AvailabilityMonitor::explain_election_obstacle() const {
 }
 
 WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
-    if (log_.config().voters.empty()) return lasting_outage({ReasonCode::ledger_empty});
+    if (log_.config().voters.empty())
+        return lasting_outage(trust_.is_silent() ? trust_.explain_silence()
+                                                 : Reason{ReasonCode::ledger_empty});
     if (lacks_confirmed_entries()) return lasting_outage(trust_.explain_missing());
     if (Reason obstacle = explain_election_obstacle()) return lasting_outage(std::move(obstacle));
     const auto is_responding = [this](const Voter& voter) {

@@ -89,7 +89,7 @@ Position position_at(const Reason& reason, size_t i) {
 std::string describe_missing_in_sync_nodes(const Reason& reason) {
     const bool is_single = reason.nodes.size() == 1;
     return fmt::format("{} {} the latest confirmed writes: start {}", describe(reason.nodes),
-                       is_single ? "has" : "have", is_single ? "it" : "one of them");
+                       is_single ? "has" : "have", is_single ? "that node" : "one of them");
 }
 
 // Describes why there is no view, no cluster or no master. Like the other describe_*_reason()
@@ -153,10 +153,12 @@ std::string describe_cluster_reason(const Reason& reason) {
             return "the arbiters have not recorded the in-sync set yet";
         case ReasonCode::arbiters_unreachable:
             return "too few arbiters are reachable, and too few nodes are present to continue "
-                   "without the arbiters";
+                   "without the arbiters. Start them. If they are permanently lost, run 'assentctl "
+                   "repair recover --dry-run'";
         case ReasonCode::in_sync_nodes_missing:
             return describe_missing_in_sync_nodes(reason) +
-                   "; if you are sure that this data is permanently lost, run 'assentctl repair "
+                   ". Leases and state machines write even without clients. Only if that data is "
+                   "permanently lost, run 'assentctl repair "
                    "recover --dry-run'";
         case ReasonCode::no_majority:
             return fmt::format("no majority of the voters is present: {}{}{}",
