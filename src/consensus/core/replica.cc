@@ -364,7 +364,7 @@ void Replica::Impl::handle_end_wait(const event::EndWait& request) {
     if (availability.is_waiting_after_boot()) {
         if (!request.is_confirmed)
             return update.reply_with_reason(request.token, ResponseKind::needs_force,
-                                            trust.is_silent() ? trust.explain_silence()
+                                            trust.is_silent() ? trust.explain_wait()
                                                               : availability.evaluate().reason);
         update.log("an operator has ended the wait for the absent nodes");
         trust.end_wait();

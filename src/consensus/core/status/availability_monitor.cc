@@ -248,9 +248,10 @@ Reason AvailabilityMonitor::explain_election_obstacle() const {
 }
 
 WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
-    if (log_.config().voters.empty())
-        return lasting_outage(trust_.is_silent() ? trust_.explain_silence()
-                                                 : Reason{ReasonCode::ledger_empty});
+    if (log_.config().voters.empty()) {
+        const Reason wait = trust_.explain_wait();
+        return lasting_outage(wait ? wait : Reason{ReasonCode::ledger_empty});
+    }
     if (lacks_confirmed_entries()) return lasting_outage(trust_.explain_missing());
     if (Reason obstacle = explain_election_obstacle()) return lasting_outage(std::move(obstacle));
     const auto is_responding = [this](const Voter& voter) {
@@ -332,7 +333,7 @@ bool AvailabilityMonitor::lacks_confirmed_entries() const {
 }
 
 Reason AvailabilityMonitor::explain_startup_wait() const {
-    if (trust_.is_silent()) return trust_.explain_silence();
+    if (Reason wait = trust_.explain_wait()) return wait;
     Reason booting{ReasonCode::voters_booting};
     const auto is_ready = [&](const Voter& voter) {
         return peers_.is_present(voter) && !std::ranges::count(booting.nodes, voter.node);

@@ -21,7 +21,7 @@ LedgerTrust::LedgerTrust(const Components& components, const RecoveredLedger& re
 LogText LedgerTrust::find_objection(const VoteRequest& request) const {
     if (!is_most_recent_of_all(request.last))
         return {"this ledger was rolled back and must catch up first"};
-    if (!covers_first_reports(request.last))
+    if (!list_nodes_ahead_of(request.last).empty())
         return {"this node has booted, and another voter has a more recent ledger"};
     if (!has_confirmed_entries(request.outline))
         return {"the candidate's ledger lacks a confirmed entry"};
@@ -29,7 +29,8 @@ LogText LedgerTrust::find_objection(const VoteRequest& request) const {
 }
 
 bool LedgerTrust::can_campaign() const {
-    return is_most_recent_of_all(log_.last()) && covers_first_reports(log_.last()) && !missing();
+    return is_most_recent_of_all(log_.last()) && list_nodes_ahead_of(log_.last()).empty() &&
+           !missing();
 }
 
 void LedgerTrust::describe_ledger(Status& status) const {

@@ -61,8 +61,8 @@ class LedgerTrust {
     bool is_exiting() const { return bool(exit_message_); }
     // Returns how long this node and its arbiters wait after a boot, or kNever.
     int64_t startup_wait_us() const;
-    // Explains for whom a silent node waits.
-    Reason explain_silence() const;
+    // Explains for whom this node waits after a boot, or returns an empty reason.
+    Reason explain_wait() const;
     // Returns false if this node is known to remember every entry that it has accepted.
     bool may_have_forgotten_acceptances() const;
     // Returns whether the node `absent` has been unreachable for the whole wait since the voter
@@ -193,7 +193,7 @@ class LedgerTrust {
     std::vector<NodeId> list_other_voters() const;
     std::vector<NodeId> list_awaited_nodes() const;
     bool is_most_recent_of_all(Position candidate_last) const;
-    bool covers_first_reports(Position candidate_last) const;
+    std::vector<NodeId> list_nodes_ahead_of(Position candidate_last) const;
     bool is_possible_master(NodeId node, const Status& status) const;
     bool is_ahead_of_startup_state(const ReportedProgress& reported) const;
     LogText find_live_rollback_evidence(const Status& status,

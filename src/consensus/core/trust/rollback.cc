@@ -114,16 +114,17 @@ std::vector<NodeId> LedgerTrust::list_awaited_nodes() const {
 // A write that this node has acknowledged and forgotten was in the ledger of some other voter when
 // that voter first reported, unless no copy is left. Later entries are not required, so that the
 // loss of a master does not delay the election. A voter that disappears is given up after the wait.
-bool LedgerTrust::covers_first_reports(Position candidate_last) const {
-    if (!hard_state_.is_unverified()) return true;
-    return std::ranges::all_of(witnesses_, [&](const auto& node_and_witness) {
-        const auto& [node, witness] = node_and_witness;
-        if (!witness.first_last) return true;
+std::vector<NodeId> LedgerTrust::list_nodes_ahead_of(Position candidate_last) const {
+    std::vector<NodeId> nodes;
+    if (!hard_state_.is_unverified()) return nodes;
+    for (const auto& [node, witness] : witnesses_) {
         const Status* status = peers_.latest_status(node);
-        return !status || !is_possible_master(node, *status) ||
-               std::min(*witness.first_last, status->last) <= candidate_last ||
-               context_.now_us() >= add_wait(witness.last_report_us);
-    });
+        if (witness.first_last && status && is_possible_master(node, *status) &&
+            std::min(*witness.first_last, status->last) > candidate_last &&
+            context_.now_us() < add_wait(witness.last_report_us))
+            nodes.push_back(node);
+    }
+    return nodes;
 }
 
 bool LedgerTrust::is_possible_master(NodeId node, const Status& status) const {
@@ -146,7 +147,18 @@ bool LedgerTrust::has_wait_expired(const Voter& booted, NodeId absent) const {
     return context_.now_us() >= add_wait(since_us);
 }
 
-Reason LedgerTrust::explain_silence() const {
+Reason LedgerTrust::explain_wait() const {
+    if (!is_silent()) {
+        if (startup_wait_us() != kNever) return {};
+        // A node with a more recent ledger than all others may have reported and then failed.
+        Position best = log_.last();
+        for (const auto& [node, status] : peers_.latest_statuses()) {
+            if (view_.contains(node)) best = std::max(best, status.last);
+        }
+        const Reason reason{.code = ReasonCode::awaiting_voters_after_boot,
+                            .nodes = list_nodes_ahead_of(best)};
+        return reason.nodes.empty() ? Reason() : reason;
+    }
     constexpr int64_t kSecondUs = 1'000'000;
     const int64_t until_us = silent_until_us();
     // The time is rounded up to five seconds, because each new reason is logged.

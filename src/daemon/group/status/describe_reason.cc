@@ -264,7 +264,8 @@ std::string describe_master_reason(const Reason& reason) {
                 "the write at index {} may have been confirmed by an earlier master, so it cannot "
                 "be cancelled. It will remain pending until one of the rejecting applications "
                 "accepts it, or until an offline application that previously accepted it "
-                "reconnects",
+                "reconnects. If nodes have booted since, 'assentctl repair end-wait' on the master "
+                "may also release it",
                 reason.number);
         case ReasonCode::epoch_not_confirmed:
             return "this master's EPOCH entry is not confirmed yet: a majority must store it first";

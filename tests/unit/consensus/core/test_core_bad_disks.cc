@@ -87,6 +87,25 @@ TEST_F(BootedNodeTest, EndedWaitStillHeedsRunningPeers) {
     EXPECT_FALSE(is_vote_granted(Epoch(2), {Epoch(1), Index(8)}));
 }
 
+TEST_F(BootedNodeTest, NamesPeerThatHasReportedLaterEntriesAndFailed) {
+    boot(kNever);
+    bench->connect_all_nodes();
+    bench->receive(2, make_peer_status(Epoch(1), {Epoch(1), Index(9)}));
+    bench->deliver(event::View{RingId{NodeId(1), 12}, {NodeId(1)}});
+    EXPECT_EQ(run(10 * kOneSecondUs), Role::follower);
+    EXPECT_EQ(bench->availability().reason.code, ReasonCode::awaiting_voters_after_boot);
+    bench->deliver(event::EndWait{Token(1), true});
+    EXPECT_EQ(run(4 * kOneSecondUs), Role::master);
+}
+
+TEST_F(BootedNodeTest, EmptyLedgerReportsItsWait) {
+    NodeState state = Bench::member_state(1);
+    state.unverified = true;
+    bench.emplace(3, state);
+    bench->connect_all_nodes();
+    EXPECT_EQ(bench->availability().reason.code, ReasonCode::awaiting_voters_after_boot);
+}
+
 TEST_F(BootedNodeTest, AdoptsBallotAndVotesOnlyForLedgerOfFirstReport) {
     boot(kNever);
     bench->connect_all_nodes();
