@@ -258,9 +258,10 @@ void RocksStore::request_flush() {
 }
 
 // Returns whether more changes may be buffered in memory although a flush is due. That is allowed,
-// up to a limit, while the disk is full.
+// up to a limit, while the disk is full. A read-only store needs this to replay the ledger, without
+// which it cannot serve reads.
 bool RocksStore::can_defer_flush() const {
-    return !read_only_ && files_->is_waiting() &&
+    return (read_only_ || files_->is_waiting()) &&
            active_buffer_->bytes() < options_.full_disk_buffer_bytes &&
            applied_entry_bytes_ < options_.full_disk_buffer_bytes;
 }

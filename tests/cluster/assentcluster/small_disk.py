@@ -8,16 +8,16 @@ from .shim import STATE
 FILLER = STATE + "/filler"
 
 
-def mount(host, megabytes=64):
+def mount(host, megabytes=64, root_percent=0):
     """Mounts ext4 on a loop device, or tmpfs as a fallback, and returns the file system type.
 
-    Call it before the host's assentd starts.
+    Call it before the host's assentd starts. ext4 reserves `root_percent` of its blocks for root.
     """
     image = os.path.join(host.directory, "disk")
     with open(image, "wb") as file:
         file.truncate(megabytes << 20)
     try:
-        host.run("mkfs.ext4", "-q", "-m", "0", image, timeout=30)
+        host.run("mkfs.ext4", "-q", "-m", str(root_percent), image, timeout=30)
         host.run("mount", "-o", "loop", image, STATE, timeout=30)
         kind = "ext4"
     except (RuntimeError, OSError):
@@ -30,13 +30,13 @@ def mount(host, megabytes=64):
 
 
 def fill(host, leave=0):
-    """Creates a file that uses all free space except `leave` bytes."""
+    """Creates or extends a file that uses all free space except `leave` bytes."""
     path = host.namespaces.path(FILLER)
-    with open(path, "wb", buffering=0) as file:
+    with open(path, "ab", buffering=0) as file:
         disk = os.statvfs(path)
-        file.seek(max(disk.f_bavail * disk.f_frsize - leave, 0))
+        size = disk.f_bavail * disk.f_frsize - leave
         with contextlib.suppress(OSError):
-            os.posix_fallocate(file.fileno(), 0, file.tell())
+            os.posix_fallocate(file.fileno(), file.tell(), size)
         with contextlib.suppress(OSError):
             while not leave and file.write(b"x" * 4096):
                 pass

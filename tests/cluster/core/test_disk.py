@@ -77,8 +77,10 @@ def reports_full_disk(status):
     )
 
 
-def check_full(cluster):
-    """Checks that all nodes refuse writes with the reason and still serve reads."""
+def check_full(cluster, lagging=None):
+    """Checks that all nodes refuse writes with the reason and still serve reads. The node `lagging`
+    is exempt from local reads, because it may need a snapshot for which it has no space.
+    """
     wait_for(
         lambda: fill_all_disks(cluster),
         40,
@@ -86,7 +88,8 @@ def check_full(cluster):
         interval=0.5,
     )
     for host in cluster:
-        assert host.get("before") == "1" and host.get("before", level="local") == "1"
+        assert host.get("before") == "1"
+        assert host is lagging or host.get("before", level="local") == "1"
 
 
 def check_writes_resume(cluster):
@@ -101,7 +104,7 @@ def check_writes_resume(cluster):
 
 @pytest.mark.time_limit(150)
 def test_writes_resume_after_full_disks_are_freed():
-    """The disks of all nodes fill up at once, first through writes and then through an unrelated
+    """The disks of all nodes fill up, first through writes and then through an unrelated
     file. No daemon exits, and writes resume automatically when space is available.
     """
     with Cluster(assent=SMALL_LEDGER) as cluster:
@@ -117,8 +120,10 @@ def test_writes_resume_after_full_disks_are_freed():
         small_disk.empty(master)
         cluster.wait_converged()
 
+        # One disk always fills up first, and the others then continue without its node.
+        lagging = cluster[others[0]]
         for host in cluster:
-            small_disk.fill(host, leave=24 << 20)
+            small_disk.fill(host, leave=(8 if host is lagging else 24) << 20)
         with Load(cluster, clients=6, rate=0, value_bytes=50_000) as load:
             wait_for(
                 lambda: "no disk space" in (master.status() or {"reason": ""})["reason"],
@@ -126,7 +131,7 @@ def test_writes_resume_after_full_disks_are_freed():
                 "the disks to be full",
             )
         print(f"# {load.counts()}")
-        check_full(cluster)
+        check_full(cluster, lagging)
         [diagnose] = Operator(cluster).steps("A disk is full", 1)
         output = diagnose(master)
         assert "kept for:" in output and small_disk.FILLER in output, output
@@ -152,6 +157,27 @@ def test_writes_resume_after_full_disks_are_freed():
         check_writes_resume(cluster)
         for host in cluster:
             assert host.daemon.stop() == 0, f"{host.daemon.name}: {host.daemon.exit_code}"
+
+
+@pytest.mark.time_limit(150)
+@pytest.mark.parametrize("size", [1, 3])
+def test_reads_succeed_after_restart_on_completely_full_disks(size):
+    """Root has used ext4's reserved blocks, so deleting the store's reserve file frees nothing."""
+    with Cluster(size, SMALL_LEDGER) as cluster:
+        for host in cluster:
+            small_disk.mount(host, megabytes=96, root_percent=15)
+        assert cluster.start().put("before", "1").rc == 0
+        cluster.wait_converged()
+        check_full(cluster)
+        for host in cluster:
+            host.daemon.kill()
+        for host in cluster:
+            host.daemon.start()
+        check_full(cluster)
+        for host in cluster:
+            small_disk.empty(host)
+        check_writes_resume(cluster)
+        assert cluster[1].get("before") == "1"
 
 
 @pytest.mark.time_limit(150)

@@ -41,7 +41,12 @@ Requests::Explanation Requests::explain_wait_for_application(const PendingReques
                 "an application exited or hung while it was running this query, and has not "
                 "recovered. The query was not sent to another node, because it may be the cause. "
                 "Check the application's log before you retry"};
-    if (host_.status().state == AppState::absent)
+    const HostStatus status = host_.status();
+    if (host_.is_built_in() && status.state == AppState::hung)
+        return {pb::TIMED_OUT, ASSENT_CAUSE_APPLICATION_BEHIND,
+                fmt::format("the read timed out on node {}, because {}. Check that node's disk",
+                            options_.self, status.reason)};
+    if (status.state == AppState::absent)
         return {pb::TIMED_OUT, ASSENT_CAUSE_NO_APPLICATION,
                 fmt::format("the read timed out, because no application is attached on node {}. "
                             "Start the application, or read from another node",

@@ -64,12 +64,21 @@ class FullDisk : public testing::Test {
         return answer && decode_get(*answer)->value.has_value();
     }
     bool wait_until_ready(std::chrono::milliseconds deadline = std::chrono::seconds(10)) {
+        return wait_until([this] { return kv_->poll_ready(); }, deadline);
+    }
+    static bool wait_until(const std::function<bool()>& condition,
+                           std::chrono::milliseconds deadline) {
         const auto end = std::chrono::steady_clock::now() + deadline;
-        while (!kv_->poll_ready()) {
+        while (!condition()) {
             if (std::chrono::steady_clock::now() >= end) return false;
             std::this_thread::sleep_for(std::chrono::milliseconds(10));
         }
         return true;
+    }
+    // Only a store that is open for writing creates its reserve file.
+    bool is_writable() { return kv_->poll_ready() && fs::exists(options_.dir + ".reserve"); }
+    bool wait_until_writable() {
+        return wait_until([this] { return is_writable(); }, std::chrono::seconds(10));
     }
     // Checks that the store accepts writes again and loses nothing, even after a restart.
     void expect_resumes_without_loss() {
@@ -220,11 +229,12 @@ TEST_F(FullDisk, IsReadableWithNoFreeSpace) {
     fs::remove(options_.dir + ".reserve");
     fill();
     open();
-    EXPECT_FALSE(kv_->poll_ready());
+    EXPECT_FALSE(is_writable());
     EXPECT_TRUE(has(1));
+    EXPECT_EQ(apply(5), 5) << "the store must be able to replay the ledger";
     free_space();
-    ASSERT_TRUE(wait_until_ready());
-    EXPECT_EQ(apply(5), 5);
+    ASSERT_TRUE(wait_until_writable());
+    expect_resumes_without_loss();
     EXPECT_TRUE(has(25));
 }
 
@@ -236,11 +246,11 @@ TEST_F(FullDisk, ScanContinuesWhenStoreBecomesWritable) {
     fs::remove(options_.dir + ".reserve");
     fill();
     open();
-    ASSERT_FALSE(kv_->poll_ready());
+    ASSERT_FALSE(is_writable());
     const auto first = decode_scan(*kv_->query(encode_scan("key", 0, {}, 0), Index(next_ - 1)));
     ASSERT_TRUE(first->has_more);
     free_space();
-    ASSERT_TRUE(wait_until_ready());
+    ASSERT_TRUE(wait_until_writable());
     const auto second =
         decode_scan(*kv_->query(encode_scan("key", 0, first->entries.back().first, first->scan),
                                 Index(next_ - 1)));
