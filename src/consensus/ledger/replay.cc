@@ -217,8 +217,11 @@ void check_unlisted_segments(Env& env, const std::string& dir, const StateBlock&
 Segments open_segments(Env& env, const std::string& dir, const StateBlock& state,
                        Env::Access access) {
     Segments segments;
-    for (auto number = uint32_t(state.first_segment); number <= state.last_segment; ++number)
-        segments.emplace(number, open_segment(env, dir, number, state, access));
+    for (auto number = uint32_t(state.first_segment); number <= state.last_segment; ++number) {
+        const Segment& segment = segments[number] = open_segment(env, dir, number, state, access);
+        if (segment.remaining_bytes)
+            throw LedgerDamage(describe_incomplete(segment) + "." + recovery_advice(dir));
+    }
     return segments;
 }
 

@@ -59,7 +59,8 @@ struct ReplayResult {
 ReplayResult replay(const std::string& dir, const Segments& segments,
                     const RecordVisitor& visit = {});
 
-// Opens the segments that `state` lists. See open_segment().
+// Opens the segments that `state` lists, like open_segment(). Throws LedgerDamage if a segment is
+// missing or truncated.
 Segments open_segments(Env& env, const std::string& dir, const StateBlock& state,
                        Env::Access access);
 // Returns whether segment `number`, which `state` does not list, begins with a valid record. Throws

@@ -36,7 +36,7 @@ class SegmentView : public File {
         return size_t(end - offset);
     }
     Result<uint64_t> size() override { return size_; }
-    Result<void> drop_cache() override { return file_->drop_cache(); }
+    Result<void> drop_cache() override { return file_ ? file_->drop_cache() : Result<void>(); }
     Result<void> write_at(uint64_t, std::string_view) override { return read_only_error(); }
     Result<void> sync() override { return read_only_error(); }
 
@@ -46,7 +46,8 @@ class SegmentView : public File {
     // Fills `to` completely. After an error, reads each page separately.
     void read_file(uint64_t offset, char* to, size_t size) {
         if (size == 0) return;
-        const Result<size_t> bytes_read = file_->read_at(offset, to, size);
+        const Result<size_t> bytes_read =
+            file_ ? file_->read_at(offset, to, size) : Result<size_t>(0);
         if (bytes_read || page_start(offset) == page_start(offset + size - 1)) {
             std::fill(to + (bytes_read ? *bytes_read : 0), to + size, '\0');
             return;
@@ -58,6 +59,7 @@ class SegmentView : public File {
         }
     }
 
+    // Null if the file is missing.
     const std::shared_ptr<File> file_;
     const uint64_t size_;
     const std::shared_ptr<const Overlay> overlay_;
@@ -179,9 +181,13 @@ Segment open_segment(Env& env, const std::string& dir, uint32_t number, const St
                      Env::Access access) {
     const std::string path = dir + "/" + segment_name(number);
     auto file = env.open(path, access);
-    if (!file)
-        throw Failure(fmt::format("{}. The ledger requires this segment.{}", file.error(),
-                                  recovery_advice(dir)));
+    if (!file) {
+        const auto names = env.list(dir);
+        if (!names || std::ranges::count(*names, segment_name(number)) != 0)
+            throw Failure(fmt::format("{}. The ledger requires this segment.{}", file.error(),
+                                      recovery_advice(dir)));
+        file = std::unique_ptr<File>(std::make_unique<SegmentView>(nullptr, 0, nullptr));
+    }
     auto size = (*file)->size();
     if (!size) throw Failure(size.error() + "." + recovery_advice(dir));
     SegmentBlock block;
@@ -201,13 +207,18 @@ Segment open_segment(Env& env, const std::string& dir, uint32_t number, const St
                         "or segment number, so the file was copied or renamed.{}",
                         path, number, recovery_advice(dir)));
     }
-    if (*size < std::max(block.capacity, kMinSegmentBytes)) {
-        throw Failure(fmt::format(
-            "{} is damaged at offset {}: the file is truncated (its original size was {} bytes).{}",
-            path, *size, block.capacity, recovery_advice(dir)));
-    }
-    return {number,           compute_segment_tag(block),  block.capacity, *size, path,
-            std::move(*file), error == BlockError::damaged};
+    Segment segment{number,           compute_segment_tag(block),  block.capacity, *size, path,
+                    std::move(*file), error == BlockError::damaged};
+    segment.bytes = std::max({*size, block.capacity, kMinSegmentBytes});
+    if (segment.bytes == *size) return segment;
+    segment.remaining_bytes = *size;
+    return make_view(segment);
+}
+
+std::string describe_incomplete(const Segment& segment) {
+    if (segment.remaining_bytes == 0u) return segment.path + " is missing or empty";
+    return fmt::format("{} is damaged at offset {}: the file is truncated", segment.path,
+                       segment.remaining_bytes.value());
 }
 
 std::string encode_header_page(const StateBlock& state, uint32_t number, uint64_t capacity) {

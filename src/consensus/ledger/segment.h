@@ -31,7 +31,13 @@ struct Segment {
     std::shared_ptr<File> file;
     // True if the header was invalid or unreadable when the file was opened.
     bool has_damaged_header = false;
+    // If the file is truncated, its actual size, or 0 if it is missing. `file` is then a view in
+    // which zeros replace the lost part, and `bytes` includes those zeros.
+    std::optional<uint64_t> remaining_bytes{};
 };
+
+// Describes a segment that has Segment::remaining_bytes.
+std::string describe_incomplete(const Segment& segment);
 
 // Bytes that replace a part of a segment.
 struct Overlay {
@@ -94,8 +100,8 @@ uint64_t find_later_record(const Segment& view, uint64_t from, uint64_t break_of
 bool has_later_record_in_shadow(const Segment& view, uint64_t break_offset);
 
 // Opens segment `number` of the ledger that `state` describes. Throws Failure, which names the
-// file, if it is missing, is truncated or is another segment. A damaged header is tolerated,
-// because the state files contain the same information.
+// file, if it cannot be opened or is another segment. A damaged header is tolerated, because the
+// state files contain the same information. The caller must check Segment::remaining_bytes.
 Segment open_segment(Env& env, const std::string& dir, uint32_t number, const StateBlock& state,
                      Env::Access access);
 // Returns the first page of a segment.

@@ -27,6 +27,9 @@ struct Response {
     // The end of the peer's ledger, if that ledger is open, belongs to the same cluster and has no
     // known damage. Otherwise, the index is 0.
     Position intact_last;
+    NodeId sender{};
+    // Nodes whose ledgers together contain every confirmed entry, or none if that is not certain.
+    std::vector<NodeId> holders{};
 };
 
 // What a node's ledger can offer to a peer.

@@ -106,6 +106,10 @@ ledger::LedgerRepair Scrubber::check_copies(const ledger::LedgerImage& image) co
         if (decode_segment(read_uncached_page(*segment.file, 0).substr(0, ledger::kBlockBytes),
                            header) != ledger::BlockError::none)
             repair.headers.push_back(number);
+        // An empty patch copies a deleted file, which is still open, back into the directory.
+        if (env_.is_missing(segment.path) &&
+            !env_.is_missing(image.dir + "/" + ledger::StateFile::kNames[0]))
+            repair.patch.emplace().segment = number;
     }
     if (image.files.empty()) return repair;
     const auto check_tail = [&](uint64_t offset) {

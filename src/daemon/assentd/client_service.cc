@@ -415,8 +415,9 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     const Permission needed =
         trusts_local_copy || !session.local ? Permission::admin : Permission::status;
     if (permission < needed) return refuse_permission(session, needed, kSettingsGroup);
-    HostedGroup* etcd = groups_.find(settings::Values(all.values).text("assent-etcd.group"));
-    const bool is_etcd_user = etcd && etcd->application_user() == session.uid;
+    const GroupConfig* config =
+        all.config.find_group(settings::Values(all.values).text("assent-etcd.group"));
+    const bool is_etcd_user = config && groups_.find_application_user(config->name) == session.uid;
     pb::LocalSettings local;
     pb::Reply reply;
     if (is_locked_out(session, kSettingsGroup)) {
@@ -430,10 +431,8 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     if (trusts_local_copy && !keeper_.trust_local_copy())
         return make_refusal(pb::NO_MAJORITY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
                             "this node has no copy of the settings. Start the other nodes");
-    const GroupConfig* config =
-        all.config.find_group(settings::Values(all.values).text("assent-etcd.group"));
     // The program must not start without its secrets merely because the group is still closed.
-    if (permission < Permission::admin && config && !etcd)
+    if (permission < Permission::admin && config && !is_etcd_user && !groups_.find(config->name))
         return make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN,
                             explain_closed_group(config->name));
     *local.mutable_settings() =
@@ -473,8 +472,10 @@ pb::Caller ClientService::identify_caller(const net::SessionInfo& session, Hoste
 
 void ClientService::on_attach(const net::SessionInfo& session, const pb::Attach& attach,
                               pb::AttachReply& reply) {
-    if (const std::string delay = explain_closed_group(attach.group()); !delay.empty())
+    if (const std::string delay = explain_closed_group(attach.group()); !delay.empty()) {
+        if (session.local) groups_.record_attach(session.uid, attach);
         return copy_refusal(make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN, delay), reply);
+    }
     HostedGroup* hosted = groups_.find(attach.group());
     if (!hosted) {
         copy_refusal(reject_unknown_group(attach.group()), reply);

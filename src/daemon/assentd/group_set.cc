@@ -27,11 +27,27 @@ GroupSet::GroupSet(Loop& loop, ledger::Env& env, const DaemonOptions& options, H
                {[this](LedgerRepairs::Job job) {
                     group_thread_.submit(++last_group_job_, std::move(job));
                 },
-                hooks_.list_peers, hooks_.send}) {}
+                hooks_.list_peers, hooks_.send, std::bind_front(&GroupSet::list_holders, this)}) {}
 
 HostedGroup* GroupSet::find(const std::string& name) const {
     const auto found = groups_.find(name);
     return found == groups_.end() ? nullptr : found->second.get();
+}
+
+std::optional<uid_t> GroupSet::find_application_user(const std::string& name) const {
+    if (const HostedGroup* group = find(name)) return group->application_user();
+    const auto found = opening_groups_.find(name);
+    return found == opening_groups_.end() ? std::nullopt : found->second.application_user;
+}
+
+void GroupSet::record_attach(uid_t uid, const pb::Attach& attach) {
+    const auto found = opening_groups_.find(attach.group());
+    if (found == opening_groups_.end() || !wanted_.at(found->first).options.is_attached() ||
+        (uid != 0 && uid != found->second.application_user))
+        return;
+    found->second.store = StoreProgress{{attach.cluster_high(), attach.cluster_low()},
+                                        Index(std::min(attach.durable(), attach.applied()))};
+    if (attach.unusable_from()) found->second.store.reset();
 }
 
 HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const GroupConfig& group) {
@@ -213,6 +229,8 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
         std::shared_ptr<repair::DamagedLedger> damaged;
         // The index of a store that is ahead of the ledger.
         Index applied;
+        std::optional<uid_t> application_user;
+        std::optional<StoreProgress> store;
         int64_t duration_us = 0;
     };
     if (!is_opening(name, attempt)) return;
@@ -225,6 +243,8 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
             return start_group(name, std::move(loaded->group));
         }
         opening_groups_[name].is_damaged = loaded->damaged != nullptr;
+        opening_groups_[name].application_user = loaded->application_user;
+        if (loaded->store) opening_groups_[name].store = loaded->store;
         if (std::exchange(opening_groups_[name].error, loaded->error) != loaded->error)
             log_long_error(explain_closed_group(name));
         // Each attempt reads the whole ledger, so a large ledger is retried less often.
@@ -235,6 +255,7 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
         repairs_.remove(name);
         loop_.timer_once(retry_us, [=, this] { load_group(name, attempt); });
     };
+    const bool is_store_known = opening_groups_[name].store.has_value();
     group_thread_.submit(attempt, [=, this, wanted = wanted_.at(name)] {
         const HostedGroupOptions& options = wanted.options;
         const int64_t start_us = raw_now_us();
@@ -252,6 +273,10 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
                 loaded->group = open_group_files(wanted);
             } catch (const ledger::LedgerDamage&) {
                 examine("the ledger was unreadable");
+                loaded->application_user = options.find_application_user();
+                if (!options.is_attached() && !is_store_known &&
+                    loaded->damaged->has_compaction_point())
+                    loaded->store = read_store_progress(env_, options);
             } catch (const StoreAheadOfLedger& failure) {
                 loaded->applied = failure.applied;
                 examine(
@@ -267,6 +292,24 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
     });
 }
 
+// A master has every confirmed entry. So do the other voters together, unless the requester can
+// confirm entries alone.
+std::vector<NodeId> GroupSet::list_holders(const std::string& name, NodeId requester) const {
+    HostedGroup* group = find(name);
+    if (!group) return {};
+    const Replica& replica = (*group)->replica();
+    if (replica.is_master() && replica.has_established_master()) return {node_};
+    const Config& config = replica.config();
+    const auto is_requester = [requester](const Voter& voter) { return voter.node == requester; };
+    if (can_reach_quorum(config, is_requester)) return {};
+    std::vector<NodeId> holders;
+    for (const auto* voters : {&config.voters, &config.outgoing}) {
+        for (const Voter& voter : *voters)
+            if (!is_requester(voter)) holders.push_back(voter.node);
+    }
+    return holders;
+}
+
 // Asks the peers once for the missing entries, and then loads the group again.
 void GroupSet::repair_group(const std::string& name, uint64_t attempt,
                             const std::shared_ptr<repair::DamagedLedger>& ledger, Index applied,
@@ -274,10 +317,22 @@ void GroupSet::repair_group(const std::string& name, uint64_t attempt,
     using Outcome = repair::DamagedLedger::Outcome;
     const std::string dir = make_path(name);
     if (!ledger->arbiter_key().empty()) hooks_.on_arbiter_key(name, ledger->arbiter_key());
+    // The peers get time to connect and fill the gap, because a lagging node or a subscriber may
+    // still need the entries that the store has applied.
+    constexpr int kRoundsBeforeDrop = 2;
+    const bool awaits_peers = opening_groups_[name].repair_rounds++ < kRoundsBeforeDrop;
+    const std::optional<StoreProgress> store = opening_groups_[name].store;
     const auto repair = [=, this](const LedgerRepairs::Responses& responses) {
         Outcome outcome = Outcome::unchanged;
         try {
-            outcome = ledger->repair(responses);
+            const Index obsolete =
+                store ? find_obsolete_index(env_, dir, *ledger, *store) : Index();
+            outcome = ledger->repair(responses, obsolete, awaits_peers);
+            if (outcome == Outcome::dropped)
+                ASSENT_WARNING(
+                    "group {}: {}. Dropped the entries up to the damage, because the "
+                    "application has durably applied them. Check the disk",
+                    name, ledger->damage());
             if (outcome == Outcome::repaired)
                 ASSENT_NOTICE("group {}: repaired the ledger: {}", name, ledger->damage());
             if (outcome == Outcome::cut && applied)

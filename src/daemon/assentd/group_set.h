@@ -46,6 +46,11 @@ class GroupSet {
 
     // Returns null unless the group is open.
     HostedGroup* find(const std::string& name) const;
+    // Returns the user of the attached application of an open or damaged group, if it is known.
+    std::optional<uid_t> find_application_user(const std::string& name) const;
+    // Records the store of a process of user `uid` that has tried to attach to a closed group,
+    // because a damaged ledger may drop the entries that this store no longer needs.
+    void record_attach(uid_t uid, const pb::Attach& attach);
     // These functions iterate over the open groups.
     auto begin() const { return groups_.begin(); }
     auto end() const { return groups_.end(); }
@@ -76,6 +81,10 @@ class GroupSet {
         bool is_damaged = false;
         // The damage that was last cut off. Another cut would only fill the disk with copies.
         std::string cut_damage{};
+        // The remaining fields are used only while the ledger is damaged.
+        int repair_rounds = 0;
+        std::optional<uid_t> application_user{};
+        std::optional<StoreProgress> store{};
     };
 
     std::map<std::string, WantedGroup> list_wanted_groups(const NodeSettings& settings);
@@ -91,6 +100,7 @@ class GroupSet {
     void repair_group(const std::string& name, uint64_t attempt,
                       const std::shared_ptr<repair::DamagedLedger>& ledger, Index applied,
                       int64_t retry_us);
+    std::vector<NodeId> list_holders(const std::string& name, NodeId requester) const;
     // Stops a group at once. Its files are then closed in the background, where `after_close` runs
     // before any later open_group() reads them. A Failure from `after_close` is logged.
     void close_group(

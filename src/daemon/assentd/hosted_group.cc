@@ -32,6 +32,8 @@ namespace assent {
 
 namespace {
 
+constexpr const char* kDivergedFile = "/diverged";
+
 // Returns a nonzero random number. It comes from the kernel, because some values are used as
 // secrets.
 uint64_t random_u64() {
@@ -172,6 +174,30 @@ class InvariantChecker : public StepObserver {
 #endif
 
 }  // namespace
+
+std::optional<uid_t> HostedGroupOptions::find_application_user() const {
+    if (!is_attached()) return {};
+    return user.empty() ? ::geteuid() : uid_of(user);
+}
+
+StoreProgress read_store_progress(ledger::Env& env, const HostedGroupOptions& options) try {
+    const std::string store = options.state_dir + kBuiltInStoreDirectory;
+    if (env.is_missing(store)) return {};
+    const auto lock = env.lock(options.state_dir);
+    if (!lock) throw Failure(lock.error());
+    const std::unique_ptr<Application> application = open_application(env, store, options);
+    return {application->cluster(), application->durable_applied()};
+} catch (const DamagedStore&) {
+    return {};
+}
+
+Index find_obsolete_index(ledger::Env& env, const std::string& dir,
+                          const repair::DamagedLedger& ledger, const StoreProgress& store) {
+    if (store.cluster != ledger.cluster() || load_invalid_from_index(dir) ||
+        !env.is_missing(dir + kDivergedFile))
+        return {};
+    return load_write_gap(env, dir, ledger.id()).extend(store.durable);
+}
 
 HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options)
     : loop_(loop), env_(env), options_(fit_to_volume(options, env.space(options.state_dir))) {
@@ -400,6 +426,8 @@ ports::LedgerStats HostedGroup::stats() const {
             disk_space_ == DiskSpace::exhausted};
 }
 
+std::string HostedGroup::diverged_file() const { return options_.state_dir + kDivergedFile; }
+
 // The file is not synced. If a power failure erases it, the next digest comparison detects the
 // divergence again.
 void HostedGroup::record_divergence(const std::string& reason) {
@@ -491,9 +519,7 @@ void HostedGroup::wake_at(int64_t at_us) {
 // The lookup is repeated until it succeeds. The result is then cached, because the directory
 // service may become unreachable later.
 std::optional<uid_t> HostedGroup::application_user() const {
-    if (!options_.is_attached()) return {};
-    if (options_.user.empty()) return ::geteuid();
-    if (!application_uid_) application_uid_ = uid_of(options_.user);
+    if (!application_uid_) application_uid_ = options_.find_application_user();
     return application_uid_;
 }
 

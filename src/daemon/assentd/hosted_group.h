@@ -18,6 +18,7 @@
 #include "daemon/group/group.h"
 #include "daemon/kv/value_cache.h"
 #include "consensus/ledger/ledger.h"
+#include "consensus/repair/damaged_ledger.h"
 #include "common/settings/config.h"
 
 namespace assent {
@@ -54,7 +55,24 @@ struct HostedGroupOptions {
     std::function<void(const std::string& reason)> on_damage;
 
     bool is_attached() const { return application == ApplicationKind::attached; }
+    // Looks up the user of the attached application, which can block. Returns nullopt if the
+    // application is built in or the user does not exist.
+    std::optional<uid_t> find_application_user() const;
 };
+
+// How far an application's store has durably applied the entries of a cluster.
+struct StoreProgress {
+    ClusterId cluster;
+    Index durable;
+};
+
+// Opens and verifies the built-in store of a closed group. Blocks. The result is empty if the store
+// is missing or damaged. Throws Failure after any other error.
+StoreProgress read_store_progress(ledger::Env& env, const HostedGroupOptions& options);
+// Returns the index up to which `store` needs no entry of the closed ledger in `dir`, or 0 if the
+// store is not valid for that ledger. Blocks.
+Index find_obsolete_index(ledger::Env& env, const std::string& dir,
+                          const repair::DamagedLedger& ledger, const StoreProgress& store);
 
 // Thrown if the built-in application has applied entries that the ledger has lost.
 struct StoreAheadOfLedger : Failure {
@@ -133,7 +151,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
 
     void join_cpg_group(Corosync& corosync);
     void on_ledger_event();
-    std::string diverged_file() const { return options_.state_dir + "/diverged"; }
+    std::string diverged_file() const;
     std::string last_backup_file() const { return options_.state_dir + "/last-backup"; }
 
     Loop& loop_;

@@ -162,6 +162,8 @@ void LedgerRepairs::on_message(NodeId from, const std::string& group,
     repair::Response& response = round->responses.emplace_back();
     response.intact_last = {Epoch(message.intact_last().epoch()),
                             Index(message.intact_last().index())};
+    response.sender = from;
+    for (const uint32_t node : message.holders()) response.holders.emplace_back(node);
     for (const std::string& bytes : message.entries()) {
         if (const auto run = wire::decode_run(bytes))
             response.entries.insert(response.entries.end(), run->begin(), run->end());
@@ -182,12 +184,13 @@ void LedgerRepairs::handle_request(NodeId from, const std::string& group,
                                   Index(message.last()),
                                   message.max_bytes()};
     hooks_.run([=, this, id = served.id, open = served.open, damaged = served.damaged,
-                is_intact = served.damage.empty()] {
+                is_intact = served.damage.empty(), holders = hooks_.list_holders(group, from)] {
         const repair::Response response =
             open ? respond_from(*open, request, is_intact) : damaged->respond(request);
         pb::LedgerRepair reply = empty_reply;
         reply.mutable_intact_last()->set_epoch(response.intact_last.epoch.value);
         reply.mutable_intact_last()->set_index(response.intact_last.index.value);
+        for (const NodeId node : holders) reply.add_holders(node.value);
         for (EntrySpan entries = response.entries; !entries.empty();)
             wire::encode_run(take_run(entries), *reply.add_entries());
         return std::function<void()>([this, from, group, id, reply = std::move(reply)] {

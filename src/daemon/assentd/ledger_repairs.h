@@ -22,6 +22,8 @@ class LedgerRepairs {
         std::function<void(Job)> run;
         std::function<std::vector<NodeId>()> list_peers;
         std::function<void(NodeId, const pb::Forwarded&)> send;
+        // Returns repair::Response::holders for a request from `requester`.
+        std::function<std::vector<NodeId>(const std::string& group, NodeId requester)> list_holders;
     };
     using Responses = std::vector<repair::Response>;
 

@@ -1,12 +1,14 @@
 """Damaged ledgers are repaired from the peers, and do not stop the other groups (rule R25)."""
 
+import os
 import pathlib
 from contextlib import contextmanager
 
 import pytest
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, TimedOut, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.matrix.disk_faults import list_used_segments
 
 SETTINGS = "groups: kv,jobs\nmax_write_bytes: 262144\nledger_segment_bytes: 1M\n"
 BLOCK_BYTES = 4096
@@ -150,3 +152,83 @@ def test_group_keeps_running_if_peer_needs_damaged_entry():
         wait_for(lambda: outdated.status()["master"] == holder.node, 60, "the node to follow")
         wait_for(lambda: holder.status()["ledger_damage"], 60, "the report of the damage")
         assert holder.ctl("put", "a", "b").rc == 0
+
+
+def write_segments(host):
+    """Fills several segments of the group kv, after the value 0."""
+    for value in ["x" * 2 * BLOCK_BYTES, make_value(0), *["x" * 250_000] * 12, "latest"]:
+        assert host.ctl("put", "key", "-", input=value, timeout=20).rc == 0
+
+
+def wait_latest_value(host):
+    wait_for(lambda: "latest" in host.ctl("get", "--level", "local", "key").out, 60, "the value")
+
+
+def check_stays_closed(host):
+    """Checks that the daemon leaves the ledger of kv alone for several of its attempts."""
+    before = {path: path.read_bytes() for path in list_used_segments(host)}
+    host.daemon.start()
+    wait_writable(host, "jobs")
+    with pytest.raises(TimedOut):
+        wait_for(lambda: host.indexes()["last"], 10, "the group to open", interval=0.5)
+    assert "will be repaired" in host.ctl("status", group="jobs").json["ledger_damage"]
+    assert {path: path.read_bytes() for path in list_used_segments(host)} == before
+
+
+@pytest.mark.time_limit(240)
+@pytest.mark.parametrize("size", [2, 3])
+def test_lost_segments_are_repaired(size):
+    with Cluster(size, SETTINGS) as cluster:
+        host = cluster.start()
+        write_segments(host)
+        for position in (1, 0, -1):
+            for lose in (os.unlink, lambda path: os.truncate(path, FIRST_RECORD_OFFSET + 100)):
+                cluster.wait_converged()
+                host.daemon.stop()
+                lose(list_used_segments(host)[position])
+                host.daemon.start()
+                wait_writable(host, "kv")
+                wait_latest_value(host)
+
+
+@pytest.mark.time_limit(180)
+def test_only_copy_is_not_cut_when_its_last_segment_is_missing():
+    with run_with_only_copy() as (holder, outdated):
+        holder.daemon.kill()
+        segment = find_segment(holder, "kv")
+        moved = segment.rename(segment.with_name("moved"))
+        outdated.daemon.start()
+        check_stays_closed(holder)
+        moved.rename(segment)
+        wait_writable(holder, "kv")
+        assert holder.get("key23") == make_value(23)
+
+
+@pytest.mark.time_limit(120)
+def test_segment_that_is_deleted_while_open_is_restored():
+    with Cluster(1, SETTINGS) as cluster:
+        host = cluster.start()
+        find_segment(host, "kv").unlink()
+        wait_for(find_segment(host, "kv").exists, 40, "the segment to return")
+        assert host.put("key", "latest").rc == 0
+        host.daemon.kill()
+        host.daemon.start()
+        wait_latest_value(host)
+
+
+@pytest.mark.time_limit(180)
+def test_lone_node_drops_damaged_entry_only_if_store_has_applied_it():
+    with Cluster(1, SETTINGS) as cluster:
+        host = cluster.start()
+        write_segments(host)
+        host.daemon.stop()
+        destroy_block(host, 0, "kv")
+        store = pathlib.Path(host.state_directory, "kv", "kv")
+        moved = store.rename(store.with_name("moved"))
+        check_stays_closed(host)
+        host.daemon.stop()
+        moved.rename(store)
+        host.daemon.start()
+        wait_writable(host, "kv")
+        wait_latest_value(host)
+        assert not host.status()["quarantined"]

@@ -5,6 +5,7 @@ the loss by themselves, so that one node has the only intact copy and the only r
 """
 
 import copy
+import os
 import pathlib
 import re
 import time
@@ -43,6 +44,12 @@ def write_on_two_disks(deployment, host):
     deployment.add_key(host)
     deployment.cut_power(host, holder)
     return holder, outdated
+
+
+def list_used_segments(host):
+    segments = sorted(pathlib.Path(host.namespaces.path(LEDGER_DISK)).glob("kv/segment-*"))
+    # A segment that is reserved for later entries has only its header.
+    return [path for path in segments if path.read_bytes()[BLOCK_BYTES:].strip(b"\0")]
 
 
 def destroy_last_block(deployment, host, path):
@@ -142,12 +149,33 @@ def destroy_last_ledger_block(deployment, host):
     # This keeps the segment's header out of the last block.
     deployment.put(host, "ballast", "x" * BLOCK_BYTES)
     holder, outdated = write_on_two_disks(deployment, host)
-    segments = sorted(pathlib.Path(host.namespaces.path(LEDGER_DISK)).glob("kv/segment-*"))
-    # A segment that is reserved for later entries has only its header.
-    used_segments = [path for path in segments if path.read_bytes()[BLOCK_BYTES:].strip(b"\0")]
-    destroy_last_block(deployment, host, used_segments[-1])
+    destroy_last_block(deployment, host, list_used_segments(host)[-1])
     with start_without_holder(deployment, [host, *outdated]):
         deployment.start(holder)
+
+
+def truncate_last_segment(deployment, host):
+    holder, outdated = write_on_two_disks(deployment, host)
+    os.truncate(list_used_segments(host)[-1], 2 * BLOCK_BYTES)
+    with deployment.watch_return(host, *outdated):
+        deployment.start(host, *outdated)
+        deployment.wait(
+            lambda: "truncated" in host.ctl("status", group="_settings").json["ledger_damage"],
+            "the report of the damage",
+        )
+        deployment.start(holder)
+
+
+def damage_obsolete_record(deployment, host):
+    """The group opens without a peer, because the application does not need the first record."""
+    deployment.compact_ledgers()
+    deployment.kill(*deployment.hosts)
+    with open(list_used_segments(host)[0], "r+b") as file:
+        file.seek(2 * BLOCK_BYTES)
+        file.write(b"????")
+    deployment.start(host)
+    deployment.wait(lambda: host.indexes()["last"], "the group to open")
+    deployment.start(*deployment.hosts)
 
 
 def write_without_and_cut_power(deployment, host):
@@ -276,6 +304,8 @@ OPERATIONS = {
         revert_node_that_boots_last,
         revert_node_to_before_join,
         destroy_last_ledger_block,
+        truncate_last_segment,
+        damage_obsolete_record,
         destroy_last_arbiter_block,
         revert_arbiter,
         lose_writes_after_wait,
@@ -288,6 +318,7 @@ STARTUP_WAITS = {
     "revert_node_that_boots_first": "forever",
     "revert_node_that_boots_last": "forever",
     "destroy_last_ledger_block": "forever",
+    "truncate_last_segment": "1000",
     "destroy_last_arbiter_block": "1000",
     "revert_arbiter": "forever",
     "lose_writes_after_wait": "1000",

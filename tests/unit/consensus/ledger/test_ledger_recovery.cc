@@ -187,7 +187,7 @@ TEST_F(LedgerRecovery, RejectsDamagedMissingForeignOrTruncatedFiles) {
     env_.set_contents(path, env_.contents(segment_path(1)));
     EXPECT_NE(refusal().find("copied or renamed"), std::string::npos);
     ASSERT_TRUE(env_.unlink(path));
-    EXPECT_NE(refusal().find("cannot open " + path), std::string::npos);
+    EXPECT_NE(refusal().find(path + " is missing"), std::string::npos);
     env_.set_contents(path, intact);
     // The third file to be opened is segment 1, after state-a and state-b.
     env_.fail(FaultEnv::Op::open, 3);

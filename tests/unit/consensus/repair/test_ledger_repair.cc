@@ -51,7 +51,22 @@ class LedgerRepairs : public ::testing::Test {
     // Returns the response of a peer that has the entries from `first` on.
     std::vector<repair::Response> ask(const repair::Request& request, uint64_t first = 1) const {
         const auto read = [this](Index index) { return std::vector{entries_[index.value - 1]}; };
-        return {respond(request, {{}, Index(first), entries_.back()->position(), true, read})};
+        auto response =
+            respond(request, {{}, Index(first), entries_.back()->position(), true, read});
+        response.sender = NodeId(1);
+        response.holders = holders_;
+        return {response};
+    }
+    Outcome repair_alone(uint64_t durable, bool awaits_peers = false) {
+        store_.reset();
+        return repair::DamagedLedger(*env_, kDir).repair({}, Index(durable), awaits_peers);
+    }
+    // Closes the store and truncates a segment. The size 0 deletes the file.
+    void truncate_segment(uint32_t number, uint64_t size) {
+        store_.reset();
+        const std::string path = segment_path(number);
+        if (size != 0) return env_->set_contents(path, env_->contents(path).substr(0, size));
+        ASSERT_TRUE(env_->unlink(path) && env_->sync_dir(kDir));
     }
     Outcome repair_closed(uint64_t first = 1) {
         repair::DamagedLedger damaged(*env_, kDir);
@@ -143,6 +158,7 @@ class LedgerRepairs : public ::testing::Test {
     LedgerOptions options_ = test_options(20 << 10);
     RecoveryInfo recovery_;
     size_t run_length_ = 1;
+    std::vector<NodeId> holders_{NodeId(1)};
     std::unique_ptr<Store> store_;
     std::vector<EntryPtr> entries_;
 };
@@ -236,6 +252,111 @@ TEST_F(LedgerRepairs, OpensAfterOneCutIfLastSegmentIsZeroed) {
     ASSERT_FALSE(open());
     EXPECT_EQ(repair_closed(), Outcome::cut);
     EXPECT_TRUE(open());
+}
+
+TEST_F(LedgerRepairs, IncompleteSegmentNeedsAPeerUnlessNoRecordIsLost) {
+    write_ledger();
+    const uint32_t last = store_->write_position().first.number;
+    ASSERT_GE(last, 3u);
+    for (uint32_t number = 1; number <= last; ++number) {
+        for (uint64_t size = 0; size < options_.segment_bytes; size += 1'861) {
+            SCOPED_TRACE(testing::Message() << "segment " << number << " with size " << size);
+            write_ledger();
+            truncate_segment(number, size);
+            const auto before = env_->durable();
+            ASSERT_FALSE(open());
+            Outcome outcome = repair_alone(entries_.size());
+            if (outcome == Outcome::unchanged) {
+                EXPECT_TRUE(env_->durable() == before);
+                outcome = repair_closed();
+                EXPECT_EQ(outcome, number == last ? Outcome::cut : Outcome::repaired);
+            }
+            ASSERT_TRUE(open());
+            outcome == Outcome::cut ? expect_no_unnoticed_loss() : expect_complete();
+        }
+    }
+}
+
+TEST_F(LedgerRepairs, UnusedSegmentIsRecreatedWithoutAPeer) {
+    write_ledger();
+    ASSERT_TRUE(store_->prepare_next_segment());
+    truncate_segment(store_->write_position().first.number + 1, 0);
+    EXPECT_EQ(repair_alone(0), Outcome::repaired);
+    ASSERT_TRUE(open());
+    expect_complete();
+}
+
+TEST_F(LedgerRepairs, LedgerWithUnknownEndIsNotCutUntilAllHoldersRespond) {
+    write_ledger();
+    truncate_segment(store_->write_position().first.number, 0);
+    holders_ = {};
+    EXPECT_EQ(repair_closed(), Outcome::unchanged);
+    holders_ = {NodeId(1), NodeId(2)};
+    EXPECT_EQ(repair_closed(), Outcome::unchanged);
+    env_->set_contents(std::string(kDir) + "/" + repair::kCutPermissionName, "");
+    EXPECT_EQ(repair_closed(), Outcome::cut);
+    ASSERT_TRUE(open());
+    EXPECT_GT(recovery_.state.known_confirmed.position, recovery_.last);
+}
+
+TEST_F(LedgerRepairs, FilledGapDoesNotConcealATruncation) {
+    write_ledger();
+    while (store_->write_position().second < kFirstRecordOffset + 2 * kPageBytes) append(1, 2);
+    const uint32_t last = store_->write_position().first.number;
+    truncate_segment(last, kFirstRecordOffset + kPageBytes);
+    env_->damage(segment_path(last), kShadowOffset, std::string(kPageBytes + 100, '?'), true);
+    open_with_repairs();
+    EXPECT_TRUE(recovery_.state.rolled_back);
+}
+
+TEST_F(LedgerRepairs, FailedCutAtAMissingSegmentCausesNoUnnoticedLoss) {
+    fail_each_operation([this] { truncate_segment(store_->write_position().first.number, 0); },
+                        [this] { open_with_repairs(); },
+                        [this] {
+                            env_->crash();
+                            open_with_repairs();
+                            expect_no_unnoticed_loss();
+                        });
+}
+
+TEST_F(LedgerRepairs, PrefixIsDroppedOnlyIfAppliedAndCoveredByACompactionPoint) {
+    constexpr uint64_t kPoint = 120;
+    for (const uint64_t index : {1, 50, 110, 120, 121, 170}) {
+        SCOPED_TRACE(index);
+        write_ledger();
+        write_and_sync(*store_, make_compaction_unit(entries_[kPoint - 1]->position()));
+        append(40, 2);
+        const Location location = replay(kDir, store_->image().make_views()).table[Index(index)];
+        env_->damage(segment_path(location.segment), kShadowOffset, pad_to_page("?"), true);
+        env_->damage(segment_path(location.segment), location.offset, "????", true);
+        const auto before = env_->durable();
+        EXPECT_EQ(repair_alone(index - 1), Outcome::unchanged);
+        EXPECT_EQ(repair_alone(index, true), Outcome::unchanged);
+        EXPECT_TRUE(env_->durable() == before);
+        EXPECT_EQ(repair_alone(index), index <= kPoint ? Outcome::dropped : Outcome::unchanged);
+        ASSERT_EQ(open(), index <= kPoint);
+        if (!store_) continue;
+        EXPECT_EQ(store_->first(), Index(index + 1));
+        EXPECT_FALSE(recovery_.state.rolled_back);
+        EXPECT_TRUE(repair_open());
+        expect_no_unnoticed_loss();
+    }
+}
+
+TEST_F(LedgerRepairs, FailedDropLosesNoLaterEntry) {
+    const auto prepare = [this] {
+        write_and_sync(*store_, make_compaction_unit(entries_[169]->position()));
+        truncate_segment(1, 0);
+        env_->destroy_block(segment_path(2), kFirstRecordOffset, true);
+    };
+    const auto drop = [this] { repair_alone(170); };
+    fail_each_operation(prepare, drop, [&] {
+        env_->crash();
+        drop();
+        ASSERT_TRUE(open());
+        EXPECT_FALSE(recovery_.state.rolled_back);
+        expect_no_unnoticed_loss();
+    });
 }
 
 TEST_F(LedgerRepairs, CutWithoutAnyCopyLeavesEvidenceOfTheLoss) {
