@@ -161,16 +161,24 @@ void record_status(const pb::Reply& reply, const std::string& group, Facts& fact
     }
 }
 
+// A closed group uses up the timeout, although assentd responds and can say what is wrong.
+pb::Reply request_group_status(admin::Session& session, const std::string& group) {
+    pb::Request request;
+    request.mutable_status();
+    pb::Reply reply = session.call(group, request, session.deadline());
+    if (reply.cause() == ASSENT_CAUSE_GROUP_NOT_OPEN) session.start_time = Clock::now();
+    return reply;
+}
+
 void fetch_daemon_status(admin::Session& session, Facts& facts) {
-    pb::Request status_request, hosts_request;
-    status_request.mutable_status();
+    pb::Request hosts_request;
     // A `members` request that names no group returns the host reports.
     hosts_request.mutable_members();
-    pb::Reply reply = session.call(session.group, status_request, session.deadline());
+    pb::Reply reply = request_group_status(session, session.group);
     // If the cluster lacks the default group, any other group can take its place.
     if (!reply.available_groups().empty() && !session.has_group) {
         session.group = reply.available_groups(0);
-        reply = session.call(session.group, status_request, session.deadline());
+        reply = request_group_status(session, session.group);
     }
     if (!record_reply_error(reply, "the status of assentd", facts)) return;
     if (reply.code() == pb::DONE) {
@@ -209,7 +217,7 @@ void fetch_settings(const admin::Session& session, Facts& facts) {
 
 // Records the status of every group other than the selected one. Groups that this user is not
 // permitted to see are skipped.
-void fetch_other_groups(const admin::Session& session, Facts& facts) {
+void fetch_other_groups(admin::Session& session, Facts& facts) {
     if (facts.hosts.empty()) return;
     for (const pb::GroupReport& report : facts.hosts.front().groups()) {
         if (report.group() == session.group) continue;
@@ -218,9 +226,7 @@ void fetch_other_groups(const admin::Session& session, Facts& facts) {
                 "a group for which you do not have the 'status' permission");
             continue;
         }
-        pb::Request request;
-        request.mutable_status();
-        const pb::Reply reply = session.call(report.group(), request, session.deadline());
+        const pb::Reply reply = request_group_status(session, report.group());
         if (reply.code() != pb::DONE) {
             facts.unchecked_sources.push_back(
                 fmt::format("the status of group {}: {}", report.group(), reply.reason()));

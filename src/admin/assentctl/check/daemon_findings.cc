@@ -76,7 +76,8 @@ void ProblemFinder::check_groups() {
             add(problem.id.c_str(), problem.severity, problem.consequence, cause,
                 escape_text(problem.remedy));
             Finding& finding = findings_.back();
-            finding.group = escape_text(group.group);
+            // Every group reports the damage of all ledgers, and the cause names the affected one.
+            if (problem.id != "ledger-damaged") finding.group = escape_text(group.group);
             if (problem.id != "no-arbiters" || facts_.is_conf_owned) continue;
             finding.remedy += ". Use this configuration on both nodes";
             finding.configuration = make_safe_configuration(current_setup(), true);

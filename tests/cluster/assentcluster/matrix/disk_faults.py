@@ -159,10 +159,7 @@ def truncate_last_segment(deployment, host):
     os.truncate(list_used_segments(host)[-1], 2 * BLOCK_BYTES)
     with deployment.watch_return(host, *outdated):
         deployment.start(host, *outdated)
-        deployment.wait(
-            lambda: "truncated" in host.ctl("status", group="_settings").json["ledger_damage"],
-            "the report of the damage",
-        )
+        deployment.wait_reported(host, "ledger-damaged")
         deployment.start(holder)
 
 
