@@ -66,12 +66,43 @@ RecoveryFacts collect_recovery_facts(const Session& session) {
     return facts;
 }
 
+bool has_different_settings(const ClusterFacts& cluster) {
+    return std::ranges::any_of(cluster.hosts, [&cluster](const auto& host) {
+        return host.second.settings_version() != cluster.hosts.at(cluster.node).settings_version();
+    });
+}
+
+// The nodes open their groups when they receive the recovered settings. Until they have exchanged
+// their statuses, a replica mistakes them for stopped daemons or for intact voters.
+RecoveryFacts collect_settled_facts(const Session& session) {
+    for (const TimePoint deadline = deadline_after(session.timeout_or(Seconds(30)));;) {
+        RecoveryFacts facts = collect_recovery_facts(session);
+        bool is_settled = !has_different_settings(facts.cluster) &&
+                          std::ranges::all_of(plan_recovery(facts).refusals, &Check::can_be_forced,
+                                              &Refusal::check);
+        for (const auto& replicas : facts.groups)
+            for (const auto& [node, replica] : replicas)
+                is_settled &= replica.status.view.members.size() >= replicas.size() &&
+                              replica.assessment.cause() != ASSENT_CAUSE_MAJORITY_PRESENT;
+        if (is_settled || !pause_before_retry(deadline)) return facts;
+    }
+}
+
+// Returns this node's replica, unless only another replica has a ledger.
+const RecoveryFacts::Replica& select_informed_replica(
+    const std::map<uint32_t, RecoveryFacts::Replica>& replicas, uint32_t self) {
+    if (replicas.at(self).assessment.cause() == ASSENT_CAUSE_NO_LEDGER)
+        for (const auto& [node, replica] : replicas)
+            if (!replica.status.cluster_id.empty()) return replica;
+    return replicas.at(self);
+}
+
 // Returns whether the group needs the lost nodes to be removed.
 bool plan_group_recovery(const ClusterFacts& cluster,
                          const std::map<uint32_t, RecoveryFacts::Replica>& replicas,
                          RecoveryPlan& plan) {
-    const RecoveryFacts::Replica& local = replicas.at(cluster.node);
-    const std::string& group = local.status.group;
+    const RecoveryFacts::Replica& informed = select_informed_replica(replicas, cluster.node);
+    const std::string& group = informed.status.group;
     // The node that leads the recovery, and the cluster that the other nodes abandon.
     uint32_t leader = 0;
     std::string old_cluster;
@@ -88,13 +119,13 @@ bool plan_group_recovery(const ClusterFacts& cluster,
             if (replica.assessment.code() == pb::NEEDS_FORCE && leader != cluster.node)
                 leader = node;
         if (!leader) {
-            const uint32_t cause = local.assessment.cause();
+            const uint32_t cause = informed.assessment.cause();
             if (cause != ASSENT_CAUSE_MASTER_EXISTS && cause != ASSENT_CAUSE_MAJORITY_PRESENT &&
                 cause != ASSENT_CAUSE_MAJORITY_NOT_QUORATE &&
                 !(cause == ASSENT_CAUSE_NO_LEDGER &&
-                  local.status.cause == ASSENT_CAUSE_NOT_BOOTSTRAPPED))
+                  informed.status.cause == ASSENT_CAUSE_NOT_BOOTSTRAPPED))
                 plan.refuse(kCannotRecover,
-                            fmt::format("group {}: {}", group, local.assessment.reason()));
+                            fmt::format("group {}: {}", group, informed.assessment.reason()));
             return cause == ASSENT_CAUSE_MAJORITY_NOT_QUORATE;
         }
         old_cluster = replicas.at(leader).status.cluster_id;
@@ -186,17 +217,34 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     if (!cluster.groups.back().is_quorate)
         plan.add({RecoveryStep::lower_quorum}, "Lowering corosync's quorum to the remaining nodes");
     bool is_needed = plan_group_recovery(cluster, facts.groups.at(0), plan);
-    if (std::ranges::all_of(facts.groups.at(0), [](const auto& item) {
-            return item.second.status.node && item.second.status.cluster_id.empty();
-        }))
+    const bool lacks_settings = std::ranges::all_of(facts.groups.at(0), [](const auto& item) {
+        return item.second.status.node && item.second.status.cluster_id.empty();
+    });
+    const bool defers_groups = (is_needed || lacks_settings) && has_different_settings(cluster);
+    if (lacks_settings)
         plan.add({RecoveryStep::bootstrap_settings},
                  "Bootstrapping the settings from the remaining copies");
     const size_t position = plan.steps.size();
-    for (size_t i = 1; i < facts.groups.size(); ++i)
-        is_needed |= plan_group_recovery(cluster, facts.groups[i], plan);
+    for (size_t i = 1; i < facts.groups.size(); ++i) {
+        // No node can assess a group that a node with outdated settings has not opened.
+        const bool is_open = std::ranges::all_of(facts.groups[i], [](const auto& item) {
+            return item.second.status.node != 0;
+        });
+        if (is_open || !defers_groups)
+            is_needed |= plan_group_recovery(cluster, facts.groups[i], plan);
+        else
+            is_needed = true;
+    }
     if (!is_needed) {
         plan.clear_steps();
         return plan;
+    }
+    if ((plan.defers_groups = defers_groups)) {
+        plan.steps.resize(position);
+        plan.kinds.resize(position);
+        plan.consequences.emplace_back(
+            "Some nodes lack the latest settings, so this list of groups may be incomplete. The "
+            "command recovers the settings first, and then shows its plan for all other groups.");
     }
     std::vector<std::string> lost;
     for (const pb::NodeIntent& node : cluster.nodes) {
@@ -215,7 +263,8 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
             "\nRemove {} from corosync.conf with your cluster tool, because "
             "corosync would otherwise lose its quorum at its next reload.",
             fmt::join(lost, ", "));
-    const auto& arbiters = cluster.groups.back().arbiters;
+    const auto& arbiters =
+        select_informed_replica(facts.groups.at(0), cluster.node).status.arbiters;
     if (2 * size_t(std::ranges::count(arbiters, true, &status::Arbiter::is_reachable)) <=
         arbiters.size()) {
         for (const status::Arbiter& arbiter : arbiters) {
@@ -235,10 +284,9 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     return plan;
 }
 
-Outcome recover_cluster(const Session& session, const Consent& consent,
-                        uint64_t min_fencing_number) {
-    const RecoveryFacts facts = collect_recovery_facts(session);
-    const RecoveryPlan plan = plan_recovery(facts);
+static Outcome run_recovery(const Session& session, const Consent& consent,
+                            const RecoveryFacts& facts, const RecoveryPlan& plan,
+                            uint64_t min_fencing_number) {
     auto settings_steps = std::ranges::count(plan.kinds, kSettingsGroup, &RecoveryStep::group);
     uint64_t newest_copy = 0;
     for (const auto& [node, replica] : facts.groups.at(0))
@@ -281,8 +329,34 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
         newest_copy = std::max(newest_copy, facts.cluster.hosts.at(step.node).settings_version());
         if (--settings_steps == 0) wait_for_write_back(session, newest_copy);
     };
-    Outcome outcome =
-        plan.run(consent, execute, [&] { return plan_recovery(collect_recovery_facts(session)); });
+    return plan.run(consent, execute,
+                    [&] { return plan_recovery(collect_recovery_facts(session)); });
+}
+
+Outcome recover_cluster(const Session& session, const Consent& consent,
+                        uint64_t min_fencing_number) {
+    RecoveryFacts facts = collect_recovery_facts(session);
+    RecoveryPlan plan = plan_recovery(facts);
+    Outcome outcome = run_recovery(session, consent, facts, plan, min_fencing_number);
+    if (plan.defers_groups && outcome.is_executed) {
+        begin_step("Planning the recovery of the other groups");
+        try {
+            const RecoveryPlan rest = plan_recovery(facts = collect_settled_facts(session));
+            if (rest.defers_groups || !read_local_settings(session).is_current())
+                fail(
+                    "a node still lacks those settings. Run 'assentctl check', and repeat the "
+                    "command",
+                    ExitCode::busy);
+            run_recovery(session, consent, facts, rest, min_fencing_number);
+            std::ranges::copy(rest.steps, std::back_inserter(outcome.plan.steps));
+            std::ranges::copy(rest.consequences, std::back_inserter(outcome.plan.consequences));
+            if (rest.advice != plan.advice) plan.advice += rest.advice;
+        } catch (const Failure& failure) {
+            throw Failure(fmt::format("the settings have been recovered. For the other groups, {}",
+                                      failure.what()),
+                          failure.exit_code(), failure.cause());
+        }
+    }
     outcome.summary =
         plan.steps.empty()
             ? "No group needs a recovery, because each has a master or can elect one."

@@ -33,6 +33,8 @@ struct RecoveryStep {
 struct RecoveryPlan : TypedPlan<RecoveryStep> {
     Nodelist lost_nodes;
     std::vector<std::string> lost_arbiters;
+    // The steps cover only the settings, and the other groups need a second plan.
+    bool defers_groups = false;
     // The next steps for the operator, each preceded by a newline.
     std::string advice;
 };

@@ -95,6 +95,13 @@ def replace_program(host, name, script):
     host.run("umount", "--lazy", path)
 
 
+def set_up_nodes(operator, *hosts):
+    operator.ctl(hosts[0], "cluster create")
+    assert hosts[0].put("color", "green").rc == 0
+    for host in hosts[1:]:
+        operator.join(host)
+
+
 def set_up_pair(operator, arbiter):
     operator.ctl(operator.cluster[1], "cluster create")
     assert operator.cluster[1].put("color", "green").rc == 0
@@ -102,9 +109,25 @@ def set_up_pair(operator, arbiter):
     jobs.add_arbiter(operator, arbiter)
 
 
+def power_off(*hosts):
+    for host in hosts:
+        for process in host.processes():
+            process.kill()
+
+
+def boot(operator, *hosts):
+    """Starts the services like systemd, which first waits until the agent is ready."""
+    for host in hosts:
+        host.erase_watermarks()
+        inspection = pathlib.Path(host.namespaces.path("/run/assent-agent/inspection"))
+        inspection.unlink(missing_ok=True)
+        operator.systemctl(host, "start", "assent-agent")
+        wait_for(inspection.exists, 60, f"the agent of node {host.node} to be ready")
+        operator.systemctl(host, "start", "assentd")
+
+
 def lose_host(host, survivor):
-    for process in host.processes():
-        process.kill()
+    power_off(host)
 
     def continues_alone():
         status = survivor.status()

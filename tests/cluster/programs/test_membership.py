@@ -14,10 +14,13 @@ from assentcluster.cluster import move_master
 from assentcluster.diagnostics import find_outage_risks
 from assentcluster.installer import (
     KILLED,
+    boot,
     confirm_after,
     fresh_hosts,
     lose_host,
+    power_off,
     replace_program,
+    set_up_nodes,
     set_up_pair,
     wait_no_findings,
 )
@@ -47,11 +50,12 @@ def list_nodes(host):
     return [node["name"] for node in host.ctl("cluster", "status").json["nodes"]]
 
 
-def set_up_nodes(operator, *hosts):
-    operator.ctl(hosts[0], "cluster create")
-    assert hosts[0].put("color", "green").rc == 0
-    for host in hosts[1:]:
-        operator.join(host)
+def wait_agents(host, expected):
+    def list_agents():
+        nodes = host.ctl("cluster", "status", limit=30).json.get("nodes", [])
+        return [node["node"] for node in nodes if node["agent"]]
+
+    wait_for(lambda: list_agents() == expected, 30, f"the reports of the nodes {expected}")
 
 
 def test_every_interrupted_command_can_be_repeated():
@@ -248,14 +252,50 @@ def test_recovery_takes_the_newer_copy_of_a_node_that_has_lost_its_ledger():
         operator.cluster.wait_corosync([1, 2])
         for host in (alpha, beta):
             operator.systemctl(host, "start", "assentd")
-
-        def list_agents():
-            nodes = alpha.ctl("cluster", "status").json.get("nodes", [])
-            return [node["node"] for node in nodes if node["agent"]]
-
-        wait_for(lambda: list_agents() == [1, 2], 30, "the reports of both nodes")
+        wait_agents(alpha, [1, 2])
         operator.ctl(alpha, "-t 30 repair recover --yes")
         assert alpha.ctl("key", "list").json["keys"] == []
+
+
+@pytest.mark.parametrize("wiped_count, node", [(1, 1), (2, 1), (2, 3)])
+def test_one_recovery_covers_the_groups_that_a_wiped_node_does_not_know(wiped_count, node):
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        operator.ctl(alpha, "key add web --read kv")
+        # This value makes a wiped node reopen its groups when it receives the settings.
+        operator.ctl(alpha, "config set max_write_bytes=262144 --yes")
+        operator.ctl(alpha, "group add jobs")
+        assert gamma.ctl("put", "job", "old", group="jobs").rc == 0
+        read_job = ("get", "job", "--level", "local")
+        wait_for(lambda: gamma.ctl(*read_job, group="jobs").rc == 0, 20, "node 3 to have the write")
+        power_off(alpha, beta, gamma)
+        wiped = [alpha, beta][:wiped_count]
+        for host in wiped:
+            host.run("sh", "-c", "rm -r /var/lib/assent/*")
+        boot(operator, *wiped, gamma)
+        wait_agents(gamma, [host.node for host in (*wiped, gamma)])
+        assert "Group jobs" in operator.ctl(operator.cluster[node], "-t 30 repair recover --yes")
+        wait_writable(alpha)
+        assert alpha.ctl("get", "job", group="jobs", timeout=20).json["value"] == "old"
+        assert [key["name"] for key in alpha.ctl("key", "list").json["keys"]] == ["web"]
+
+
+def test_wiped_node_that_had_the_only_current_copy_recovers_from_its_peer():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(alpha, "group add jobs")
+        wait_no_findings(alpha, beta)
+        lose_host(beta, alpha)
+        operator.ctl(alpha, "-t 30 key add lost")
+        operator.ctl(alpha, "-t 30 -g jobs put job lost")
+        power_off(alpha)
+        alpha.run("sh", "-c", "rm -r /var/lib/assent/*")
+        boot(operator, alpha, beta)
+        wait_agents(beta, [1, 2])
+        wait_for(lambda: beta.status()["in_sync"] == [1], 30, "the arbiter's in-sync set")
+        assert "Group jobs" in operator.ctl(alpha, "-t 30 repair recover --yes")
+        wait_no_findings(alpha, beta)
+        wait_writable(alpha)
 
 
 def test_commands_verify_the_cluster_again_after_the_answer():
