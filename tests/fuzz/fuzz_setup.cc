@@ -50,6 +50,11 @@ void check_request(fuzz::Input& input) {
     if (!document.ParseFromString(std::string(input.piece())) || !check_document(document) ||
         !request.ParseFromString(std::string(input.piece())))
         return;
+    pb::RemovalState own;
+    *own.mutable_self() = make_first_node();
+    *own.mutable_removals() = document.removals();
+    // No removal can be proven to a host without a ledger.
+    ASSENT_ASSERT(!compare_removals(own, request.removal_state()).proof);
     is_accepted([&] {
         for (const auto& intent : request.change().intents()) settings::validate_intent(intent);
         merge_intents(document, request.change());

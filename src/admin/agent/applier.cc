@@ -26,12 +26,16 @@ Nodelist list_other_nodes() {
 
 // A node that has missed a change of the nodelist may be unable to reach a quorum with its old
 // list. It therefore takes the settings from another node, provided that they are current there and
-// newer than its own copy.
+// newer than its own copy. Settings without the copy's last removal belong to the removed hosts.
 std::optional<pb::ClusterSettings> fetch_newer_settings(const Nodelist& nodes) {
     pb::SettingsFile copy;
     (void)settings::read_sealed_file(kSettingsCopyPath, copy);
     std::optional<pb::ClusterSettings> newest;
+    const auto& removals = copy.settings().removals();
     for (const auto& [node, reply] : call_agents(nodes, {})) {
+        if (!removals.empty() &&
+            !settings::has_removal(reply.settings().removals(), *removals.rbegin()))
+            continue;
         if (reply.settings().version() > (newest ? *newest : copy.settings()).version())
             newest = reply.settings();
     }
@@ -122,7 +126,7 @@ uint32_t find_own_id() {
 
 std::optional<pb::ClusterSettings> read_current_settings() {
     Result<pb::LocalSettings> local = lib::fetch_local_settings(kDefaultAddress);
-    if (!local || !local->is_current()) return std::nullopt;
+    if (!local || !local->is_current() || settings::is_host_removed()) return std::nullopt;
     local->mutable_settings()->clear_keys();
     return local->settings();
 }
@@ -217,7 +221,7 @@ void Applier::write_conf(uint64_t version) {
 }
 
 // A removed host still has the nodes' key. But its settings can diverge from the cluster's only
-// through a recovery, which removes this node from them.
+// through a recovery, which removes either that host or this node.
 bool Applier::learn_from(const std::string& address) {
     if (!is_owned_by_assent(read_conf_text(kCorosyncConfPath)) || read_current_settings())
         return false;

@@ -6,6 +6,7 @@
 
 #include <csignal>
 #include <future>
+#include <latch>
 #include <list>
 #include <map>
 
@@ -20,6 +21,7 @@
 #include "common/net/keys.h"
 #include "common/net/listener.h"
 #include "admin/agent/applier.h"
+#include "admin/agent/removal_watch.h"
 #include "common/settings/document.h"
 
 namespace assent::agent {
@@ -122,7 +124,8 @@ bool is_listed_address(const net::Address& from) {
 }
 
 // A failed connection throws Failure. That is not logged, because anyone can cause it.
-void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
+void serve_connection(Fd socket, const net::Address& from, Applier& applier,
+                      RemovalWatch& removals) {
     const std::vector<net::TlsKey> node_keys = derive_node_keys();
     Connection connection(std::move(socket),
                           [&](const std::string& identity) -> std::optional<std::string> {
@@ -140,7 +143,12 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
         reply.set_node(find_own_id());
         if (request.protocol() != kAgentProtocol)
             fail("the versions of assent differ. Install the same version on all nodes");
-        if (std::ranges::count(node_keys, connection.identity(), &net::TlsKey::identity)) {
+        const bool has_node_key =
+            std::ranges::count(node_keys, connection.identity(), &net::TlsKey::identity) > 0;
+        if (has_node_key && request.has_removal_state()) {
+            removals.compare(request.removal_state(), from.ip(), is_listed_address(from));
+            *reply.mutable_removal_state() = read_removal_state();
+        } else if (has_node_key) {
             if (!is_listed_address(from) && !(request.has_sync() && applier.learn_from(from.ip())))
                 fail(from.ip() + " is not in the nodelist");
             serve_node(request, applier, reply);
@@ -156,7 +164,7 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier) {
     connection.send(reply.SerializeAsString(), deadline_after(Seconds(30)));
 }
 
-void publish_inspection(const std::string& error) {
+void publish_inspection(const std::string& error, RemovalWatch& removals) {
     pb::SettingsFile copy;
     (void)settings::read_sealed_file(kSettingsCopyPath, copy);
     const auto corosync = query_corosync_until(deadline_after(Seconds(5)));
@@ -164,10 +172,12 @@ void publish_inspection(const std::string& error) {
                                                  corosync.value_or(CorosyncInfo()).dead_links);
     inspection.set_agent_pid(uint32_t(::getpid()));
     inspection.set_agent_error(error);
+    removals.report(inspection);
     write_file({.path = settings::kInspectionPath, .contents = settings::seal_message(inspection)});
 }
 
-[[noreturn]] void work_periodically(Applier& applier) {
+[[noreturn]] void work_periodically(Applier& applier, RemovalWatch& removals,
+                                    std::latch& first_poll) {
     std::string last_error;
     for (bool is_first = true;; is_first = false) {
         std::string error;
@@ -184,8 +194,10 @@ void publish_inspection(const std::string& error) {
             applier.write_conf(0);
             applier.reload_corosync();
         });
+        // assentd must not start before a removed host has had the chance to close.
+        first_poll.wait();
         // A single failure is usual while corosync forms a ring.
-        attempt([&] { publish_inspection(error == last_error ? error : ""); });
+        attempt([&] { publish_inspection(error == last_error ? error : "", removals); });
         // corosync starts after this notification, and therefore with the current nodelist.
         if (is_first) notify_service_manager("READY=1");
         if (error != std::exchange(last_error, error))
@@ -205,10 +217,25 @@ void publish_inspection(const std::string& error) {
     }
 }
 
+[[noreturn]] void poll_removals_periodically(RemovalWatch& removals, std::latch& first_poll) {
+    std::string last_error;
+    for (bool is_first = true;; is_first = false) {
+        try {
+            removals.poll();
+        } catch (const Failure& failure) {
+            if (std::exchange(last_error, failure.what()) != failure.what())
+                print_progress(last_error);
+        }
+        if (is_first) first_poll.count_down();
+        std::this_thread::sleep_for(Seconds(5));
+    }
+}
+
 // Serves each connection on its own thread. A burst waits for its turn instead of being dropped.
 class SessionPool {
   public:
-    SessionPool(Loop& loop, Applier& applier) : loop_(loop), applier_(applier) {}
+    SessionPool(Loop& loop, Applier& applier, RemovalWatch& removals)
+        : loop_(loop), applier_(applier), removals_(removals) {}
 
     void add(Fd socket, const net::Address& from) {
         waiting_.push_back({std::move(socket), from, from.ip(), raw_now_us() + kMaxWaitUs});
@@ -238,9 +265,9 @@ class SessionPool {
             if (sessions_.size() >= kMaxSessions ||
                 sessions_.count(next.ip) >= kMaxSessionsPerAddress)
                 continue;
-            sessions_.emplace(next.ip,
-                              std::async(std::launch::async, serve_connection,
-                                         std::move(next.socket), next.from, std::ref(applier_)));
+            sessions_.emplace(next.ip, std::async(std::launch::async, serve_connection,
+                                                  std::move(next.socket), next.from,
+                                                  std::ref(applier_), std::ref(removals_)));
         }
         waiting_.remove_if([now_us = raw_now_us()](const Waiting& one) {
             return !one.socket || one.deadline_us < now_us;
@@ -252,6 +279,7 @@ class SessionPool {
 
     Loop& loop_;
     Applier& applier_;
+    RemovalWatch& removals_;
     std::list<Waiting> waiting_;
     // The running sessions by IP address.
     std::multimap<std::string, std::future<void>> sessions_;
@@ -260,11 +288,15 @@ class SessionPool {
 
 [[noreturn]] void serve() {
     Applier applier;
+    RemovalWatch removals;
+    std::latch first_poll(1);
     Loop loop;
-    SessionPool sessions(loop, applier);
+    SessionPool sessions(loop, applier, removals);
     const net::Listener listener(loop, *net::Address::parse("", kAgentPort),
                                  std::bind_front(&SessionPool::add, &sessions));
-    std::thread(work_periodically, std::ref(applier)).detach();
+    std::thread(work_periodically, std::ref(applier), std::ref(removals), std::ref(first_poll))
+        .detach();
+    std::thread(poll_removals_periodically, std::ref(removals), std::ref(first_poll)).detach();
     std::thread(notify_periodically).detach();
     for (;;) loop.run();
 }

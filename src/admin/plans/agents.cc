@@ -52,6 +52,29 @@ void send_datagrams(const pb::Probe::Target& target, uint32_t self) {
         ::sendto(socket.get(), &self, sizeof self, 0, addresses[0].data(), addresses[0].size());
 }
 
+// The removals in one host's state that another host, the subject, does not have.
+struct MissedRemovals {
+    // The removal that names the subject's node ID and one of its ledgers, or null.
+    const pb::NodeIntent* proof = nullptr;
+    bool includes_subject = false;
+    bool includes_listed_node = false;
+};
+
+MissedRemovals find_missed_removals(const pb::RemovalState& subject,
+                                    const pb::RemovalState& source) {
+    MissedRemovals missed;
+    for (const pb::NodeIntent& removal : source.removals()) {
+        if (settings::has_removal(subject.removals(), removal)) continue;
+        if (settings::is_same_voter(removal, subject.self())) missed.proof = &removal;
+        // A listed node with other ledgers has joined again, and has lost its copy of the settings.
+        missed.includes_subject |=
+            missed.proof || (removal.id() == subject.self().id() &&
+                             !std::ranges::count(source.listed_nodes(), removal.id()));
+        missed.includes_listed_node |= std::ranges::count(subject.listed_nodes(), removal.id()) > 0;
+    }
+    return missed;
+}
+
 }  // namespace
 
 pb::AgentState read_agent_state() {
@@ -250,7 +273,11 @@ void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change
                              describe_node(other)),
                  ExitCode::busy);
     }
-    for (const pb::NodeIntent& intent : change.intents()) settings::put_intent(document, intent);
+    for (const pb::NodeIntent& intent : change.intents()) {
+        settings::put_intent(document, intent);
+        if (intent.removal_ms() && settings::has_left(document, intent.id()))
+            settings::record_removal(document, intent);
+    }
 }
 
 void change_intents(const Session& session, const pb::IntentChange& change) {
@@ -260,6 +287,30 @@ void change_intents(const Session& session, const pb::IntentChange& change) {
     if (change.intents().empty() || change.intents(0).renewals()) return;
     wait_for_settings(session, document.version());
     sync_agents(session, document.version());
+}
+
+RemovalComparison compare_removals(const pb::RemovalState& own, const pb::RemovalState& other) {
+    using Conflict = pb::RemovalConflict;
+    const MissedRemovals here = find_missed_removals(own, other);
+    const MissedRemovals there = find_missed_removals(other, own);
+    if (!here.includes_subject && !there.includes_subject) return {};
+    if (there.includes_subject && other.is_closed()) return {Conflict::OTHER_CLOSED};
+    if (here.includes_listed_node && there.includes_listed_node) return {Conflict::MUTUAL};
+    if (there.includes_subject) return {Conflict::OTHER_OPEN};
+    return {Conflict::SELF_REMOVED, here.proof};
+}
+
+std::string describe_conflict(const pb::RemovalConflict& conflict) {
+    const std::string host = fmt::format("node {} at {}", conflict.node(), conflict.address());
+    switch (conflict.kind()) {
+        case pb::RemovalConflict::OTHER_CLOSED:
+            return host + " was removed and has closed its groups, but is still running";
+        case pb::RemovalConflict::OTHER_OPEN:
+            return host + " was removed, but still considers itself a member";
+        case pb::RemovalConflict::SELF_REMOVED:
+            return host + " reports that a node of this cluster was removed, but cannot prove it";
+        default: return fmt::format("this cluster and that of {} have removed each other", host);
+    }
 }
 
 std::vector<std::string> IntentWatch::expire(pb::ClusterSettings& document, const Nodelist& nodes,

@@ -56,6 +56,16 @@ void change_intents(const Session& session, const pb::IntentChange& change);
 // Applies `change` to `document`, or throws Failure if it conflicts with another command.
 void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change);
 
+struct RemovalComparison {
+    pb::RemovalConflict::Kind conflict = pb::RemovalConflict::NONE;
+    // Points to the removal in the other host's state that requires this host to close, if any.
+    const pb::NodeIntent* proof = nullptr;
+};
+// Determines whether either host has missed its removal. Performs no I/O.
+RemovalComparison compare_removals(const pb::RemovalState& own, const pb::RemovalState& other);
+// Returns a sentence without a final period.
+std::string describe_conflict(const pb::RemovalConflict& conflict);
+
 // Recognizes the intents that their commands have abandoned. Each agent measures the time itself,
 // so the result does not depend on the hosts' clocks. Performs no I/O, and is not thread-safe.
 class IntentWatch {

@@ -157,6 +157,22 @@ ClusterFacts collect_facts(const Session& session) {
     return facts;
 }
 
+void identify_removed_node(const ClusterFacts& facts, const std::vector<status::Status>& groups,
+                           pb::NodeIntent& node) {
+    node.set_removal_ms(facts.now_ms);
+    const auto add = [&node](uint64_t id) {
+        if (id && node.ledger_ids_size() < settings::kMaxLedgerIds &&
+            !std::ranges::count(node.ledger_ids(), id))
+            node.add_ledger_ids(id);
+    };
+    for (auto group = groups.rbegin(); group != groups.rend(); ++group)
+        for (const status::Member& member : status::list_members(*group))
+            if (member.node == node.id()) add(std::strtoull(member.ledger_id.c_str(), nullptr, 16));
+    const pb::NodeIntent* earlier = settings::find_intent(facts.document, node.id());
+    if (earlier && !settings::has_removal(facts.document.removals(), *earlier))
+        std::ranges::for_each(earlier->ledger_ids(), add);
+}
+
 void require_writable_settings(const ClusterFacts& facts, Plan& plan) {
     const pb::NodeIntent* self = settings::find_intent(facts.document, facts.node);
     if (self && self->state() == pb::NodeIntent::REMOVED)

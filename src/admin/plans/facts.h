@@ -63,6 +63,11 @@ pb::Hosts read_host_reports(const Session& session);
 std::map<std::string, uint64_t> find_last_backups(const std::vector<pb::Host>& hosts,
                                                   const std::vector<status::Status>& statuses);
 
+// Sets NodeIntent.removal_ms, and adds the ledgers that `groups` or an interrupted removal show for
+// the node. The last groups take priority. Performs no I/O.
+void identify_removed_node(const ClusterFacts& facts, const std::vector<status::Status>& groups,
+                           pb::NodeIntent& node);
+
 // Adds the refusals of kSettingsQuorum and kNotMember, if any.
 void require_writable_settings(const ClusterFacts& facts, Plan& plan);
 // Adds the refusal of kReserved if a node has been drained and has not stopped yet.

@@ -88,6 +88,7 @@ HostFiles collect_host_files(const pb::ClusterSettings& document, const std::str
     std::set<std::string> paths{kCorosyncConfPath, kAuthkeyPath, "/etc/default/assent-exporter",
                                 "/etc/default/assent-gateway"};
     add_directory_paths(root, "/etc/assent/", paths);
+    paths.erase(settings::kRemovalNoticePath);
     add_directory_paths(root, kEtcdDirectory, paths);
     for (const std::string& path : list_referenced_paths(root)) {
         if (::access((root + path).c_str(), F_OK) != 0)

@@ -9,6 +9,7 @@
 #include "admin/plans/host_files.h"
 #include "common/net/gnutls_wrappers.h"
 #include "common/net/token_key.h"
+#include "common/settings/document.h"
 #include "common/settings/keys.h"
 
 namespace assent::admin {
@@ -59,6 +60,10 @@ pb::HostInspection inspect_host(const Section& settings,
             result.add_certificates()->set_path(path);
             result.mutable_certificates()->rbegin()->set_expires_ms(expires_ms);
         }
+    });
+    try_to([&] {
+        const std::string notice = read_conf_text(settings::kRemovalNoticePath);
+        result.set_removal_notice(notice.substr(0, notice.find('\n')));
     });
     // The first directory shows that systemd manages the host; see sd_booted(3).
     if (::access("/run/systemd/system", F_OK) == 0) {

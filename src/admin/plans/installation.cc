@@ -155,6 +155,7 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                    is_corosync_running(),
                    copy.settings().version() > 1,
                    uid_of(kEtcdUser).has_value()};
+    host.is_removed = settings::is_host_removed();
     settings::validate_settings(host.settings, kAssentConfPath);
     if (host.settings.contains("initial_keys") && !host.has_confirmed_settings) {
         const auto keys = net::read_keys(host.settings["initial_keys"]);
@@ -286,6 +287,8 @@ void install(const Installation& installation, const std::string& command) {
         }
         write_file(file);
     }
+    if (installation.starts_empty && settings::is_host_removed())
+        set_aside(settings::kRemovalNoticePath);
     if (installation.enables_backup_timer) run_systemctl({"enable", "--now", kBackupTimer});
     if (!stops_daemon) run_systemctl({"reload-or-restart", "assentd"});
 }
@@ -363,6 +366,7 @@ void uninstall() {
     set_local_data_aside();
     std::vector<std::string> paths{kAgentStatePath};
     if (owns_corosync) paths.insert(paths.end(), {kAuthkeyPath, kCorosyncConfPath});
+    paths.emplace_back(settings::kRemovalNoticePath);
     for (const std::string& path : paths)
         if (::access(path.c_str(), F_OK) == 0) set_aside(path);
 }

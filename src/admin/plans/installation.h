@@ -38,6 +38,8 @@ struct HostFacts {
     bool has_etcd_user = false;
     // The contents of the file `initial_keys`, unless this host has confirmed settings.
     std::vector<net::TlsKey> initial_keys{};
+    // The result of settings::is_host_removed().
+    bool is_removed = false;
 };
 HostFacts collect_host_facts(const NodeOptions& options);
 

@@ -306,6 +306,7 @@ void plan_new_node(const JoinFacts& facts, const JoinOptions& options, SetupPlan
                             : "several nodes are offline. Pass the name of the one that "
                               "this host replaces with --name");
     }
+    if (plan.replaced) identify_removed_node(cluster, cluster.groups, *plan.replaced);
     if (plan.replaced && plan.replaced->name() != plan.node.name())
         plan.consequences.push_back(
             fmt::format("This host takes the place of {} ({}), which leaves the cluster.",
@@ -512,8 +513,9 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
                                 "this command cannot change",
                                 describe_node(plan.node)));
     if (!is_in_cluster || !has_installed) {
+        const bool replaces_data = options.replaces_node || host.is_removed;
         const bool configures_corosync =
-            !is_in_cluster || (is_owned_by_assent(host.corosync_conf) && options.replaces_node);
+            !is_in_cluster || (is_owned_by_assent(host.corosync_conf) && replaces_data);
         if (configures_corosync) require_free_host(facts, has_cluster_key, plan);
         if (!is_listed) plan_new_node(facts, options, plan);
         if (is_listed && !is_in_cluster && !options.replaces_node)
@@ -525,7 +527,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
         Installation& installation = plan.installation =
             adopt_files(facts.files, plan.node, host, options);
         installation.configures_corosync = configures_corosync;
-        installation.starts_empty = configures_corosync || options.replaces_node;
+        installation.starts_empty = configures_corosync || replaces_data;
         installation.enables_backup_timer = facts.has_backup_timer;
         if (installation.starts_empty) {
             if (!is_listed) require_writable_settings(cluster, plan);

@@ -195,10 +195,10 @@ void remove_lost_members(const Session& session, const RecoveryFacts& facts,
         for (const std::string& address : plan.lost_arbiters) std::erase(arbiters, address);
         settings::set_list(values, "arbiters", arbiters);
         settings::set_values(next, values);
-        if (!is_owned_by_assent(facts.cluster.corosync_conf)) return;
         for (pb::NodeIntent node : plan.lost_nodes) {
             node.set_state(pb::NodeIntent::REMOVED);
-            settings::put_intent(next, node);
+            settings::record_removal(next, node);
+            if (is_owned_by_assent(facts.cluster.corosync_conf)) settings::put_intent(next, node);
         }
     });
     wait_for_settings(session, document.version());
@@ -246,10 +246,14 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
             "Some nodes lack the latest settings, so this list of groups may be incomplete. The "
             "command recovers the settings first, and then shows its plan for all other groups.");
     }
+    std::vector<status::Status> statuses;
+    for (const auto& replicas : facts.groups)
+        for (const auto& [node, replica] : replicas)
+            statuses.insert(statuses.begin(), replica.status);
     std::vector<std::string> lost;
     for (const pb::NodeIntent& node : cluster.nodes) {
         if (cluster.hosts.contains(node.id())) continue;
-        plan.lost_nodes.push_back(node);
+        identify_removed_node(cluster, statuses, plan.lost_nodes.emplace_back(node));
         lost.push_back(describe_node(node));
     }
     for (const uint32_t node : facts.responsive_nodes)

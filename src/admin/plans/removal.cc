@@ -104,8 +104,9 @@ ClusterFacts collect_leave_facts(const Session& session) try {
     facts.corosync_conf = read_conf_text(kCorosyncConfPath);
     facts.nodes = list_nodes(facts.corosync_conf);
     const auto local = std::ranges::find_if(facts.nodes, is_local_node);
-    facts.node =
-        local == facts.nodes.end() || is_example_conf(facts.corosync_conf) ? 0 : local->id();
+    if (local != facts.nodes.end() && !is_example_conf(facts.corosync_conf) &&
+        !settings::is_host_removed())
+        facts.node = local->id();
     return facts;
 }
 
@@ -215,6 +216,7 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
         for (pb::NodeIntent& node : plan.leaving) {
             described.push_back(describe_node(node));
             node.set_state(pb::NodeIntent::LEAVING);
+            identify_removed_node(facts, facts.groups, node);
             settings::put_intent(document, node);
         }
         if (is_owned) apply_intents(facts.corosync_conf, document, facts.node);

@@ -23,6 +23,8 @@ std::string make_seal(std::string_view bytes) {
 
 }  // namespace
 
+bool is_host_removed() { return ::access(kRemovalNoticePath, F_OK) == 0; }
+
 Section get_values(const pb::ClusterSettings& document) {
     Section values;
     for (const pb::SettingValue& item : document.values()) values[item.key()] = item.value();
@@ -69,6 +71,26 @@ void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent) {
     for (pb::NodeIntent& known : *document.mutable_nodes())
         if (known.id() == intent.id()) return known.CopyFrom(intent);
     *document.add_nodes() = intent;
+}
+
+bool is_same_voter(const pb::NodeIntent& first, const pb::NodeIntent& second) {
+    const auto& ids = first.ledger_ids();
+    return first.id() == second.id() &&
+           std::ranges::find_first_of(ids, second.ledger_ids()) != ids.end();
+}
+
+bool has_removal(const google::protobuf::RepeatedPtrField<pb::NodeIntent>& removals,
+                 const pb::NodeIntent& removal) {
+    return std::ranges::any_of(removals, [&removal](const pb::NodeIntent& known) {
+        return is_same_voter(known, removal) ||
+               (known.id() == removal.id() && known.removal_ms() == removal.removal_ms());
+    });
+}
+
+void record_removal(pb::ClusterSettings& document, const pb::NodeIntent& node) {
+    if (has_removal(document.removals(), node)) return;
+    if (document.removals_size() >= kMaxRemovals) document.mutable_removals()->DeleteSubrange(0, 1);
+    *document.add_removals() = node;
 }
 
 std::string format_identity(const pb::ClientKey& key) {
@@ -154,6 +176,7 @@ void validate_document(const pb::ClusterSettings& document) {
     for (const pb::GroupGeneration& item : document.generations())
         require_valid(is_valid_group_name(item.group()), "a removed group has an invalid name");
     for (const pb::NodeIntent& intent : document.nodes()) validate_intent(intent);
+    for (const pb::NodeIntent& removal : document.removals()) validate_intent(removal);
 }
 
 std::string seal_message(const google::protobuf::MessageLite& message) {

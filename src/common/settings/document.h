@@ -21,6 +21,13 @@ inline constexpr size_t kMaxDocumentBytes = 256u << 10;
 inline constexpr char kCopyName[] = "settings.copy";
 // The file in which the agent publishes its pb::HostInspection.
 inline constexpr char kInspectionPath[] = "/run/assent-agent/inspection";
+// The agent creates this file when it has proof that the host was removed from its cluster.
+inline constexpr char kRemovalNoticePath[] = "/etc/assent/removed";
+// The maximum sizes of ClusterSettings.removals and NodeIntent.ledger_ids.
+inline constexpr int kMaxRemovals = 32, kMaxLedgerIds = 8;
+
+// Returns whether kRemovalNoticePath exists.
+bool is_host_removed();
 
 // Returns the values, except for the keys that only a later version knows.
 Section get_values(const pb::ClusterSettings& document);
@@ -32,6 +39,13 @@ const pb::NodeIntent* find_intent(const pb::ClusterSettings& document, uint32_t 
 bool has_left(const pb::ClusterSettings& document, uint32_t node);
 // Adds the intent, or replaces the one for the same node.
 void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent);
+// Returns whether both intents name the same node ID, and have a ledger in common.
+bool is_same_voter(const pb::NodeIntent& first, const pb::NodeIntent& second);
+// Returns whether `removals` contain `removal`, or another removal of the same voter.
+bool has_removal(const google::protobuf::RepeatedPtrField<pb::NodeIntent>& removals,
+                 const pb::NodeIntent& removal);
+// Adds the node to ClusterSettings.removals unless they have it, and drops the oldest if necessary.
+void record_removal(pb::ClusterSettings& document, const pb::NodeIntent& node);
 // Makes every leaving node a member again, as a recovery requires. Returns whether there was one.
 bool cancel_removals(pb::ClusterSettings& document);
 

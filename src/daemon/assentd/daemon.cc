@@ -24,6 +24,9 @@ constexpr int64_t kHandoverTimeoutUs = 2'000'000;
 constexpr int64_t kRecoveryVoteUs = 60'000'000;
 // For this long after startup, a missing connection to corosync is not reported as a problem.
 constexpr int64_t kStartupGraceUs = 5'000'000;
+constexpr char kRemovedMessage[] =
+    "this host was removed from the cluster, so it keeps its data but serves no clients. Use "
+    "another node, and run 'assentctl cluster join TOKEN' or 'assentctl cluster leave' here";
 
 const DaemonOptions& create_directories(const DaemonOptions& options) {
     for (const auto& [path, mode] : {std::pair(options.state_dir, 0750), {options.run_dir, 0755}}) {
@@ -138,7 +141,8 @@ void Daemon::announce_cpu_wait() {
 // ---- The nodelist, the settings and the groups
 
 void Daemon::on_cluster(const Cluster& cluster) try {
-    if (failure_) return;
+    if (!cluster_) close_if_removed();
+    if (failure_ || is_closed_) return;
     reported_cluster_ = cluster;
     ring_.would_expose_writes =
         !cluster.encrypted && (peers_ ? peers_->is_encrypted() : keeper_.config().tls);
@@ -228,6 +232,14 @@ void Daemon::open_groups() {
     guard_.send_heartbeat();
 }
 
+void Daemon::close_if_removed() {
+    if (is_closed_ || !settings::is_host_removed()) return;
+    is_closed_ = true;
+    cluster_problems_ = {kRemovedMessage};
+    report_problems();
+    groups_.close_all(kRemovedMessage);
+}
+
 GroupSet::Hooks Daemon::make_group_hooks() {
     return {std::bind_front(&Daemon::start_group, this),
             [this](HostedGroup& group, const std::string& reason) {
@@ -249,7 +261,7 @@ GroupSet::Hooks Daemon::make_group_hooks() {
 
 ClientService::Hooks Daemon::make_client_hooks() {
     return {[this] { return explain_startup_delay(); },
-            [this] { return report_count_ ? cluster_->local : NodeId(); },
+            [this] { return report_count_ && !is_closed_ ? cluster_->local : NodeId(); },
             [this] {
                 // A client that has just changed the files must not see the previous report.
                 if (host_reports_->is_outdated()) report_groups();
@@ -283,7 +295,7 @@ void Daemon::apply_settings() {
     if (level != log_level()) ASSENT_NOTICE("log level: {}", log_level_name(level));
     log_set_level(level);
     clients_.apply_settings();
-    if (report_count_) {
+    if (report_count_ && !is_closed_) {
         clients_.review_permissions(host_reports_->current_reports());
         groups_.update(keeper_.settings());
         announce_settings_to_groups();
@@ -407,7 +419,7 @@ void Daemon::update_nodes_serving_all_groups() {
 // Pacemaker's resources while the other partition takes them over.
 void Daemon::update_device_vote() {
     HostedGroup* hosted = groups_.find(keeper_.config().quorum_group);
-    if ((!hosted && !report_count_) || !quorum_device_.ring.sequence) return;
+    if ((!hosted && !report_count_ && !is_closed_) || !quorum_device_.ring.sequence) return;
     // A group that is closed, for example because of damage, has no master.
     const Replica* replica = hosted ? &(*hosted)->replica() : nullptr;
     if (replica && replica->ring() == quorum_device_.ring && replica->has_established_master()) {
@@ -485,6 +497,7 @@ void Daemon::report_groups() {
 }
 
 void Daemon::run_periodic_tasks() {
+    close_if_removed();
     announce_cpu_wait();
     report_groups();
     keeper_.save_copy();

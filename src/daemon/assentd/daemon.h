@@ -44,6 +44,7 @@ class Daemon {
     ClientService::Hooks make_client_hooks();
     void on_cluster(const Cluster& cluster);
     void open_groups();
+    void close_if_removed();
     void start_group(const std::string& name, HostedGroup& group);
     void apply_settings();
     void announce_settings_to_groups();
@@ -105,6 +106,8 @@ class Daemon {
     int64_t recovery_end_us_ = 0;
     const int64_t started_at_us_ = raw_now_us();
     const int command_line_log_level_ = log_level();
+    // The agent has proof that this host was removed, so the groups stay closed (rule R27).
+    bool is_closed_ = false;
     bool shutting_down_ = false;
     std::optional<Failure> failure_;
 };

@@ -192,6 +192,10 @@ void GroupSet::reset(const std::string& name, const std::string& reason) {
     open_group(name);
 }
 
+void GroupSet::close_all(const std::string& reason) {
+    for (const auto& [name, group] : std::exchange(wanted_, {})) close_group(name, reason);
+}
+
 std::unique_ptr<HostedGroup> GroupSet::open_group_files(const WantedGroup& wanted) {
     const HostedGroupOptions& options = wanted.options;
     advance_generation(env_, options.state_dir, wanted.generation);

@@ -39,6 +39,9 @@ class GroupSet {
     void update(const NodeSettings& settings);
     // Quarantines the data of a group, which then receives it from the other nodes.
     void reset(const std::string& name, const std::string& reason);
+    // Closes all groups until the next update(), and keeps their data. Must not be called while a
+    // group is handling an input.
+    void close_all(const std::string& reason);
     // Must be called after each batch of the loop.
     void maybe_remove_bootstrap_file();
     // Destroys the open groups, which the caller must have stopped.

@@ -1,7 +1,7 @@
 // Reports the hazards that the agents observe on their hosts, and missing backups.
 #include <fmt/chrono.h>
 
-#include "admin/plans/facts.h"
+#include "admin/plans/agents.h"
 #include "admin/assentctl/check/problem_finder.h"
 #include "admin/assentctl/check/section_values.h"
 
@@ -21,6 +21,23 @@ void ProblemFinder::check_inspection(const std::string& host, const pb::HostInsp
             "corosync.conf does not follow the cluster's settings",
             fmt::format("on {}, {}", host, escape_text(found.agent_error())),
             "remove the cause, after which the agent continues by itself");
+    if (!found.removal_notice().empty())
+        add("host-removed", Severity::outage, host + " keeps its data, but serves no clients",
+            escape_text(found.removal_notice()),
+            fmt::format("run 'assentctl cluster join TOKEN' or 'assentctl cluster leave' on {}",
+                        host));
+    for (const pb::RemovalConflict& conflict : found.removal_conflicts()) {
+        const std::string cause = escape_text(admin::describe_conflict(conflict));
+        if (std::ranges::count(findings_, cause, &Finding::cause)) continue;
+        if (conflict.kind() == pb::RemovalConflict::OTHER_CLOSED)
+            add("removed-host-running", Severity::outage,
+                "corosync on the removed hosts can form a second quorum", cause,
+                "run 'assentctl cluster join TOKEN' or 'assentctl cluster leave' on that host");
+        else
+            add("removal-conflict", Severity::danger,
+                "two clusters may confirm writes and grant the same claims", cause,
+                "stop the clients of one side, and see 'A removed host returns' in the runbook");
+    }
     for (const std::string& unit : found.disabled_units())
         add("unit-disabled", Severity::advice,
             fmt::format("{} will not serve after its next boot", host),
@@ -64,6 +81,7 @@ void ProblemFinder::check_hosts() {
         if (node == self && facts_.inspection) {
             found = *facts_.inspection;
             found.set_agent_error(state.inspection().agent_error());
+            *found.mutable_removal_conflicts() = state.inspection().removal_conflicts();
             if (!found.authkey_digest())
                 found.set_authkey_digest(state.inspection().authkey_digest());
         }

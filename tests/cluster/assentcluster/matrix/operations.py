@@ -10,6 +10,7 @@ import os
 import pathlib
 import shutil
 import time
+from contextlib import suppress
 
 from .. import jobs, small_disk
 from ..installation import NOBODY
@@ -380,6 +381,26 @@ def recover_and_restart(deployment, host):
     add_other_nodes(deployment, host)
 
 
+def recover_and_boot_lost_hosts(deployment, host):
+    """The lost hosts return with their data, and reach the survivor only after their start."""
+    recover_survivor(deployment, host)
+    others = deployment.list_others(host)
+    deployment.operator.systemctl(host, "stop", "assent-agent")
+    deployment.start(*others)
+    if len(others) > 1:
+        wait_for_failover(deployment, host)
+    deployment.start(host)
+    for other in others:
+        deployment.wait_reported(other, "host-removed")
+        deployment.wait_reported(other, "no-status")
+        with suppress(OSError):
+            deployment.create_impatient_client().put(other, "refused", "value")
+            raise AssertionError(f"the removed node {other.node} has confirmed a write")
+    deployment.wait_reported(host, "removed-host-running")
+    deployment.cut_power(*others)
+    add_other_nodes(deployment, host)
+
+
 # ---- Disk space and clocks
 
 
@@ -488,6 +509,7 @@ OPERATIONS = {
         restore_after_losing_all_disks,
         recover,
         recover_and_restart,
+        recover_and_boot_lost_hosts,
         fill_ledger_disks,
         set_clock_ahead,
         set_clock_behind,

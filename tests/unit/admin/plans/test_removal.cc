@@ -1,4 +1,5 @@
 // Tests the plans of `cluster remove`, `cluster leave`, `node drain` and `repair recover`.
+#include "admin/plans/agents.h"
 #include "admin/plans/recovery.h"
 #include "admin/plans/removal.h"
 #include "admin_support.h"
@@ -193,6 +194,54 @@ TEST(Recovery, AdvisesOnWhatItCannotChange) {
     const std::string advice = plan_recovery(facts).advice;
     EXPECT_PRED2(contains, advice, "n2 has no agent");
     EXPECT_PRED2(contains, advice, "Remove n3, n4 from corosync.conf");
+}
+
+// Each pair is a node ID and a ledger ID.
+pb::RemovalState make_removal_state(std::pair<uint32_t, uint64_t> self,
+                                    const std::vector<uint32_t>& listed,
+                                    const std::vector<std::pair<uint32_t, uint64_t>>& removals) {
+    const auto identify = [](Intent& node, std::pair<uint32_t, uint64_t> voter) {
+        node.set_id(voter.first);
+        node.add_ledger_ids(voter.second);
+        node.set_removal_ms(int64_t(voter.second));
+    };
+    pb::RemovalState state;
+    identify(*state.mutable_self(), self);
+    state.mutable_listed_nodes()->Add(listed.begin(), listed.end());
+    for (const auto& removal : removals) identify(*state.add_removals(), removal);
+    return state;
+}
+
+TEST(MissedRemoval, IsProvenOnlyForTheSameLedgerAndUnlessItIsMutual) {
+    using Conflict = pb::RemovalConflict;
+    // Node 3 has joined the survivor again.
+    const pb::RemovalState survivor = make_removal_state({1, 10}, {1, 3}, {{2, 20}, {3, 30}});
+    const struct {
+        const char* name;
+        pb::RemovalState host;
+        Conflict::Kind conflict;
+        bool is_proven;
+    } cases[] = {
+        {"missed", make_removal_state({2, 20}, {1, 2, 3}, {}), Conflict::SELF_REMOVED, true},
+        {"reused ID", make_removal_state({3, 30}, {1, 2, 3}, {}), Conflict::SELF_REMOVED, true},
+        {"both removed 3", make_removal_state({2, 20}, {1, 2}, {{3, 30}}), Conflict::SELF_REMOVED,
+         true},
+        {"survivor predates 4", make_removal_state({2, 20}, {1, 2}, {{4, 40}}),
+         Conflict::SELF_REMOVED, true},
+        {"other ledger", make_removal_state({2, 21}, {1, 2, 3}, {}), Conflict::SELF_REMOVED, false},
+        {"mutual", make_removal_state({2, 20}, {2}, {{1, 10}}), Conflict::MUTUAL, false},
+        {"mutual, other ledger", make_removal_state({2, 20}, {2}, {{1, 11}}), Conflict::MUTUAL,
+         false},
+        {"joined again", make_removal_state({2, 21}, {1, 2}, {{2, 20}}), Conflict::NONE, false},
+        {"joined, then wiped", make_removal_state({3, 32}, {1, 3}, {}), Conflict::NONE, false}};
+    for (const auto& [name, host, conflict, is_proven] : cases) {
+        SCOPED_TRACE(name);
+        EXPECT_EQ(compare_removals(host, survivor).conflict, conflict);
+        EXPECT_EQ(compare_removals(host, survivor).proof != nullptr, is_proven);
+        EXPECT_EQ(compare_removals(survivor, host).conflict,
+                  conflict == Conflict::SELF_REMOVED ? Conflict::OTHER_OPEN : conflict);
+        EXPECT_EQ(compare_removals(survivor, host).proof, nullptr);
+    }
 }
 
 TEST(Drain, NamesTheFullDiskThatMakesThisNodeNecessary) {

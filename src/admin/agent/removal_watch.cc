@@ -1,0 +1,119 @@
+#include "admin/agent/removal_watch.h"
+
+#include <fmt/chrono.h>
+#include <fmt/ranges.h>
+
+#include <filesystem>
+
+#include "admin/agent/applier.h"
+#include "admin/plans/system.h"
+#include "common/base/files.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
+#include "consensus/ledger/state_file.h"
+
+namespace assent::agent {
+using namespace admin;
+namespace {
+
+constexpr Seconds kConflictLifetime(15);
+// A state file has one block, which is padded to a page.
+constexpr size_t kMaxStateFileBytes = 1u << 20;
+
+// Returns 0 if the group has no readable ledger.
+uint64_t read_ledger_id(const std::string& group) {
+    const auto directory = std::filesystem::path(kSettingsCopyPath).replace_filename(group);
+    for (const char* name : ledger::StateFile::kNames) {
+        const auto bytes = read_file(directory / name, kMaxStateFileBytes);
+        if (ledger::StateBlock block; bytes && *bytes &&
+                                      decode_state((*bytes)->substr(0, ledger::kBlockBytes),
+                                                   block) == ledger::BlockError::none)
+            return block.state.ledger.value;
+    }
+    return 0;
+}
+
+// Omits the connected nodes that have this node's settings, and therefore the same removals.
+void omit_agreeing_nodes(Nodelist& nodes, uint32_t self) try {
+    const auto hosts = read_host_states({.timeout_s = 1, .has_timeout = true});
+    std::erase_if(nodes, [&](const pb::NodeIntent& node) {
+        return hosts.contains(self) && hosts.contains(node.id()) &&
+               hosts.at(self).settings_digest() == hosts.at(node.id()).settings_digest();
+    });
+} catch (const Failure&) {
+    // assentd is not running, so no node is connected.
+}
+
+void close_host(const pb::NodeIntent& removal, const std::string& address) {
+    const std::string notice = fmt::format(
+        "{} has reported that node {} with the ledgers {:016x} was removed at {:%F %T} UTC",
+        address, removal.id(), fmt::join(removal.ledger_ids(), ", "),
+        fmt::gmtime(std::time_t(removal.removal_ms() / 1000)));
+    write_file({.path = settings::kRemovalNoticePath, .contents = notice + "\n"});
+    print_progress("Closing this host, because " + notice);
+}
+
+}  // namespace
+
+pb::RemovalState read_removal_state() {
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    pb::RemovalState state;
+    state.mutable_self()->set_id(find_own_id());
+    auto groups = settings::Values(settings::get_values(copy.settings())).list("groups");
+    groups.emplace_back(kSettingsGroup);
+    for (const std::string& group : groups)
+        if (const uint64_t id = read_ledger_id(group)) state.mutable_self()->add_ledger_ids(id);
+    for (const pb::NodeIntent& node : list_nodes(read_conf_text(kCorosyncConfPath)))
+        state.add_listed_nodes(node.id());
+    *state.mutable_removals() = copy.settings().removals();
+    state.set_is_closed(settings::is_host_removed());
+    return state;
+}
+
+void RemovalWatch::poll() {
+    pb::AgentRequest request;
+    const pb::RemovalState& own = *request.mutable_removal_state() = read_removal_state();
+    Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
+    for (const pb::NodeIntent& removal : own.removals()) {
+        settings::validate_intent(removal);
+        if (!std::ranges::count(nodes, removal.id(), &pb::NodeIntent::id)) nodes.push_back(removal);
+    }
+    std::erase_if(nodes, is_local_node);
+    omit_agreeing_nodes(nodes, own.self().id());
+    auto replies = call_agents(nodes, request);
+    for (const pb::NodeIntent& node : nodes)
+        compare(replies[node.id()].removal_state(), node.addresses(0),
+                std::ranges::count(own.listed_nodes(), node.id()) > 0);
+}
+
+void RemovalWatch::compare(const pb::RemovalState& other, const std::string& address,
+                           bool is_listed) {
+    // An agent of version 0.11.0 sends no state.
+    if (!other.self().id() || other.ByteSizeLong() > settings::kMaxDocumentBytes) return;
+    const std::lock_guard lock(mutex_);
+    const pb::RemovalState own = read_removal_state();
+    if (own.is_closed()) return;
+    const RemovalComparison result = compare_removals(own, other);
+    if (result.proof && is_listed) {
+        close_host(*result.proof, address);
+        return conflicts_.clear();
+    }
+    const auto previous = conflicts_.extract(other.self().id());
+    if (!result.conflict || conflicts_.size() >= settings::kMaxRemovals) return;
+    auto& [conflict, expiry] = conflicts_[other.self().id()];
+    conflict.set_kind(result.conflict);
+    conflict.set_node(other.self().id());
+    conflict.set_address(address);
+    expiry = deadline_after(kConflictLifetime);
+    if (!previous || previous.mapped().first.kind() != conflict.kind())
+        print_progress(describe_conflict(conflict) + ". Run 'assentctl check'");
+}
+
+void RemovalWatch::report(pb::HostInspection& inspection) {
+    const std::lock_guard lock(mutex_);
+    std::erase_if(conflicts_, [](const auto& item) { return item.second.second < Clock::now(); });
+    for (const auto& [node, item] : conflicts_) *inspection.add_removal_conflicts() = item.first;
+}
+
+}  // namespace assent::agent

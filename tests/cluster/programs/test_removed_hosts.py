@@ -1,0 +1,145 @@
+"""Tests the return of hosts that have missed their removal."""
+
+import glob
+
+import pytest
+
+from assentcluster import wait_for
+from assentcluster.corosync_conf import OWNERSHIP_LINE
+from assentcluster.diagnostics import find_outage_risks
+from assentcluster.installer import boot, fresh_hosts, power_off, set_up_nodes, wait_no_findings
+
+pytestmark = pytest.mark.time_limit(400)
+
+HOST_DIRECTORIES = "/etc/assent /etc/corosync /var/lib/assent"
+
+
+def wait_finding(host, name):
+    return wait_for(
+        lambda: find_outage_risks(host).get(name), 40, f"{name} on node {host.node}", interval=0.5
+    )
+
+
+def wait_alone(host):
+    wait_for(lambda: host.corosync_view()[1] == [host.node], 30, "a ring without the others")
+    wait_for(lambda: host.status()["view"]["members"] == [host.node], 30, "the others to be lost")
+
+
+def recover(operator, host):
+    wait_alone(host)
+    operator.ctl(host, "repair recover --yes")
+
+
+def is_closed(host):
+    result = host.ctl("get", "color", "--level", "local", as_json=False)
+    return result.rc != 0 and "was removed" in result.err
+
+
+def wait_closed(*hosts):
+    wait_for(lambda: all(map(is_closed, hosts)), 40, "the hosts to close", interval=0.3)
+
+
+def save_disk(host):
+    host.run("sh", "-c", f"tar -cSf /run/disk.tar {HOST_DIRECTORIES}", timeout=60)
+
+
+def restore_disk(host):
+    script = f"find {HOST_DIRECTORIES} -mindepth 1 -delete; tar -C / -xf /run/disk.tar"
+    host.run("sh", "-ec", script, timeout=60)
+
+
+@pytest.mark.parametrize("is_managed", [True, False])
+def test_lost_hosts_stay_closed_until_they_join_again(is_managed):
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        for host in () if is_managed else operator.cluster:
+            host.write_conf(host.read_conf().replace(OWNERSHIP_LINE, ""))
+        ledgers = operator.cluster.wait_voters()
+        power_off(beta, gamma)
+        wait_alone(alpha)
+        # The repeated command no longer finds the lost voters in the ledger of the settings.
+        assert operator.interrupt(alpha, "repair recover --yes", 2)
+        recover(operator, alpha)
+        boot(operator, beta, gamma)
+        assert beta.put("color", "red").rc != 0
+        assert ledgers[2] in wait_finding(beta, "host-removed")["cause"]
+        wait_finding(alpha, "removed-host-running")
+
+        power_off(alpha, beta, gamma)
+        boot(operator, beta, gamma)
+        wait_closed(beta, gamma)
+        boot(operator, alpha)
+        operator.ctl(alpha, "-t 60 wait writable")
+        for host in (beta, gamma):
+            operator.join(host, "--yes")
+            assert glob.glob(f"{host.state_directory}/kv.replaced-*/segment-*")
+        wait_no_findings(alpha, beta, gamma)
+        assert beta.get("color") == "green"
+
+
+def test_second_cluster_with_newer_settings_closes_when_it_reaches_the_survivor():
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        power_off(beta, gamma)
+        recover(operator, alpha)
+        conf = alpha.read_conf()
+        power_off(alpha)
+        boot(operator, beta, gamma)
+        operator.ctl(beta, "-t 90 wait writable")
+        for name in ("first", "second", "third"):
+            operator.ctl(beta, f"key add {name}")
+        operator.systemctl(alpha, "start", "assent-agent")
+        wait_closed(beta, gamma)
+        operator.systemctl(alpha, "start", "assentd")
+        operator.ctl(alpha, "-t 60 wait writable")
+        assert alpha.read_conf() == conf
+        operator.ctl(gamma, "cluster leave --yes")
+        operator.join(beta, "--yes")
+        wait_no_findings(alpha, beta)
+
+
+def test_node_that_was_removed_while_offline_is_closed_although_its_id_was_reused():
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        power_off(gamma)
+        save_disk(gamma)
+        operator.cluster.wait_corosync([1, 2])
+        operator.ctl(alpha, "-t 30 wait writable")
+        assert operator.interrupt(alpha, "cluster remove node3 --yes", 2)
+        operator.ctl(alpha, "cluster remove node3 --yes")
+        for _ in range(2):
+            power_off(gamma)
+            restore_disk(gamma)
+            boot(operator, gamma)
+            wait_closed(gamma)
+            operator.join(gamma, "--yes")
+            wait_no_findings(alpha, gamma)
+
+
+def test_survivor_from_an_old_backup_does_not_close_a_node_that_has_joined_again():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        power_off(beta)
+        recover(operator, alpha)
+        operator.systemctl(alpha, "stop", "assentd")
+        save_disk(alpha)
+        operator.systemctl(alpha, "start", "assentd")
+        operator.ctl(alpha, "-t 60 wait writable")
+        operator.join(beta, "--yes")
+        power_off(alpha, beta)
+        restore_disk(alpha)
+        boot(operator, alpha, beta)
+        wait_for(lambda: beta.status()["cluster_id"], 30, "node 2 to open its groups")
+
+
+def test_hosts_that_have_removed_each_other_only_report():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        operator.cluster.switch.cut(2)
+        for host in (alpha, beta):
+            recover(operator, host)
+        operator.cluster.switch.heal()
+        for host in (alpha, beta):
+            assert "each other" in wait_finding(host, "removal-conflict")["cause"]
+        for host in (alpha, beta):
+            assert host.put("color", "red").rc == 0
