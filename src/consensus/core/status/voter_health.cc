@@ -111,7 +111,31 @@ bool VoterHealth::can_form_quorum(const VoterFilter& filter) const {
     });
 }
 
+Position VoterHealth::last_entry_of(NodeId node) const {
+    if (node == options_.node) return log_.last();
+    const Status* status = peers_.latest_status(node);
+    return status ? status->last : Position();
+}
+
+// After a boot, the voters insist on the most recent ledger (rule R23), even if its node was rolled
+// back and cannot campaign without all voters (rule R15).
+bool VoterHealth::is_best_ledger_unelectable() const {
+    if (!hard_state_.is_unverified() && !hard_state_.is_rolled_back()) return false;
+    Position electable, unelectable;
+    for (const Voter& voter : log_.config().voters) {
+        const Status* status = peers_.latest_status(voter.node);
+        if (!status && voter.node != options_.node && peers_.is_present(voter)) return false;
+        if (!peers_.is_present(voter) || trust_.has_different_history(voter) ||
+            (status && status->missing))
+            continue;
+        Position& best = can_vote(voter) ? electable : unelectable;
+        best = std::max(best, last_entry_of(voter.node));
+    }
+    return unelectable > electable;
+}
+
 bool VoterHealth::has_enough_electors() const {
+    if (is_best_ledger_unelectable()) return false;
     return can_form_quorum([this](const Voter& voter) { return can_vote(voter); });
 }
 
@@ -138,11 +162,6 @@ bool VoterHealth::can_vote(const Voter& voter) const {
 }
 
 std::vector<NodeId> VoterHealth::list_blocking_non_voters() const {
-    const auto last_entry_of = [this](NodeId node) {
-        if (node == options_.node) return log_.last();
-        const Status* status = peers_.latest_status(node);
-        return status ? status->last : Position();
-    };
     const Config& config = log_.config();
     // This node can be the candidate even if the newest configuration has removed it (rule R9).
     Position most_recent =

@@ -59,6 +59,8 @@ class VoterHealth {
     // Returns whether `voter` is present and can be expected to vote for this node. A voter may be
     // unable to do so if its ledger was rolled back or has diverged from this node's ledger.
     bool can_vote(const Voter& voter) const;
+    Position last_entry_of(NodeId node) const;
+    bool is_best_ledger_unelectable() const;
     // Returns the problem that the master's progress record shows for `voter`, or
     // ProblemKind::none.
     ProblemKind diagnose_progress(const Voter& voter) const;

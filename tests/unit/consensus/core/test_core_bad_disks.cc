@@ -303,6 +303,19 @@ TEST_F(BootedNodeTest, RolledBackEmptyLedgerVotesOnceAllListedNodesHaveReported)
     EXPECT_TRUE(is_vote_granted(Epoch(4), last));
 }
 
+TEST_F(BootedNodeTest, AdvisesRecoveryIfMostRecentLedgerCannotBeElected) {
+    NodeState state = Bench::member_state(1);
+    state.unverified = true;
+    bench.emplace(5, state, Bench::bootstrapped_ledger(5));
+    bench->replace_disk(5);
+    bench->connect_all_nodes();
+    for (const uint32_t node : {3, 4, 5}) bench->receive(node, make_peer_status(Epoch(1), {}));
+    Status status = make_peer_status(Epoch(1), {Epoch(1), Index(9)});
+    status.rolled_back = true;
+    bench->receive(2, status);
+    EXPECT_EQ(bench->availability().reason.code, ReasonCode::rollback_needs_all_nodes);
+}
+
 // Node 1 is the master of three voters, and has inherited the undecided write at index 2. Its
 // application rejects that write.
 struct InheritedWriteTest : testing::Test {
