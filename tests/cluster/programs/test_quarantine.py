@@ -57,6 +57,9 @@ def test_saves_unflushed_writes_and_leaves_directory_unchanged():
         assert saved.rc == 0 and not saved.json["stale"], str(saved)
         assert read_files(directory) == files
         assert save(host, "saved").rc == 64
+        renamed = pathlib.Path(host.directory, "kv.replaced-20270101T000000Z")
+        host.run("cp", "-a", saved.json["directory"], str(renamed))
+        assert save(host, "renamed", "--dir", renamed).json["group"] == "kv"
         host.restore(saved.json["file"])
         keys = [entry["key"] for entry in cluster.check_same_contents()]
         assert keys == ["flushed", "last", "unflushed"]

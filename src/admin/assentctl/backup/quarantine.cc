@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "admin/plans/host_files.h"
 #include "common/base/directory.h"
 #include "common/base/quarantine_files.h"
 #include "consensus/ledger/offline_ledger.h"
@@ -66,6 +67,14 @@ fs::path find_newest_quarantine(const admin::Session& session) {
         session.group));
 }
 
+// Accepts a quarantine in a group's directory, and that directory itself, even after a join has
+// renamed it.
+std::string infer_group(const fs::path& directory) {
+    const bool is_quarantine = directory.filename().string().starts_with("aside-");
+    const std::string name = (is_quarantine ? directory.parent_path() : directory).filename();
+    return name.substr(0, name.find(admin::kReplacedSuffix));
+}
+
 // Writes the state of the quarantined history to `file`.
 void export_state(const fs::path& directory, const std::string& group,
                   const ScratchDirectory& scratch, const std::string& file,
@@ -74,6 +83,12 @@ void export_state(const fs::path& directory, const std::string& group,
         fs::copy_file(directory.string() + kRescuedStoreFile, file);
         fs::permissions(file, fs::perms::owner_read | fs::perms::owner_write);
         return;
+    }
+    if (directory.filename().string().starts_with(kCutDirectoryPrefix)) {
+        throw Failure(
+            fmt::format("{} contains only records that were cut off a ledger, and no state to "
+                        "save. Remove it when the group is healthy",
+                        directory.string()));
     }
     if (!fs::exists(directory.string() + kBuiltInStoreDirectory)) {
         throw Failure(fmt::format(
@@ -137,9 +152,8 @@ Output run_quarantine_save(const Context& context, const std::string& path,
                                   path),
                       int(ExitCode::usage));
     }
-    const std::string group = has_directory && !session.has_group
-                                  ? directory.parent_path().filename().string()
-                                  : session.group;
+    const std::string group =
+        has_directory && !session.has_group ? infer_group(directory) : session.group;
     const ScratchDirectory scratch(target);
     const std::string file = scratch.path() + "/snapshot";
     export_state(directory, group, scratch, file, context.libexec_directory);
