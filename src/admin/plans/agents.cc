@@ -304,7 +304,7 @@ std::string describe_conflict(const pb::RemovalConflict& conflict) {
     const std::string host = fmt::format("node {} at {}", conflict.node(), conflict.address());
     switch (conflict.kind()) {
         case pb::RemovalConflict::OTHER_CLOSED:
-            return host + " was removed and has closed its groups, but is still running";
+            return host + " was removed and has closed its groups, but was running when last asked";
         case pb::RemovalConflict::OTHER_OPEN:
             return host + " was removed, but still considers itself a member";
         case pb::RemovalConflict::SELF_REMOVED:

@@ -270,7 +270,8 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
         return copy_refusal(
             make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
                          "this node accepts no remote clients until a quorum has confirmed its "
-                         "keys. Use another node, or run 'assentctl key trust-local' on this node"),
+                         "keys. Use another node, or run 'assentctl key trust-local' on this node, "
+                         "which can enable revoked keys again"),
             reply);
     // Accept the session anyway. Each of its requests is then rejected with this reason.
     if (const std::string delay = explain_closed_group(hello.group()); !delay.empty())

@@ -267,7 +267,8 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
             loaded->damaged =
                 std::make_shared<repair::DamagedLedger>(env_, options.state_dir, loaded->applied);
             loaded->error = fmt::format(
-                "{}. Nothing was deleted. The ledger will be repaired when a node with the missing "
+                "{}. assentd has changed nothing. The ledger will be repaired when a node with the "
+                "missing "
                 "entries is reachable, so start all nodes and check the disk. If no node has them, "
                 "see 'A ledger is damaged' in the runbook",
                 loaded->damaged->damage().empty() ? cause : loaded->damaged->damage());

@@ -123,9 +123,11 @@ struct EndWait : Command {
             admin::wait_until("group " + group, session.timeout_or(admin::Seconds(30)),
                               [&] { return send(session, group, false).reason(); });
         });
-        outcome.summary =
-            "This node no longer waits. If other nodes have booted, run the command there too." +
-            skipped;
+        if (outcome.is_executed)
+            outcome.summary =
+                "This node no longer waits. If other nodes have booted, run the command there "
+                "too." +
+                skipped;
         return format_outcome(outcome);
     }
 

@@ -395,6 +395,8 @@ Reason Bootstrap::make_recovery_plan() const {
         if (Reason in_sync_nodes = arbiters_.describe_newest_set())
             notes.push_back(std::move(in_sync_nodes));
     }
+    if (availability_.explain_startup_wait() && voter_health_.has_enough_electors())
+        notes.push_back({ReasonCode::voters_booting});
     if (outcomes_.confirm_index() < log_.last_index())
         notes.push_back(
             {ReasonCode::plan_undecided_entries, NodeId(), outcomes_.confirm_index().value});

@@ -206,9 +206,9 @@ std::string describe_cluster_reason(const Reason& reason) {
         }
         case ReasonCode::ledger_empty:
             return "this node belongs to a cluster but has no ledger entries yet, and is waiting "
-                   "for a node that has them. The first start may have been interrupted, so run "
-                   "'assentctl debug ledger status' on every node in corosync's nodelist. If no "
-                   "node has any entries, move the empty state directories aside and restart all "
+                   "for a node that has them. If no node in corosync's nodelist has any, as "
+                   "'assentctl debug ledger status' shows, restore a backup. If the group's first "
+                   "start was interrupted, move its directories aside instead, and restart all "
                    "nodes";
         case ReasonCode::majority_unresponsive:
             return "no master, and no majority of the voters is responding: " +
@@ -335,6 +335,10 @@ std::string describe_recovery_plan(const Reason& reason) {
     for (const Reason& detail : reason.details) {
         if (detail.code == ReasonCode::in_sync_nodes_missing) {
             alternative = "\nbefore you recover: " + describe_missing_in_sync_nodes(detail);
+        } else if (detail.code == ReasonCode::voters_booting) {
+            alternative +=
+                "\nbefore you recover: a host waits after a boot. 'assentctl repair end-wait' on "
+                "each running node may end the outage without removing a node";
         } else if (detail.code == ReasonCode::plan_undecided_entries) {
             undecided = "; " + describe(detail);
         } else if (detail.code == ReasonCode::plan_arbiters) {

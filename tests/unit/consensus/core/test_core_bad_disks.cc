@@ -155,7 +155,9 @@ TEST_F(BootedNodeTest, UnlimitedWaitAllowsForcedRecovery) {
         boot(wait_us);
         run(2 * kOneSecondUs);
         bench->deliver(event::Recover{Token(1), false});
-        EXPECT_EQ(bench->take_responses().at(0).kind,
+        const Response response = bench->take_responses().at(0);
+        EXPECT_EQ(reason_of(response).find("end-wait") != std::string::npos, wait_us == kNever);
+        EXPECT_EQ(response.kind,
                   wait_us == kNever ? ResponseKind::needs_force : ResponseKind::refused);
     }
 }
