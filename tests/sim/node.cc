@@ -50,6 +50,7 @@ struct Node::MachineSnapshot {
     // The transport at the time of the snapshot.
     std::optional<Transport> transport{};
     SharedRing ring{};
+    std::map<NodeId, int64_t> awaiting_rollback_check{};
 };
 
 Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
@@ -279,6 +280,7 @@ std::shared_ptr<const Node::MachineSnapshot> Node::memory() const {
     saved->clock = clock();
     saved->transport = group_->transport();
     saved->ring = ring_;
+    saved->awaiting_rollback_check = awaiting_rollback_check_;
     return saved;
 }
 
@@ -321,6 +323,7 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
     memory_ = std::make_shared<MachineSnapshot>(snapshot);
     ring_ = snapshot.ring;
     run(std::move(replica), *snapshot.transport);
+    awaiting_rollback_check_ = snapshot.awaiting_rollback_check;
     world_.durability().on_start(*this);
     world_.durability().on_memory_rollback(id_);
     was_resumed_ = true;
