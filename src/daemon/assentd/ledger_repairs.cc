@@ -78,6 +78,9 @@ void LedgerRepairs::scrub(const std::string& group, uint64_t id) {
     if (!served) return;
     hooks_.run([=, this, ledger = served->open, scrubber = served->scrubber] {
         repair::Scrubber::Step step = scrubber->step(kScrubStepBytes);
+        if (step.repair.patch)
+            ASSENT_WARNING("group {}: rewriting segment {}, which was deleted or damaged", group,
+                           step.repair.patch->segment);
         if (!step.repair.is_empty()) ledger->repair(std::move(step.repair));
         const std::string damage = scrubber->damage();
         const repair::Request request =
