@@ -90,8 +90,13 @@ Now Node::clock() const {
                         current_suspend_us * rates_.raw_ppm / 1'000'000};
 }
 
-// All wall clocks are exact.
-int64_t Node::wall_ms() const { return wall_us() / 1000; }
+// Fencing numbers must increase even if a master's clock is behind (R19). Runs with claims have
+// exact clocks, because they also compare those numbers across a restore.
+int64_t Node::wall_ms() const {
+    constexpr int64_t kHourMs = 3'600'000;
+    return wall_us() / 1000 - (options_.application_version ? 0 : id_.value * kHourMs);
+}
+
 int64_t Node::wall_us() const { return kWallClockStartUs + world_.schedule().now(); }
 
 int64_t Node::until_raw(int64_t raw_us) const {
