@@ -50,7 +50,7 @@ void Operator::read_statuses() {
             behind = &node;
         if (std::exchange(statuses_[n], reason.code) != reason.code || !may_discard_data_) continue;
         is_recovery_advised |= is_advised("repair recover");
-        if (must_choose_history(node)) return remove_data(n);
+        if (has_diverged_from_minority(node)) return remove_data(n);
     }
     if (is_recovery_advised) request_recovery_plans();
     if (behind) accept_loss(*behind);
@@ -105,7 +105,17 @@ void Operator::handle_response(Node& node, const Response& response) {
     }
 }
 
-bool Operator::must_choose_history(const Node& node) const {
+bool Operator::must_choose_history() const {
+    return world_.durability().find_exception() &&
+           std::ranges::any_of(world_.all_nodes(), [this](NodeId n) {
+               const Node& node = world_.node(n);
+               return node.is_running() &&
+                      (node.availability().reason.code == ReasonCode::histories_diverged ||
+                       has_diverged_from_minority(node));
+           });
+}
+
+bool Operator::has_diverged_from_minority(const Node& node) const {
     const auto has_diverged = [](const Node& any) {
         return any.is_running() && any.availability().reason.code == ReasonCode::master_diverged;
     };

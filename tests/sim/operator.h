@@ -16,9 +16,8 @@ class Operator {
     void start();
     // From now on, also follows the advice that discards data. All hosts must be running.
     void permit_all_remedies();
-    // Returns whether the node has diverged from its master, and must keep its ledger because no
-    // quorum of its own configuration supports that master (rule R16).
-    bool must_choose_history(const Node& node) const;
+    // Returns whether an exception has left two histories, of which neither has a quorum.
+    bool must_choose_history() const;
     // Returns the reason in the node's last response to the operator.
     const Reason& last_response(NodeId n) { return responses_[n]; }
 
@@ -30,6 +29,9 @@ class Operator {
     // The steps of `assentctl repair recover`.
     void request_recovery_plans();
     void force_recovery(NodeId leader);
+    // Returns whether the node has diverged from its master, and must keep its ledger because no
+    // quorum of its own configuration supports that master (rule R16).
+    bool has_diverged_from_minority(const Node& node) const;
     void remove_data(NodeId n);
 
     World& world_;

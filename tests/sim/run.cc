@@ -628,9 +628,7 @@ class Run {
                           is_newest_copy_on_non_voter() || has_lost_all_states() ||
                           is_in_sync_set_offline() || voter_change_needs_offline_node() ||
                           reverted_config_needs_offline_node() || new_arbiters_lost() ||
-                          std::ranges::any_of(online_, [this](NodeId n) {
-                              return operator_.must_choose_history(world_.node(n));
-                          });
+                          operator_.must_choose_history();
         if (needs_operator_) return world_.log("the faults explain why " + description);
         world_.fail(FailureKind::liveness, description + describe_nodes());
     }
