@@ -470,7 +470,8 @@ pb::HostState Daemon::describe_host_state() {
     state.set_settings_level(settings::kSupportedLevel);
     state.set_settings_digest(keeper_.digest());
     state.set_permissions_digest(keeper_.permissions_digest());
-    state.set_has_applied_settings(keeper_.is_current() && clients_.has_applied_permissions());
+    state.set_has_applied_settings(keeper_.is_current() && !keeper_.is_in_doubt() &&
+                                   clients_.has_applied_permissions());
     std::map<std::string, uint32_t> counts;
     for (const net::SessionInfo* session : clients_.server().established_sessions())
         if (!session->identity.empty()) ++counts[session->identity];

@@ -8,6 +8,10 @@ namespace assent {
 void PeerPermissions::observe(uint32_t node, const pb::HostState& state, uint64_t own_version,
                               bool is_current, int64_t now_us) {
     Report& report = reports_[node];
+    // A version that is not higher counts only as long as the peer itself relies on it.
+    if (!report.was_higher && !state.has_applied_settings() && state.run() == report.state.run() &&
+        state.settings_version() == report.state.settings_version())
+        report = {state};
     // A peer that has lost its disk does not take its earlier report back.
     if (!state.has_applied_settings() &&
         state.settings_version() <= report.state.settings_version())

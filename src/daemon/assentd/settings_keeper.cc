@@ -128,6 +128,7 @@ void SettingsKeeper::review_permissions(const pb::Hosts& hosts, bool are_applied
     const int64_t pending_since_us = peer_permissions_.pending_since_us();
     // The read either delivers the peer's permissions, or proves that they are obsolete.
     if (pending_since_us != kNever && step_ == Step::done) step_ = Step::read_current;
+    is_in_doubt_ |= pending_since_us != kNever;
     if (are_applied) reduction_since_us_ = kNever;
     has_outdated_permissions_ =
         std::min(pending_since_us, reduction_since_us_) < now_us - kPermissionsGraceUs ||
@@ -243,6 +244,7 @@ void SettingsKeeper::adopt(pb::ClusterSettings document, bool is_current) try {
     const bool is_new = settings_.is_provisional ||
                         document.SerializeAsString() != settings_.document.SerializeAsString();
     if (!is_new && !is_current) return;
+    is_in_doubt_ = false;
     if (!is_new && is_current_) return peer_permissions_.dismiss_before(last_request_us_);
     const bool is_reduction = settings::reduces_access(settings_.document, document);
     settings_ = combine_settings(settings_.values, std::move(document), false,

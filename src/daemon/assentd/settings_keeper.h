@@ -58,6 +58,8 @@ class SettingsKeeper {
     const std::string& permissions_digest() const { return permissions_digest_; }
     // Returns whether a quorum has confirmed the settings since assentd started.
     bool is_current() const { return is_current_; }
+    // Returns whether a peer has reported other permissions since the last read or change.
+    bool is_in_doubt() const { return is_in_doubt_; }
     bool accepts_keys() const { return (is_current_ || is_trusted_) && !has_outdated_permissions_; }
     // Returns whether the node has learned of newer permissions, and has not applied them in time.
     bool has_outdated_permissions() const { return has_outdated_permissions_; }
@@ -105,6 +107,7 @@ class SettingsKeeper {
     PeerPermissions peer_permissions_;
     // The time since which a reduction of access has been adopted, but is not in effect.
     int64_t reduction_since_us_ = kNever;
+    bool is_in_doubt_ = false;
     bool has_outdated_permissions_ = false;
 
     Step step_ = Step::read_local;

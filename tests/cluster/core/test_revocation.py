@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, small_disk, wait_for
+from assentcluster import Cluster, TimedOut, small_disk, wait_for
 from assentcluster.cluster import move_master
 from assentcluster.diagnostics import count_log_lines, wait_config_problem
 from assentcluster.installation import NOBODY
@@ -157,3 +157,25 @@ def test_lost_version_locks_no_node_out_and_confirms_no_revocation():
             for host in (first, second):
                 assert succeeds(host, as_nobody(host), *LOCAL_READ)
                 assert not count_log_lines(host, "newer permissions")
+
+
+def test_outdated_peer_does_not_lock_out_a_node_that_restarts_without_a_quorum():
+    with Cluster(assent=SETTINGS) as cluster:
+        lost, restarted, outdated = cluster
+        disk = Shim(outdated)
+        cluster.start()
+        assert lost.put("k", "v").rc == 0
+        cluster.wait_converged()
+        cluster.switch.cut(3)
+        cluster.wait_corosync([1, 2])
+        lost.change_settings("kv.read=games")
+        for host in (lost, restarted):
+            host.daemon.stop()
+        disk.sync_delay(120)
+        cluster.switch.heal()
+        cluster.wait_corosync()
+        restarted.daemon.start()
+        wait_access(outdated, as_nobody(outdated), False)
+        with pytest.raises(TimedOut):
+            wait_for(lambda: count_log_lines(restarted, "newer permissions"), 5, "a refusal", 0.5)
+        assert succeeds(restarted, as_nobody(restarted), *LOCAL_READ)

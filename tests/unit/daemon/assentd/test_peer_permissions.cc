@@ -47,6 +47,15 @@ TEST_F(PeerReports, ChangeAfterARecoveryCountsDespiteItsLowerVersion) {
     EXPECT_EQ(observe(20, 3, "new"), 20);
 }
 
+TEST_F(PeerReports, PeerInDoubtWithdrawsOnlyALowerVersionUntilItsNextRead) {
+    observe(10, 5, "own");
+    observe(20, 3, "other");
+    EXPECT_EQ(observe(30, 3, "other", false), kNever);
+    EXPECT_EQ(observe(40, 3, "other"), 40);
+    observe(50, 6, "new");
+    EXPECT_EQ(observe(60, 6, "new", false), 40);
+}
+
 TEST_F(PeerReports, PeerWithoutADigestCountsByItsVersion) {
     observe(10, 4, "");
     EXPECT_EQ(observe(20, 5, ""), kNever);
