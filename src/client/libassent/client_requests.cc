@@ -342,6 +342,8 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
     const assent_cluster_id_t cluster{hello.cluster_high(), hello.cluster_low()};
     const bool knows_cluster = cluster_.high || cluster_.low;
     const bool reports_cluster = cluster.high || cluster.low;
+    // The daemon names its node even if the group is closed.
+    if (hello.node()) node_ = hello.node();
     if (hello.client().random() == 0 && !session_.group().empty()) {
         session_.fail(pb::NO_MAJORITY, hello.cause(),
                       "the daemon has not joined its cluster yet: " + hello.reason());
@@ -353,7 +355,6 @@ bool ClientRequests::on_up(const pb::HelloReply& hello, Time now) {
             "the daemon's ledger is empty, and the daemon has not rejoined its cluster yet");
         return false;
     }
-    node_ = hello.node();
     groups_.assign(hello.groups().begin(), hello.groups().end());
     ++connect_count_;
     if (knows_cluster && (cluster.high != cluster_.high || cluster.low != cluster_.low))

@@ -273,6 +273,7 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
                          "keys. Use another node, or run 'assentctl key trust-local' on this node, "
                          "which can enable revoked keys again"),
             reply);
+    reply.set_node(hooks_.get_node().value);
     // Accept the session anyway. Each of its requests is then rejected with this reason.
     if (const std::string delay = explain_closed_group(hello.group()); !delay.empty())
         return reply.set_reason(delay);
@@ -288,7 +289,6 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
                                      session.peer_description)),
             reply);
     }
-    reply.set_node(hooks_.get_node().value);
     if (session.local) {
         reply.set_boot(current_boot().id);
         reply.set_pid_namespace(current_boot().pid_namespace);

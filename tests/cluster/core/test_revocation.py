@@ -7,6 +7,7 @@ import pytest
 
 from assentcluster import Cluster, TimedOut, small_disk, wait_for
 from assentcluster.cluster import move_master
+from assentcluster.cpg_members import Members, check_order, subscriber_cluster, wait_view
 from assentcluster.diagnostics import count_log_lines, wait_config_problem
 from assentcluster.installation import NOBODY
 from assentcluster.process import Process
@@ -179,3 +180,17 @@ def test_outdated_peer_does_not_lock_out_a_node_that_restarts_without_a_quorum()
         with pytest.raises(TimedOut):
             wait_for(lambda: count_log_lines(restarted, "newer permissions"), 5, "a refusal", 0.5)
         assert succeeds(restarted, as_nobody(restarted), *LOCAL_READ)
+
+
+def test_cpg_program_starts_without_the_settings_group_and_is_cut_off_by_newer_permissions():
+    with subscriber_cluster("kv.write: nobody\n") as cluster, Members() as members:
+        cluster.start()
+        with cluster[3].block_settings():
+            first, second, refused = members.start_joined(cluster, launcher=NOBODY)
+            assert cluster[1].ctl("config", "set", "--yes", "kv.read=games", limit=60).rc == 0
+            wait_view([first, second])
+            first.send_line("send confidential")
+            second.wait_message("confidential")
+        wait_view([first, second, refused])
+        assert not refused.messages()
+        check_order([first, second, refused])
