@@ -92,8 +92,13 @@ void RemovalWatch::compare(const pb::RemovalState& other, const std::string& add
     // An agent of version 0.11.0 sends no state.
     if (!other.self().id() || other.ByteSizeLong() > settings::kMaxDocumentBytes) return;
     const std::lock_guard lock(mutex_);
+    pb::SettingsFile copy;
+    const Result<bool> has_copy = settings::read_sealed_file(kSettingsCopyPath, copy);
     const pb::RemovalState own = read_removal_state();
     if (own.is_closed()) return;
+    // Without its copy, a listed node cannot tell whether it was added again after a removal.
+    if (!(has_copy && *has_copy) && std::ranges::count(other.listed_nodes(), own.self().id()))
+        return;
     const RemovalComparison result = compare_removals(own, other);
     if (result.proof && is_listed) {
         close_host(*result.proof, address);

@@ -65,7 +65,13 @@ MissedRemovals find_missed_removals(const pb::RemovalState& subject,
     MissedRemovals missed;
     for (const pb::NodeIntent& removal : source.removals()) {
         if (settings::has_removal(subject.removals(), removal)) continue;
-        if (settings::is_same_voter(removal, subject.self())) missed.proof = &removal;
+        // Both sides may have removed a third node. The subject itself can be removed twice,
+        // because another tool can add it again with its ledgers.
+        const auto is_same_voter = std::bind_front(settings::is_same_voter, std::cref(removal));
+        if (is_same_voter(subject.self()))
+            missed.proof = &removal;
+        else if (std::ranges::any_of(subject.removals(), is_same_voter))
+            continue;
         // A listed node with other ledgers has joined again, and has lost its copy of the settings.
         missed.includes_subject |=
             missed.proof || (removal.id() == subject.self().id() &&

@@ -82,8 +82,7 @@ bool is_same_voter(const pb::NodeIntent& first, const pb::NodeIntent& second) {
 bool has_removal(const google::protobuf::RepeatedPtrField<pb::NodeIntent>& removals,
                  const pb::NodeIntent& removal) {
     return std::ranges::any_of(removals, [&removal](const pb::NodeIntent& known) {
-        return is_same_voter(known, removal) ||
-               (known.id() == removal.id() && known.removal_ms() == removal.removal_ms());
+        return known.id() == removal.id() && known.removal_ms() == removal.removal_ms();
     });
 }
 

@@ -41,7 +41,7 @@ bool has_left(const pb::ClusterSettings& document, uint32_t node);
 void put_intent(pb::ClusterSettings& document, const pb::NodeIntent& intent);
 // Returns whether both intents name the same node ID, and have a ledger in common.
 bool is_same_voter(const pb::NodeIntent& first, const pb::NodeIntent& second);
-// Returns whether `removals` contain `removal`, or another removal of the same voter.
+// Returns whether `removals` contain `removal`, which its node ID and its time identify.
 bool has_removal(const google::protobuf::RepeatedPtrField<pb::NodeIntent>& removals,
                  const pb::NodeIntent& removal);
 // Adds the node to ClusterSettings.removals unless they have it, and drops the oldest if necessary.

@@ -1,6 +1,7 @@
 """Tests the return of hosts that have missed their removal."""
 
 import glob
+import re
 
 import pytest
 
@@ -143,3 +144,42 @@ def test_hosts_that_have_removed_each_other_only_report():
             assert "each other" in wait_finding(host, "removal-conflict")["cause"]
         for host in (alpha, beta):
             assert host.put("color", "red").rc == 0
+
+
+@pytest.mark.parametrize("is_removed_again", [False, True])
+def test_node_that_another_tool_has_added_again_with_its_ledgers(is_removed_again):
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        cluster = operator.cluster
+        set_up_nodes(operator, alpha, beta, gamma)
+        conf = alpha.read_conf().replace(OWNERSHIP_LINE, "")
+
+        def configure(text, *hosts):
+            for host in hosts:
+                host.write_conf(text)
+            alpha.reload_corosync()
+
+        configure(conf, *cluster)
+        ledgers = cluster.wait_voters()
+        operator.ctl(alpha, "cluster remove node3 --yes")
+        power_off(gamma)
+        configure(re.sub(r"node \{[^}]*nodeid: 3[^}]*\}", "", conf), alpha, beta)
+        wait_for(
+            lambda: any("left the nodelist" in "".join(host.agent.log_tail()) for host in cluster),
+            40,
+            "the agents to complete the removal",
+        )
+        configure(conf, alpha, beta)
+        boot(operator, gamma)
+        operator.join(gamma, "--yes")
+        assert cluster.wait_voters() == ledgers
+
+        power_off(gamma)
+        if is_removed_again:
+            power_off(beta)
+            recover(operator, alpha)
+            boot(operator, gamma)
+            wait_closed(gamma)
+        else:
+            gamma.run("truncate", "-s", "9", "/var/lib/assent/settings.copy")
+            boot(operator, gamma)
+            wait_no_findings(gamma, alpha)
