@@ -237,3 +237,11 @@ def test_operator_ends_unlimited_wait_without_removing_a_node(arbiter_count):
         dead.daemon.start()
         cluster.wait_converged()
         assert dead.get("key", level="local") == "2"
+
+
+def test_end_wait_reports_no_success_for_a_closed_group():
+    with Cluster(1) as cluster:
+        host = cluster.start()
+        with host.block_settings():
+            result = host.ctl("repair", "end-wait", "--yes", as_json=False, limit=40)
+            assert result.rc == 75 and "_settings" in result.err, str(result)

@@ -111,9 +111,17 @@ struct EndWait : Command {
                 require_done(reply, "cannot examine group " + group);
             }
         }
+        const auto report = [&skipped](const admin::Outcome& outcome) {
+            if (outcome.is_executed && !skipped.empty())
+                throw Failure(
+                    "no open group waits now, but a closed group may wait when it opens. "
+                    "Repeat the command then." +
+                        skipped,
+                    pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN);
+            return format_outcome(outcome);
+        };
         if (plan.steps.empty())
-            return format_outcome(
-                {{}, true, "No group on this node waits after a boot." + skipped});
+            return report({{}, true, "No group on this node waits after a boot."});
         plan.consequences.emplace_back(
             "This node will trust its own disk and those of the arbiters. If one of them was "
             "reverted or damaged, confirmed writes that only the absent nodes have can be lost. "
@@ -125,10 +133,8 @@ struct EndWait : Command {
         });
         if (outcome.is_executed)
             outcome.summary =
-                "This node no longer waits. If other nodes have booted, run the command there "
-                "too." +
-                skipped;
-        return format_outcome(outcome);
+                "This node no longer waits. If other nodes have booted, run the command there too.";
+        return report(outcome);
     }
 
     static pb::Reply send(const admin::Session& session, const std::string& group,
