@@ -607,6 +607,8 @@ void ReplicaService::handle_health(const CallPtr& call, std::string_view request
     pb::NameRequest service;
     if (!runner_.parse(*call, request, service)) return;
     if (!service.name().empty()) return call->finish({Code::not_found, "unknown service"});
+    if (access_.is_locked_out(call->peer()))
+        return call->finish(access_.check_connection(call->peer()));
     pb::HealthResponse response;
     response.set_status(pb::HealthResponse::SERVING);
     call->send(response.SerializeAsString());

@@ -7,6 +7,7 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.etcd import Client, Server, logged, text
+from assentcluster.etcd_grpc import GrpcClient
 from assentcluster.installation import NOBODY
 
 SETTINGS = """\
@@ -75,6 +76,7 @@ def test_node_with_outdated_permissions_serves_only_root():
                 next(watch)
             assert try_put(root) == 200
             assert kept.get_page("/health")[0] == 503
+            assert GrpcClient(cluster[3], PORT, uid=4712).request("health", {})[0] != 200
             servers[2].stop()
             servers[2].start()
             root, revoked = (Client(cluster[3], PORT, uid=uid) for uid in (0, 4711))
