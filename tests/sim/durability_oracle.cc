@@ -119,13 +119,14 @@ void DurabilityOracle::on_step(Node& node, const Update& update) {
         hosts_[node.id()].has_exited = update.fatal->kind == ExitKind::restart;
         return;
     }
+    // This comes first, because the other checks have not seen the entries of this step yet.
+    if (disk_loss_us_ && world_.schedule().now() >= next_review_us_) end_repaired_faults();
     if (update.persist) record_entries(node, *update.persist);
     for (const DecidedEntry& decided : update.decided_entries) record_delivery(node.id(), decided);
     for (const OutgoingMessage& out : update.messages) check_vote_after_rollback(node, out);
     const auto has_promise = [](const OutgoingMessage& out) { return is_promise(out.message); };
     if (hosts_[node.id()].shortened_to && std::ranges::any_of(update.messages, has_promise))
         record_promise(node);
-    if (disk_loss_us_ && world_.schedule().now() >= next_review_us_) end_repaired_faults();
 }
 
 // This rule is checked directly, because R23 and R24 hide nearly all effects of a violation.
