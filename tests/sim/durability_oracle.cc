@@ -152,6 +152,7 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
         const std::optional<Position> previous = replica.position_at(prior(entry->index));
         const bool is_new =
             links_.try_emplace(entry->digest, Link{entry, previous ? previous->digest : 0}).second;
+        if (is_new) links_.at(entry->digest).created_us = world_.schedule().now();
         if (is_new && entry->loss) record_loss(node.id(), *entry);
         if (is_new && entry->kind == EntryKind::epoch)
             check_evidence_is_heeded(node, entry->digest);
@@ -238,6 +239,8 @@ void DurabilityOracle::record_delivery(NodeId n, const DecidedEntry& decided) {
     }
     link.delivered_us = world_.schedule().now();
     link.is_cancelled = bool(decided.cancel);
+    const Replica& replica = world_.node(n).replica();
+    link.deciding_epoch = replica.epoch_digest(replica.last().epoch);
     if (decided.cancel) last_cancel_ = decided.cancel->digest;
     const uint64_t index = decided.entry->index.value;
     if (index > history_.size() || history_[index - 1] != digest) switch_history(n, digest);
@@ -256,6 +259,8 @@ void DurabilityOracle::switch_history(NodeId n, Digest end) {
         // Once two histories exist, it is no further fault that one of them is given up.
         std::optional<Exception> unused;
         std::optional<Exception>& fork = links_.contains(common) ? links_.at(common).fork : unused;
+        if (!fork && was_confirmation_erased(history_[kept], added.back()))
+            fork = Exception::no_intact_copy;
         for (size_t i = kept; i < history_.size(); ++i) {
             const Digest entry = history_[i];
             if (is_confirmed_write(entry))
@@ -266,6 +271,17 @@ void DurabilityOracle::switch_history(NodeId n, Digest end) {
     history_.resize(kept);
     history_.insert(history_.end(), added.rbegin(), added.rend());
     for (const Digest entry : added) lost_writes_.erase(entry);
+}
+
+// An inherited entry prevails over a rival from a higher epoch only through the EPOCH entry of the
+// master that confirms it (R6; Raft paper, figure 8). If every disk with that EPOCH entry is
+// reverted, the remaining copies are from before the confirmation, and R2 must prefer the rival.
+bool DurabilityOracle::was_confirmation_erased(Digest entry, Digest rival) const {
+    const Link& link = links_.at(entry);
+    const Link& other = links_.at(rival);
+    return disk_loss_us_ && other.created_us < link.delivered_us &&
+           other.entry->epoch > link.entry->epoch && !discarded_.contains(link.deciding_epoch) &&
+           !has_intact_copy(link.deciding_epoch, false);
 }
 
 std::optional<Exception> DurabilityOracle::find_excuse(Digest write, bool was_cancelled) const {

@@ -87,6 +87,9 @@ class DurabilityOracle {
     struct Link {
         EntryPtr entry;
         Digest parent = 0;
+        int64_t created_us = 0;
+        // The EPOCH entry of the master that decided the entry.
+        Digest deciding_epoch = 0;
         // When a node first delivered the entry, or -1, and whether it was cancelled then.
         int64_t delivered_us = -1;
         bool is_cancelled = false;
@@ -140,6 +143,7 @@ class DurabilityOracle {
     // Returns whether the history that ends with `end` certainly has the entry and its outcome.
     bool is_unaffected(Digest entry, Digest end) const;
     bool is_recorded_as_lost(const EntryId& entry) const;
+    bool was_confirmation_erased(Digest entry, Digest rival) const;
     std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
 
     void record_entries(Node& node, const Persist& unit);
