@@ -154,8 +154,10 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
             links_.try_emplace(entry->digest, Link{entry, previous ? previous->digest : 0}).second;
         if (is_new) links_.at(entry->digest).created_us = world_.schedule().now();
         if (is_new && entry->loss) record_loss(node.id(), *entry);
-        if (is_new && entry->kind == EntryKind::epoch)
+        if (is_new && entry->kind == EntryKind::epoch) {
             check_evidence_is_heeded(node, entry->digest);
+            record_writes_without_copy(entry->digest);
+        }
         if (is_new && entry->kind == EntryKind::cancel && entry->cancel.index) {
             const Digest write = find_ancestor(entry->digest, entry->cancel.index);
             if (write) links_.at(write).has_cancel = true;
@@ -173,6 +175,15 @@ void DurabilityOracle::record_entries(Node& node, const Persist& unit) {
     const auto is_config = [](const EntryPtr& entry) { return entry->config != nullptr; };
     if (unit.truncate_from || unit.resets_ledger || std::ranges::any_of(unit.append, is_config))
         hosts_[node.id()].is_voter = !node.view().observer;
+}
+
+// The election decides about these writes, even if a later fault installs an image that has them.
+void DurabilityOracle::record_writes_without_copy(Digest epoch_entry) {
+    for (auto it = history_.rbegin(); it != history_.rend() && !is_in_history(*it, epoch_entry);
+         ++it) {
+        if (find_excuse(*it, /*was_cancelled=*/false) == Exception::no_intact_copy)
+            links_.at(*it).election_without_copy = epoch_entry;
+    }
 }
 
 // A write can be lost although the ledger has it, because its outcome has changed.
@@ -263,8 +274,10 @@ void DurabilityOracle::switch_history(NodeId n, Digest end) {
             fork = Exception::no_intact_copy;
         for (size_t i = kept; i < history_.size(); ++i) {
             const Digest entry = history_[i];
-            if (is_confirmed_write(entry))
-                record_lost_write(n, entry, fork ? fork : find_excuse(entry, false));
+            if (!is_confirmed_write(entry)) continue;
+            const bool had_no_copy = is_in_history(links_.at(entry).election_without_copy, end);
+            const auto excuse = had_no_copy ? Exception::no_intact_copy : find_excuse(entry, false);
+            record_lost_write(n, entry, fork ? fork : excuse);
         }
         if (!fork) fork = find_exception();
     }

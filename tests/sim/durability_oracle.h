@@ -90,6 +90,8 @@ class DurabilityOracle {
         int64_t created_us = 0;
         // The EPOCH entry of the master that decided the entry.
         Digest deciding_epoch = 0;
+        // The EPOCH entry of the last master that was elected while no disk had the entry, or 0.
+        Digest election_without_copy = 0;
         // When a node first delivered the entry, or -1, and whether it was cancelled then.
         int64_t delivered_us = -1;
         bool is_cancelled = false;
@@ -147,6 +149,7 @@ class DurabilityOracle {
     std::optional<Exception> find_excuse(Digest write, bool was_cancelled) const;
 
     void record_entries(Node& node, const Persist& unit);
+    void record_writes_without_copy(Digest epoch_entry);
     void record_loss(NodeId master, const Entry& entry);
     void record_delivery(NodeId n, const DecidedEntry& decided);
     void switch_history(NodeId n, Digest end);
