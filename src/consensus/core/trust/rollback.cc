@@ -362,7 +362,11 @@ bool LedgerTrust::is_most_recent_of_all(Position candidate_last) const {
     if (log_.config().voters.empty()) return !view_.nodelist().empty();
     return holds_for_all_voters(log_.config(), [&](const Voter& voter) {
         if (voter.node == options_.node) return true;
-        return is_not_ahead(voter.node) && peers_.find(voter.node)->ledger_id() == voter.ledger;
+        if (!is_not_ahead(voter.node)) return false;
+        // A configuration that this node has forgotten may have replaced the voter's ledger.
+        const Status& status = *peers_.latest_status(voter.node);
+        return peers_.find(voter.node)->ledger_id() == voter.ledger ||
+               (status.last > log_.last() && std::ranges::binary_search(status.voters, voter.node));
     });
 }
 

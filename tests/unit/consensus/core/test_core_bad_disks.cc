@@ -305,6 +305,21 @@ TEST_F(BootedNodeTest, RolledBackEmptyLedgerVotesOnceAllListedNodesHaveReported)
     EXPECT_TRUE(is_vote_granted(Epoch(4), last));
 }
 
+TEST_F(BootedNodeTest, RolledBackNodeVotesForNewDiskOnlyIfThatHasBecomeVoter) {
+    NodeState state = Bench::member_state(1);
+    state.rolled_back = true;
+    bench.emplace(2, state, Bench::bootstrapped_ledger(2));
+    bench->replace_disk(2);
+    bench->connect_all_nodes();
+    Status status = make_peer_status(Epoch(1), {Epoch(1), Index(9)});
+    status.voters = {NodeId(1)};
+    bench->receive(2, status);
+    run(2 * kOneSecondUs);
+    EXPECT_FALSE(is_vote_granted(Epoch(2), status.last));
+    bench->receive(2, make_peer_status(Epoch(1), status.last));
+    EXPECT_TRUE(is_vote_granted(Epoch(3), status.last));
+}
+
 TEST_F(BootedNodeTest, AdvisesRecoveryIfMostRecentLedgerCannotBeElected) {
     NodeState state = Bench::member_state(1);
     state.unverified = true;
