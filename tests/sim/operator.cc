@@ -53,7 +53,8 @@ void Operator::read_statuses() {
         if (has_diverged_from_minority(node)) return remove_data(n);
     }
     if (is_recovery_advised) request_recovery_plans();
-    if (behind) accept_loss(*behind);
+    if (behind)
+        accept_loss(behind->replica().master() ? world_.node(behind->replica().master()) : *behind);
 }
 
 // A limited wait must end by itself, and so must any wait while all hosts run with their disks.

@@ -91,7 +91,7 @@ bool Canceller::is_provably_unconfirmed(Index index, LostAcceptances lost) const
     // No earlier master has seen an entry of the current epoch.
     if (log_.epoch_at(index) == hard_state_.ballot()) return true;
     // Another host has seen the entry confirmed, so the voters have forgotten their acceptance.
-    if (index <= trust_.confirmed().position.index) return false;
+    if (trust_.is_known_as_decided(index)) return false;
 
     // An inherited entry was not confirmed if the voters that may have accepted it are too few for
     // any quorum that an earlier master could have used. That includes every configuration since

@@ -142,7 +142,8 @@ void DirectiveProposer::handle_accept_loss(const event::AcceptLoss& request) {
         update_.reply_with_reason(request.token, kind, std::move(reason));
     };
     if (master_state_.is_master() && !trust_.missing()) {
-        Reason losses{ReasonCode::losses_recorded};
+        const std::vector<Position> forgotten = availability_.explain_entry_in_doubt().positions;
+        Reason losses{.code = ReasonCode::losses_recorded, .positions = forgotten};
         for (const Loss& loss : log_.list_unacknowledged_losses())
             losses.positions.push_back(loss.last.position);
         for (const Loss& loss : trust_.list_unrecorded_losses())
@@ -151,6 +152,7 @@ void DirectiveProposer::handle_accept_loss(const event::AcceptLoss& request) {
             return update_.reply_with_reason(request.token, ResponseKind::done,
                                              {ReasonCode::no_loss});
         if (!request.is_confirmed) return refuse(ResponseKind::needs_force, std::move(losses));
+        for (const Position& write : forgotten) trust_.give_up_outcome(write.index);
     } else if (master_state_.has_live_master() || !trust_.missing()) {
         return update_.reply(request.token, ResponseKind::not_master);
     } else if (const NodeId node = find_more_recent_node()) {

@@ -379,7 +379,9 @@ Reason AvailabilityMonitor::explain_entry_in_doubt() const {
     });
     if (!is_rejected || outcomes_.find_cancel(index) || canceller_.is_provably_unconfirmed(index))
         return {};
-    return {ReasonCode::write_in_doubt, NodeId(), index.value};
+    Reason reason{ReasonCode::write_in_doubt, NodeId(), index.value};
+    if (trust_.is_known_as_decided(index)) reason.positions = {log_.position_at(index)};
+    return reason;
 }
 
 bool AvailabilityMonitor::is_rejecting_everything(const Voter& voter) const {

@@ -38,6 +38,10 @@ class AvailabilityMonitor {
     Reason explain_election_obstacle() const;
     // Like explain_election_obstacle(), but considers only the wait after a boot (rule R23).
     Reason explain_startup_wait() const;
+    // Returns a reason that names the next entry if it is rejected but cannot be cancelled because
+    // an earlier master may have confirmed it (rule R7). Otherwise returns an empty reason.
+    // The reason has a position if the write was decided before, and its outcome is forgotten.
+    Reason explain_entry_in_doubt() const;
     // Returns whether event::EndWait may help this node to serve.
     bool is_waiting_after_boot() const;
 
@@ -64,9 +68,6 @@ class AvailabilityMonitor {
     WriteAvailability evaluate_as_master() const;
     // Returns why the voters that are present are not enough, or an empty reason if they are.
     Reason explain_missing_voters() const;
-    // Returns a reason that names the next entry if it is rejected but cannot be cancelled because
-    // an earlier master may have confirmed it (rule R7). Otherwise returns an empty reason.
-    Reason explain_entry_in_doubt() const;
     // Returns whether the application of `voter` has rejected all recent writes.
     bool is_rejecting_everything(const Voter& voter) const;
     // Returns whether `node` is known to reach a majority of the arbiters with working disks.

@@ -74,6 +74,8 @@ class LedgerTrust {
     // Returns the last entry of this ledger that is known to be confirmed. EPOCH entries are
     // skipped, because a history that has only added such entries can be abandoned without a loss.
     EntryId confirmed() const;
+    // Returns whether some host has seen the write at `index` decided, and no LOSS entry names it.
+    bool is_known_as_decided(Index index) const;
     // Returns a confirmed entry that this ledger lacks and has not given up, if there is one.
     EntryId missing() const;
     // Explains why missing() keeps this node from becoming master. Requires such an entry.
@@ -131,6 +133,10 @@ class LedgerTrust {
     bool take_refetch_request() { return std::exchange(comparison_.needs_refetch, false); }
     // Records or withdraws an operator's consent to lose the entries that are missing now.
     void set_loss_accepted(bool is_accepted);
+    // Gives up the forgotten outcome of the write at `index`, as an operator has asked this master.
+    void give_up_outcome(Index index) {
+        add_evidence({.entry = find_last_write(index), .is_disputed = true});
+    }
     // Records an operator's request to stop waiting for absent hosts, or that the outage has ended.
     void end_wait() { is_wait_ended_ = true; }
     void handle_outage_ended();

@@ -35,6 +35,11 @@ EntryId LedgerTrust::confirmed() const {
     return find_last_write(std::max(outcomes_.confirm_index(), witnessed_.position.index));
 }
 
+bool LedgerTrust::is_known_as_decided(Index index) const {
+    if (index > confirmed().position.index) return false;
+    return !is_recorded_as_lost(find_last_write(index));
+}
+
 bool LedgerTrust::contains(const EntryId& entry) const {
     if (entry.position.index > log_.last_index()) return false;
     // The oldest run has no digest if it stands for a snapshot or for merged epochs (rule R11).

@@ -260,6 +260,12 @@ std::string describe_master_reason(const Reason& reason) {
             return fmt::format("no majority of the applications accepts writes: {}{}",
                                describe_problems(reason), describe_details(reason, "; "));
         case ReasonCode::write_in_doubt:
+            if (!reason.positions.empty())
+                return fmt::format(
+                    "the write at index {} was decided before disks were reverted, and is now "
+                    "rejected. Start all nodes. If the write stays pending, run 'assentctl repair "
+                    "accept-loss --yes' so that it can be cancelled",
+                    reason.number);
             return fmt::format(
                 "the write at index {} may have been confirmed by an earlier master, so it cannot "
                 "be cancelled. It will remain pending until one of the rejecting applications "
