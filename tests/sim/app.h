@@ -61,7 +61,9 @@ class App : public kv::KvApplicationBase {
     }
     uint64_t digest() override { return machine_->digest(); }
     Result<SnapshotChunk> save_snapshot_chunk(size_t bytes) override {
-        return machine_->save_snapshot_chunk(bytes);
+        Result<SnapshotChunk> chunk = machine_->save_snapshot_chunk(bytes);
+        if (chunk) chunk->index = std::max(chunk->index, loaded_);
+        return chunk;
     }
     void end_save() override { machine_->end_save(); }
     Result<void> load_snapshot_chunk(std::string_view bytes) override {
