@@ -201,7 +201,12 @@ WriteAvailability AvailabilityMonitor::evaluate() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_requests() const {
     if (view_.members().empty()) return lasting_outage({ReasonCode::no_view});
-    if (!hard_state_.cluster()) return lasting_outage(bootstrap_.explain_wait());
+    if (!hard_state_.cluster()) {
+        // A voter of the first configuration can be needed for an election before it has joined.
+        const Reason wait = trust_.startup_wait_us() == kNever ? trust_.explain_wait() : Reason();
+        const Reason reason = bootstrap_.explain_wait();
+        return lasting_outage(wait && reason.code == ReasonCode::other_has_ledger ? wait : reason);
+    }
     if (!view_.has_quorum()) {
         Reason reason{ReasonCode::not_quorate};
         if (Reason missing = explain_missing_voters()) reason.details.push_back(std::move(missing));
