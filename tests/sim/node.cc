@@ -273,7 +273,7 @@ std::shared_ptr<const Node::MachineSnapshot> Node::memory() const {
     const bool reads = reads_until_ > world_.schedule().now();
     if (!is_running() || !memory_ || !is_idle() || !batch_.empty() || reads || disk_.is_busy() ||
         disk_.is_damaged() || view().durable != replica().last().index ||
-        view().accepted_index != replica().accepted())
+        view().accepted_index != replica().accepted() || replica().has_queued_writes())
         // A snapshot cannot represent I/O that is in progress.
         return nullptr;
     auto saved = std::make_shared<MachineSnapshot>(*memory_);
