@@ -328,6 +328,7 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
 Reason Bootstrap::explain_recovery_refusal() const {
     if (!hard_state_.cluster() || !log_.config_index()) return {ReasonCode::no_ledger};
     if (view_.members().empty()) return {ReasonCode::no_view};
+    if (voter_health_.is_master_blocked_by_other_history()) return find_surviving_voter();
     const bool has_master = master_state_.has_live_master();
     if (!has_master) {
         if (Reason reason = find_better_recovery_node()) return reason;

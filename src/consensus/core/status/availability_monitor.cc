@@ -277,6 +277,9 @@ WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
     if (Reason missing = explain_missing_voters()) return lasting_outage(std::move(missing));
+    if (voter_health_.is_master_blocked_by_other_history())
+        return lasting_outage(
+            reason_with_problems(ReasonCode::histories_diverged, voter_health_.list_problems()));
     const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };
     if (arbiters_.is_majority_waiting() && !is_quorum(in_sync_.quorum(), is_present))
         return lasting_outage({ReasonCode::arbiters_booting});

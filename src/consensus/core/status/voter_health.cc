@@ -139,6 +139,13 @@ bool VoterHealth::has_enough_electors() const {
     return can_form_quorum([this](const Voter& voter) { return can_vote(voter); });
 }
 
+bool VoterHealth::is_master_blocked_by_other_history() const {
+    return master_state_.is_master() &&
+           !can_reach_quorum(log_.config(), [this](const Voter& voter) {
+               return !trust_.has_different_history(voter);
+           });
+}
+
 bool VoterHealth::is_alone_without_snapshot(const std::vector<Member>& members) const {
     return application_.needs_snapshot() && members == std::vector{hard_state_.self()};
 }

@@ -33,6 +33,9 @@ class VoterHealth {
     bool can_form_quorum(const VoterFilter& filter) const;
     // Returns whether enough voters are present and able to vote for this node's history.
     bool has_enough_electors() const;
+    // Returns whether this node is a master whose every quorum needs a voter with another history.
+    // That voter has elected it because a compaction had hidden their difference (rule R16).
+    bool is_master_blocked_by_other_history() const;
     // Returns whether this node is the only one in `members` and needs a snapshot. Such a node must
     // not become master on its own, because no other voter could provide the snapshot.
     bool is_alone_without_snapshot(const std::vector<Member>& members) const;
