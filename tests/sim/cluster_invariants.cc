@@ -260,7 +260,8 @@ void ClusterInvariants::check_log_matching(NodeId node, const EntryPtr& entry,
     auto [it, inserted] =
         known_entries_.try_emplace(entry->position(), KnownEntry{entry, previous});
     if (inserted) return;
-    // The digests distinguish the entries of a resumed master (R16). I3 fails if both are confirmed.
+    // The digests distinguish the entries of a resumed master (R16). I3 fails if both are
+    // confirmed.
     const auto master = masters_.find(entry->epoch);
     if (master != masters_.end() && master->second.was_resumed) return;
     bool same = it->second.entry == entry || is_same_entry(*it->second.entry, *entry);

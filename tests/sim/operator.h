@@ -12,7 +12,8 @@ class Operator {
   public:
     explicit Operator(World& world) : world_(world) {}
 
-    // From now on, ends unlimited waits for offline nodes, and accepts the losses that an exception of DurabilityOracle explains.
+    // From now on, ends unlimited waits for offline nodes, and accepts the losses that an exception
+    // of DurabilityOracle explains.
     void start();
     // From now on, also follows the advice that discards data. All hosts must be running.
     void permit_all_remedies();

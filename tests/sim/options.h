@@ -24,7 +24,8 @@ struct Command {
 
 extern const char* const kUsageText;
 
-// Applies the options in `words` to `command`. Prints an error and returns nothing if one is invalid.
+// Applies the options in `words` to `command`. Prints an error and returns nothing if one is
+// invalid.
 std::optional<Command> parse_command(const std::vector<std::string>& words, Command command = {});
 
 // Returns the command line that reproduces `run`.

@@ -11,8 +11,8 @@
 
 namespace assent::settings {
 
-// A release that adds a key or a value raises the level that its nodes report. A command writes such
-// a setting only if all nodes have its level. Version 0.11.0 has level 0.
+// A release that adds a key or a value raises the level that its nodes report. A command writes
+// such a setting only if all nodes have its level. Version 0.11.0 has level 0.
 inline constexpr uint32_t kTcpModeLevel = 1;
 inline constexpr uint32_t kSupportedLevel = kTcpModeLevel;
 

@@ -7,8 +7,8 @@
 
 namespace assent {
 
-// The wait after a boot once an operator has ended it (rule R23). It is not 0, because a peer that is
-// running must not count as absent between two of its reports.
+// The wait after a boot once an operator has ended it (rule R23). It is not 0, because a peer that
+// is running must not count as absent between two of its reports.
 constexpr int64_t kEndedWaitUs = 3'000'000;
 
 struct Options {

@@ -95,7 +95,8 @@ class LedgerTrust {
 
     // Returns whether the current master's ledger contradicts entries that are confirmed here.
     bool has_diverged_from_master() const { return comparison_.has_diverged; }
-    // Returns whether the vote of `member` has named a confirmed entry that this ledger still lacks.
+    // Returns whether the vote of `member` has named a confirmed entry that this ledger still
+    // lacks.
     bool is_missing_entries_of(const Member& member) const;
     // Returns whether this node or `voter` has found that their confirmed entries differ.
     bool has_different_history(const Voter& voter) const;

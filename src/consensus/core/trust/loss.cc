@@ -1,6 +1,6 @@
 // Collects evidence of confirmed entries that this ledger lacks (rule R24). After a rollback, a
-// higher epoch no longer implies that a ledger has all confirmed entries. A node gives such an entry
-// up only if its own history has confirmed other writes, or if an operator accepts the loss.
+// higher epoch no longer implies that a ledger has all confirmed entries. A node gives such an
+// entry up only if its own history has confirmed other writes, or if an operator accepts the loss.
 #include <algorithm>
 
 #include "consensus/core/context.h"

@@ -214,8 +214,8 @@ Verdict LedgerTrust::check_observations(NodeId sender, const Status& status) {
              "{}",
              sender, before_restart.ballot, before_restart.durable, before_restart.accepted});
     }
-    // This node may have voted in the forgotten epoch, and after a boot also in the sender's. It must
-    // neither vote there again nor support the master of an earlier epoch (rules R1 and R2).
+    // This node may have voted in the forgotten epoch, and after a boot also in the sender's. It
+    // must neither vote there again nor support the master of an earlier epoch (rules R1 and R2).
     verdict.min_ballot = before_restart.ballot;
     if (is_first && hard_state_.is_unverified())
         verdict.min_ballot = std::max(verdict.min_ballot, status.ballot);
