@@ -143,9 +143,9 @@ typedef enum {
     ASSENT_MEMBER_LEFT = 2,
     /** The member's process has exited, or has closed its handle. */
     ASSENT_MEMBER_DISCONNECTED = 3,
-    /** The master has not heard from the member's node within the member's timeout. */
+    /** The member's node is lost. The node of a subscriber has then left corosync's ring. */
     ASSENT_MEMBER_NODE_LOST = 4,
-    /** The master has not received the member's keepalives within the member's timeout. */
+    /** The master has had no contact with the member within the member's timeout. */
     ASSENT_MEMBER_UNRESPONSIVE = 5,
     /** Another process on the node has joined under the member's name, or as the application. */
     ASSENT_MEMBER_REPLACED = 6

@@ -56,8 +56,8 @@ extern "C" {
  * @brief Receive the messages that an earlier process has missed.
  *
  * The group keeps the handle's position under `name` and this node. The next process that joins
- * with the name first receives every message whose delivery callback has not returned. Call this
- * function before cpg_join(), or set the environment variable ASSENT_CPG_REDELIVERY to the name.
+ * with the name first receives every message that was not acknowledged. Call this function
+ * before cpg_join(), or set the environment variable ASSENT_CPG_REDELIVERY to the name.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_INVALID_PARAM `name` does not consist of 1 to 64 printable ASCII characters.
@@ -65,6 +65,21 @@ extern "C" {
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_cpg_redelivery_enable(cpg_handle_t handle, const char* name);
+
+/** Learns that the process has missed messages. The next delivery follows the gap. */
+typedef void (*assent_cpg_gap_fn_t)(cpg_handle_t handle);
+
+/**
+ * @brief Handle lost messages in a callback.
+ *
+ * cpg_dispatch() then calls `callback` instead of returning CS_ERR_MESSAGE_ERROR. NULL restores the
+ * error. Call this function before cpg_join().
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_OPERATION The handle has already joined.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_cpg_gap_callback_set(cpg_handle_t handle, assent_cpg_gap_fn_t callback);
 
 /** Describes the message that is being delivered. */
 typedef struct {
@@ -86,6 +101,40 @@ typedef struct {
  */
 cs_error_t assent_cpg_delivery_get(cpg_handle_t handle, assent_cpg_delivery_t* delivery);
 
+/**
+ * @brief Acknowledge the current message later.
+ *
+ * Call this function from the delivery callback, whose return then does not acknowledge the
+ * message. Pass `*token` to assent_cpg_acknowledge() once the message is processed. The callbacks
+ * pause when 4096 events or 4 MiB follow the oldest unacknowledged message.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_OPERATION The caller is not the handle's delivery callback, or has already
+ *   deferred the message.
+ * @retval CS_ERR_INVALID_PARAM `token` is NULL.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_cpg_defer(cpg_handle_t handle, uint64_t* token);
+
+/** The maximum size of a result, in bytes. */
+#define ASSENT_CPG_MAX_RESULT 65536
+
+/**
+ * @brief Acknowledge a deferred message, with a result for its sender.
+ *
+ * Any thread may call this function, in any order of the messages. An acknowledgement takes effect
+ * once all earlier messages are acknowledged, and the process may then exit at once. A sender that
+ * waits finds `result` in its receipt. `result` may be NULL if `length` is 0.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST `token` is invalid or has already been used.
+ * @retval CS_ERR_TOO_BIG `length` exceeds ASSENT_CPG_MAX_RESULT. The token remains valid.
+ * @retval CS_ERR_INVALID_PARAM `result` is NULL, but `length` is not 0.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_cpg_acknowledge(cpg_handle_t handle, uint64_t token, const void* result,
+                                  size_t length);
+
 /** Receives the reply to assent_cpg_mcast_acked(). */
 typedef void (*assent_cpg_acked_fn_t)(cpg_handle_t handle, const assent_reply_t* reply, void* user);
 
@@ -93,8 +142,9 @@ typedef void (*assent_cpg_acked_fn_t)(cpg_handle_t handle, const assent_reply_t*
  * @brief Send a message, and learn who has processed it.
  *
  * Sends like cpg_mcast_joined(). cpg_dispatch() later calls `done` once, unless the handle is
- * finalized first. `reply->receipts` then lists the members whose delivery callbacks have returned,
- * and those that are missing. assent_write_acked() describes `acks`, `timeout_ms` and the reply.
+ * finalized first. `reply->receipts` then lists the members that have acknowledged the message, and
+ * those that are missing. assent_write_acked() describes `acks`, `timeout_ms` and the reply. The
+ * timeout ends only the wait, and an unconfirmed message stays queued.
  *
  * @return The return values are those of cpg_mcast_joined(). `done` is called only after CS_OK.
  */

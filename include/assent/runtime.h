@@ -47,6 +47,43 @@ extern "C" {
  * group is a key-value store.
  */
 #define ASSENT_JOIN_OWN_FORMAT 16
+/** The process joins again because its node has returned. assent_process_t reports the flag. */
+#define ASSENT_JOIN_RETURNING 32
+
+/* ---- Members that follow corosync's ring ---- */
+
+/** The ring of the corosync on a member's node. */
+typedef struct {
+    /** The ring's ID. */
+    uint32_t representative;
+    uint64_t sequence;
+    /** The sorted node IDs. There are none while corosync is not running. */
+    const uint32_t* nodes;
+    size_t node_count;
+    /** 1 from the loss of the quorum until the member is known to have remained in the group. */
+    int is_cut_off;
+} assent_ring_t;
+
+/** Receives a ring, which is valid until the callback returns. */
+typedef void (*assent_ring_fn_t)(assent_handle_t handle, const assent_ring_t* ring, void* user);
+
+/**
+ * @brief Subscribe for as long as the node is in corosync's ring.
+ *
+ * Works like assent_join(), but neither the join, the membership nor the departure has a timeout.
+ * `on_ring` receives the first ring and each change, in place of `ASSENT_EVENT_CUT_OFF`. A gap
+ * within the membership lists the subscribers in `membership` if the daemon knows them. `cpg_name`
+ * has `length` bytes, and is the name under which a CPG program knows the group.
+ *
+ * From then on, the handle retries each write for as long as the membership lasts. A timeout other
+ * than 0 only makes the callback report an unknown outcome. The pending requests fail when the
+ * member is removed, and further writes return CS_ERR_TRY_AGAIN until it has joined again.
+ *
+ * @return The return values are those of assent_join().
+ */
+cs_error_t assent_ring_join(assent_handle_t handle, const assent_join_options_t* options,
+                            const char* cpg_name, size_t length, assent_member_fn_t callback,
+                            assent_ring_fn_t on_ring, void* user);
 
 /* ---- Client role ---- */
 

@@ -207,6 +207,7 @@ static void hooks(void) {
     NUMBER(ASSENT_PREFER_SNAPSHOTS);
     NUMBER(ASSENT_COMMON_DIGESTS);
     NUMBER(ASSENT_JOIN_OWN_FORMAT);
+    NUMBER(ASSENT_JOIN_RETURNING);
 }
 
 static void machines(void) {

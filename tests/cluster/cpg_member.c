@@ -10,6 +10,11 @@
  *   try TEXT              sends a message once, and prints the error code
  *   acked SCOPE MS TEXT   sends with assent_cpg_mcast_acked()
  *   leave, join, list     call cpg_leave(), cpg_join() and cpg_membership_get()
+ *   finalize-on TEXT      finalizes and exits inside the callback for that message
+ *   finish TOKEN RESULT   acknowledges a deferred message. Every message "job X" is deferred.
+ *   setuid UID, exec      drop root, and become another program
+ *
+ * If ASSENT_CPG_GAP_CALLBACK is set, the program prints gaps in a callback.
  */
 #ifdef WITH_ASSENT
 #include <assent/cpg.h>
@@ -24,7 +29,7 @@
 #include <unistd.h>
 
 static cpg_handle_t handle;
-static char fatal_message[256];
+static char fatal_message[256], final_message[256];
 
 static void report(const char* call, cs_error_t error) {
     if (error != CS_OK) printf("{\"error\": %d, \"call\": \"%s\"}\n", error, call);
@@ -50,12 +55,18 @@ static void deliver(cpg_handle_t source, const struct cpg_name* group, uint32_t 
     assent_cpg_delivery_t delivery;
     report("delivery_get", assent_cpg_delivery_get(source, &delivery));
     may_be_repeated = delivery.may_be_repeated;
+    uint64_t token = 0;
+    if (length > 4 && memcmp(message, "job ", 4) == 0) {
+        report("defer", assent_cpg_defer(source, &token));
+        printf("{\"token\": %llu}\n", (unsigned long long)token);
+    }
 #endif
     (void)source, (void)group;
     snprintf(text, sizeof text, "%.*s", (int)length, (const char*)message);
     printf("{\"message\": \"%s\", \"sender\": [%u, %u], \"repeated\": %d}\n", text, node, pid,
            may_be_repeated);
     if (strcmp(text, fatal_message) == 0) _exit(1);
+    if (strcmp(text, final_message) == 0) _exit(cpg_finalize(source) != CS_OK);
     if (strncmp(text, "ping ", 5) != 0) return;
     text[1] = 'o';
     send_text(text);
@@ -63,6 +74,7 @@ static void deliver(cpg_handle_t source, const struct cpg_name* group, uint32_t 
 
 static void print_list(const char* name, const struct cpg_address* list, size_t count,
                        int has_reasons, const char* end) {
+    if (!list) abort();
     printf("\"%s\": [", name);
     for (size_t i = 0; i < count; i++) {
         printf("%s[%u, %u", i ? ", " : "", list[i].nodeid, list[i].pid);
@@ -83,6 +95,8 @@ static void change(cpg_handle_t source, const struct cpg_name* group,
 }
 
 #ifdef WITH_ASSENT
+static void print_gap(cpg_handle_t source) { printf("{\"gap\": %d}\n", source == handle); }
+
 static void print_receipts(cpg_handle_t source, const assent_reply_t* reply, void* user) {
     (void)source, (void)user;
     printf("{\"outcome\": %d, \"code\": %d, \"receipts\": [", reply->outcome, reply->exit_code);
@@ -115,6 +129,10 @@ static void run_command(char* line, struct cpg_name* group) {
     if (sscanf(line, "exit %255[^\n]", text) == 1) send_text(text), exit(0);
     if (sscanf(line, "try %255[^\n]", text) == 1) printf("{\"tried\": %d}\n", try_send(text));
     if (sscanf(line, "crash-on %255[^\n]", fatal_message) == 1) printf("{\"armed\": 1}\n");
+    if (sscanf(line, "finalize-on %255[^\n]", final_message) == 1) printf("{\"armed\": 1}\n");
+    if (sscanf(line, "setuid %d", &count) == 1)
+        printf("{\"setuid\": %d}\n", setgid((gid_t)count) || setuid((uid_t)count));
+    if (strcmp(line, "exec\n") == 0) execlp("cat", "cat", (char*)NULL);
     if (strcmp(line, "leave\n") == 0) report("leave", cpg_leave(handle, group));
     if (strcmp(line, "join\n") == 0) join(group);
     if (strcmp(line, "list\n") == 0) {
@@ -123,7 +141,9 @@ static void run_command(char* line, struct cpg_name* group) {
         print_list("listed", members, (size_t)count, 0, "}\n");
     }
 #ifdef WITH_ASSENT
-    unsigned scope, timeout_ms;
+    unsigned scope, timeout_ms, token;
+    if (sscanf(line, "finish %u %255[^\n]", &token, text) == 2)
+        printf("{\"finished\": %d}\n", assent_cpg_acknowledge(handle, token, text, strlen(text)));
     if (sscanf(line, "acked %u %u %255[^\n]", &scope, &timeout_ms, text) == 3) {
         const assent_acks_t acks = {.scope = (assent_ack_scope_t)scope};
         const struct iovec part = {text, strlen(text)};
@@ -145,6 +165,10 @@ int main(int argc, char** argv) {
     const cs_error_t error = cpg_initialize(&handle, &callbacks);
     report("initialize", error);
     if (error != CS_OK || cpg_fd_get(handle, &fds[0].fd) != CS_OK) return 1;
+#ifdef WITH_ASSENT
+    if (getenv("ASSENT_CPG_GAP_CALLBACK"))
+        report("gap_callback_set", assent_cpg_gap_callback_set(handle, print_gap));
+#endif
     join(&group);
     while (poll(fds, 2, -1) > 0) {
         const cs_error_t result = fds[0].revents ? cpg_dispatch(handle, CS_DISPATCH_ALL) : CS_OK;

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <cstdlib>
 #include <map>
 #include <span>
@@ -18,14 +17,26 @@ using namespace assent::cpg;
 namespace {
 
 constexpr auto kLogged = CpgError::Audience::administrator;
+constexpr char kUnconfirmedMessages[] =
+    "the last messages may be lost, because the program has closed its handle or exited before the "
+    "group confirmed them. See 'assentctl status'";
+
+// A daemon may have reused descriptor 2 for its data, so only a terminal receives the message.
+void write_log(const char* message) {
+    if (::isatty(STDERR_FILENO)) {
+        std::fprintf(stderr, "libassent-cpg: %s\n", message);
+    } else {
+        ::syslog(LOG_ERR, "libassent-cpg: %s", message);
+    }
+}
 
 // The object behind a cpg_handle_t.
 struct Connection {
     Receiver receiver;
-    uint32_t node = 0;
     std::atomic<void*> context = nullptr;
     DeliveryQueue queue;
-    // Serializes cpg_join() and cpg_finalize(), which block, and protects `settings`.
+    // Serializes cpg_join() and cpg_finalize(), which block, and protects `settings` and the
+    // callback for gaps.
     std::mutex join_mutex;
     Settings settings;
     // Protects the result of the last cpg_join(), which is null before the first one.
@@ -62,7 +73,9 @@ void disown_joined_handles() {
 
 Registry& get_registry() {
     static Registry* const registry = [] {
-        std::atexit(wait_for_unsent_messages);
+        std::atexit([] {
+            if (!wait_for_unsent_messages()) write_log(kUnconfirmedMessages);
+        });
         ::pthread_atfork([] { get_registry().mutex.lock(); }, [] { get_registry().mutex.unlock(); },
                          disown_joined_handles);
         return new Registry;
@@ -72,15 +85,10 @@ Registry& get_registry() {
 
 thread_local std::string last_error;
 
-// A daemon may have reused descriptor 2 for its data, so only a terminal receives the message.
 void log_error(const std::string& message) {
     const std::lock_guard lock(get_registry().mutex);
-    if (std::exchange(get_registry().last_logged_error, message) == message) return;
-    if (::isatty(STDERR_FILENO)) {
-        std::fprintf(stderr, "libassent-cpg: %s\n", message.c_str());
-    } else {
-        ::syslog(LOG_ERR, "libassent-cpg: %s", message.c_str());
-    }
+    if (std::exchange(get_registry().last_logged_error, message) != message)
+        write_log(message.c_str());
 }
 
 template <typename Work> cs_error_t run_cpg_call(Work&& work) {
@@ -123,6 +131,16 @@ void require_argument(bool is_valid, const char* detail = "a required argument i
     if (!is_valid) throw CpgError(CS_ERR_INVALID_PARAM, detail);
 }
 
+void require_delivery_callback(cpg_handle_t handle) {
+    if (current_delivery.handle != handle)
+        throw CpgError(CS_ERR_BAD_OPERATION, "the caller is not the delivery callback");
+}
+
+void require_not_joined(Connection& connection) {
+    if (const auto current = connection.find_participation(); current && current->is_joined())
+        throw CpgError(CS_ERR_BAD_OPERATION, "call this function before cpg_join()");
+}
+
 std::shared_ptr<Participation> require_joined(Connection& connection) {
     std::shared_ptr<Participation> participation = connection.find_participation();
     if (participation && participation->is_joined()) return participation;
@@ -150,13 +168,6 @@ Settings read_environment() {
     };
     Settings settings{read("ASSENT_CPG_SOCKET"), read("ASSENT_CPG_REDELIVERY")};
     if (!settings.subscriber.empty()) require_subscriber_name(settings.subscriber);
-    const std::string timeout = read("ASSENT_CPG_TIMEOUT_MS");
-    const char* const end = timeout.data() + timeout.size();
-    const auto parsed = std::from_chars(timeout.data(), end, settings.member_timeout_ms);
-    if (parsed.ptr != end || (!timeout.empty() && parsed.ec != std::errc()) ||
-        settings.member_timeout_ms < 500 || settings.member_timeout_ms > 3'600'000)
-        throw CpgError(CS_ERR_INVALID_PARAM,
-                       "ASSENT_CPG_TIMEOUT_MS must be a number from 500 to 3600000", kLogged);
     return settings;
 }
 
@@ -222,7 +233,7 @@ cs_error_t cpg_model_initialize(cpg_handle_t* handle, cpg_model_t model, cpg_mod
                          "the model has an unknown flag");
         connection->context = context;
         connection->settings = read_environment();
-        connection->node = fetch_local_node(connection->settings);
+        connection->receiver.node = fetch_local_node(connection->settings);
         Registry& registry = get_registry();
         const std::lock_guard lock(registry.mutex);
         *handle = connection->receiver.handle = ++registry.last_handle;
@@ -238,8 +249,15 @@ cs_error_t cpg_finalize(cpg_handle_t handle) {
             get_registry().connections.erase(handle);
         }
         connection.queue.close();
+        if (current_delivery.handle == handle)
+            connection.queue.acknowledgements().finish(connection.queue.take_token());
+        connection.queue.acknowledgements().send();
         const std::lock_guard lock(connection.join_mutex);
-        if (const auto participation = connection.find_participation()) participation->stop();
+        const auto participation = connection.find_participation();
+        if (!participation) return;
+        participation->drain();
+        if (participation->stop().has_unreported_loss)
+            throw CpgError(CS_ERR_FAILED_OPERATION, kUnconfirmedMessages, kLogged);
     });
 }
 
@@ -264,7 +282,7 @@ cs_error_t cpg_context_set(cpg_handle_t handle, void* context) {
 cs_error_t cpg_local_get(cpg_handle_t handle, unsigned int* node) {
     return with_connection(handle, [&](Connection& connection) {
         require_argument(node);
-        *node = connection.node;
+        *node = connection.receiver.node;
     });
 }
 
@@ -285,9 +303,16 @@ cs_error_t assent_cpg_redelivery_enable(cpg_handle_t handle, const char* name) {
     return with_connection(handle, [&](Connection& connection) {
         require_subscriber_name(name ? name : "");
         const std::lock_guard lock(connection.join_mutex);
-        if (const auto current = connection.find_participation(); current && current->is_joined())
-            throw CpgError(CS_ERR_BAD_OPERATION, "enable redelivery before cpg_join()");
+        require_not_joined(connection);
         connection.settings.subscriber = name;
+    });
+}
+
+cs_error_t assent_cpg_gap_callback_set(cpg_handle_t handle, assent_cpg_gap_fn_t callback) {
+    return with_connection(handle, [&](Connection& connection) {
+        const std::lock_guard lock(connection.join_mutex);
+        require_not_joined(connection);
+        connection.receiver.on_gap = callback;
     });
 }
 
@@ -295,18 +320,21 @@ cs_error_t cpg_join(cpg_handle_t handle, const cpg_name* group) {
     return with_connection(handle, [&](Connection& connection) {
         require_argument(group);
         const std::lock_guard join_lock(connection.join_mutex);
-        uint64_t last_number = 0;
+        Participation::Carryover carryover;
         if (const auto previous = connection.find_participation()) {
             if (previous->is_joined())
                 throw CpgError(CS_ERR_EXIST, "the handle has already joined a group");
-            previous->stop();
-            if (previous->group() == to_group_name(*group)) last_number = previous->last_number();
+            if (!previous->drain())
+                throw CpgError(CS_ERR_TRY_AGAIN,
+                               "the messages from before cpg_leave() are pending");
+            carryover = previous->stop();
+            if (previous->group() != to_group_name(*group)) carryover = {};
         }
         Receiver receiver = connection.receiver;
         receiver.group = *group;
         receiver.wants_redelivery = !connection.settings.subscriber.empty();
         const auto participation = std::make_shared<Participation>(connection.settings, receiver,
-                                                                   connection.queue, last_number);
+                                                                   connection.queue, carryover);
         // A callback in another thread may send before this function has returned.
         {
             const std::lock_guard lock(connection.mutex);
@@ -361,9 +389,31 @@ cs_error_t assent_cpg_mcast_acked(cpg_handle_t handle, const iovec* parts, unsig
 cs_error_t assent_cpg_delivery_get(cpg_handle_t handle, assent_cpg_delivery_t* delivery) {
     return with_connection(handle, [&](Connection&) {
         require_argument(delivery);
-        if (current_delivery.handle != handle)
-            throw CpgError(CS_ERR_BAD_OPERATION, "the caller is not the delivery callback");
+        require_delivery_callback(handle);
         *delivery = current_delivery.delivery;
+    });
+}
+
+cs_error_t assent_cpg_defer(cpg_handle_t handle, uint64_t* token) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(token);
+        require_delivery_callback(handle);
+        const uint64_t taken = connection.queue.take_token();
+        if (!taken) throw CpgError(CS_ERR_BAD_OPERATION, "the message is already deferred");
+        *token = taken;
+    });
+}
+
+cs_error_t assent_cpg_acknowledge(cpg_handle_t handle, uint64_t token, const void* result,
+                                  size_t length) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(result || !length);
+        if (length > ASSENT_CPG_MAX_RESULT)
+            throw CpgError(CS_ERR_TOO_BIG, "the result exceeds 64 KiB");
+        Acknowledgements& acknowledgements = connection.queue.acknowledgements();
+        if (!acknowledgements.finish(token, {static_cast<const char*>(result), length}))
+            throw CpgError(CS_ERR_NOT_EXIST, "the token is invalid or has already been used");
+        acknowledgements.send();
     });
 }
 

@@ -37,7 +37,7 @@ cs_error_t DeliveryQueue::dispatch(cs_dispatch_flags_t flags) {
     struct DispatchScope {
         DeliveryQueue& queue;
         ~DispatchScope() {
-            queue.send_acknowledgement();
+            queue.acknowledgements_.send();
             queue.is_dispatching_ = false;
         }
     } const scope{*this};
@@ -54,7 +54,7 @@ cs_error_t DeliveryQueue::dispatch(cs_dispatch_flags_t flags) {
         if (flags == CS_DISPATCH_ONE_NONBLOCKING) return count ? CS_OK : CS_ERR_TRY_AGAIN;
         // The program may have polled the descriptor, and must then not be blocked.
         if (runs_one && count) break;
-        send_acknowledgement();
+        acknowledgements_.send();
         pollfd descriptor{fd(), POLLIN, 0};
         if (::poll(&descriptor, 1, -1) > 0 && (descriptor.revents & POLLNVAL))
             throw CpgError(CS_ERR_LIBRARY, "the program has closed the handle's descriptor");
@@ -63,27 +63,17 @@ cs_error_t DeliveryQueue::dispatch(cs_dispatch_flags_t flags) {
 }
 
 void DeliveryQueue::run(Item& item) {
-    constexpr size_t kMaxUnacknowledged = 64;
-    const auto record_delivery = [&] {
-        if (!item.index) return;
-        if (item.source != delivered_.source) send_acknowledgement();
-        delivered_ = {nullptr, item.source, item.index};
-        if (item.is_urgent || ++unacknowledged_count_ >= kMaxUnacknowledged) send_acknowledgement();
-    };
+    constexpr uint64_t kEventsPerAcknowledgement = 64;
+    running_token_ = item.event.index ? acknowledgements_.add(item.event) : 0;
+    const bool is_due = item.is_urgent || running_token_ % kEventsPerAcknowledgement == 0;
     try {
         if (item.run) item.run();
     } catch (const CpgError&) {
-        record_delivery();
+        acknowledgements_.finish(take_token());
         throw;
     }
-    record_delivery();
-}
-
-// The call fails if the membership has ended, and the event then counts as unacknowledged.
-void DeliveryQueue::send_acknowledgement() {
-    unacknowledged_count_ = 0;
-    if (const uint64_t index = std::exchange(delivered_.index, 0))
-        (void)assent_acknowledge(delivered_.source, index, nullptr, 0);
+    acknowledgements_.finish(take_token());
+    if (is_due) acknowledgements_.send();
 }
 
 }  // namespace assent::cpg

@@ -8,7 +8,9 @@
 #include <deque>
 #include <functional>
 #include <mutex>
+#include <utility>
 
+#include "client/cpg/acknowledgements.h"
 #include "common/base/event_fd.h"
 
 namespace assent::cpg {
@@ -18,9 +20,8 @@ class DeliveryQueue {
     struct Item {
         // Calls the program, or is null. An item that throws CpgError counts as delivered.
         std::function<void()> run{};
-        // The event to acknowledge afterwards, if `index` is not 0.
-        assent_handle_t source = 0;
-        uint64_t index = 0;
+        // The event to acknowledge afterwards, if its index is not 0.
+        Acknowledgements::Event event{};
         // Whether the acknowledgement must precede the next callback.
         bool is_urgent = false;
     };
@@ -34,21 +35,24 @@ class DeliveryQueue {
     // Makes dispatch() return.
     void close();
 
+    Acknowledgements& acknowledgements() { return acknowledgements_; }
+    // Returns the token of the running item, whose event the caller must then finish, or 0 if it
+    // has been taken. Only that item may call this function.
+    uint64_t take_token() { return std::exchange(running_token_, 0); }
+
   private:
     // Moves the first item to `item`, or returns false.
     bool pop(Item& item);
     void run(Item& item);
-    void send_acknowledgement();
 
     std::mutex mutex_;
     std::deque<Item> items_;
     EventFd readable_;
     std::atomic<bool> is_closed_ = false;
     std::atomic<bool> is_dispatching_ = false;
-    // Only the dispatching thread uses these: the last delivered event that is unacknowledged, and
-    // the number of such events.
-    Item delivered_;
-    size_t unacknowledged_count_ = 0;
+    Acknowledgements acknowledgements_;
+    // Only the dispatching thread uses this member.
+    uint64_t running_token_ = 0;
 };
 
 }  // namespace assent::cpg

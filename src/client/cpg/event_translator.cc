@@ -1,6 +1,7 @@
 #include "client/cpg/event_translator.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <span>
@@ -12,9 +13,26 @@ namespace assent::cpg {
 
 namespace {
 
-cpg_reason_t to_cpg_reason(assent_member_reason_t reason) {
-    switch (reason) {
-        case ASSENT_MEMBER_JOINED: return CPG_REASON_JOIN;
+bool is_before(const cpg_address& a, const cpg_address& b) {
+    return std::pair(a.nodeid, a.pid) < std::pair(b.nodeid, b.pid);
+}
+
+std::vector<cpg_address> subtract(const std::vector<cpg_address>& all,
+                                  const std::vector<cpg_address>& removed) {
+    std::vector<cpg_address> rest;
+    std::ranges::set_difference(all, removed, std::back_inserter(rest), is_before);
+    return rest;
+}
+
+std::vector<cpg_address> intersect(const std::vector<cpg_address>& a,
+                                   const std::vector<cpg_address>& b) {
+    return subtract(a, subtract(a, b));
+}
+
+cpg_reason_t to_cpg_reason(const assent_process_t& process) {
+    switch (process.reason) {
+        case ASSENT_MEMBER_JOINED:
+            return process.flags & ASSENT_JOIN_RETURNING ? CPG_REASON_NODEUP : CPG_REASON_JOIN;
         case ASSENT_MEMBER_LEFT: return CPG_REASON_LEAVE;
         case ASSENT_MEMBER_NODE_LOST: return CPG_REASON_NODEDOWN;
         case ASSENT_MEMBER_UNCHANGED: return CPG_REASON_UNDEFINED;
@@ -22,52 +40,55 @@ cpg_reason_t to_cpg_reason(assent_member_reason_t reason) {
     }
 }
 
-// Lists the subscribers that have joined before `end_index`. Other members receive no messages, so
-// a program must not wait for them.
-std::vector<cpg_address> list_addresses(std::span<const assent_process_t> processes,
-                                        uint64_t end_index = UINT64_MAX) {
+// Lists the subscribers. Other members receive no messages, so a program must not wait for them.
+std::vector<cpg_address> list_addresses(std::span<const assent_process_t> processes) {
     std::vector<cpg_address> addresses;
     for (const assent_process_t& process : processes) {
-        if ((process.flags & ASSENT_JOIN_SUBSCRIBE) && process.join_index < end_index)
-            addresses.push_back({process.node, process.pid, to_cpg_reason(process.reason)});
+        if (process.flags & ASSENT_JOIN_SUBSCRIBE)
+            addresses.push_back({process.node, process.pid, to_cpg_reason(process)});
     }
-    std::ranges::stable_sort(addresses, {}, [](const cpg_address& address) {
-        return std::pair(address.nodeid, address.pid);
-    });
+    std::ranges::stable_sort(addresses, is_before);
     return addresses;
 }
 
 }  // namespace
 
+EventTranslator::EventTranslator(const Receiver& receiver, DeliveryQueue& queue,
+                                 uint64_t last_number)
+    : receiver_(std::make_shared<const Receiver>(receiver)),
+      queue_(queue), self_{receiver.node, uint32_t(::getpid()), CPG_REASON_UNDEFINED},
+      last_number_(last_number) {}
+
 void EventTranslator::start(const assent_process_t& self) {
     member_id_ = self.id;
-    own_departure_ = {self.node, self.pid, CPG_REASON_LEAVE};
     join_index_ = self.join_index;
-    has_departed_ = false;
 }
 
-void EventTranslator::add(assent_handle_t source, const assent_member_event_t& event) {
-    DeliveryQueue::Item item{nullptr, source, event.index, receiver_->wants_redelivery};
-    const uint64_t previous_gap_end = unacknowledged_gap_end_;
-    if (event.kind == ASSENT_EVENT_GAP || event.index >= join_index_)
-        unacknowledged_gap_end_ = hides_changes(event) ? event.index : 0;
-    if (event.kind == ASSENT_EVENT_GAP && event.index != previous_gap_end) {
-        item.run = [end = event.index + 1] {
-            throw CpgError(
-                CS_ERR_MESSAGE_ERROR,
-                fmt::format("messages before index {} may be lost, because the ledger has "
-                            "dropped them, or was restored or recovered",
-                            end),
-                CpgError::Audience::administrator);
-        };
+void EventTranslator::add(const assent_member_event_t& event) {
+    DeliveryQueue::Item item{nullptr,
+                             {member_id_, event.index, event.fencing_number},
+                             receiver_->wants_redelivery};
+    if (event.kind == ASSENT_EVENT_GAP) {
+        item.run = translate_gap(event);
     } else if (event.kind == ASSENT_EVENT_CHANGE) {
         if (event.index >= join_index_) add_change(event);
-    } else if (event.kind == ASSENT_EVENT_MESSAGE &&
-               (event.fencing_number > last_number_ || event.index > join_index_)) {
+    } else if (event.fencing_number > last_number_ || event.index > join_index_) {
         last_number_ = event.fencing_number;
         item.run = translate_message(event);
     }
     queue_.push(std::move(item));
+    if (event.kind == ASSENT_EVENT_GAP && event.membership.member_count) add_change(event);
+}
+
+std::function<void()> EventTranslator::translate_gap(const assent_member_event_t& event) const {
+    return [receiver = receiver_, end = event.index + 1] {
+        if (receiver->on_gap) return receiver->on_gap(receiver->handle);
+        throw CpgError(CS_ERR_MESSAGE_ERROR,
+                       fmt::format("messages before index {} may be lost, because the ledger has "
+                                   "dropped them, or was restored or recovered",
+                                   end),
+                       CpgError::Audience::administrator);
+    };
 }
 
 std::function<void()> EventTranslator::translate_message(const assent_member_event_t& event) const {
@@ -89,56 +110,110 @@ std::function<void()> EventTranslator::translate_message(const assent_member_eve
         };
 }
 
+// ---- Views
+
 // Departures and joins get separate callbacks, because they may concern the same process.
 void EventTranslator::add_change(const assent_member_event_t& event) {
     const assent_membership_t& change = event.membership;
-    const std::span members(change.members, change.member_count);
-    if (event.index > join_index_) {
-        members_ = list_addresses(members, event.index);
-        queue_change(list_addresses({change.left, change.left_count}), {});
+    const std::span members(change.members, change.member_count),
+        left(change.left, change.left_count);
+    if (!std::ranges::count(members, member_id_, &assent_process_t::id)) {
+        const auto own = std::ranges::find(left, member_id_, &assent_process_t::id);
+        const cpg_reason_t reason = own == left.end() ? CPG_REASON_PROCDOWN : to_cpg_reason(*own);
+        if (reason != CPG_REASON_LEAVE) return report_removal(reason);
+        has_left_ = true;
     }
-    has_departed_ = std::ranges::none_of(members, [this](const assent_process_t& member) {
-        return member.id == member_id_ && member.join_index == join_index_;
-    });
-    if (has_departed_) return members_.clear();
-    members_ = list_addresses(members);
-    queue_change({}, list_addresses({change.joined, change.joined_count}));
-    queue_node_change(event.fencing_number);
+    const Addresses joined = list_addresses({change.joined, change.joined_count});
+    if (std::exchange(recorded_members_, list_addresses(members)).empty())
+        return add_own_join(joined);
+    change_view(intersect(view_, subtract(recorded_members_, joined)), CPG_REASON_PROCDOWN,
+                list_addresses(left));
+    if (has_left_) return;
+    for (const cpg_address& member : joined) {
+        if (!is_cut_off_) lost_nodes_.erase(member.nodeid);
+    }
+    change_view(recorded_members_, CPG_REASON_JOIN, joined);
 }
 
-void EventTranslator::report_departure(cpg_reason_t reason) {
-    if (std::exchange(has_departed_, true)) return;
-    Addresses left = std::exchange(members_, {});
-    for (cpg_address& address : left) address.reason = reason;
-    queue_change(std::move(left), {});
+// A companion from the minority stays in the view only if it returns in the same entry, because the
+// two would otherwise receive different messages.
+void EventTranslator::add_own_join(Addresses joined) {
+    const bool is_hidden_by_gap = !std::ranges::binary_search(joined, self_, is_before);
+    if (is_hidden_by_gap) joined = {self_};
+    lost_nodes_.clear();
+    if (view_.empty()) {
+        view_ = subtract(recorded_members_, joined);
+    } else {
+        change_view(intersect(view_, joined), CPG_REASON_PROCDOWN);
+    }
+    change_view(recorded_members_,
+                std::exchange(is_cut_off_, false) ? CPG_REASON_NODEUP : CPG_REASON_JOIN);
 }
 
-void EventTranslator::report_leave() {
-    if (has_departed_ || members_.empty()) queue_change({own_departure_}, {});
-    report_departure(CPG_REASON_LEAVE);
-}
+void EventTranslator::add_ring(const assent_ring_t& ring) {
+    const std::vector nodes(ring.nodes, ring.nodes + ring.node_count);
+    is_cut_off_ = ring.is_cut_off;
+    for (const cpg_address& member : recorded_members_) {
+        const bool is_present =
+            member.nodeid == self_.nodeid || std::ranges::binary_search(nodes, member.nodeid);
+        if (is_cut_off_ && !is_present) lost_nodes_.insert(member.nodeid);
+        if (!is_cut_off_ && is_present) lost_nodes_.erase(member.nodeid);
+    }
+    if (!recorded_members_.empty() && !has_left_)
+        change_view(recorded_members_, is_cut_off_ ? CPG_REASON_NODEDOWN : CPG_REASON_NODEUP);
 
-void EventTranslator::queue_change(Addresses left, Addresses joined) {
-    if (!receiver_->model.cpg_confchg_fn || (left.empty() && joined.empty())) return;
-    queue_.push({[receiver = receiver_, members = members_, left = std::move(left),
-                  joined = std::move(joined)] {
-        receiver->model.cpg_confchg_fn(receiver->handle, &receiver->group, members.data(),
-                                       members.size(), left.data(), left.size(), joined.data(),
-                                       joined.size());
+    if (nodes.empty() || !receiver_->model.cpg_totem_confchg_fn) return;
+    const auto previous = std::exchange(ring_id_, {ring.representative, ring.sequence});
+    const bool wants_first = receiver_->model.flags & CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF;
+    if (ring_id_ == previous || (!previous.first && !wants_first)) return;
+    queue_.push({[receiver = receiver_, id = ring_id_, nodes] {
+        receiver->model.cpg_totem_confchg_fn(receiver->handle, {id.first, id.second},
+                                             uint32_t(nodes.size()), nodes.data());
     }});
 }
 
-void EventTranslator::queue_node_change(uint64_t number) {
-    std::set<uint32_t> nodes;
-    for (const cpg_address& member : members_) nodes.insert(member.nodeid);
-    const std::set<uint32_t> previous = std::exchange(nodes_, nodes);
-    const bool wants_first = receiver_->model.flags & CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF;
-    if (!receiver_->model.cpg_totem_confchg_fn || nodes == previous ||
-        (previous.empty() && !wants_first))
-        return;
-    queue_.push({[receiver = receiver_, number, list = std::vector(nodes.begin(), nodes.end())] {
-        receiver->model.cpg_totem_confchg_fn(receiver->handle, {list.front(), number},
-                                             uint32_t(list.size()), list.data());
+void EventTranslator::report_removal(cpg_reason_t reason) {
+    if (std::exchange(recorded_members_, {}).empty() || is_cut_off_) return;
+    is_cut_off_ = reason == CPG_REASON_NODEDOWN;
+    for (const cpg_address& member : view_) {
+        if (member.nodeid != self_.nodeid) lost_nodes_.insert(member.nodeid);
+    }
+    change_view(view_, reason);
+}
+
+void EventTranslator::report_leave() {
+    if (std::exchange(has_left_, true)) return;
+    view_ = subtract(view_, {self_});
+    queue_change({{self_.nodeid, self_.pid, CPG_REASON_LEAVE}}, {});
+}
+
+void EventTranslator::change_view(Addresses members, cpg_reason_t default_reason,
+                                  const Addresses& reasons) {
+    std::erase_if(members,
+                  [this](const auto& member) { return lost_nodes_.contains(member.nodeid); });
+    const auto add_reasons = [&](Addresses changed) {
+        for (cpg_address& member : changed) {
+            const Addresses known = intersect(reasons, {member});
+            member.reason = known.empty() ? uint32_t(default_reason) : known.front().reason;
+        }
+        return changed;
+    };
+    const Addresses previous = std::exchange(view_, std::move(members));
+    queue_change(add_reasons(subtract(previous, view_)), add_reasons(subtract(view_, previous)));
+}
+
+// As with libcpg, the pointer to an empty list is valid.
+void EventTranslator::queue_change(Addresses left, Addresses joined) {
+    if (!receiver_->model.cpg_confchg_fn || (left.empty() && joined.empty())) return;
+    queue_.push({[receiver = receiver_, members = view_, left = std::move(left),
+                  joined = std::move(joined)] {
+        const cpg_address none{};
+        const auto address_of = [&none](const Addresses& list) {
+            return list.empty() ? &none : list.data();
+        };
+        receiver->model.cpg_confchg_fn(receiver->handle, &receiver->group, address_of(members),
+                                       members.size(), address_of(left), left.size(),
+                                       address_of(joined), joined.size());
     }});
 }
 

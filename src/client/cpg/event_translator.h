@@ -4,6 +4,8 @@
 // The class is not thread-safe, but the callbacks that it queues do not refer to it.
 #pragma once
 
+#include <assent/runtime.h>
+
 #include <memory>
 #include <set>
 #include <vector>
@@ -17,7 +19,9 @@ struct Receiver {
     cpg_handle_t handle = 0;
     cpg_model_v1_data_t model{};
     cpg_name group{};
+    uint32_t node = 0;
     bool wants_redelivery = false;
+    assent_cpg_gap_fn_t on_gap = nullptr;
 };
 
 // The message whose delivery callback is running in this thread.
@@ -31,50 +35,54 @@ inline thread_local CurrentDelivery current_delivery;
 class EventTranslator {
   public:
     // `queue` must outlive this object. Events up to `last_number` have been queued before.
-    EventTranslator(const Receiver& receiver, DeliveryQueue& queue, uint64_t last_number)
-        : receiver_(std::make_shared<const Receiver>(receiver)), queue_(queue),
-          last_number_(last_number) {}
+    EventTranslator(const Receiver& receiver, DeliveryQueue& queue, uint64_t last_number);
 
     // Starts a membership, whose own join is the first change that the program sees.
     void start(const assent_process_t& self);
-    // Handles a message, a change or a gap of the subscriber `source`.
-    void add(assent_handle_t source, const assent_member_event_t& event);
-    // Returns whether `event` is a gap within the membership, after which the program's list of the
-    // members may be wrong. The caller must then end the membership.
-    bool hides_changes(const assent_member_event_t& event) const {
-        return event.kind == ASSENT_EVENT_GAP && event.index > join_index_;
-    }
-    // Unless the ledger has reported the departure, reports that all members have left.
-    void report_departure(cpg_reason_t reason);
-    // Answers a cpg_leave() that does not reach the ledger. Programs such as pmxcfs wait for that
-    // callback, even if they have left in response to an earlier departure.
+    // Handles a message, a change or a gap.
+    void add(const assent_member_event_t& event);
+    void add_ring(const assent_ring_t& ring);
+    // Handles the end of a membership that the program has not requested. The program sees the
+    // other members leave, because libcpg never reports such a departure to the process itself.
+    void report_removal(cpg_reason_t reason = CPG_REASON_PROCDOWN);
+    // Answers cpg_leave(), unless the ledger has done so. Programs wait for that callback.
     void report_leave();
 
     // Returns the members after the last queued change, sorted by node and process.
-    const std::vector<cpg_address>& members() const { return members_; }
-    bool has_departed() const { return has_departed_; }
+    const std::vector<cpg_address>& members() const { return view_; }
+    bool is_cut_off() const { return is_cut_off_; }
+    bool has_left() const { return has_left_; }
     uint64_t last_number() const { return last_number_; }
 
   private:
+    // The lists are sorted by node and process.
     using Addresses = std::vector<cpg_address>;
 
     std::function<void()> translate_message(const assent_member_event_t& event) const;
+    std::function<void()> translate_gap(const assent_member_event_t& event) const;
     void add_change(const assent_member_event_t& event);
+    void add_own_join(Addresses joined);
+    // Queues the callback that changes the view to those of `members` whose nodes are not lost.
+    // Each member that leaves or joins has its reason in `reasons`, or else `default_reason`.
+    void change_view(Addresses members, cpg_reason_t default_reason, const Addresses& reasons = {});
     void queue_change(Addresses left, Addresses joined);
-    void queue_node_change(uint64_t number);
 
     const std::shared_ptr<const Receiver> receiver_;
     DeliveryQueue& queue_;
+    const cpg_address self_;
     uint64_t last_number_;
     uint64_t member_id_ = 0;
-    cpg_address own_departure_{};
     uint64_t join_index_ = 0;
-    // The end of the gap that has ended the previous membership. It is not reported again.
-    uint64_t unacknowledged_gap_end_ = 0;
-    bool has_departed_ = false;
-    Addresses members_;
-    // The nodes that have members, as last reported.
-    std::set<uint32_t> nodes_;
+    bool has_left_ = false;
+    // The members according to the ledger. The list is empty outside a membership.
+    Addresses recorded_members_;
+    Addresses view_;
+    // Whether the ring has lost the quorum, and the program has not seen its return yet.
+    bool is_cut_off_ = false;
+    // The nodes whose loss was reported locally, outside the ledger's order.
+    std::set<uint32_t> lost_nodes_;
+    // The representative and the sequence number of the last ring.
+    std::pair<uint32_t, uint64_t> ring_id_;
 };
 
 }  // namespace assent::cpg

@@ -2,6 +2,7 @@
 # src/client/libassent/local.mk for the rules of -version-info.
 cpg_sources = \
 	src/common/base/event_fd.cc src/common/base/event_fd.h \
+	src/client/cpg/acknowledgements.cc src/client/cpg/acknowledgements.h \
 	src/client/cpg/cpg_api.cc src/client/cpg/cpg_error.h \
 	src/client/cpg/delivery_queue.cc src/client/cpg/delivery_queue.h \
 	src/client/cpg/event_translator.cc src/client/cpg/event_translator.h \
@@ -10,7 +11,7 @@ cpg_sources = \
 lib_LTLIBRARIES += src/client/cpg/libassent-cpg.la
 assentinclude_HEADERS += include/assent/cpg.h
 src_client_cpg_libassent_cpg_la_CXXFLAGS = $(hidden_cxxflags)
-src_client_cpg_libassent_cpg_la_LDFLAGS = $(AM_LDFLAGS) -version-info 1:0:0 \
+src_client_cpg_libassent_cpg_la_LDFLAGS = $(AM_LDFLAGS) -version-info 2:0:1 \
 	-Wl,--version-script=$(top_srcdir)/src/client/cpg/libassent-cpg.versions -Wl,-z,nodelete
 # libtool does not learn of libassent, because it would link this library again during the
 # installation, and would then refuse `make install prefix=DIRECTORY`. A program in this tree must

@@ -18,15 +18,17 @@ namespace {
 using Audience = CpgError::Audience;
 
 constexpr std::chrono::seconds kDrainTimeout{5};
-constexpr std::chrono::milliseconds kRejoinDelay{200};
-// A message has no deadline of its own. The member's timeout ends the wait instead.
-constexpr uint32_t kMessageTimeoutMs = 3'600'000;
+constexpr std::chrono::seconds kJoinTimeout{5};
+// How long a call waits for a view that may follow more messages than the daemon sends before the
+// program dispatches.
+constexpr std::chrono::milliseconds kViewTimeout{200};
+// Only a master of version 0.11.0 applies this timeout.
+constexpr uint32_t kOldMasterTimeoutMs = 5'000;
 
 // The sum of Participation::unsent_count_ in this process.
 std::atomic<size_t> total_unsent_count = 0;
 
 CpgError explain_failed_join(const std::string& group, const assent_member_event_t& event) {
-    const std::string text = fmt::format("cannot join group '{}': {}", group, event.reason);
     if (event.cause == ASSENT_CAUSE_UNKNOWN_GROUP) {
         return {CS_ERR_NOT_EXIST,
                 fmt::format("cannot join group '{0}', because it does not exist. Create it with "
@@ -34,11 +36,16 @@ CpgError explain_failed_join(const std::string& group, const assent_member_event
                             group),
                 Audience::administrator};
     }
-    // The delay is only logged. Programs such as pmxcfs would repeat a failed join in a loop, and
-    // would do nothing else for as long as their node is in a minority.
-    if (event.error == CS_ERR_TIMEOUT)
-        return {CS_OK, text + ". The join continues in the background", Audience::administrator};
-    return {event.error, text, Audience::administrator};
+    return {event.error, fmt::format("cannot join group '{}': {}", group, event.reason),
+            Audience::administrator};
+}
+
+// Makes every further cpg_dispatch() fail, as libcpg does once it has lost its connection.
+void queue_permanent_error(DeliveryQueue& queue, const CpgError& error) {
+    queue.push({[&queue, error] {
+        queue_permanent_error(queue, error);
+        throw error;
+    }});
 }
 
 // Processes in different containers can have the same ID.
@@ -90,10 +97,11 @@ std::string to_group_name(const cpg_name& name) {
     return group;
 }
 
-void wait_for_unsent_messages() {
+bool wait_for_unsent_messages() {
     const auto deadline = std::chrono::steady_clock::now() + kDrainTimeout;
     while (total_unsent_count > 0 && std::chrono::steady_clock::now() < deadline)
         std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    return total_unsent_count == 0;
 }
 
 void forget_unsent_messages() { total_unsent_count = 0; }
@@ -101,28 +109,52 @@ void forget_unsent_messages() { total_unsent_count = 0; }
 // ---- Calls from the program
 
 Participation::Participation(const Settings& settings, const Receiver& receiver,
-                             DeliveryQueue& queue, uint64_t last_number)
-    : settings_(settings), cpg_handle_(receiver.handle), group_(to_group_name(receiver.group)),
-      queue_(queue), translator_(receiver, queue, last_number) {
-    open_handle();
+                             DeliveryQueue& queue, const Carryover& carryover)
+    : settings_(settings), cpg_handle_(receiver.handle), cpg_name_(receiver.group),
+      group_(to_group_name(receiver.group)), queue_(queue),
+      translator_(receiver, queue, carryover.last_number),
+      has_unreported_loss_(carryover.has_unreported_loss) {
+    cs_error_t error = assent_initialize(&handle_, settings_.address.c_str(), group_.c_str());
+    if (error == CS_OK) error = join_group();
+    if (error != CS_OK) {
+        fail({error, assent_error_detail(), Audience::administrator});
+        return;
+    }
     const ScopedSignalBlock blocked_signals;
-    thread_ = std::thread(&Participation::run, this);
+    thread_ = std::thread(&Participation::run, this, handle_);
 }
 
-// libassent limits the wait for the join. With redelivery, the list of the members may follow more
-// messages than the daemon sends before the program dispatches.
+// A delay is only logged. Programs such as pmxcfs would repeat a failed join in a loop, and would
+// do nothing else for as long as their node is in a minority.
 void Participation::wait_until_joined() {
     Lock lock(mutex_);
-    changed_.wait(lock, [this] { return stage_ != Stage::joining; });
+    if (!changed_.wait_for(lock, kJoinTimeout, [this] { return stage_ != Stage::joining; })) {
+        stage_ = Stage::rejoining;
+        throw CpgError(CS_OK,
+                       fmt::format("the join of group '{0}' is delayed, and continues in the "
+                                   "background. See 'assentctl -g {0} status'",
+                                   group_),
+                       Audience::administrator);
+    }
     if (join_error_) throw CpgError(*join_error_);
-    changed_.wait_for(lock, settings_.subscriber.empty() ? kDrainTimeout : kRejoinDelay,
+    changed_.wait_for(lock, settings_.subscriber.empty() ? kJoinTimeout : kViewTimeout,
                       [this] { return !translator_.members().empty(); });
 }
 
 cs_error_t Participation::send(std::string_view message, const AckedCall* acked) {
     const Lock lock(mutex_);
-    if (stage_ == Stage::rejoining) return CS_ERR_TRY_AGAIN;
-    if (stage_ != Stage::member) throw CpgError(CS_ERR_NOT_EXIST, "the handle has left its group");
+    if (stage_ == Stage::failed) throw CpgError(*join_error_);
+    if (stage_ == Stage::leaving || stage_ == Stage::ended)
+        throw CpgError(CS_ERR_NOT_EXIST, "the handle has left its group");
+    if (std::exchange(has_unreported_loss_, false)) {
+        throw CpgError(CS_ERR_FAILED_OPERATION,
+                       fmt::format("the last messages to group '{}' may be lost, because the "
+                                   "process had left the group. This message was not sent either. "
+                                   "Send again those that are still needed",
+                                   group_),
+                       Audience::administrator);
+    }
+    if (stage_ != Stage::member || is_cut_off_) return CS_ERR_TRY_AGAIN;
     if (message.size() > max_write_bytes_) {
         throw CpgError(CS_ERR_TOO_BIG,
                        fmt::format("the message has {} bytes, but the group accepts at most {}. "
@@ -134,11 +166,10 @@ cs_error_t Participation::send(std::string_view message, const AckedCall* acked)
         acked ? assent_write_acked(handle_, message.data(), message.size(), acked->acks,
                                    acked->timeout_ms, on_acked,
                                    &pending_acks_.emplace_back(PendingAck{this, *acked}))
-              : assent_write(handle_, message.data(), message.size(), kMessageTimeoutMs, on_sent,
-                             this);
+              : assent_write(handle_, message.data(), message.size(), 0, on_sent, this);
     is_queue_full_ = error == CS_ERR_TRY_AGAIN;
     if (error == CS_OK) {
-        ++unsent_count_, ++total_unsent_count;
+        ++unsent_count_, ++total_unsent_count, ++undelivered_count_;
         return CS_OK;
     }
     if (acked) pending_acks_.pop_back();
@@ -148,28 +179,29 @@ cs_error_t Participation::send(std::string_view message, const AckedCall* acked)
 
 void Participation::start_leaving() {
     const Lock lock(mutex_);
-    if (stage_ == Stage::member && assent_leave(handle_, 0) == CS_OK) {
-        stage_ = Stage::leaving;
-    } else {
-        translator_.report_leave();
-        stage_ = Stage::ended;
-        close_handle();
-    }
+    if (stage_ != Stage::member || is_cut_off_ || assent_leave(handle_, 0) != CS_OK)
+        return finish_leaving();
+    stage_ = Stage::leaving;
 }
 
-void Participation::stop() {
+bool Participation::drain() {
     Lock lock(mutex_);
-    if (!thread_.joinable()) return;
-    std::thread thread = std::move(thread_);
-    changed_.wait_for(lock, kDrainTimeout, [this] { return !unsent_count_; });
+    return changed_.wait_for(lock, kDrainTimeout, [this] { return !unsent_count_; }) ||
+           !undelivered_count_;
+}
+
+Participation::Carryover Participation::stop() {
+    Lock lock(mutex_);
     if (stage_ == Stage::leaving) {
-        changed_.wait_for(lock, kRejoinDelay, [this] { return translator_.has_departed(); });
-        translator_.report_departure(CPG_REASON_LEAVE);
+        changed_.wait_for(lock, kViewTimeout, [this] { return translator_.has_left(); });
+        translator_.report_leave();
     }
-    stage_ = Stage::ended;
-    close_handle();
+    close_handle(Stage::ended);
+    const Carryover carryover{translator_.last_number(), has_unreported_loss_};
+    std::thread thread = std::move(thread_);
     lock.unlock();
-    thread.join();
+    if (thread.joinable()) thread.join();
+    return carryover;
 }
 
 bool Participation::is_joined() {
@@ -179,17 +211,12 @@ bool Participation::is_joined() {
 
 bool Participation::can_send() {
     const Lock lock(mutex_);
-    return stage_ == Stage::member && !is_queue_full_;
+    return stage_ == Stage::member && !is_cut_off_ && !is_queue_full_;
 }
 
 std::vector<cpg_address> Participation::list_members() {
     const Lock lock(mutex_);
     return translator_.members();
-}
-
-uint64_t Participation::last_number() {
-    const Lock lock(mutex_);
-    return translator_.last_number();
 }
 
 uint32_t Participation::max_message_bytes() {
@@ -200,25 +227,27 @@ uint32_t Participation::max_message_bytes() {
 // ---- The libassent handle
 
 // A name makes a new membership replace an earlier one of this process at once.
-void Participation::open_handle() {
+cs_error_t Participation::join_group() {
     const bool keeps_position = !settings_.subscriber.empty();
     const std::string name = keeps_position ? settings_.subscriber : name_this_process();
     assent_join_options_t options{};
     options.size = sizeof options;
     options.flags = ASSENT_JOIN_SUBSCRIBE | ASSENT_JOIN_OWN_FORMAT |
-                    (keeps_position ? 0 : ASSENT_JOIN_START_NOW);
+                    (keeps_position ? 0 : ASSENT_JOIN_START_NOW) |
+                    (translator_.is_cut_off() ? ASSENT_JOIN_RETURNING : 0);
     options.name = name.c_str();
-    options.member_timeout_ms = settings_.member_timeout_ms;
-    cs_error_t error = assent_initialize(&handle_, settings_.address.c_str(), group_.c_str());
-    if (error == CS_OK) error = assent_join(handle_, &options, on_event, this);
-    if (error == CS_OK) return;
-    const std::string detail = assent_error_detail();
-    close_handle();
-    throw CpgError(error, detail, Audience::administrator);
+    options.member_timeout_ms = kOldMasterTimeoutMs;
+    return assent_ring_join(handle_, &options, cpg_name_.value, cpg_name_.length, on_event, on_ring,
+                            this);
 }
 
-void Participation::close_handle() {
-    if (handle_) (void)assent_finalize(std::exchange(handle_, 0));
+void Participation::close_handle(Stage last_stage) {
+    stage_ = last_stage;
+    if (!handle_) return;
+    queue_.acknowledgements().send();
+    queue_.acknowledgements().set_member(0, 0);
+    has_unreported_loss_ |= unsent_count_ && undelivered_count_;
+    (void)assent_finalize(std::exchange(handle_, 0));
     assent_reply_t reply{};
     reply.size = sizeof reply;
     reply.outcome = ASSENT_UNKNOWN;
@@ -235,26 +264,24 @@ void Participation::close_handle() {
     changed_.notify_all();
 }
 
+void Participation::finish_leaving() {
+    translator_.report_leave();
+    close_handle(Stage::ended);
+}
+
+void Participation::fail(const CpgError& error) {
+    join_error_ = error;
+    if (stage_ == Stage::joining) return close_handle(Stage::ended);
+    close_handle(Stage::failed);
+    join_error_->error = CS_ERR_LIBRARY;
+    queue_permanent_error(queue_, *join_error_);
+}
+
 // The dispatch returns when the handle is closed, or after an error.
-void Participation::run() {
-    Lock lock(mutex_);
-    try {
-        while (stage_ != Stage::ended) {
-            if (!handle_) open_handle();
-            const assent_handle_t handle = handle_;
-            lock.unlock();
-            const cs_error_t error = assent_dispatch(handle, CS_DISPATCH_BLOCKING);
-            lock.lock();
-            if (handle_) throw CpgError(error, assent_error_detail(), Audience::administrator);
-            pending_acks_.clear();
-            changed_.wait_for(lock, kRejoinDelay, [this] { return stage_ == Stage::ended; });
-        }
-    } catch (const CpgError& error) {
-        const bool is_first_join = stage_ == Stage::joining;
-        abandon_membership();
-        is_first_join ? void(join_error_ = error) : queue_error(error);
-        stage_ = Stage::ended;
-    }
+void Participation::run(assent_handle_t handle) {
+    const cs_error_t error = assent_dispatch(handle, CS_DISPATCH_BLOCKING);
+    const Lock lock(mutex_);
+    if (handle_) fail({error, assent_error_detail(), Audience::administrator});
 }
 
 // ---- Callbacks from libassent, which run in the background thread
@@ -266,58 +293,58 @@ void Participation::on_event(assent_handle_t handle, const assent_member_event_t
     if (handle == self.handle_) self.handle_event(*event);
 }
 
+void Participation::on_ring(assent_handle_t handle, const assent_ring_t* ring, void* user) {
+    Participation& self = *static_cast<Participation*>(user);
+    const Lock lock(self.mutex_);
+    if (handle != self.handle_) return;
+    self.is_cut_off_ = ring->is_cut_off;
+    self.translator_.add_ring(*ring);
+    if (self.is_cut_off_ && self.stage_ == Stage::leaving) self.finish_leaving();
+}
+
 void Participation::handle_event(const assent_member_event_t& event) {
-    switch (event.kind) {
-        case ASSENT_EVENT_JOINED:
-            translator_.start(event.process);
-            max_write_bytes_ = event.max_write_bytes;
-            has_reported_error_ = false;
-            stage_ = Stage::member;
-            break;
-        case ASSENT_EVENT_CUT_OFF:
-        case ASSENT_EVENT_ENDED: handle_loss(event); break;
-        case ASSENT_EVENT_RECONNECTED: break;
-        default:
-            translator_.add(handle_, event);
-            if (translator_.hides_changes(event)) abandon_membership();
-            if (translator_.has_departed() && stage_ == Stage::member) stage_ = Stage::rejoining;
+    if (event.kind == ASSENT_EVENT_JOINED) {
+        translator_.start(event.process);
+        queue_.acknowledgements().set_member(handle_, member_id_ = event.process.id);
+        max_write_bytes_ = event.max_write_bytes;
+        is_cut_off_ = false;
+        stage_ = Stage::member;
+    } else if (event.kind == ASSENT_EVENT_ENDED) {
+        handle_end(event);
+    } else {
+        translator_.add(event);
+        if (event.process.id == member_id_ && undelivered_count_) --undelivered_count_;
     }
     if (event.kind != ASSENT_EVENT_MESSAGE) changed_.notify_all();
 }
 
-void Participation::handle_loss(const assent_member_event_t& event) {
-    // The waits for acknowledgements outlast a departure, so stop() closes the handle.
-    if (stage_ == Stage::leaving && event.error == CS_OK && !pending_acks_.empty())
-        return translator_.report_departure(CPG_REASON_LEAVE);
-    if (stage_ == Stage::joining) join_error_ = explain_failed_join(group_, event);
-    if (stage_ == Stage::joining && event.error == CS_ERR_TIMEOUT) stage_ = Stage::rejoining;
-    const bool is_temporary = event.error == CS_ERR_TIMEOUT || event.error == CS_OK ||
-                              event.cause == ASSENT_CAUSE_MEMBERSHIP_ENDED ||
-                              event.cause == ASSENT_CAUSE_NAME_IN_USE;
-    abandon_membership();
-    if (stage_ == Stage::rejoining && !is_temporary && !std::exchange(has_reported_error_, true))
-        queue_error(explain_failed_join(group_, event));
+void Participation::handle_end(const assent_member_event_t& event) {
+    queue_.acknowledgements().set_member(0, 0);
+    has_unreported_loss_ |= std::exchange(undelivered_count_, 0) > 0;
+    // The waits for acknowledgements outlast a departure, and stop() then closes the handle.
+    if (stage_ == Stage::leaving)
+        return pending_acks_.empty() ? finish_leaving() : translator_.report_leave();
+    if (event.cause != ASSENT_CAUSE_MEMBERSHIP_ENDED)
+        return fail(explain_failed_join(group_, event));
+    translator_.report_removal();
+    stage_ = Stage::rejoining;
+    if (const cs_error_t error = join_group(); error != CS_OK)
+        fail({error, assent_error_detail(), Audience::administrator});
 }
 
-void Participation::abandon_membership() {
-    translator_.report_departure(stage_ == Stage::leaving ? CPG_REASON_LEAVE : CPG_REASON_NODEDOWN);
-    stage_ =
-        stage_ == Stage::member || stage_ == Stage::rejoining ? Stage::rejoining : Stage::ended;
-    close_handle();
-}
-
-// libcpg loses no message of a member, so a failed message ends the membership.
+// handle_end() reports the messages that the end of a membership has discarded. Any other failure
+// is an error of the dispatch, because later messages are already queued.
 void Participation::on_sent(assent_handle_t handle, const assent_reply_t* reply, void* user) {
     Participation& self = *static_cast<Participation*>(user);
     const Lock lock(self.mutex_);
     if (handle != self.handle_) return;
     self.finish_message();
     if (reply->outcome == ASSENT_CONFIRMED || reply->cause == ASSENT_CAUSE_MEMBERSHIP_ENDED) return;
-    self.abandon_membership();
-    self.queue_error(
-        {CS_ERR_FAILED_OPERATION,
-         fmt::format("a message to group '{}' has failed: {}", self.group_, reply->reason),
-         Audience::administrator});
+    const CpgError error(CS_ERR_FAILED_OPERATION,
+                         fmt::format("a message to group '{}' has failed: {}", self.group_,
+                                     reply->reason),
+                         Audience::administrator);
+    self.queue_.push({[error] { throw error; }});
 }
 
 void Participation::on_acked(assent_handle_t handle, const assent_reply_t* reply, void* user) {
@@ -343,10 +370,6 @@ void Participation::queue_reply(const AckedCall& call, const assent_reply_t& rep
     queue_.push({[call, handle = cpg_handle_, copy = std::make_shared<OwnedReply>(reply)] {
         call.done(handle, &copy->view, call.user);
     }});
-}
-
-void Participation::queue_error(const CpgError& error) {
-    queue_.push({[error] { throw error; }});
 }
 
 }  // namespace assent::cpg

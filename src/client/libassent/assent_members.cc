@@ -21,6 +21,7 @@ assent::pb::GroupMember describe_member(const assent_join_options_t& options) {
     member.set_needs_keepalives(options.flags & ASSENT_JOIN_KEEPALIVE);
     member.set_has_own_format(options.flags & ASSENT_JOIN_OWN_FORMAT);
     member.set_is_application(options.flags & ASSENT_JOIN_APPLICATION);
+    member.set_is_returning(options.flags & ASSENT_JOIN_RETURNING);
     return member;
 }
 
@@ -69,22 +70,31 @@ cs_error_t assent_write_acked_wait(assent_handle_t handle, const void* data, siz
 
 cs_error_t assent_join(assent_handle_t handle, const assent_join_options_t* options,
                        assent_member_fn_t callback, void* user) {
+    return assent_ring_join(handle, options, "", 0, callback, nullptr, user);
+}
+
+cs_error_t assent_ring_join(assent_handle_t handle, const assent_join_options_t* options,
+                            const char* cpg_name, size_t length, assent_member_fn_t callback,
+                            assent_ring_fn_t on_ring, void* user) {
     constexpr uint32_t kKnownFlags = ASSENT_JOIN_SUBSCRIBE | ASSENT_JOIN_START_NOW |
                                      ASSENT_JOIN_KEEPALIVE | ASSENT_JOIN_APPLICATION |
-                                     ASSENT_JOIN_OWN_FORMAT;
+                                     ASSENT_JOIN_OWN_FORMAT | ASSENT_JOIN_RETURNING;
     return api::with_handle(handle, [&](assent::lib::Handle& self) {
-        if (!options || options->size != sizeof *options || !callback)
-            return api::invalid_argument("'options' or 'callback' is NULL, or 'size' is wrong");
+        if (!options || options->size != sizeof *options || !callback || !cpg_name)
+            return api::invalid_argument("a required pointer is NULL, or 'size' is wrong");
         if (options->flags & ~kKnownFlags)
             return api::invalid_argument("'flags' contains an unknown flag");
         if (const cs_error_t error = api::check_request(nullptr, 0, options->timeout_ms);
             error != CS_OK)
             return error;
-        assent::pb::GroupMember member = describe_member(*options), checked = member;
+        assent::pb::GroupMember member = describe_member(*options);
+        member.set_cpg_name(cpg_name, length);
+        assent::pb::GroupMember checked = member;
         checked.set_id(1);
         if (const char* problem = assent::wire::explain_invalid_member(checked))
             return api::invalid_argument(problem);
-        const cs_error_t error = self.join(std::move(member), options->timeout_ms, callback, user);
+        const cs_error_t error =
+            self.join(std::move(member), options->timeout_ms, callback, on_ring, user);
         if (error == CS_ERR_EXIST) api::last_error_detail = "the handle is already a member";
         if (error == CS_ERR_NOT_SUPPORTED)
             api::last_error_detail = "a subscriber's only address must be the daemon's Unix socket";

@@ -142,7 +142,9 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
     bytes_ += payload_size(pending.request);
     if (pending.request.has_claim_wait()) ++claim_waiter_count_;
     if (pending.request.has_acks()) ++ack_wait_count_;
-    track_deadline(id, deadline);
+    if (repeat == AllowRetry::beyond_deadline && deadline != kNever)
+        timers_.emplace(pending.report_at = std::exchange(pending.deadline, kNever), id);
+    track_deadline(id, pending.deadline);
     reactor_.wake_at(deadline);
     if (!session_.up()) start_outage_timer(id, pending, Clock::now());
     send_queue_.push_back(id);
@@ -388,6 +390,8 @@ void ClientRequests::handle_cluster_change(const std::string& reason) {
         if (pending.may_have_taken_effect || pending.request.has_acks()) {
             pb::Reply reply;
             reply.set_code(pb::UNKNOWN);
+            if (pending.repeat == AllowRetry::beyond_deadline)
+                reply.set_cause(ASSENT_CAUSE_MEMBERSHIP_ENDED);
             reply.set_reason(reason);
             finish(current, std::move(reply));
         } else {
@@ -569,6 +573,25 @@ void ClientRequests::start_outage_timer(uint64_t id, Pending& pending, Time now)
 
 // ---- Finishing
 
+void ClientRequests::discard_pending(const std::string& reason) {
+    while (!table_.empty()) {
+        Pending& pending = table_.begin()->second;
+        pending.code = pb::CANCELLED;
+        pending.cause = ASSENT_CAUSE_MEMBERSHIP_ENDED;
+        pending.reason = reason;
+        if (pending.request.has_write()) pending.wait_notice.reset();
+        expire(table_.begin());
+    }
+}
+
+void ClientRequests::report_overdue(Pending& pending) {
+    pb::Reply reply;
+    reply.set_code(pb::UNKNOWN);
+    reply.set_reason("the write was not confirmed in time, and remains queued");
+    pending.report_at = kNever;
+    if (const CompletionFn done = std::exchange(pending.done, nullptr)) done(std::move(reply));
+}
+
 void ClientRequests::expire(Table::iterator it) {
     const Pending& pending = it->second;
     if (pending.is_in_flight && pending.wait_notice)
@@ -630,6 +653,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     if (pending.deadline <= timer_horizon_) timers_.erase({pending.deadline, it->first});
     if (pending.retry_at != kNever) timers_.erase({pending.retry_at, it->first});
     if (pending.outage_deadline != kNever) timers_.erase({pending.outage_deadline, it->first});
+    if (pending.report_at != kNever) timers_.erase({pending.report_at, it->first});
     bytes_ -= payload_size(pending.request);
     if (pending.request.has_claim_wait()) --claim_waiter_count_;
     if (pending.request.has_acks()) --ack_wait_count_;
@@ -692,6 +716,8 @@ void ClientRequests::tick(Time now) {
         if (it == table_.end()) continue;
         if (it->second.deadline <= now) {
             expire(it);
+        } else if (time == it->second.report_at) {
+            report_overdue(it->second);
         } else if (time == it->second.outage_deadline) {
             it->second.outage_deadline = kNever;
             if (!it->second.is_in_flight) expire(it);

@@ -44,7 +44,8 @@ class ClientRequests {
         // writes.
         bool has_ordered_writes = false;
     };
-    enum class AllowRetry : uint8_t { yes, no };
+    // With `beyond_deadline`, the deadline only reports an unknown outcome, and the write remains.
+    enum class AllowRetry : uint8_t { yes, no, beyond_deadline };
 
     // After admit() has rejected a request, `writable` is called once, as soon as usage has dropped
     // to half of the limits.
@@ -65,6 +66,8 @@ class ClientRequests {
     // Like submit(), but for a small, unordered write. The write is sent ahead of all queued
     // requests, even after a retry or a reconnection.
     void submit_urgent(pb::Request&& request, Time deadline, CompletionFn done);
+    // Fails all pending requests, because the membership on which they depend has ended.
+    void discard_pending(const std::string& reason);
     // Returns the code and the reason with which the last attempt of the pending request `id`
     // failed. The code is DONE if there is no such attempt.
     std::pair<pb::Code, std::string> find_last_failure(uint64_t id) const;
@@ -154,6 +157,8 @@ class ClientRequests {
         // one counter.
         uint64_t attempt = 0;
         Time retry_at = kNever;
+        // With AllowRetry::beyond_deadline, the time at which `done` is called at the latest.
+        Time report_at = kNever;
         // A read with LEVEL_NEAREST fails at this time unless it is in flight.
         Time outage_deadline = kNever;
         std::chrono::milliseconds backoff{10};
@@ -186,6 +191,7 @@ class ClientRequests {
     bool should_try_other_server(pb::Code code, Time now);
     void fail_over_if_unavailable(const pb::Reply& reply, Time now);
     bool should_retry(const Pending& pending, const pb::Reply& reply, Time now);
+    void report_overdue(Pending& pending);
     void expire(Table::iterator it);
     void finish(Table::iterator it, pb::Reply&& reply);
     void report_writable_if_drained();

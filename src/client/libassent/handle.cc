@@ -63,6 +63,7 @@ bool Handle::detect_closed_descriptors() {
     if (descriptors_lost_ || sentinel_.is_open()) return descriptors_lost_;
     descriptors_lost_ = true;
     client_.session.abandon();
+    (void)client_.membership.take_lock().release();
     application_.abandon();
     for (Waiter* w : waiters_) w->wakeup.abandon();
     io_reactor_.abandon();
@@ -187,6 +188,7 @@ void Handle::after_fork(bool in_child) {
         closed_ = true;
         io_reactor_.close_in_child();
         user_reactor_.close_in_child();
+        client_.membership.take_lock().reset();
         client_.session.stop();
         application_.session().stop();
     }
@@ -200,6 +202,7 @@ void Handle::finalize() {
     finalizing_thread_ = std::this_thread::get_id();
     const bool in_callback = dispatching_ && dispatching_thread_ == finalizing_thread_;
     (void)application_.detach(!in_callback);
+    client_.membership.take_lock().reset();
     client_.session.stop();
     events_.clear();
     wake_waiters();
@@ -229,25 +232,31 @@ cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_rep
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     if (admission == Admission::bounded && !client_.requests.admit(request))
         return CS_ERR_TRY_AGAIN;
+    const bool is_kept = request.has_write() && client_.membership.follows_ring();
+    if (is_kept && !client_.membership.is_member()) return CS_ERR_TRY_AGAIN;
+    const Time until =
+        is_kept && !timeout_ms && !request.has_awaited_acks() ? kNever : deadline(timeout_ms);
     client_.session.start(Clock::now());
     const pb::Request::WhatCase request_type = request.what_case();
     set_write_options(request);
-    client_.requests.submit(std::move(request), deadline(timeout_ms),
-                            [this, request_type, fn, user, explain](pb::Reply&& reply) {
-                                if (!fn) return;
-                                if (explain) explain(reply);
-                                client_.requests.reserve_slot();
-                                const auto release_slot = [this] {
-                                    client_.requests.release_slot();
-                                    return true;
-                                };
-                                events_.push({release_slot,
-                                              [this, request_type, fn, user, r = std::move(reply)] {
-                                                  const ReplyView view(r, request_type);
-                                                  fn(owner_.handle, &view, user);
-                                              },
-                                              0});
-                            });
+    client_.requests.submit(
+        std::move(request), until,
+        [this, request_type, fn, user, explain](pb::Reply&& reply) {
+            if (!fn) return;
+            if (explain) explain(reply);
+            client_.requests.reserve_slot();
+            const auto release_slot = [this] {
+                client_.requests.release_slot();
+                return true;
+            };
+            events_.push({release_slot,
+                          [this, request_type, fn, user, r = std::move(reply)] {
+                              const ReplyView view(r, request_type);
+                              fn(owner_.handle, &view, user);
+                          },
+                          0});
+        },
+        is_kept ? ClientRequests::AllowRetry::beyond_deadline : ClientRequests::AllowRetry::yes);
     flush_unless_dispatching();
     return CS_OK;
 }
@@ -330,7 +339,7 @@ cs_error_t Handle::unwatch(uint64_t watch) {
 
 // A member that may change its daemon or connect over TCP cannot rely on its session.
 cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn,
-                        void* user) {
+                        assent_ring_fn_t on_ring, void* user) {
     const Lock lock(mutex_);
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     if (split_addresses(address_).size() > 1 || !is_path(address_)) {
@@ -338,11 +347,15 @@ cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_memb
         member.set_needs_keepalives(true);
     }
     client_.session.start(Clock::now());
-    const cs_error_t error =
-        client_.membership.join(std::move(member), deadline(timeout_ms),
-                                [handle = owner_.handle, fn, user](const auto& event) {
-                                    fn(handle, &event, user);
-                                });
+    Membership::RingListener ring_listener;
+    if (on_ring)
+        ring_listener = [=, handle = owner_.handle](const auto& ring) {
+            on_ring(handle, &ring, user);
+        };
+    const cs_error_t error = client_.membership.join(
+        std::move(member), deadline(timeout_ms),
+        [handle = owner_.handle, fn, user](const auto& event) { fn(handle, &event, user); },
+        std::move(ring_listener));
     flush_unless_dispatching();
     return error;
 }

@@ -66,7 +66,8 @@ class Handle {
     cs_error_t watch(const WatchStart& start, assent_watch_fn_t fn, void* user, uint64_t& watch);
     cs_error_t unwatch(uint64_t watch);
 
-    cs_error_t join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn, void* user);
+    cs_error_t join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn,
+                    assent_ring_fn_t on_ring, void* user);
     cs_error_t leave(uint32_t timeout_ms);
     cs_error_t acknowledge(uint64_t index, std::string_view result);
 

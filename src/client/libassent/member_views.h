@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "assent/assent.h"
+#include "assent/runtime.h"
 #include "proto/client.pb.h"
 
 namespace assent::lib {
@@ -20,6 +20,7 @@ inline assent_process_t view_process(const pb::GroupMember& member) {
     if (member.is_subscriber() && !member.keeps_position()) process.flags |= ASSENT_JOIN_START_NOW;
     if (member.needs_keepalives()) process.flags |= ASSENT_JOIN_KEEPALIVE;
     if (member.is_application()) process.flags |= ASSENT_JOIN_APPLICATION;
+    if (member.is_returning()) process.flags |= ASSENT_JOIN_RETURNING;
     return process;
 }
 

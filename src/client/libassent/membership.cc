@@ -3,6 +3,7 @@
 #include <random>
 
 #include "client/libassent/member_views.h"
+#include "common/codec/member_table.h"
 #include "common/status/causes.h"
 
 namespace assent::lib {
@@ -36,7 +37,8 @@ void deliver_ordered_event(const pb::MemberEvents::Event& source,
     event.data = source.write().empty() ? nullptr : source.write().data();
     event.length = source.write().size();
     event.gap_from = source.gap_from();
-    const MembershipView change(source.change(), source.index());
+    const MembershipView change(source.has_subscribers() ? source.subscribers() : source.change(),
+                                source.index());
     event.membership = change.get();
     listener(event);
 }
@@ -45,14 +47,22 @@ void deliver_ordered_event(const pb::MemberEvents::Event& source,
 
 // ---- Calls from the program
 
-cs_error_t Membership::join(pb::GroupMember member, Time deadline, Listener listener) {
+cs_error_t Membership::join(pb::GroupMember member, Time deadline, Listener listener,
+                            RingListener ring_listener) {
     if (stage_ != Stage::none) return CS_ERR_EXIST;
+    if (ring_listener && follows_ring()) {
+        constexpr uint64_t kCounterMask = (uint64_t(1) << wire::kMembershipCounterBits) - 1;
+        const uint64_t previous = state_.join.member().id();
+        member.set_id((previous & ~kCounterMask) | ((previous + 1) & kCounterMask));
+    }
     for (std::random_device random; !member.id();)
         member.set_id(uint64_t(random()) << 32 | random());
     state_ = {};
     *state_.join.mutable_member() = std::move(member);
     state_.listener = std::make_shared<Listener>(std::move(listener));
-    state_.deadline = deadline;
+    state_.join.set_follows_ring(bool(ring_listener));
+    state_.ring_listener = std::move(ring_listener);
+    if (!follows_ring()) state_.deadline = deadline;
     stage_ = Stage::joining;
     reactor_.wake_at(deadline);
     if (session_.up()) send_request();
@@ -68,7 +78,7 @@ cs_error_t Membership::leave(Time deadline) {
         return CS_OK;
     }
     state_.leave_after = requests_.next_request_id();
-    state_.deadline = deadline;
+    if (!follows_ring()) state_.deadline = deadline;
     reactor_.wake_at(deadline);
     return CS_OK;
 }
@@ -93,6 +103,7 @@ void Membership::send_request() {
     request.set_id(attempt_.request);
     request.set_group(session_.group());
     *request.mutable_join() = state_.join;
+    if (follows_ring()) session_.expect_descriptors();
     session_.push(request);
     send_keepalive(Clock::now());
 }
@@ -151,6 +162,7 @@ void Membership::on_down(bool is_permanent) {
 
 void Membership::on_events(pb::MemberEvents&& frame) {
     if (!attempt_.request || frame.id() != attempt_.request) return;
+    for (Fd& descriptor : session_.take_descriptors()) lock_ = std::move(descriptor);
     if (frame.answers_keepalive()) {
         state_.cluster = {frame.cluster_high(), frame.cluster_low()};
         return handle_keepalive_response(frame.outage(), Clock::now());
@@ -176,6 +188,7 @@ void Membership::on_events(pb::MemberEvents&& frame) {
     }
     for (int position = 0; position < shared->events_size(); ++position)
         queue_event(shared, position);
+    if (shared->has_ring() && follows_ring()) queue_ring(shared->ring());
 }
 
 bool Membership::on_reply(const pb::Reply& reply, Time now) {
@@ -218,7 +231,7 @@ void Membership::record_outage(pb::Code code, uint32_t cause, const std::string&
 
 // A pause of the process does not endanger a membership that its session keeps alive.
 Time Membership::find_cut_off_time() const {
-    if (stage_ != Stage::member || state_.is_cut_off) return kNever;
+    if (stage_ != Stage::member || state_.is_cut_off || follows_ring()) return kNever;
     const Time expiry = state_.contact_at + timeout();
     if (state_.join.member().needs_keepalives()) return expiry;
     return state_.suspect_since == kNever ? kNever
@@ -271,7 +284,16 @@ void Membership::expire() {
 void Membership::end(const pb::Reply& reply) {
     stage_ = Stage::ended;
     attempt_ = {};
+    if (follows_ring() && reply.code() != pb::DONE) requests_.discard_pending(reply.reason());
     queue_notice(ASSENT_EVENT_ENDED, reply);
+}
+
+void Membership::queue_ring(const pb::MemberEvents::Ring& ring) {
+    state_.join.set_is_cut_off(ring.is_cut_off());
+    events_.push([ring, listener = state_.ring_listener] {
+        listener({ring.representative(), ring.sequence(), ring.nodes().data(),
+                  size_t(ring.nodes_size()), ring.is_cut_off()});
+    });
 }
 
 void Membership::queue_notice(assent_member_event_kind_t kind, const pb::Reply& reply) {

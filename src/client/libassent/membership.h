@@ -14,15 +14,22 @@ namespace assent::lib {
 class Membership {
   public:
     using Listener = std::function<void(const assent_member_event_t&)>;
+    using RingListener = std::function<void(const assent_ring_t&)>;
 
     Membership(Reactor& reactor, DaemonSession& session, ClientRequests& requests, Events& events)
         : reactor_(reactor), session_(session), requests_(requests), events_(events) {}
 
-    // `member` must be valid. An ID of 0 is replaced with a random one.
-    cs_error_t join(pb::GroupMember member, Time deadline, Listener listener);
+    // `member` must be valid. An ID of 0 is replaced with a random one. With `ring_listener`, the
+    // function implements assent_ring_join().
+    cs_error_t join(pb::GroupMember member, Time deadline, Listener listener,
+                    RingListener ring_listener = nullptr);
     cs_error_t leave(Time deadline);
     cs_error_t acknowledge(uint64_t index, std::string_view result);
     bool is_active() const { return stage_ == Stage::joining || stage_ == Stage::member; }
+    bool is_member() const { return stage_ == Stage::member; }
+    bool follows_ring() const { return state_.join.follows_ring(); }
+    // Returns the descriptor that shows the daemon that this handle is open, if there is one.
+    Fd take_lock() { return std::move(lock_); }
     // Returns the value for Request.member in the client's ordered writes.
     uint64_t writer_id() const { return writer_id_; }
 
@@ -44,6 +51,7 @@ class Membership {
     struct State {
         pb::JoinRequest join;
         std::shared_ptr<Listener> listener;
+        RingListener ring_listener;
         std::pair<uint64_t, uint64_t> cluster;
         // The deadline for joining or for leaving.
         Time deadline = kNever;
@@ -83,6 +91,7 @@ class Membership {
     void expire();
     void end(const pb::Reply& reply);
     void queue_notice(assent_member_event_kind_t kind, const pb::Reply& reply);
+    void queue_ring(const pb::MemberEvents::Ring& ring);
     void queue_event(const std::shared_ptr<const pb::MemberEvents>& frame, int position);
 
     Reactor& reactor_;
@@ -93,6 +102,7 @@ class Membership {
     State state_;
     Attempt attempt_;
     uint64_t writer_id_ = 0;
+    Fd lock_;
 };
 
 }  // namespace assent::lib

@@ -18,6 +18,13 @@ constexpr uint32_t kMaxMemberTimeoutMs = 3'600'000;
 // The maximum size of the result with which a subscriber acknowledges a write.
 constexpr size_t kMaxSubscriberResultBytes = 64 << 10;
 
+// The successive memberships of one handle that follows the ring have IDs that differ only in this
+// many low bits. The other bits identify the lock that proves the handle to be open.
+constexpr int kMembershipCounterBits = 20;
+constexpr uint64_t to_lock_number(uint64_t member_id) {
+    return member_id >> kMembershipCounterBits;
+}
+
 inline bool is_valid_member_name(std::string_view name) {
     return name.size() <= kMaxMemberNameBytes &&
            std::ranges::all_of(name, [](char byte) { return byte >= ' ' && byte <= '~'; });

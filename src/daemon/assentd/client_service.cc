@@ -1,7 +1,10 @@
 #include "daemon/assentd/client_service.h"
 
 #include <assent/causes.h>
+#include <fcntl.h>
 #include <fmt/ranges.h>
+
+#include <cstring>
 
 #include "common/base/clock.h"
 #include "common/base/descriptors.h"
@@ -97,13 +100,27 @@ std::string explain_wrong_format(const HostedGroup& group, const pb::Request& re
     return {};
 }
 
+Fd open_member_locks(const std::filesystem::path& directory, const std::string& group) {
+    return Fd(::open((directory / (group + ".members")).c_str(),
+                     O_RDONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+}
+
+struct flock describe_member_lock(short type, uint64_t number) {
+    struct flock lock {};
+    lock.l_type = type;
+    lock.l_start = off_t(number);
+    lock.l_len = 1;
+    return lock;
+}
+
 }  // namespace
 
 ClientService::ClientService(Loop& loop, const std::string& socket, SettingsKeeper& keeper,
                              GroupSet& groups, Hooks hooks)
     : loop_(loop), keeper_(keeper), groups_(groups), hooks_(std::move(hooks)),
       server_(loop, make_server_options(socket), make_handlers()),
-      granted_(list_grants(keeper.config())) {
+      granted_(list_grants(keeper.config())),
+      run_directory_(std::filesystem::path(socket).parent_path()) {
     apply_permissions(ResolvedPermissions(granted_));
 }
 
@@ -521,7 +538,29 @@ std::unique_ptr<ports::ProgressPage> ClientService::share_progress_page(uint64_t
     }
 }
 
+// The lock belongs to the open file description, so it moves to the client with the descriptor.
+// Unlike a process ID, it also reveals an exec, and works across PID namespaces. See fcntl(2).
+Result<void> ClientService::share_member_lock(uint64_t session, const std::string& group,
+                                              uint64_t number) {
+    if (sessions_with_lock_.contains(session)) return {};
+    Fd file = open_member_locks(run_directory_, group);
+    struct flock lock = describe_member_lock(F_RDLCK, number);
+    if (!file || ::fcntl(file.get(), F_OFD_SETLK, &lock) != 0)
+        return Error{fmt::format("assentd cannot lock a file in {}: {}", run_directory_.string(),
+                                 std::strerror(errno))};
+    sessions_with_lock_.insert(session);
+    server_.send_descriptor(session, std::move(file));
+    return {};
+}
+
+bool ClientService::is_member_lock_held(const std::string& group, uint64_t number) const {
+    const Fd file = open_member_locks(run_directory_, group);
+    struct flock lock = describe_member_lock(F_WRLCK, number);
+    return ::fcntl(file.get(), F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+}
+
 void ClientService::on_closed(net::SessionId session) {
+    sessions_with_lock_.erase(session);
     applications_.erase(session);
     principals_.erase(session);
     for (auto& [name, group] : groups_) {

@@ -3,8 +3,10 @@
 // only.
 #pragma once
 
+#include <filesystem>
 #include <functional>
 #include <map>
+#include <set>
 #include <string>
 
 #include "daemon/network/client_server.h"
@@ -66,6 +68,9 @@ class ClientService : public ports::Clients {
     }
     std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
     std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
+    Result<void> share_member_lock(uint64_t session, const std::string& group,
+                                   uint64_t number) override;
+    bool is_member_lock_held(const std::string& group, uint64_t number) const override;
 
   private:
     net::ClientServer::Handlers make_handlers();
@@ -105,6 +110,9 @@ class ClientService : public ports::Clients {
     std::map<net::SessionId, HostedGroup*> applications_;
     // The principal of each session that has asked to be named.
     std::map<net::SessionId, std::string> principals_;
+    // The directory of the socket, which also contains the files with the members' locks.
+    const std::filesystem::path run_directory_;
+    std::set<net::SessionId> sessions_with_lock_;
 };
 
 }  // namespace assent

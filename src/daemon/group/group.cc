@@ -420,6 +420,14 @@ void Group::on_timer() {
 
 // ---- Inputs from the cluster
 
+void Group::on_event(Event&& event) {
+    std::optional<event::View> view;
+    if (const auto* received = std::get_if<event::View>(&event)) view = *received;
+    if (std::holds_alternative<event::CpgLost>(event)) view.emplace();
+    run(std::move(event));
+    if (view) members_.handle_view(*view);
+}
+
 void Group::on_nodelist(const Cluster& cluster, bool is_removed) {
     nodelist_ = cluster.nodes;
     event::NodeList list{{}, cluster.uncast_device_votes, is_removed};

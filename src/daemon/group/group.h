@@ -94,7 +94,7 @@ class Group : private Core, private HostListener {
 
     // Passes an event directly to the core, for example a change of the view or the quorum, a
     // completed ledger write, or a change of the free disk space.
-    void on_event(Event&& event) { run(std::move(event)); }
+    void on_event(Event&& event);
     // Handles a new nodelist. `is_removed` is true if a newer nodelist no longer contains this
     // node.
     void on_nodelist(const Cluster& cluster, bool is_removed);

@@ -54,6 +54,8 @@ group_sources = \
 	src/daemon/group/members/member_service.h \
 	src/daemon/group/members/receipt_source.cc \
 	src/daemon/group/members/receipt_source.h \
+	src/daemon/group/members/ring_membership.cc \
+	src/daemon/group/members/ring_membership.h \
 	src/daemon/group/members/roster.cc \
 	src/daemon/group/members/roster.h \
 	src/daemon/group/members/subscription.cc \

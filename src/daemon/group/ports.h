@@ -80,6 +80,16 @@ class Clients {
     virtual std::unique_ptr<ProgressPage> share_progress_page(uint64_t /*session*/) {
         return nullptr;
     }
+    // Gives the session's client the lock `number` of `group`, unless the session already has a
+    // lock. The client holds it until it closes its handle or exits, even if the daemon restarts.
+    virtual Result<void> share_member_lock(uint64_t /*session*/, const std::string& /*group*/,
+                                           uint64_t /*number*/) {
+        return {};
+    }
+    // Returns false only if no client holds that lock.
+    virtual bool is_member_lock_held(const std::string& /*group*/, uint64_t /*number*/) const {
+        return false;
+    }
 };
 
 // The connections to the other nodes, one per node.

@@ -8,7 +8,7 @@ from .process import Process
 from .wait import wait_for
 
 # The values of cpg_reason_t.
-JOIN, LEAVE, NODEDOWN, PROCDOWN = 1, 2, 3, 5
+JOIN, LEAVE, NODEDOWN, NODEUP, PROCDOWN = 1, 2, 3, 4, 5
 
 
 def subscriber_cluster(settings="", **options):

@@ -11,6 +11,7 @@ from assentcluster import Cluster, example, small_disk, wait_for
 from assentcluster.cpg_members import (
     LEAVE,
     NODEDOWN,
+    NODEUP,
     PROCDOWN,
     Members,
     check_order,
@@ -24,7 +25,8 @@ pytestmark = pytest.mark.time_limit(240)
 
 MAJORITY, LOCAL, ALL = 0, 1, 3
 CONFIRMED = 1
-TRY_AGAIN, INVALID, NOT_EXIST, EXIST, MESSAGE_ERROR = 6, 7, 12, 14, 22
+OK, LIBRARY, TRY_AGAIN, INVALID, NOT_EXIST, EXIST = 1, 2, 6, 7, 12, 14
+FAILED_OPERATION, MESSAGE_ERROR = 21, 22
 SMALL_LEDGER = "max_write_bytes: 262144\nledger_segment_bytes: 1M\nledger_retain_bytes: 1M\n"
 
 
@@ -71,8 +73,8 @@ def test_both_libraries_have_the_same_ordering_properties(library):
         first.send_line("send ping 1")
         wait_for(lambda: second.messages().count("pong 1") == 4, 60, "all responses")
         assert second.messages().index("ping 1") < second.messages().index("pong 1")
-        cluster[3].corosync.kill()
         cluster[3].daemon.kill()
+        cluster[3].corosync.kill()
         third.kill()
         wait_view(survivors)
 
@@ -190,16 +192,16 @@ def test_sender_learns_who_has_processed_a_message():
 def test_member_in_a_minority_is_told_and_cannot_send():
     with subscriber_cluster() as cluster, Members() as members:
         cluster.start()
-        first, second, third = members.start_joined(cluster, redelivery="r", timeout_ms=2000)
-        leaving = members.start(cluster[3], timeout_ms=2000)
+        first, second, third = members.start_joined(cluster, redelivery="r")
+        leaving = members.start(cluster[3])
         wait_view([first, second, third, leaving])
         first.send_line("send before")
         third.wait_message("before")
         cluster.switch.cut(3)
-        third.wait_members([])
+        assert third.ask("try outdated", "tried")["tried"] == OK
+        wait_view([third, leaving])
         assert third.ask("try refused", "tried")["tried"] == TRY_AGAIN
-        # pmxcfs leaves in response to its departure, and then waits for the callback.
-        leaving.wait_members([])
+        # pmxcfs leaves after an error, and then waits for the callback.
         assert leaving.ask("leave", "left")["left"] == [leaving.address + [LEAVE]]
         # pmxcfs then joins again, and would repeat a failed join without serving its clients.
         leaving.send_line("join")
@@ -209,11 +211,15 @@ def test_member_in_a_minority_is_told_and_cannot_send():
         second.wait_message("during")
         cluster.switch.heal()
         wait_view([first, second, third, leaving])
+        assert third.ask("try overtaking", "tried")["tried"] == FAILED_OPERATION
         third.send_line("send after")
         for member in (first, third):
             member.wait_message("after")
             assert member.messages() == ["before", "during", "after"]
         assert third.address + [NODEDOWN] in list_departures(first)
+        assert third.address not in [item[:2] for item in list_departures(third)]
+        for member, other in ((first, third), (third, first)):
+            assert any(other.address + [NODEUP] in view["joined"] for view in member.read("joined"))
 
         stranger = members.start(cluster[1], group="missing")
         assert wait_for(lambda: stranger.read("error"), 30, "the error")[0]["error"] == NOT_EXIST
@@ -225,15 +231,42 @@ def restart_daemon(cluster, host):
     cluster.wait_master()
 
 
+def test_membership_lasts_as_long_as_the_handle():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        sleeper = members.start(cluster[2], redelivery="r")
+        sender, killed, replaced = (members.start(cluster[node]) for node in (1, 2, 2))
+        wait_view([sender, sleeper, killed, replaced])
+        sleeper.pause()
+        cluster[2].daemon.kill()
+        killed.kill()
+        replaced.send_line("exec")
+        sender.ask("send waiting", "message")
+        cluster[2].daemon.start()
+        sender.wait_members([sender, sleeper])
+        assert {item[2] for item in list_departures(sender)} == {PROCDOWN}
+        rival = members.start(cluster[2], redelivery="r")
+        assert wait_for(lambda: rival.read("error"), 30, "the refusal")[0]["error"] == EXIST
+        sleeper.resume()
+        sleeper.wait_message("waiting")
+        wait_view([sender, sleeper])
+        check_order([sender, sleeper])
+
+
 def test_replaced_process_sees_the_messages_of_its_successor_as_repeated():
     with subscriber_cluster() as cluster, Members() as members:
         cluster.start()
         sender = members.start(cluster[1])
-        sleeper = members.start(cluster[2], redelivery="r", timeout_ms=60_000)
+        sleeper = members.start(cluster[2], redelivery="r")
         wait_view([sender, sleeper])
         sleeper.pause()
-        restart_daemon(cluster, cluster[2])
+        cluster[2].daemon.stop()
         sender.ask("send handled", "message")
+        cluster[2].corosync.stop()
+        sender.wait_members([sender])
+        cluster[2].corosync.start()
+        cluster[2].daemon.start()
+        cluster.wait_converged()
         successor = members.start(cluster[2], redelivery="r")
         wait_view([sender, successor])
         successor.ask("crash-on fatal", "armed")
@@ -245,12 +278,72 @@ def test_replaced_process_sees_the_messages_of_its_successor_as_repeated():
         assert {item["repeated"] for item in sleeper.read("message")} == {1}
 
 
-def test_member_on_a_full_disk_is_cut_off():
+def test_timeout_of_a_wait_does_not_drop_the_message():
+    with subscriber_cluster(size=1) as cluster, Members() as members:
+        (member,) = members.start_joined([cluster.start()])
+        cluster[1].daemon.stop()
+        assert member.ask(f"acked {ALL} 300 first", "receipts")["code"] == 112
+        member.send_line("send second")
+        cluster[1].daemon.start()
+        member.wait_message("second")
+        assert member.messages() == ["first", "second"]
+
+
+@pytest.mark.parametrize("is_granted", [True, False])
+def test_process_that_has_dropped_root(is_granted):
+    grant = "kv {\nwrite: nobody\n}\n" if is_granted else ""
+    with subscriber_cluster(grant) as cluster, Members() as members:
+        cluster.start()
+        first, second = members.start_joined(cluster.others(3))
+        assert second.ask("setuid 65534", "setuid") == {"setuid": 0}
+        cluster.switch.cut(2)
+        wait_view([first]), wait_view([second])
+        cluster.switch.heal()
+        wait_view([first, second])
+        restart_daemon(cluster, cluster[2])
+        if is_granted:
+            second.send_line("send reconnected")
+            first.wait_message("reconnected")
+        else:
+            wait_view([first])
+            second.wait_exit(30)
+            assert second.read("error") == [{"error": LIBRARY, "call": "dispatch"}]
+
+
+@pytest.mark.ci
+def test_application_decides_when_it_acknowledges():
+    with subscriber_cluster(size=1) as cluster, ProcessGroup() as processes, Members() as members:
+        host = cluster.start()
+        (worker,) = members.start_joined([host], redelivery="r")
+        assert host.ctl("send", "job 1", timeout=1).rc == 113
+        sender = processes.ctl(host, "-o", "json", "--timeout", "60", "send", "job 2")
+        worker.wait_message("job 2")
+        worker.ask("send job 3", "message")
+        worker.ask("send job 4", "message")
+        tokens = [item["token"] for item in worker.read("token")]
+        for number, expected in ((4, OK), (2, OK), (2, NOT_EXIST), (1, OK)):
+            reply = worker.ask(f"finish {tokens[number - 1]} result {number}", "finished")
+            assert reply == {"finished": expected}
+        worker.kill()
+        assert sender.wait_exit(30) == 0
+        assert json.loads("".join(output_lines(sender)))["receipts"][0]["result"] == "result 2"
+
+        (worker,) = members.start_joined([host], redelivery="r")
+        assert worker.messages() == ["job 3", "job 4"]
+        for item in worker.read("token"):
+            worker.ask(f"finish {item['token']} done", "finished")
+        worker.ask("finalize-on stop", "armed")
+        assert host.ctl("send", "stop", timeout=30).rc == 0
+        assert worker.wait_exit(30) == 0
+        assert members.start_joined([host], redelivery="r")[0].messages() == []
+
+
+def test_member_on_a_full_disk_stays_and_catches_up():
     settings = SMALL_LEDGER.replace("retain_bytes: 1M", "retain_bytes: 32M")
     with subscriber_cluster(settings) as cluster, Members() as members:
         small_disk.mount(cluster[3], 160)
         cluster.start()
-        healthy, starved = members.start_joined([cluster[1], cluster[3]], timeout_ms=2000)
+        healthy, starved = members.start_joined([cluster[1], cluster[3]])
 
         def fill_disk():
             cluster[3].run("sh", "-c", f"cat /dev/zero >>{small_disk.FILLER} || true")
@@ -258,10 +351,11 @@ def test_member_on_a_full_disk_is_cut_off():
             return len(healthy.messages()) > len(starved.messages()) + 3
 
         wait_for(fill_disk, 120, "node 3 to fall behind")
-        starved.wait_members([])
-        healthy.wait_members([healthy])
+        # The wait outlasts the timeout that such a member used to have.
+        assert healthy.ask(f"acked {ALL} 7000 last", "receipts")["code"] == 113
         small_disk.empty(cluster[3])
-        wait_view([healthy, starved])
+        starved.wait_message("last")
+        assert starved.messages() == healthy.messages() and not list_departures(healthy)
 
 
 def test_position_that_a_rollback_has_lost_is_a_gap():
@@ -309,10 +403,10 @@ def test_departure_stays_the_last_event_after_a_restart():
         asyncio.run(leave_across_a_restart(example.python_binding(cluster.build), cluster))
 
 
-def test_member_that_has_missed_changes_joins_again():
+def test_member_that_has_missed_changes_gets_the_current_members():
     with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
         cluster.start()
-        sleeper, doomed = members.start_joined(cluster.others(3), redelivery="r", timeout_ms=60_000)
+        sleeper, doomed = members.start_joined(cluster.others(3), redelivery="r", gap_callback=1)
         sleeper.pause()
         cluster[1].daemon.stop()
         doomed.kill()
@@ -328,7 +422,8 @@ def test_member_that_has_missed_changes_joins_again():
         cluster[1].daemon.start()
         sleeper.resume()
         wait_view([sleeper, newcomer])
-        assert sleeper.read("error") == [{"error": MESSAGE_ERROR, "call": "dispatch"}]
+        assert sleeper.read("error", "gap") == [{"gap": 1}]
+        assert list_departures(sleeper) == [doomed.address + [PROCDOWN]]
 
 
 def test_forced_recovery_is_a_gap_and_the_membership_then_survives_a_restart():

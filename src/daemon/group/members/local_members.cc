@@ -3,6 +3,8 @@
 #include <assent/causes.h>
 #include <fmt/format.h>
 
+#include <set>
+
 #include "daemon/group/history.h"
 
 namespace assent {
@@ -29,6 +31,31 @@ pb::Reply make_end_reply(const std::string& cause) {
                              "the membership has ended, because " + cause + ". Join again");
 }
 
+pb::Reply refuse_used_name(const pb::GroupMember& user) {
+    return make_member_reply(pb::COMPARE_FAILED, ASSENT_CAUSE_NAME_IN_USE,
+                             fmt::format("process {} on this node is already a member under the "
+                                         "name '{}'. Stop that process first",
+                                         user.pid(), user.name()));
+}
+
+bool is_same_handle(const pb::GroupMember& a, const pb::GroupMember& b) {
+    return a.follows_ring() && b.follows_ring() &&
+           wire::to_lock_number(a.id()) == wire::to_lock_number(b.id());
+}
+
+// Returns the index of the last entry whose epoch is lower than that of the entry at `index`.
+Index find_previous_epoch_end(const Core& core, Index index) {
+    const auto epoch_at = [&core](uint64_t at) {
+        return core.position_at(Index(at)).value_or(Position()).epoch;
+    };
+    uint64_t lower = 0;
+    for (uint64_t upper = index.value; upper - lower > 1;) {
+        const uint64_t middle = lower + (upper - lower) / 2;
+        (epoch_at(middle) < epoch_at(index.value) ? lower : upper) = middle;
+    }
+    return Index(lower);
+}
+
 }  // namespace
 
 // ---- Input from the sessions
@@ -37,12 +64,20 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
     pb::GroupMember member = request.join().member();
     member.set_node(options_.node.value);
     member.set_pid(request.pid());
-    if (std::optional<pb::Reply> refusal = check_join(member)) {
+    member.set_follows_ring(request.join().follows_ring() && member.is_subscriber());
+    std::optional<pb::Reply> refusal = check_join(member);
+    if (!refusal && member.follows_ring()) {
+        const Result<void> shared =
+            ports_.clients.share_member_lock(session, options_.group,
+                                             wire::to_lock_number(member.id()));
+        if (!shared) refusal = make_member_reply(pb::BUSY, ASSENT_CAUSE_OVERLOADED, shared.error());
+    }
+    if (refusal) {
         refusal->set_id(request.id());
         return ports_.clients.reply(session, *refusal);
     }
     const auto previous = std::ranges::find_if(members_, [&](const auto& item) {
-        return item.second.member.id() == member.id();
+        return item.second.member.id() == member.id() || is_same_handle(item.second.member, member);
     });
     if (previous != members_.end())
         end_request(Key(previous->first), make_end_reply("another session has taken it over"));
@@ -51,7 +86,9 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
     Local& local = members_[{session, request.id()}];
     local.member = std::move(member);
     if (local.member.join_index()) local.resumption = request.join();
-    is_review_due_ = is_report_due_ = true;
+    is_review_due_ = true;
+    // Returning members wait for the tick, so that those of one node usually join in one entry.
+    is_report_due_ |= !local.member.is_returning();
     next_alive_report_us_ = 0;
 }
 
@@ -62,18 +99,18 @@ std::optional<pb::Reply> LocalMembers::check_join(const pb::GroupMember& member)
     for (const auto& [key, local] : members_) {
         subscribers += local.member.is_subscriber();
         const bool is_resumed = has_same_identity(local.member, member) ||
+                                is_same_handle(local.member, member) ||
                                 // The new application of a node replaces a hung one.
                                 (member.is_application() && local.member.is_application());
         if (!is_resumed &&
-            (local.member.id() == member.id() || wire::is_same_role(local.member, member))) {
-            return make_member_reply(
-                pb::COMPARE_FAILED, ASSENT_CAUSE_NAME_IN_USE,
-                fmt::format("process {} on this node is already a member under the name '{}'. Stop "
-                            "that process first",
-                            local.member.pid(), local.member.name()));
-        }
+            (local.member.id() == member.id() || wire::is_same_role(local.member, member)))
+            return refuse_used_name(local.member);
     }
     const pb::MemberTable& table = roster_.table();
+    for (const pb::GroupMember& row : table.members()) {
+        if (wire::is_same_role(row, member) && !is_same_handle(row, member) && is_handle_open(row))
+            return refuse_used_name(row);
+    }
     const bool is_new = !member.join_index() && !wire::find_member(table, member.id());
     if ((member.is_subscriber() && subscribers >= kMaxLocalSubscribers) ||
         members_.size() >= size_t(wire::kMaxMembers) ||
@@ -169,6 +206,7 @@ const pb::GroupMember* LocalMembers::find_row(const pb::GroupMember& member) con
 std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
     if (local.resumption) {
         std::optional<pb::Reply> failure = verify_resumption(local);
+        if (!failure && local.resumption) report_cut_while_resuming(key, local);
         if (failure || local.resumption) return failure;
     }
     const pb::GroupMember* row = find_row(local.member);
@@ -176,12 +214,17 @@ std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
         if (row && row->timeout_ms() == local.member.timeout_ms()) finish_join(key, local, *row);
         return std::nullopt;
     }
+    follow_ring(local);
     if (row) return std::nullopt;
-    // The request stays open until a subscriber has acknowledged everything before its departure.
+    // The request stays open until a subscriber has acknowledged everything before its departure,
+    // unless it will join again. The events that a cut-off subscriber has missed are outdated.
     if (const Subscription* events = local.subscription.get()) {
-        const bool has_sent_all =
-            events->has_sent_departure() || events->sent_index() >= roster_.index();
-        if (!has_sent_all || events->has_unacknowledged_events()) return std::nullopt;
+        const bool has_sent_all = events->has_sent_departure() ||
+                                  events->sent_index() >= roster_.index() ||
+                                  (events->is_cut_off() && !events->has_queued_ring());
+        const bool will_return = local.member.follows_ring() && !local.wants_to_leave;
+        if (!has_sent_all || (events->has_unacknowledged_events() && !will_return))
+            return std::nullopt;
     }
     return describe_departure(local);
 }
@@ -220,7 +263,8 @@ std::optional<pb::Reply> LocalMembers::verify_resumption(Local& local) {
                                                ? Index()
                                                : cache_.last(),
                           .received_from = Index(local.resumption->received_from()),
-                          .has_departed = local.resumption->has_departed()});
+                          .has_departed = local.resumption->has_departed(),
+                          .is_cut_off = local.resumption->is_cut_off()});
     }
     local.resumption.reset();
     is_report_due_ = true;
@@ -236,6 +280,45 @@ bool LocalMembers::catch_up_for(Local& local) const {
 bool LocalMembers::is_ledger_blocked() const {
     return cache_.last() < core_.highest_known_confirmed() &&
            ports_.ledger.stats().is_space_exhausted;
+}
+
+bool LocalMembers::is_handle_open(const pb::GroupMember& member) const {
+    return member.follows_ring() &&
+           ports_.clients.is_member_lock_held(options_.group, wire::to_lock_number(member.id()));
+}
+
+void LocalMembers::handle_ring_change() {
+    for (auto& [key, local] : members_) follow_ring(local);
+    is_report_due_ = true;
+}
+
+// A subscriber remains cut off until this node knows that no master has removed it. The entries of
+// the earlier masters precede its return, because other subscribers may have received them before
+// the cut. All subscribers therefore see the return at the same point among the messages.
+void LocalMembers::follow_ring(Local& local) const {
+    if (!local.subscription || !local.member.follows_ring()) return;
+    std::optional<pb::MemberEvents::Ring> ring = ring_.describe_ring();
+    if (!ring) return;
+    if (ring->is_cut_off()) local.catch_up_index.reset();
+    Subscription& events = *local.subscription;
+    if (!events.is_cut_off()) return events.queue_ring(*ring, cache_.last());
+    const bool has_returned = !ring->is_cut_off() && catch_up_for(local) && find_row(local.member);
+    ring->set_is_cut_off(!has_returned);
+    events.queue_ring(*ring,
+                      has_returned ? find_previous_epoch_end(core_, cache_.last()) : Index());
+}
+
+// A node in a minority may be unable to verify a resumption until it returns.
+void LocalMembers::report_cut_while_resuming(const Key& key, Local& local) {
+    const std::optional<pb::MemberEvents::Ring> ring = ring_.describe_ring();
+    if (!local.member.follows_ring() || !ring || !ring->is_cut_off() ||
+        ports_.clients.queued_bytes(key.first))
+        return;
+    local.resumption->set_is_cut_off(true);
+    local.catch_up_index.reset();
+    pb::ServerFrame frame;
+    *frame.mutable_member_events()->mutable_ring() = *ring;
+    send(key, frame);
 }
 
 void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMember& row) {
@@ -264,6 +347,7 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
         // The gap accompanies the join, because a resumed subscriber could not request it.
         if (has_lost_position) local.subscription->add_events(events);
         record_sent_events(local, events);
+        follow_ring(local);
     }
     send(key, frame);
 }
@@ -287,8 +371,8 @@ void LocalMembers::subscribe(Local& local, Subscription::Start start) {
             std::make_unique<DecidedEntryFeed>(cache_, ports_.ledger, 1 << 20, reader));
         free_feeds_.push_back(feeds_.back().get());
     }
-    local.subscription =
-        std::make_unique<Subscription>(start, *free_feeds_.back(), cache_, core_, options_.redact);
+    local.subscription = std::make_unique<Subscription>(start, *free_feeds_.back(), cache_, roster_,
+                                                        core_, options_.redact);
     free_feeds_.pop_back();
     last_acknowledged_ = std::max(last_acknowledged_, start.acknowledged);
 }
@@ -300,7 +384,7 @@ void LocalMembers::send_events(const Key& key, Local& local) {
     pb::ServerFrame frame;
     pb::MemberEvents& events = *frame.mutable_member_events();
     if (local.subscription->add_events(events)) ports_.clock.wake_now();
-    if (events.events().empty()) return;
+    if (events.events().empty() && !events.has_ring()) return;
     record_sent_events(local, events);
     send(key, frame);
 }
@@ -342,7 +426,9 @@ std::vector<pb::Receipt> LocalMembers::list_receipts(Index index) const {
 // ---- Periodic work
 
 void LocalMembers::tick() {
-    if (members_.empty() && departures_.empty() && cursors_.empty()) return;
+    if (members_.empty() && departures_.empty() && cursors_.empty() &&
+        roster_.table().members().empty())
+        return;
     for (const auto& feed : feeds_) feed->retry();
     is_review_due_ = is_report_due_ = true;
 }
@@ -374,13 +460,6 @@ pb::MemberReport LocalMembers::make_report() {
     if (are_all_due) next_alive_report_us_ = kNever;
     pb::MemberReport report;
     const bool is_blocked = is_ledger_blocked();
-    const auto add_departure = [&report](const pb::GroupMember& row,
-                                         pb::GroupMember::Reason reason) {
-        pb::GroupMember& leaving = *report.add_leaving();
-        leaving.set_id(row.id());
-        leaving.set_join_index(row.join_index());
-        leaving.set_reason(reason);
-    };
     for (auto& [key, local] : members_) {
         const pb::GroupMember& member = local.member;
         const pb::GroupMember* row = find_row(member);
@@ -390,20 +469,15 @@ pb::MemberReport LocalMembers::make_report() {
         if (!member.join_index() && !is_blocked) *report.add_joining() = member;
         // A member counts as alive while this node catches up with the member's join.
         if (!row && Index(member.join_index()) <= cache_.last()) continue;
-        if (row && local.wants_to_leave) add_departure(*row, pb::GroupMember::LEFT);
-        if (is_blocked && member.is_subscriber()) continue;
+        if (row && local.wants_to_leave)
+            *report.add_leaving() = describe_leaving(*row, pb::GroupMember::LEFT);
+        if (is_blocked && member.is_subscriber() && !member.follows_ring()) continue;
         if (std::exchange(local.has_sent_keepalive, false) ||
             (are_all_due && !member.needs_keepalives()))
             report.add_alive(member.id());
     }
-    std::erase_if(departures_, [&](const auto& item) {
-        const auto& [member, session, time_us] = item.second;
-        const pb::GroupMember* row = find_row(member);
-        // The writes that a process has sent before its exit precede its departure.
-        if (row && !options_.has_pending_writes(session)) add_departure(*row, member.reason());
-        const bool has_left = member.join_index() && Index(member.join_index()) <= cache_.last();
-        return !row && (has_left || now_us - time_us >= kAbandonedJoinUs);
-    });
+    ring_.report_lost_members(report);
+    report_departures(report, now_us);
     for (const pb::SubscriberPosition& kept : roster_.table().positions()) {
         const auto cursor = cursors_.find(kept.name());
         if (kept.node() != options_.node.value || cursor == cursors_.end() ||
@@ -413,6 +487,32 @@ pb::MemberReport LocalMembers::make_report() {
         position.set_index(cursor->second.acknowledged.value);
     }
     return report;
+}
+
+// A member that follows the ring outlives its session and this daemon while its handle is open.
+void LocalMembers::report_departures(pb::MemberReport& report, int64_t now_us) {
+    std::set<uint64_t> connected;
+    for (const auto& [key, local] : members_) connected.insert(local.member.id());
+    for (const pb::GroupMember& row : roster_.table().members()) {
+        if (!row.follows_ring() || row.node() != options_.node.value ||
+            connected.contains(row.id()))
+            continue;
+        if (const auto [added, is_new] = departures_.try_emplace(row.id(), Departure{row}); is_new)
+            added->second.member.set_reason(pb::GroupMember::DISCONNECTED);
+    }
+    std::erase_if(departures_, [&](const auto& item) {
+        const auto& [member, session, time_us] = item.second;
+        const pb::GroupMember* row = find_row(member);
+        if (row && member.reason() == pb::GroupMember::DISCONNECTED && is_handle_open(*row)) {
+            // A master of version 0.11.0 applies the timeout to every member.
+            report.add_alive(member.id());
+        } else if (row && !options_.has_pending_writes(session)) {
+            // The writes that a process has sent before its exit precede its departure.
+            *report.add_leaving() = describe_leaving(*row, member.reason());
+        }
+        const bool has_left = member.join_index() && Index(member.join_index()) <= cache_.last();
+        return !row && (has_left || now_us - time_us >= kAbandonedJoinUs);
+    });
 }
 
 }  // namespace assent

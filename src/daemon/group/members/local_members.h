@@ -8,7 +8,7 @@
 #include <memory>
 #include <optional>
 
-#include "daemon/group/members/roster.h"
+#include "daemon/group/members/ring_membership.h"
 #include "daemon/group/members/subscription.h"
 #include "daemon/group/ports.h"
 #include "proto/members.pb.h"
@@ -18,6 +18,7 @@ namespace assent {
 class LocalMembers {
   public:
     struct Options {
+        std::string group;
         NodeId node;
         uint64_t max_write_bytes = 0;
         Subscription::Redactor redact;
@@ -30,15 +31,16 @@ class LocalMembers {
     };
 
     // The objects that the references and `ports` refer to must outlive this object.
-    LocalMembers(Options options, const Roster& roster, const DecidedEntryCache& cache,
-                 const Core& core, const Ports& ports)
-        : options_(std::move(options)), roster_(roster), cache_(cache), core_(core), ports_(ports) {
-    }
+    LocalMembers(Options options, const Roster& roster, RingMembership& ring,
+                 const DecidedEntryCache& cache, const Core& core, const Ports& ports)
+        : options_(std::move(options)), roster_(roster), ring_(ring), cache_(cache), core_(core),
+          ports_(ports) {}
 
     // Handles a JoinRequest, whose permissions the caller must have checked.
     void join(uint64_t session, const pb::Request& request);
     void handle_update(uint64_t session, const pb::MemberUpdate& update);
     void handle_session_closed(uint64_t session);
+    void handle_ring_change();
     // Must be called when the roster has changed.
     void schedule_review() { is_review_due_ = true; }
     // Must be called every Host::kTickUs.
@@ -66,7 +68,7 @@ class LocalMembers {
         std::optional<pb::JoinRequest> resumption;
         // The time since which that history has been current without reaching the member's point.
         int64_t behind_since_us = 0;
-        // The confirm index that this node must reach before it knows of the member's successors.
+        // The confirm index that this node must reach before it knows whether the member has left.
         std::optional<Index> catch_up_index;
         bool wants_to_leave = false;
         // Whether the member has sent a keepalive since the last report.
@@ -98,10 +100,14 @@ class LocalMembers {
     // Returns the reply that ends the request, if the membership has ended.
     std::optional<pb::Reply> review(const Key& key, Local& local);
     std::optional<pb::Reply> verify_resumption(Local& local);
-    // Returns whether the roster would show if another process has replaced the resumed member.
+    // Returns whether the roster would show the departure of a resumed or cut-off member.
     bool catch_up_for(Local& local) const;
     // Returns whether a full disk keeps this node from receiving the confirmed entries.
     bool is_ledger_blocked() const;
+    // Returns whether the process of a member that follows the ring still has its handle.
+    bool is_handle_open(const pb::GroupMember& member) const;
+    void follow_ring(Local& local) const;
+    void report_cut_while_resuming(const Key& key, Local& local);
     void finish_join(const Key& key, Local& local, const pb::GroupMember& row);
     void subscribe(Local& local, Subscription::Start start);
     pb::Reply describe_departure(const Local& local) const;
@@ -113,9 +119,11 @@ class LocalMembers {
     void end_request(const Key& key, pb::Reply reply,
                      pb::GroupMember::Reason reason = pb::GroupMember::NONE);
     pb::MemberReport make_report();
+    void report_departures(pb::MemberReport& report, int64_t now_us);
 
     const Options options_;
     const Roster& roster_;
+    RingMembership& ring_;
     const DecidedEntryCache& cache_;
     const Core& core_;
     const Ports ports_;

@@ -122,7 +122,7 @@ void MemberKeeper::handle_report(NodeId from, pb::MemberReport report) {
     const int64_t now_us = read_lease_clock_us();
     for (const uint64_t id : report.alive()) {
         const pb::GroupMember* member = wire::find_member(roster_.table(), id);
-        if (member && !has_outlived_cluster(core_, *member))
+        if (member && !member->follows_ring() && !has_outlived_cluster(core_, *member))
             last_reported_us_[{id, member->join_index()}] = now_us;
     }
     report.clear_alive();
@@ -152,6 +152,7 @@ void MemberKeeper::tick() {
     const int64_t now_us = read_lease_clock_us();
     has_silent_member_ = false;
     for (const pb::GroupMember& member : roster_.table().members()) {
+        if (member.follows_ring()) continue;
         const int64_t reported_us =
             last_reported_us_.try_emplace({member.id(), member.join_index()}, now_us).first->second;
         has_silent_member_ |= now_us - reported_us > int64_t(member.timeout_ms()) * 1000;
@@ -189,8 +190,12 @@ void MemberKeeper::remove_silent_members(TableEditor& editor) const {
         if (reported == last_reported_us_.end() ||
             now_us - reported->second <= int64_t(member.timeout_ms()) * 1000)
             continue;
-        editor.remove(member, member.needs_keepalives() ? pb::GroupMember::UNRESPONSIVE
-                                                        : pb::GroupMember::NODE_LOST);
+        // A CPG program sees the departure of every subscriber, and takes NODE_LOST literally.
+        const bool is_node_lost =
+            !member.needs_keepalives() &&
+            (!member.is_subscriber() || ring_.has_lost(NodeId(member.node())));
+        editor.remove(member,
+                      is_node_lost ? pb::GroupMember::NODE_LOST : pb::GroupMember::UNRESPONSIVE);
     }
 }
 
@@ -201,6 +206,7 @@ void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
     for (pb::GroupMember member : report.joining()) {
         member.set_node(node.value);
         if (wire::explain_invalid_member(member)) continue;
+        if (member.follows_ring() && ring_.has_lost(node)) continue;
         const pb::GroupMember* known = wire::find_member(roster_.table(), member.id());
         if (known && has_outlived_cluster(core_, *known) && has_same_identity(*known, member))
             editor.remove(*known, pb::GroupMember::REPLACED);

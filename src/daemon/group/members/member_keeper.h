@@ -8,7 +8,7 @@
 #include <map>
 
 #include "common/base/lease_clock.h"
-#include "daemon/group/members/roster.h"
+#include "daemon/group/members/ring_membership.h"
 #include "daemon/group/ports.h"
 #include "proto/members.pb.h"
 
@@ -16,9 +16,10 @@ namespace assent {
 
 class MemberKeeper {
   public:
-    // `roster`, `core` and `clock` must outlive this object.
-    MemberKeeper(const Roster& roster, Core& core, const ports::Clock& clock)
-        : roster_(roster), core_(core), clock_(clock) {}
+    // The arguments must outlive this object.
+    MemberKeeper(const Roster& roster, const RingMembership& ring, Core& core,
+                 const ports::Clock& clock)
+        : roster_(roster), ring_(ring), core_(core), clock_(clock) {}
 
     // Does nothing unless this node is master.
     void handle_report(NodeId from, pb::MemberReport report);
@@ -43,11 +44,13 @@ class MemberKeeper {
     void add_members(NodeId node, const pb::MemberReport& report, TableEditor& editor) const;
 
     const Roster& roster_;
+    const RingMembership& ring_;
     Core& core_;
     const ports::Clock& clock_;
     // Timeouts are measured on this clock, so that an outage of the group removes no member.
     LeaseClock lease_clock_;
-    // The lease clock's reading at the last report about each member, by ID and join index.
+    // The lease clock's reading at the last report about each member that has a timeout, by ID and
+    // join index.
     std::map<std::pair<uint64_t, uint64_t>, int64_t> last_reported_us_;
     // The recent reports that request a change.
     std::map<NodeId, ReceivedReport> reports_;

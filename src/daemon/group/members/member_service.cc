@@ -8,13 +8,14 @@ MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
                              const DecidedEntryCache& cache, Host& host, Core& core,
                              const Ports& ports)
     : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
-      roster_(last_entry), keeper_(roster_, core, ports.clock),
-      local_(connect(options.members), roster_, cache, core, ports),
+      roster_(last_entry), keeper_(roster_, ring_, core, ports.clock),
+      local_(connect(options.members), roster_, ring_, cache, core, ports),
       receipts_(options.waits.counts_subscribers ? &local_ : nullptr, host, core, ports.clock,
                 std::bind_front(&MemberService::send_receipts, this)),
       waits_(connect(options.waits), roster_, cache, core, ports) {}
 
 LocalMembers::Options MemberService::connect(LocalMembers::Options options) {
+    options.group = group_;
     options.send_report = std::bind_front(&MemberService::send_report, this);
     return options;
 }
@@ -83,6 +84,11 @@ bool MemberService::handle_query_response(Token token, const Result<std::string>
 void MemberService::handle_session_closed(uint64_t session) {
     local_.handle_session_closed(session);
     waits_.handle_session_closed(session);
+}
+
+void MemberService::handle_view(const event::View& view) {
+    ring_.handle_view(view);
+    local_.handle_ring_change();
 }
 
 void MemberService::handle_decided(const Entry& entry) {

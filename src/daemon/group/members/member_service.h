@@ -37,6 +37,8 @@ class MemberService {
     }
     void handle_session_closed(uint64_t session);
     void handle_master_change() { keeper_.handle_master_change(); }
+    // Must be called after the core has received `view`. See RingMembership::handle_view().
+    void handle_view(const event::View& view);
     // Must receive every decided MEMBERS entry in order.
     void handle_decided(const Entry& entry);
     // Continues after `last_entry`, because the ledger was reset to a compaction point.
@@ -66,6 +68,7 @@ class MemberService {
     Core& core_;
     const Ports ports_;
     Roster roster_;
+    RingMembership ring_{roster_, core_};
     MemberKeeper keeper_;
     LocalMembers local_;
     ReceiptSource receipts_;

@@ -51,6 +51,14 @@ bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b) {
     return identify(a) == identify(b);
 }
 
+pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Reason reason) {
+    pb::GroupMember leaving;
+    leaving.set_id(row.id());
+    leaving.set_join_index(row.join_index());
+    leaving.set_reason(reason);
+    return leaving;
+}
+
 bool has_outlived_cluster(const Core& core, const pb::GroupMember& member) {
     return member.needs_keepalives() && !member.is_application() &&
            find_cluster_id(core, Index(member.join_index())) != core.cluster();

@@ -48,6 +48,9 @@ class Roster {
 // Returns whether the two describe the same process, apart from the values that the group assigns.
 bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b);
 
+// Returns the element of MemberReport.leaving that requests the departure of `row`.
+pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Reason reason);
+
 // Returns whether `member` is a client from before a forced recovery. Such a membership can only
 // expire, because it may have ended in an entry that was lost (compare rule R22).
 bool has_outlived_cluster(const Core& core, const pb::GroupMember& member);

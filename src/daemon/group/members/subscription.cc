@@ -51,33 +51,52 @@ std::optional<pb::Receipt> AcknowledgedWrites::find_receipt(const pb::GroupMembe
 }
 
 Subscription::Subscription(const Start& start, DecidedEntryFeed& feed,
-                           const DecidedEntryCache& cache, const Core& core, const Redactor& redact)
-    : start_(start), feed_(feed), cache_(cache), core_(core), redact_(redact),
+                           const DecidedEntryCache& cache, const Roster& roster, const Core& core,
+                           const Redactor& redact)
+    : start_(start), feed_(feed), cache_(cache), roster_(roster), core_(core), redact_(redact),
       next_index_(start.next) {
     feed_.restart(next_index_);
     acknowledged_.restart(start.received_from ? start.received_from : next_index_);
     acknowledged_.add_without_results(start.acknowledged);
+    last_ring_.set_is_cut_off(start.is_cut_off);
 }
 
-bool Subscription::can_send() const {
-    return next_index_ <= cache_.last() && !has_sent_departure_ &&
-           unacknowledged_.size() < kSubscriberWindowEvents &&
-           unacknowledged_bytes_ < kSubscriberWindowBytes;
+void Subscription::queue_ring(const pb::MemberEvents::Ring& ring, Index after) {
+    constexpr size_t kMaxQueuedRings = 256;
+    if (ring.SerializeAsString() == last_ring_.SerializeAsString()) return;
+    if (queued_rings_.size() == kMaxQueuedRings) queued_rings_.pop_front();
+    queued_rings_.push_back({last_ring_ = ring, after});
+}
+
+bool Subscription::is_ring_due() const {
+    return has_queued_ring() && queued_rings_.front().after < next_index_ && !has_sent_departure_;
+}
+
+bool Subscription::can_send_event() const {
+    if (has_queued_ring() ? is_ring_due() : is_cut_off()) return false;
+    const bool has_room = unacknowledged_.size() < kSubscriberWindowEvents &&
+                          unacknowledged_bytes_ < kSubscriberWindowBytes;
+    // A cut-off program may be retrying a send in a callback, which only its return can end.
+    return next_index_ <= cache_.last() && !has_sent_departure_ && (has_room || has_sent_cut_);
 }
 
 bool Subscription::add_events(pb::MemberEvents& frame) {
     if (start_.has_lost_position && next_index_ == start_.next)
         add_gap(frame, Index(start_.member.join_index()));
-    for (uint64_t bytes = 0; can_send(); next_index_ = next(next_index_), feed_.pop()) {
+    for (uint64_t bytes = 0; can_send_event(); next_index_ = next(next_index_), feed_.pop()) {
         if (bytes >= kSubscriberFrameBytes) return true;
         if (const Index first = std::min(core_.first(), cache_.first()); next_index_ < first)
             add_gap(frame, first);
-        const DecidedEntry* decided = feed_.front();
+        const DecidedEntry* decided = can_send_event() ? feed_.front() : nullptr;
         if (!decided) break;
         bytes += accounted_bytes(*decided->entry);
         if (!decided->cancel) add_entry(frame, *decided->entry);
     }
-    return false;
+    if (!is_ring_due()) return false;
+    *frame.mutable_ring() = std::move(queued_rings_.front().ring);
+    queued_rings_.pop_front();
+    has_sent_cut_ = frame.ring().is_cut_off();
+    return true;
 }
 
 pb::MemberEvents::Event& Subscription::add_event(pb::MemberEvents& frame, Index index,
@@ -91,7 +110,15 @@ pb::MemberEvents::Event& Subscription::add_event(pb::MemberEvents& frame, Index 
 }
 
 void Subscription::add_gap(pb::MemberEvents& frame, Index resume_index) {
-    add_event(frame, prior(resume_index), 0).set_gap_from(next_index_.value);
+    pb::MemberEvents::Event& gap = add_event(frame, prior(resume_index), 0);
+    gap.set_gap_from(next_index_.value);
+    // The gap may hide changes of the members. If the roster has forgotten them, another follows.
+    if (const auto* subscribers = roster_.find_subscribers_at(prior(resume_index));
+        subscribers && resume_index.value > start_.member.join_index()) {
+        pb::MemberTable& table = *gap.mutable_subscribers();
+        table.mutable_members()->Add(subscribers->begin(), subscribers->end());
+        has_sent_departure_ = !wire::find_member(table, start_.member.id());
+    }
     next_index_ = resume_index;
     feed_.restart(next_index_);
     acknowledged_.restart(next_index_);

@@ -9,7 +9,7 @@
 
 #include "daemon/group/core.h"
 #include "daemon/group/hosting/feed.h"
-#include "proto/client.pb.h"
+#include "daemon/group/members/roster.h"
 
 namespace assent {
 
@@ -50,19 +50,25 @@ class Subscription {
         Index received_from{};
         // In an earlier session, the subscriber has received its own departure.
         bool has_departed = false;
+        // In an earlier session, the subscriber has learned that it is cut off.
+        bool is_cut_off = false;
     };
     // Returns the form of a write that clients may see, or nothing if it needs no change.
     using Redactor = std::function<std::optional<std::string>(std::string_view)>;
 
     // Restarts `feed`. The references must outlive this object.
     Subscription(const Start& start, DecidedEntryFeed& feed, const DecidedEntryCache& cache,
-                 const Core& core, const Redactor& redact);
+                 const Roster& roster, const Core& core, const Redactor& redact);
 
     // Returns whether add_events() may have anything to add.
-    bool can_send() const;
-    // Appends the next events to `frame`. Returns true if it has stopped only because of the size
-    // of the frame.
+    bool can_send() const { return is_ring_due() || can_send_event(); }
+    // Appends the next events to `frame`. Returns true if a further frame can follow at once.
     bool add_events(pb::MemberEvents& frame);
+    // Sends `ring` after the events up to `after`, unless it equals the previous ring. No event
+    // follows a ring that is cut off until a further ring is queued.
+    void queue_ring(const pb::MemberEvents::Ring& ring, Index after);
+    bool is_cut_off() const { return last_ring_.is_cut_off(); }
+    bool has_queued_ring() const { return !queued_rings_.empty(); }
     // Ignores an index that has not been sent.
     void acknowledge(Index index, const std::string& result);
 
@@ -79,6 +85,12 @@ class Subscription {
         Index index;
         uint64_t bytes = 0;
     };
+    struct QueuedRing {
+        pb::MemberEvents::Ring ring;
+        Index after;
+    };
+    bool is_ring_due() const;
+    bool can_send_event() const;
     pb::MemberEvents::Event& add_event(pb::MemberEvents& frame, Index index, uint64_t bytes);
     void add_gap(pb::MemberEvents& frame, Index resume_index);
     void add_entry(pb::MemberEvents& frame, const Entry& entry);
@@ -86,6 +98,7 @@ class Subscription {
     const Start start_;
     DecidedEntryFeed& feed_;
     const DecidedEntryCache& cache_;
+    const Roster& roster_;
     const Core& core_;
     const Redactor& redact_;
     Index next_index_;
@@ -93,6 +106,9 @@ class Subscription {
     std::deque<SentEvent> unacknowledged_;
     uint64_t unacknowledged_bytes_ = 0;
     AcknowledgedWrites acknowledged_;
+    std::deque<QueuedRing> queued_rings_;
+    pb::MemberEvents::Ring last_ring_;
+    bool has_sent_cut_ = start_.is_cut_off;
 };
 
 }  // namespace assent
