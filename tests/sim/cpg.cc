@@ -418,7 +418,19 @@ void Cpg::notify_ring(NodeId n, const Ring& ring) {
 }
 
 void Cpg::notify_view(NodeId n, const std::optional<CpgView>& view) {
-    if (view) deliver_(n, event::View{view->ring, view->members, view->ring_nodes});
+    if (!view) return;
+    const std::vector<NodeId> previous = std::exchange(at(n).reported_ring, view->ring_nodes);
+    for (uint32_t other = 1; other < nodes_.size() && !previous.empty(); ++other) {
+        if (!std::ranges::count(previous, NodeId(other)))
+            nodes_[other].lost_until_us = schedule_.now();
+    }
+    deliver_(n, event::View{view->ring, view->members, view->ring_nodes});
+}
+
+bool Cpg::was_lost_since(NodeId n, int64_t time_us) const {
+    return at(n).lost_until_us >= time_us || std::ranges::any_of(nodes_, [n](const Node& node) {
+               return !node.reported_ring.empty() && !std::ranges::count(node.reported_ring, n);
+           });
 }
 
 void Cpg::deliver_message(NodeId n, const Ring& ring, const PacketPtr& packet) {

@@ -97,6 +97,8 @@ class Cpg {
     // Drops messages from one node to another. A node ID of 0 matches every node.
     void drop(NodeId from, NodeId to, bool on);
     RingId ring_of(NodeId n) const;
+    // Returns whether a daemon has had a view whose ring lacked `n`, at `time_us` or later.
+    bool was_lost_since(NodeId n, int64_t time_us) const;
 
     // Returns whether the process on a node is paused.
     std::function<bool(NodeId)> is_paused = [](NodeId) { return false; };
@@ -145,6 +147,9 @@ class Cpg {
         // The member list that the process last received.
         std::vector<Process> reported_members;
         ViewTracker views;
+        // The ring of the last view, and the last time at which a view without this node ended.
+        std::vector<NodeId> reported_ring;
+        int64_t lost_until_us = -1;
         std::unique_ptr<Outbox> outbox;
         // The packets that correspond to the messages in the outbox.
         std::deque<PacketPtr> waiting;

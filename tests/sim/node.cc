@@ -582,6 +582,10 @@ void Node::send(uint64_t session, uint64_t request,
     world_.clients().watched(session, request, *watched);
 }
 
+bool Node::is_member_lock_held(const std::string&, uint64_t number) const {
+    return world_.member_locks().contains(number);
+}
+
 size_t Node::queued_bytes(uint64_t session) const {
     return session == session_ ? session_bytes_ : world_.clients().waiting_bytes(session);
 }

@@ -176,6 +176,7 @@ class Node : private ports::Clients,
     void close(uint64_t session, pb::Code code, const std::string& reason) override;
     std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
     std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
+    bool is_member_lock_held(const std::string&, uint64_t number) const override;
     // ---- ports::Peers
     void send(const std::vector<NodeId>& to, std::string message) override;
     bool forward(NodeId to, std::string forwarded) override;

@@ -6,10 +6,28 @@
 
 namespace assent::sim {
 
+namespace {
+
+pb::Request make_member_write(const pb::JoinRequest& join, const pb::ClientIdentity& client,
+                              uint64_t sequence) {
+    pb::Request request;
+    request.mutable_write()->set_data(
+        kv::encode_put("member", fmt::format("{}.{}", client.random(), sequence)));
+    *request.mutable_client() = client;
+    request.set_sequence(sequence);
+    request.set_first_unanswered(sequence);
+    request.set_deadline_ms(2'000);
+    request.set_member(join.member().id());
+    return request;
+}
+
+}  // namespace
+
 Subscribers::Subscribers(World& world, Sessions& sessions, uint32_t count)
     : world_(world), sessions_(sessions), random_(world.setup().seed ^ 0x5b5c) {
     for (uint32_t i = 0; i < count; ++i)
-        subscribers_.push_back({NodeId(uint32_t(1 + random_.below(world.size()))), i % 3 != 2});
+        subscribers_.push_back(
+            {NodeId(uint32_t(1 + random_.below(world.size()))), i % 3 != 2, i % 2 == 0});
 }
 
 void Subscribers::start() {
@@ -24,18 +42,24 @@ void Subscribers::start() {
 void Subscribers::restart_later(size_t index) {
     Subscriber& subscriber = subscribers_[index];
     sessions_.drop(subscriber.session);
+    check_ledger();
+    world_.member_locks().erase(wire::to_lock_number(subscriber.process.join.member().id()));
     subscriber.process = {};
+    subscriber.process.start_us = world_.schedule().now();
+    subscriber.process.join.set_follows_ring(subscriber.follows_ring);
     pb::GroupMember& member = *subscriber.process.join.mutable_member();
     member.set_id(random_.next() | 1);
     member.set_name(fmt::format("s{}", index));
     member.set_timeout_ms(uint32_t(is_stopped_ ? 20'000 : random_.between(500, 4'000)));
     member.set_is_subscriber(true);
     member.set_keeps_position(subscriber.keeps_position);
+    world_.member_locks().insert(wire::to_lock_number(member.id()));
     connect_later(index);
 }
 
 void Subscribers::connect_later(size_t index) {
     subscribers_[index].session = 0;
+    subscribers_[index].process.in_flight.clear();
     world_.schedule().after(random_.between(1'000, 1'500'000), [this, index] { connect(index); });
 }
 
@@ -56,14 +80,19 @@ void Subscribers::connect(size_t index) {
 
 void Subscribers::act_later(size_t index) {
     world_.schedule().after(random_.between(10'000, 600'000), [this, index] {
-        if (is_stopped_) return;
         act_later(index);
         Subscriber& subscriber = subscribers_[index];
         if (!subscriber.session) return;
-        if (random_.one_in(12)) return restart_later(index);
-        if (random_.one_in(25)) {
+        send_ordered_writes(subscriber);
+        if (is_stopped_) return;
+        if (subscriber.follows_ring && random_.one_in(30)) {
+            sessions_.drop(subscriber.session);
+            return connect_later(index);
+        }
+        if (random_.one_in(subscriber.follows_ring ? 40 : 12)) return restart_later(index);
+        if (random_.one_in(subscriber.follows_ring ? 80 : 25)) {
             pb::MemberUpdate update;
-            update.set_wants_to_leave(true);
+            update.set_wants_to_leave(subscriber.process.wants_to_leave = true);
             return send_update(subscriber, update);
         }
         pb::Request request;
@@ -80,19 +109,47 @@ void Subscribers::send_update(Subscriber& subscriber, const pb::MemberUpdate& up
     sessions_.send_frame(subscriber.session, frame);
 }
 
-// A process writes with each client ID that it receives, even if its membership has ended.
+// Like libassent, the process retries its writes for as long as it is a member.
+void Subscribers::send_ordered_writes(Subscriber& subscriber) {
+    constexpr size_t kMaxQueuedWrites = 8;
+    Process& process = subscriber.process;
+    if (!process.client.random() || !process.join.member().join_index()) return;
+    if (!is_stopped_ && !process.join.is_cut_off() && process.unanswered.size() < kMaxQueuedWrites)
+        process.unanswered.insert(++process.accepted_count);
+    uint64_t predecessor = 0;
+    for (const uint64_t sequence : process.unanswered) {
+        pb::Request request = make_member_write(process.join, process.client, sequence);
+        request.set_first_unanswered(*process.unanswered.begin());
+        request.set_ordered(true);
+        request.set_predecessor(std::exchange(predecessor, sequence));
+        if (std::ranges::any_of(process.in_flight,
+                                [=](const auto& item) { return item.second == sequence; }))
+            continue;
+        request.set_id(++last_request_);
+        process.in_flight[request.id()] = sequence;
+        sessions_.send_request(subscriber.session, request);
+    }
+}
+
+// A process with a timeout writes with each client ID that it receives, even if its membership has
+// ended.
 void Subscribers::handle_reply(size_t index, const pb::Reply& reply) {
     Subscriber& subscriber = subscribers_[index];
     if (reply.id() == subscriber.request) return restart_later(index);
+    Process& process = subscriber.process;
+    if (const auto write = process.in_flight.extract(reply.id())) {
+        // The library reports this error to the program, which then exits.
+        if (reply.client_id_expired()) return restart_later(index);
+        if (reply.index()) process.unanswered.erase(write.mapped());
+        return;
+    }
     if (!reply.client().random() || reply.index() || is_stopped_) return;
-    pb::Request request;
+    if (subscriber.follows_ring) {
+        if (!process.accepted_count) process.client = reply.client();
+        return;
+    }
+    pb::Request request = make_member_write(process.join, reply.client(), 1);
     request.set_id(++last_request_);
-    request.mutable_write()->set_data(kv::encode_put("member", fmt::to_string(last_request_)));
-    *request.mutable_client() = reply.client();
-    request.set_sequence(1);
-    request.set_first_unanswered(1);
-    request.set_deadline_ms(2'000);
-    request.set_member(subscriber.process.join.member().id());
     sessions_.send_request(subscriber.session, request);
 }
 
@@ -112,6 +169,7 @@ void Subscribers::handle_events(size_t index, const pb::MemberEvents& frame) {
         if (!event.has_gap_from())
             subscriber.ever_received = std::max(subscriber.ever_received, process.received);
     }
+    if (frame.has_ring()) process.join.set_is_cut_off(frame.ring().is_cut_off());
     if (frame.events().empty()) return;
     const auto acknowledge = [this, index, id = process.join.member().id(),
                               upto = process.received] {
@@ -176,6 +234,10 @@ std::string Subscribers::find_mismatch(const Subscriber& subscriber,
     const Entry& entry = *world_.cluster().decided(index);
     if (!is_event(index) || event.has_change() != (entry.kind == EntryKind::members))
         return "as another kind of entry";
+    const uint64_t own_id = subscriber.process.join.member().id();
+    if (subscriber.process.join.is_cut_off() &&
+        std::ranges::count(event.change().left(), own_id, &pb::GroupMember::id))
+        return "with its own departure while it was cut off";
     const bool is_equal = event.has_change()
                               ? event.change().SerializeAsString() ==
                                     wire::decode_change(entry.data).SerializeAsString()
@@ -187,9 +249,33 @@ void Subscribers::check_ledger() {
     while (are_checks_valid() && checked_index_ < world_.cluster().decided()) {
         const Entry& entry = *world_.cluster().decided(checked_index_ = next(checked_index_));
         if (entry.kind == EntryKind::members) check_change(entry);
-        if (entry.kind == EntryKind::write && entry.stamp && entry.stamp->member &&
-            !wire::find_member(table_, entry.stamp->member))
-            world_.require(fmt::format("R28: the sender of index {} is no member", entry.index));
+        if (entry.kind == EntryKind::write && entry.stamp && entry.stamp->member)
+            check_sender(entry);
+    }
+}
+
+void Subscribers::check_sender(const Entry& entry) {
+    const pb::GroupMember* sender = wire::find_member(table_, entry.stamp->member);
+    if (!sender) {
+        world_.require(fmt::format("R28: the sender of index {} is no member", entry.index));
+    } else if (sender->follows_ring() && entry.sequence != ++write_counts_[sender->id()]) {
+        world_.require(
+            fmt::format("R28: index {} repeats or passes a write of its sender", entry.index));
+    }
+}
+
+void Subscribers::check_departure(const pb::GroupMember& member) {
+    for (const Subscriber& subscriber : subscribers_) {
+        const Process& process = subscriber.process;
+        if (!subscriber.follows_ring || process.join.member().id() != member.id()) continue;
+        const bool is_justified =
+            member.reason() == pb::GroupMember::NODE_LOST
+                ? world_.cpg().was_lost_since(subscriber.node, process.start_us)
+                : member.reason() == pb::GroupMember::LEFT && process.wants_to_leave;
+        if (!is_justified)
+            world_.require(
+                fmt::format("R28: the running subscriber {} was removed as {} at index {}",
+                            member.name(), wire::name_reason(member.reason()), checked_index_));
     }
 }
 
@@ -201,8 +287,10 @@ void Subscribers::check_change(const Entry& entry) {
     bool is_valid = true;
     for (const pb::GroupMember& member : table_.members())
         expected.emplace(member.id(), member.join_index());
-    for (const pb::GroupMember& member : table.left())
+    for (const pb::GroupMember& member : table.left()) {
         is_valid &= expected.erase({member.id(), member.join_index()}) == 1;
+        check_departure(member);
+    }
     for (const pb::GroupMember& member : table.members()) {
         if (member.join_index() != entry.index.value)
             actual.emplace(member.id(), member.join_index());
@@ -219,13 +307,22 @@ std::string Subscribers::describe_pending(const std::vector<NodeId>& online) {
     if (subscribers_.empty()) return {};
     check_ledger();
     if (!are_checks_valid()) return {};
-    int count = 0;
+    // A member stays while corosync runs on its node, even if the daemon is stopped.
+    auto count = std::ranges::count_if(table_.members(), [&](const pb::GroupMember& member) {
+        const NodeId node(member.node());
+        return member.follows_ring() && !std::ranges::count(online, node) &&
+               world_.cpg().is_up(node);
+    });
     for (const Subscriber& subscriber : subscribers_) {
         if (!std::ranges::count(online, subscriber.node)) continue;
         ++count;
         const pb::GroupMember& member = subscriber.process.join.member();
         if (!member.join_index() || !wire::find_member(table_, member.id()))
             return fmt::format("subscriber {} has not joined", member.name());
+        if (subscriber.process.join.is_cut_off())
+            return fmt::format("subscriber {} is still cut off", member.name());
+        if (write_counts_[member.id()] != subscriber.process.accepted_count)
+            return fmt::format("an accepted write of subscriber {} is missing", member.name());
         if (find_event_between(subscriber.process.received, next(checked_index_)))
             return fmt::format("subscriber {} is at index {}", member.name(),
                                subscriber.process.received);

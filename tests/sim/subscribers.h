@@ -1,6 +1,7 @@
 // Simulated processes that join the group, subscribe, write as members, leave and crash. The checks
 // are those of rule R28: all of them see one order, a successor misses nothing that was not
-// acknowledged, every repetition is marked, and no write follows the departure of its sender.
+// acknowledged, every repetition is marked, and no write follows the departure of its sender. A
+// member that follows the ring leaves only for a true reason, and loses no write while it stays.
 #pragma once
 
 #include <vector>
@@ -25,11 +26,21 @@ class Subscribers {
         pb::JoinRequest join;
         // The last event that this process has received.
         Index received;
+        int64_t start_us = 0;
+        bool wants_to_leave = false;
+        // The ordered writes of a member that follows the ring: their client ID, their number, and
+        // the sequence numbers that have no final reply.
+        pb::ClientIdentity client;
+        uint64_t accepted_count = 0;
+        std::set<uint64_t> unanswered;
+        // The sequence numbers of the session's open requests, by request ID.
+        std::map<uint64_t, uint64_t> in_flight;
     };
     // One name on one node, under which a succession of processes runs.
     struct Subscriber {
         NodeId node;
         bool keeps_position = false;
+        bool follows_ring = false;
         Process process{};
         uint64_t session = 0;
         uint64_t request = 0;
@@ -46,6 +57,7 @@ class Subscribers {
     void connect(size_t index);
     void act_later(size_t index);
     void send_update(Subscriber& subscriber, const pb::MemberUpdate& update);
+    void send_ordered_writes(Subscriber& subscriber);
     void handle_reply(size_t index, const pb::Reply& reply);
     void handle_events(size_t index, const pb::MemberEvents& frame);
 
@@ -57,6 +69,8 @@ class Subscribers {
                               const pb::MemberEvents::Event& event) const;
     void check_ledger();
     void check_change(const Entry& entry);
+    void check_departure(const pb::GroupMember& member);
+    void check_sender(const Entry& entry);
 
     World& world_;
     Sessions& sessions_;
@@ -67,6 +81,8 @@ class Subscribers {
     // The decided entries up to this index have been checked, and have produced `table_`.
     Index checked_index_;
     pb::MemberTable table_;
+    // The number of writes in those entries for each member that follows the ring, by ID.
+    std::map<uint64_t, uint64_t> write_counts_;
 };
 
 }  // namespace assent::sim

@@ -92,6 +92,8 @@ class World {
     // streams.
     Random& random() { return random_; }
     Cpg& cpg() { return *cpg_; }
+    // Returns the numbers of the member locks that processes hold.
+    std::set<uint64_t>& member_locks() { return member_locks_; }
     PeerNetwork& peer_network() { return *peer_network_; }
     Arbiters& arbiters() { return *arbiters_; }
     ClusterInvariants& cluster() { return cluster_; }
@@ -271,6 +273,7 @@ class World {
     std::optional<Exception> fork_exception_;
     RecoveryCounts recoveries_{};
     bool excused_ = false;
+    std::set<uint64_t> member_locks_;
     bool has_forked_ = false;
     std::vector<ListedNode> nodelist_;
     std::unique_ptr<Cpg> cpg_;
