@@ -307,14 +307,12 @@ std::string Subscribers::describe_pending(const std::vector<NodeId>& online) {
     if (subscribers_.empty()) return {};
     check_ledger();
     if (!are_checks_valid()) return {};
-    // A member stays while corosync runs on its node, even if the daemon is stopped.
-    auto count = std::ranges::count_if(table_.members(), [&](const pb::GroupMember& member) {
-        const NodeId node(member.node());
-        return member.follows_ring() && !std::ranges::count(online, node) &&
-               world_.cpg().is_up(node);
-    });
+    int count = 0;
     for (const Subscriber& subscriber : subscribers_) {
-        if (!std::ranges::count(online, subscriber.node)) continue;
+        // The operator may have started a node that was meant to stay off.
+        if (!std::ranges::count(online, subscriber.node) &&
+            !world_.node(subscriber.node).is_running())
+            continue;
         ++count;
         const pb::GroupMember& member = subscriber.process.join.member();
         if (!member.join_index() || !wire::find_member(table_, member.id()))
