@@ -502,7 +502,9 @@ void Replica::Impl::advance_as_master() {
 void Replica::Impl::advance_as_follower() {
     deliver_decided_entries();
     follower.send_ack_if_changed();
-    if (master_state.master() || trust.missing()) arbiters.poll_waiting_arbiters();
+    // A node that cannot campaign would otherwise keep reporting a wait that has ended.
+    if (master_state.master() || trust.missing() || !voter_health.has_enough_electors())
+        arbiters.poll_waiting_arbiters();
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;

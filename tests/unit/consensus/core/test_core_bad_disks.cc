@@ -269,6 +269,21 @@ TEST_F(BootedNodeTest, VerifiesArbiterWhileNodeWithNewDiskBecomesVoter) {
     }
 }
 
+TEST_F(BootedNodeTest, NodeThatCannotCampaignKeepsPollingWaitingArbiter) {
+    bench.emplace(4, Bench::member_state(1), Bench::ledger_with_arbiter(4, 1));
+    bench->deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
+    bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+    int last_polled_second = 0;
+    for (int second = 1; second <= 20; ++second) {
+        bench->sleep(kOneSecondUs);
+        for (const OutgoingArbiterRequest& request : bench->take_arbiter_requests()) {
+            last_polled_second = second;
+            bench->deliver(event::ArbiterResponse{"a", request.id, false, {}, /*is_waiting=*/true});
+        }
+    }
+    EXPECT_GT(last_polled_second, 15);
+}
+
 TEST_F(BootedNodeTest, RemovedVoterWithMostRecentLedgerMayAcceptLoss) {
     std::vector<EntryPtr> ledger =
         make_ledger_with_voter_change(2, {{NodeId(2), LedgerId(102), 1}});
