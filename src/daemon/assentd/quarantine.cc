@@ -11,6 +11,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "common/base/quarantine_files.h"
 #include "common/base/crc32c.h"
 #include "common/base/failure.h"
 #include "common/base/fd.h"

@@ -13,11 +13,6 @@
 
 namespace assent {
 
-// The names of quarantine directories start with the first prefix if their data is damaged or
-// conflicting, and with the second if a restore has replaced the data.
-constexpr std::string_view kQuarantinePrefix = "aside-";
-constexpr std::string_view kReplacedDataPrefix = "replaced-";
-
 // The file in a group's directory that records a PendingRescue.
 constexpr const char* kPendingRescueFile = "/save-store";
 

@@ -70,7 +70,7 @@ fs::path find_newest_quarantine(const admin::Session& session) {
 // Accepts a quarantine in a group's directory, and that directory itself, even after a join has
 // renamed it.
 std::string infer_group(const fs::path& directory) {
-    const bool is_quarantine = directory.filename().string().starts_with("aside-");
+    const bool is_quarantine = directory.filename().string().starts_with(kQuarantinePrefix);
     const std::string name = (is_quarantine ? directory.parent_path() : directory).filename();
     return name.substr(0, name.find(admin::kReplacedSuffix));
 }

@@ -158,7 +158,7 @@ class LedgerTrust {
     void reset_for_new_cluster();
 
   private:
-    // What one peer has said about this process.
+    // One peer's reports about this process.
     struct Witness {
         // The end of the peer's ledger when it first checked this process for a rollback.
         std::optional<Position> first_last;
