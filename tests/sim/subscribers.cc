@@ -231,6 +231,8 @@ std::string Subscribers::find_mismatch(const Subscriber& subscriber,
     }
     if (subscriber.keeps_position && index <= subscriber.ever_received && !event.may_be_repeated())
         return "again, without the mark";
+    if (event.may_be_repeated() && !is_mark_permitted(subscriber.process.join.member(), index))
+        return "with the mark, although no predecessor can have received it";
     const Entry& entry = *world_.cluster().decided(index);
     if (!is_event(index) || event.has_change() != (entry.kind == EntryKind::members))
         return "as another kind of entry";
@@ -245,10 +247,17 @@ std::string Subscribers::find_mismatch(const Subscriber& subscriber,
     return is_equal && event.fencing_number() == entry.fencing_number ? "" : "with other contents";
 }
 
+bool Subscribers::is_mark_permitted(const pb::GroupMember& member, Index index) const {
+    const auto departure = departures_.find(member.name());
+    return member.keeps_position() &&
+           (index <= last_loss_ || (departure != departures_.end() && index <= departure->second));
+}
+
 void Subscribers::check_ledger() {
     while (are_checks_valid() && checked_index_ < world_.cluster().decided()) {
         const Entry& entry = *world_.cluster().decided(checked_index_ = next(checked_index_));
         if (entry.kind == EntryKind::members) check_change(entry);
+        if (entry.kind == EntryKind::history || entry.loss) last_loss_ = entry.index;
         if (entry.kind == EntryKind::write && entry.stamp && entry.stamp->member)
             check_sender(entry);
     }
@@ -300,6 +309,7 @@ void Subscribers::check_change(const Entry& entry) {
         world_.require(
             fmt::format("R28: the members at index {} do not follow from the earlier ones",
                         entry.index));
+    for (const pb::GroupMember& member : table.left()) departures_[member.name()] = entry.index;
     table_ = table;
 }
 

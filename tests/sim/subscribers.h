@@ -4,6 +4,7 @@
 // member that follows the ring leaves only for a true reason, and loses no write while it stays.
 #pragma once
 
+#include <map>
 #include <vector>
 
 #include "sessions.h"
@@ -67,6 +68,7 @@ class Subscribers {
     Index find_event_between(Index after, Index before) const;
     std::string find_mismatch(const Subscriber& subscriber,
                               const pb::MemberEvents::Event& event) const;
+    bool is_mark_permitted(const pb::GroupMember& member, Index index) const;
     void check_ledger();
     void check_change(const Entry& entry);
     void check_departure(const pb::GroupMember& member);
@@ -83,6 +85,9 @@ class Subscribers {
     pb::MemberTable table_;
     // The number of writes in those entries for each member that follows the ring, by ID.
     std::map<uint64_t, uint64_t> write_counts_;
+    // Among those entries, the last departure of each name, and the last report of lost writes.
+    std::map<std::string, Index> departures_;
+    Index last_loss_;
 };
 
 }  // namespace assent::sim

@@ -64,6 +64,7 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
     pb::GroupMember member = request.join().member();
     member.set_node(options_.node.value);
     member.set_pid(request.pid());
+    member.set_stops_at_departure(member.keeps_position());
     member.set_follows_ring(request.join().follows_ring() && member.is_subscriber());
     std::optional<pb::Reply> refusal = check_join(member);
     if (!refusal && member.follows_ring()) {
@@ -329,8 +330,10 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
         const pb::SubscriberPosition* kept =
             wire::find_position(roster_.table(), row.node(), row.name());
         Cursor& cursor = cursors_[row.name()];
-        // An earlier run of the daemon may have sent any event from before this join.
-        if (!std::exchange(cursor.covers_earlier_runs, true)) cursor.sent = prior(first);
+        // An earlier run of the daemon may have sent events from before this join.
+        if (!std::exchange(cursor.covers_earlier_runs, true))
+            cursor.sent =
+                std::min(prior(first), find_repetition_limit(core_, roster_.table(), row));
         const Index position = std::max(Index(kept ? kept->index() : 0), cursor.acknowledged);
         first = next(position);
         has_lost_position = !position;
@@ -363,6 +366,10 @@ void LocalMembers::subscribe(Local& local, Subscription::Start start) {
         cursor.acknowledged = std::max(cursor.acknowledged, start.acknowledged);
         cursor.sent = std::max(cursor.sent, prior(start.next));
         start.repeated_upto = cursor.sent;
+        if (find_row(start.member))
+            start.repeated_upto =
+                std::min(start.repeated_upto,
+                         find_repetition_limit(core_, roster_.table(), start.member));
     }
     if (free_feeds_.empty()) {
         const auto reader =

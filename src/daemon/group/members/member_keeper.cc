@@ -33,7 +33,7 @@ class MemberKeeper::TableEditor {
     TableEditor(const pb::MemberTable& previous, Index index) : index_(index.value) {
         for (const pb::GroupMember& member : previous.members()) members_[member.id()] = member;
         for (const pb::SubscriberPosition& position : previous.positions())
-            positions_[{position.node(), position.name()}] = position.index();
+            positions_[{position.node(), position.name()}] = position;
         result_.set_changed_index(previous.changed_index());
     }
 
@@ -53,6 +53,10 @@ class MemberKeeper::TableEditor {
             return false;
         pb::GroupMember& left = *result_.add_left() = std::move(found->second);
         left.set_reason(reason);
+        if (const auto kept = positions_.find({left.node(), left.name()});
+            left.keeps_position() && kept != positions_.end()) {
+            kept->second.set_received_upto(left.stops_at_departure() ? index_ : 0);
+        }
         members_.erase(found);
         record_change();
         return true;
@@ -70,7 +74,13 @@ class MemberKeeper::TableEditor {
         if (predecessor != members_.end() &&
             !remove(pb::GroupMember(predecessor->second), pb::GroupMember::REPLACED))
             return;
-        if (needs_position) positions_[key] = is_position_lost ? 0 : index_ - 1;
+        if (needs_position) {
+            pb::SubscriberPosition& position = positions_[key];
+            position.set_node(member.node());
+            position.set_name(member.name());
+            position.set_index(is_position_lost ? 0 : index_ - 1);
+            position.set_received_upto(index_ - 1);
+        }
         if (member.is_subscriber() && !member.keeps_position()) positions_.erase(key);
         member.set_join_index(index_);
         member.clear_reason();
@@ -86,19 +96,14 @@ class MemberKeeper::TableEditor {
 
     void advance_position(NodeId node, const std::string& name, uint64_t index) {
         const auto found = positions_.find({node.value, name});
-        if (found == positions_.end() || index <= found->second || index >= index_) return;
-        found->second = index;
+        if (found == positions_.end() || index <= found->second.index() || index >= index_) return;
+        found->second.set_index(index);
         has_changed_positions_ = true;
     }
 
     pb::MemberTable finish() {
         for (auto& [id, member] : members_) *result_.add_members() = std::move(member);
-        for (const auto& [key, index] : positions_) {
-            pb::SubscriberPosition& position = *result_.add_positions();
-            position.set_node(key.first);
-            position.set_name(key.second);
-            position.set_index(index);
-        }
+        for (auto& [key, position] : positions_) *result_.add_positions() = std::move(position);
         return std::move(result_);
     }
 
@@ -110,7 +115,7 @@ class MemberKeeper::TableEditor {
 
     const uint64_t index_;
     std::map<uint64_t, pb::GroupMember> members_;
-    std::map<std::pair<uint32_t, std::string>, uint64_t> positions_;
+    std::map<std::pair<uint32_t, std::string>, pb::SubscriberPosition> positions_;
     pb::MemberTable result_;
     bool has_changed_members_ = false;
     bool has_changed_positions_ = false;

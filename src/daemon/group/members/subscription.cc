@@ -24,6 +24,19 @@ bool reports_lost_writes(const Core& core, const Entry& entry) {
 
 }  // namespace
 
+// Lost entries may have contained a predecessor, which can have received any entry that survived.
+Index find_repetition_limit(const Core& core, const pb::MemberTable& table,
+                            const pb::GroupMember& member) {
+    const pb::SubscriberPosition* kept = wire::find_position(table, member.node(), member.name());
+    Index limit(kept && kept->received_upto() ? kept->received_upto() : UINT64_MAX);
+    const auto include_loss = [&](const EntryPtr& entry) {
+        if (reports_lost_writes(core, *entry)) limit = std::max(limit, entry->index);
+    };
+    std::ranges::for_each(core.configs(), include_loss);
+    std::ranges::for_each(core.directives(), include_loss);
+    return limit;
+}
+
 void AcknowledgedWrites::add(Index index, const std::string& result) {
     last_ = index;
     if (result.empty()) return;
@@ -58,6 +71,7 @@ Subscription::Subscription(const Start& start, DecidedEntryFeed& feed,
     feed_.restart(next_index_);
     acknowledged_.restart(start.received_from ? start.received_from : next_index_);
     acknowledged_.add_without_results(start.acknowledged);
+    stop_if_past_departure();
     last_ring_.set_is_cut_off(start.is_cut_off);
 }
 
@@ -122,6 +136,15 @@ void Subscription::add_gap(pb::MemberEvents& frame, Index resume_index) {
     next_index_ = resume_index;
     feed_.restart(next_index_);
     acknowledged_.restart(next_index_);
+    stop_if_past_departure();
+}
+
+// A gap can hide the departure, and a successor would receive the later events without a mark.
+void Subscription::stop_if_past_departure() {
+    const pb::GroupMember& member = start_.member;
+    const auto* kept = wire::find_position(roster_.table(), member.node(), member.name());
+    has_sent_departure_ |= kept && member.join_index() < kept->received_upto() &&
+                           kept->received_upto() < next_index_.value;
 }
 
 void Subscription::add_entry(pb::MemberEvents& frame, const Entry& entry) {

@@ -33,6 +33,11 @@ class AcknowledgedWrites {
     Index discarded_upto_;
 };
 
+// Returns an index above which no predecessor of `member` has received an event. `table` must
+// contain the member.
+Index find_repetition_limit(const Core& core, const pb::MemberTable& table,
+                            const pb::GroupMember& member);
+
 class Subscription {
   public:
     struct Start {
@@ -93,6 +98,7 @@ class Subscription {
     bool can_send_event() const;
     pb::MemberEvents::Event& add_event(pb::MemberEvents& frame, Index index, uint64_t bytes);
     void add_gap(pb::MemberEvents& frame, Index resume_index);
+    void stop_if_past_departure();
     void add_entry(pb::MemberEvents& frame, const Entry& entry);
 
     const Start start_;
