@@ -91,7 +91,7 @@ const CommandTable& get_command_table() {
         {"lease list", "list all leases (requires the admin permission)", make_lease_list}}},
     {"Messages and members", {
         {"send", "send a message, and show who has processed it", make_send},
-        {"subscribe", "print and acknowledge messages, joins and departures", make_subscribe},
+        {"subscribe", "print messages, joins and departures", make_subscribe},
         {"member", "list the processes that have joined a group"},
         {"member list", "list the members and the kept positions", make_member_list},
         {"member forget", "discard the position of a subscriber", make_member_forget}}},

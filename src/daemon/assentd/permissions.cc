@@ -33,8 +33,9 @@ Permission required_permission(const pb::Request& request) {
         case pb::Request::kClaimWait:
         case pb::Request::kMemberTable:
         case pb::Request::kWatch: return Permission::read;
-        case pb::Request::kWrite:
         case pb::Request::kJoin:
+            return request.join().member().is_observer() ? Permission::read : Permission::write;
+        case pb::Request::kWrite:
         case pb::Request::kAcks:
         case pb::Request::kOutcome: return Permission::write;
         default: return Permission::admin;

@@ -52,6 +52,8 @@ group_sources = \
 	src/daemon/group/members/member_keeper.h \
 	src/daemon/group/members/member_service.cc \
 	src/daemon/group/members/member_service.h \
+	src/daemon/group/members/observers.cc \
+	src/daemon/group/members/observers.h \
 	src/daemon/group/members/receipt_source.cc \
 	src/daemon/group/members/receipt_source.h \
 	src/daemon/group/members/ring_membership.cc \

@@ -429,7 +429,7 @@ def test_member_that_has_missed_changes_gets_the_current_members():
 def test_forced_recovery_is_a_gap_and_the_membership_then_survives_a_restart():
     with subscriber_cluster() as cluster, ProcessGroup() as processes:
         cluster.start()
-        subscriber = processes.ctl(cluster[1], "subscribe")
+        subscriber = processes.ctl(cluster[1], "subscribe", "--acknowledge")
         wait_for(lambda: output_lines(subscriber), 30, "the join")
         for host in cluster.others(1):
             host.daemon.kill()
@@ -498,7 +498,9 @@ def test_write_to_the_store_waits_for_the_chosen_nodes():
         stranger = members.start(master)
         assert wait_for(lambda: stranger.read("error"), 30, "the error")[0]["error"] == INVALID
         follower, stopped = cluster.others(master.node)
-        subscriber = processes.ctl(follower, "-o", "json", "subscribe", "--limit", "1")
+        subscriber = processes.ctl(
+            follower, "-o", "json", "subscribe", "--acknowledge", "--limit", "1"
+        )
         wait_for(lambda: output_lines(subscriber), 30, "the join")
         assert [member["pid"] for member in list_members(follower)] == [subscriber.pid]
         written = follower.ctl("put", "--acks", "all", "key", "value")

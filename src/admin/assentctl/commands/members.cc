@@ -47,6 +47,15 @@ pb::GroupMember make_subscriber(const std::string& name, bool keeps_position) {
     return member;
 }
 
+// An assentd of version 0.11.0 takes this for an unnamed member that receives nothing.
+pb::GroupMember make_observer(const std::string& name) {
+    pb::GroupMember observer;
+    observer.set_timeout_ms(5'000);
+    observer.set_is_observer(true);
+    observer.set_observed_name(name);
+    return observer;
+}
+
 Output make_member_error(const assent_member_event_t& event) {
     Output output = make_error(to_exit_code(event.exit_code), event.reason, event.cause);
     output.error->has_heading = false;
@@ -98,16 +107,19 @@ std::string format_member_event(const assent_member_event_t& event, bool is_json
     return text;
 }
 
-// An event is acknowledged once it has been printed.
+// An event is acknowledged once it has been printed. For an observer, that only requests more.
 struct Subscribe : Command {
     std::string name;
+    bool acknowledges = false;
     bool starts_now = false;
     uint64_t limit = 0;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("[NAME]", name, "continue where the last subscriber NAME has stopped");
+        arguments.add_text("[NAME]", name, "start with the backlog of this node's subscriber NAME");
+        arguments.add_flag("--acknowledge", acknowledges, "join, and consume the printed messages");
         arguments.add_flag("--now", starts_now, "discard NAME's position, and keep none")
-            .needs("NAME");
+            .needs("NAME")
+            .needs("--acknowledge");
         arguments.add_number("--limit N", limit, "exit after N messages");
     }
 
@@ -118,8 +130,9 @@ struct Subscribe : Command {
         const TimePoint join_deadline = std::min(deadline, Clock::now() + kJoinTimeout);
         lib::Client& client = context.client();
         require_done(client.connect(join_deadline));
-        client.membership.join(make_subscriber(name, !starts_now), join_deadline,
-                               [this, &context](const auto& event) {
+        client.membership.join(acknowledges ? make_subscriber(name, !starts_now)
+                                            : make_observer(name),
+                               join_deadline, [this, &context](const auto& event) {
                                    handle_event(event, context);
                                });
         client.run(deadline, [this] { return output_.has_value(); });
@@ -130,6 +143,16 @@ struct Subscribe : Command {
     void handle_event(const assent_member_event_t& event, Context& context) {
         if (output_) return;
         if (event.kind == ASSENT_EVENT_ENDED) output_ = make_member_error(event);
+        if (event.kind == ASSENT_EVENT_JOINED && !acknowledges) {
+            if (event.process.node)
+                return void(
+                    output_ =
+                        make_plain_error(ExitCode::error,
+                                         "cannot observe the group, because assentd is too old",
+                                         "Upgrade and restart assentd"));
+            fmt::print(stderr, "assentctl: observing from index {}, without acknowledging\n",
+                       event.index);
+        }
         if (event.kind == ASSENT_EVENT_CUT_OFF)
             fmt::print(stderr, "assentctl: this subscriber is cut off: {}\n",
                        escape_text(event.reason));

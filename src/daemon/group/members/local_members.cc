@@ -327,14 +327,12 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
     Index first(row.join_index());
     bool has_lost_position = false;
     if (row.keeps_position()) {
-        const pb::SubscriberPosition* kept =
-            wire::find_position(roster_.table(), row.node(), row.name());
         Cursor& cursor = cursors_[row.name()];
         // An earlier run of the daemon may have sent events from before this join.
         if (!std::exchange(cursor.covers_earlier_runs, true))
             cursor.sent =
                 std::min(prior(first), find_repetition_limit(core_, roster_.table(), row));
-        const Index position = std::max(Index(kept ? kept->index() : 0), cursor.acknowledged);
+        const Index position = find_position(row.name());
         first = next(position);
         has_lost_position = !position;
     } else if (row.is_subscriber()) {
@@ -414,6 +412,13 @@ bool LocalMembers::have_all_acknowledged(Index index) const {
         const Subscription* subscription = item.second.subscription.get();
         return !subscription || subscription->acknowledged().last() >= index;
     });
+}
+
+Index LocalMembers::find_position(const std::string& name) const {
+    const auto* kept = wire::find_position(roster_.table(), options_.node.value, name);
+    const auto cursor = cursors_.find(name);
+    return std::max(Index(kept ? kept->index() : 0),
+                    cursor == cursors_.end() ? Index() : cursor->second.acknowledged);
 }
 
 std::vector<pb::Receipt> LocalMembers::list_receipts(Index index) const {

@@ -10,6 +10,7 @@ MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
     : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
       roster_(last_entry), keeper_(roster_, ring_, core, ports.clock),
       local_(connect(options.members), roster_, ring_, cache, core, ports),
+      observers_(options.members, local_, roster_, cache, core, ports),
       receipts_(options.waits.counts_subscribers ? &local_ : nullptr, host, core, ports.clock,
                 std::bind_front(&MemberService::send_receipts, this)),
       waits_(connect(options.waits), roster_, cache, core, ports) {}
@@ -28,7 +29,9 @@ AckWaits::Options MemberService::connect(AckWaits::Options options) {
 // ---- Input
 
 bool MemberService::handle_request(uint64_t session, const pb::Request& request) {
-    if (request.has_join()) {
+    if (request.join().member().is_observer()) {
+        observers_.start(session, request);
+    } else if (request.has_join()) {
         local_.join(session, request);
     } else if (request.has_acks()) {
         waits_.start(session, request);
@@ -83,6 +86,7 @@ bool MemberService::handle_query_response(Token token, const Result<std::string>
 
 void MemberService::handle_session_closed(uint64_t session) {
     local_.handle_session_closed(session);
+    observers_.handle_session_closed(session);
     waits_.handle_session_closed(session);
 }
 
@@ -108,6 +112,7 @@ void MemberService::tick() {
     local_.tick();
     keeper_.tick();
     receipts_.tick();
+    observers_.tick();
     waits_.tick();
 }
 
@@ -115,6 +120,7 @@ void MemberService::flush(Index next_index) {
     local_.flush();
     keeper_.flush(next_index);
     receipts_.flush();
+    observers_.flush();
     waits_.flush();
 }
 

@@ -5,6 +5,7 @@
 #include "daemon/group/members/ack_waits.h"
 #include "daemon/group/members/local_members.h"
 #include "daemon/group/members/member_keeper.h"
+#include "daemon/group/members/observers.h"
 #include "daemon/group/members/receipt_source.h"
 #include "proto/peer.pb.h"
 
@@ -34,6 +35,7 @@ class MemberService {
 
     void handle_update(uint64_t session, const pb::MemberUpdate& update) {
         local_.handle_update(session, update);
+        observers_.handle_update(session, update);
     }
     void handle_session_closed(uint64_t session);
     void handle_master_change() { keeper_.handle_master_change(); }
@@ -51,7 +53,7 @@ class MemberService {
     void flush(Index next_index);
     int64_t deadline_us() const { return waits_.deadline_us(); }
 
-    bool has_subscribers() const { return local_.has_subscribers(); }
+    bool has_subscribers() const { return local_.has_subscribers() || !observers_.empty(); }
     // Returns the longest time for which a client may rely on its membership without contact.
     uint64_t longest_timeout_ms() const;
 
@@ -71,6 +73,7 @@ class MemberService {
     RingMembership ring_{roster_, core_};
     MemberKeeper keeper_;
     LocalMembers local_;
+    Observers observers_;
     ReceiptSource receipts_;
     AckWaits waits_;
 };
