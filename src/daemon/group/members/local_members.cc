@@ -212,6 +212,12 @@ std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
     }
     const pb::GroupMember* row = find_row(local.member);
     if (!local.member.join_index()) {
+        // This also refuses a member that a master of version 0.11.0 has admitted.
+        if (const auto problem = explain_other_spelling(roster_.table(), local.member);
+            !problem.empty()) {
+            if (!catch_up_for(local)) return std::nullopt;
+            return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
+        }
         if (row && row->timeout_ms() == local.member.timeout_ms()) finish_join(key, local, *row);
         return std::nullopt;
     }
@@ -453,7 +459,10 @@ void LocalMembers::flush() {
             if (auto reply = review(key, local)) ended.emplace_back(key, std::move(*reply));
         }
         for (const auto& [key, reply] : ended) {
-            if (members_.contains(key)) end_request(key, reply);
+            if (!members_.contains(key)) continue;
+            // The master may still record a join that this node has refused.
+            const bool has_joined = members_.at(key).member.join_index();
+            end_request(key, reply, has_joined ? pb::GroupMember::NONE : pb::GroupMember::LEFT);
         }
     }
     if (has_subscribers()) {

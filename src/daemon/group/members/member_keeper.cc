@@ -56,6 +56,7 @@ class MemberKeeper::TableEditor {
         if (const auto kept = positions_.find({left.node(), left.name()});
             left.keeps_position() && kept != positions_.end()) {
             kept->second.set_received_upto(left.stops_at_departure() ? index_ : 0);
+            if (!left.cpg_name().empty()) kept->second.set_cpg_name(left.cpg_name());
         }
         members_.erase(found);
         record_change();
@@ -63,6 +64,11 @@ class MemberKeeper::TableEditor {
     }
 
     void add(pb::GroupMember member, bool is_position_lost) {
+        const auto conflicts = [&](const auto& item) {
+            return has_other_spelling(item.second, member);
+        };
+        if (std::ranges::any_of(members_, conflicts) || std::ranges::any_of(positions_, conflicts))
+            return;
         const std::pair key(member.node(), member.name());
         const bool needs_position = member.keeps_position() && !positions_.contains(key);
         if (members_.size() >= size_t(wire::kMaxMembers) ||

@@ -1,5 +1,7 @@
 #include "daemon/group/members/roster.h"
 
+#include <fmt/format.h>
+
 #include "daemon/group/history.h"
 
 namespace assent {
@@ -57,6 +59,24 @@ pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Re
     leaving.set_join_index(row.join_index());
     leaving.set_reason(reason);
     return leaving;
+}
+
+std::string explain_other_spelling(const pb::MemberTable& table, const pb::GroupMember& member) {
+    for (const pb::GroupMember& row : table.members()) {
+        if (has_other_spelling(row, member))
+            return fmt::format(
+                "process {} on node {} spells the group's name differently, which libcpg treats as "
+                "another group. Use the same bytes, or an unrelated name",
+                row.pid(), row.node());
+    }
+    for (const pb::SubscriberPosition& row : table.positions()) {
+        if (has_other_spelling(row, member))
+            return fmt::format(
+                "the group keeps messages for '{}' on node {}, which spelled the group's name "
+                "differently. Use the same bytes, or run 'assentctl member forget' on that node",
+                row.name(), row.node());
+    }
+    return {};
 }
 
 bool has_outlived_cluster(const Core& core, const pb::GroupMember& member) {

@@ -51,6 +51,14 @@ bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b);
 // Returns the element of MemberReport.leaving that requests the departure of `row`.
 pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Reason reason);
 
+// Returns whether `row`, a member or a position, belongs to another CPG group than `member`.
+bool has_other_spelling(const auto& row, const pb::GroupMember& member) {
+    return !row.cpg_name().empty() && !member.cpg_name().empty() &&
+           row.cpg_name() != member.cpg_name();
+}
+// Returns why such a row of `table` keeps `member` from joining, or an empty string.
+std::string explain_other_spelling(const pb::MemberTable& table, const pb::GroupMember& member);
+
 // Returns whether `member` is a client from before a forced recovery. Such a membership can only
 // expire, because it may have ended in an entry that was lost (compare rule R22).
 bool has_outlived_cluster(const Core& core, const pb::GroupMember& member);
