@@ -125,6 +125,26 @@ cs_error_t assent_disk_reserve_set(assent_handle_t handle, int is_allowed);
 cs_error_t assent_move_master(assent_handle_t handle, uint32_t node, uint32_t timeout_ms,
                               assent_reply_fn_t done, void* user);
 
+/** Receives one subscriber, and the CPG name of its group, which is valid during the call. */
+typedef void (*assent_subscriber_fn_t)(const char* cpg_name, size_t length, uint32_t node,
+                                       uint32_t pid, void* user);
+
+/**
+ * @brief List the subscribers of CPG groups.
+ *
+ * Waits for the daemon, and calls `each` for the subscribers of the CPG group `cpg_name`, or of all
+ * groups that the client may read if `length` is 0. They are sorted by name, node and process. The
+ * handle's own group is irrelevant, and an unknown group has no subscribers.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_TIMEOUT The daemon or a group is not available.
+ * @retval CS_ERR_ACCESS The client lacks the `read` permission for the named group.
+ * @retval CS_ERR_INVALID_PARAM A pointer is NULL, or `length` exceeds 128.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_subscribers_list(assent_handle_t handle, const char* cpg_name, size_t length,
+                                   assent_subscriber_fn_t each, void* user);
+
 /* ---- Queries ---- */
 
 /**

@@ -7,6 +7,8 @@
  *   burst TEXT COUNT      sends "TEXT 0", "TEXT 1", ...
  *   exit TEXT             sends a message, and exits at once
  *   crash-on TEXT         exits inside the callback for that message
+ *   list-of GROUP         calls cpg_membership_get() for another group
+ *   iterate TYPE [GROUP]  prints the items of an iteration, and the error codes at its end
  *   try TEXT              sends a message once, and prints the error code
  *   acked SCOPE MS TEXT   sends with assent_cpg_mcast_acked()
  *   leave, join, list     call cpg_leave(), cpg_join() and cpg_membership_get()
@@ -109,6 +111,36 @@ static void print_receipts(cpg_handle_t source, const assent_reply_t* reply, voi
 }
 #endif
 
+static void run_query(const char* line) {
+    struct cpg_name name = {0};
+    struct cpg_address members[CPG_MEMBERS_MAX];
+    struct cpg_iteration_description_t item;
+    cpg_iteration_handle_t iteration = 0;
+    int count = 0, type = 0;
+    const int is_list = sscanf(line, "list-of %127s", name.value) == 1;
+    if (!is_list && sscanf(line, "iterate %d %127s", &type, name.value) < 1) return;
+    name.length = (uint32_t)strlen(name.value);
+    cs_error_t error;
+    if (is_list) {
+        while ((error = cpg_membership_get(handle, &name, members, &count)) == CS_ERR_TRY_AGAIN)
+            usleep(1000);
+        report("list", error);
+        printf("{");
+        print_list("listed", members, (size_t)count, 0, "}\n");
+        return;
+    }
+    error = cpg_iteration_initialize(handle, (cpg_iteration_type_t)type, name.length ? &name : NULL,
+                                     &iteration);
+    printf("{\"items\": [");
+    while (error == CS_OK && (error = cpg_iteration_next(iteration, &item)) == CS_OK) {
+        printf("%s[\"%.*s\", %u, %u]", count++ ? ", " : "", (int)item.group.length,
+               item.group.value, item.nodeid, item.pid);
+    }
+    printf("], \"codes\": [%d", error);
+    for (int i = 0; iteration && i < 2; i++) printf(", %d", cpg_iteration_finalize(iteration));
+    printf("]}\n");
+}
+
 static void join(const struct cpg_name* group) {
     cs_error_t error;
     for (int attempt = 0; attempt < 1000; attempt++, usleep(10000)) {
@@ -176,6 +208,7 @@ int main(int argc, char** argv) {
         if (result == CS_ERR_LIBRARY) return 1;
         if (!fds[1].revents) continue;
         if (!fgets(line, sizeof line, stdin)) break;
+        run_query(line);
         run_command(line, &group);
     }
     return cpg_finalize(handle) != CS_OK;

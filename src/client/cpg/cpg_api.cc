@@ -10,6 +10,7 @@
 #include <map>
 #include <span>
 
+#include "client/cpg/daemon_queries.h"
 #include "client/cpg/participation.h"
 
 using namespace assent::cpg;
@@ -42,17 +43,30 @@ struct Connection {
     // Protects the result of the last cpg_join(), which is null before the first one.
     std::mutex mutex;
     std::shared_ptr<Participation> participation;
+    cpg_name joined_name{};
 
     std::shared_ptr<Participation> find_participation() {
         const std::lock_guard lock(mutex);
         return participation;
     }
+    // Returns null unless the last cpg_join() was for `group`.
+    std::shared_ptr<Participation> find_participation(const cpg_name& group) {
+        const std::lock_guard lock(mutex);
+        return is_same_name(joined_name, group) ? participation : nullptr;
+    }
+};
+
+// The object behind a cpg_iteration_handle_t.
+struct Iteration {
+    cpg_handle_t owner = 0;
+    Descriptions remaining;
 };
 
 // The open handles. The object is never destroyed, because threads may use it during exit().
 struct Registry {
     std::mutex mutex;
     std::map<cpg_handle_t, std::shared_ptr<Connection>> connections;
+    std::map<cpg_iteration_handle_t, Iteration> iterations;
     cpg_handle_t last_handle = 0;
     std::string last_logged_error;
     // The handles that had joined before fork(). Their threads do not exist in this process.
@@ -147,9 +161,16 @@ std::shared_ptr<Participation> require_joined(Connection& connection) {
     throw CpgError(CS_ERR_NOT_EXIST, "the handle has not joined a group");
 }
 
-cs_error_t refuse_call(const char* detail) {
-    return run_cpg_call(
-        [detail]() -> cs_error_t { throw CpgError(CS_ERR_NOT_SUPPORTED, detail, kLogged); });
+// Calls `work` with the iteration's place in Registry::iterations, while the registry is locked.
+template <typename Work> cs_error_t with_iteration(cpg_iteration_handle_t handle, Work&& work) {
+    return run_cpg_call([&] {
+        Registry& registry = get_registry();
+        const std::lock_guard lock(registry.mutex);
+        const auto found = registry.iterations.find(handle);
+        if (found == registry.iterations.end())
+            throw CpgError(CS_ERR_BAD_HANDLE, "the iteration does not exist or has been finalized");
+        return work(found), CS_OK;
+    });
 }
 
 void require_subscriber_name(std::string_view name) {
@@ -169,27 +190,6 @@ Settings read_environment() {
     Settings settings{read("ASSENT_CPG_SOCKET"), read("ASSENT_CPG_REDELIVERY")};
     if (!settings.subscriber.empty()) require_subscriber_name(settings.subscriber);
     return settings;
-}
-
-// Every daemon has the group of the settings, and names its node at the start of a session.
-uint32_t fetch_local_node(const Settings& settings) {
-    assent_model_v1_data_t model{};
-    model.model = ASSENT_MODEL_V1;
-    model.size = sizeof model;
-    model.flags = ASSENT_FAIL_FAST;
-    model.address = settings.address.c_str();
-    model.group = "_settings";
-    assent_handle_t handle = 0;
-    if (assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, nullptr) != CS_OK)
-        throw CpgError(CS_ERR_LIBRARY, assent_error_detail(), kLogged);
-    const cs_error_t error = assent_identity_wait(handle, 0, nullptr);
-    const std::string detail = assent_error_detail();
-    assent_state_t state{};
-    state.size = sizeof state;
-    (void)assent_state_get(handle, &state);
-    (void)assent_finalize(handle);
-    if (state.node) return state.node;
-    throw CpgError(error == CS_ERR_ACCESS ? error : CS_ERR_LIBRARY, detail, kLogged);
 }
 
 cs_error_t send_message(cpg_handle_t handle, const iovec* parts, unsigned int count,
@@ -233,7 +233,7 @@ cs_error_t cpg_model_initialize(cpg_handle_t* handle, cpg_model_t model, cpg_mod
                          "the model has an unknown flag");
         connection->context = context;
         connection->settings = read_environment();
-        connection->receiver.node = fetch_local_node(connection->settings);
+        connection->receiver.node = fetch_local_node(connection->settings.address);
         Registry& registry = get_registry();
         const std::lock_guard lock(registry.mutex);
         *handle = connection->receiver.handle = ++registry.last_handle;
@@ -247,6 +247,8 @@ cs_error_t cpg_finalize(cpg_handle_t handle) {
         {
             const std::lock_guard lock(get_registry().mutex);
             get_registry().connections.erase(handle);
+            std::erase_if(get_registry().iterations,
+                          [handle](const auto& item) { return item.second.owner == handle; });
         }
         connection.queue.close();
         if (current_delivery.handle == handle)
@@ -339,6 +341,7 @@ cs_error_t cpg_join(cpg_handle_t handle, const cpg_name* group) {
         {
             const std::lock_guard lock(connection.mutex);
             connection.participation = participation;
+            connection.joined_name = *group;
         }
         participation->wait_until_joined();
     });
@@ -358,14 +361,13 @@ cs_error_t cpg_membership_get(cpg_handle_t handle, cpg_name* group, cpg_address*
                               int* count) {
     return with_connection(handle, [&](Connection& connection) {
         require_argument(group && members && count);
-        const auto participation = connection.find_participation();
-        if (!participation || !participation->is_joined() ||
-            participation->group() != to_group_name(*group))
-            throw CpgError(CS_ERR_NOT_SUPPORTED,
-                           "cpg_membership_get() supports only the group that the handle has "
-                           "joined. Use 'assentctl member list' for other groups",
-                           kLogged);
-        const std::vector<cpg_address> current = participation->list_members();
+        std::vector<cpg_address> current;
+        if (const auto own = connection.find_participation(*group); own && own->is_joined()) {
+            current = own->list_members();
+        } else {
+            for (const auto& member : fetch_members(connection.settings.address, group))
+                current.push_back({member.nodeid, member.pid, CPG_REASON_UNDEFINED});
+        }
         if (current.size() > CPG_MEMBERS_MAX)
             throw CpgError(CS_ERR_TOO_BIG, "the group has more than CPG_MEMBERS_MAX members");
         *count = int(std::ranges::copy(current, members).out - members);
@@ -457,15 +459,34 @@ cs_error_t cpg_zcb_mcast_joined(cpg_handle_t handle, cpg_guarantee_t, void* mess
 
 // ---- Iteration
 
-cs_error_t cpg_iteration_initialize(cpg_handle_t, cpg_iteration_type_t, const cpg_name*,
-                                    cpg_iteration_handle_t*) {
-    return refuse_call("iteration over groups is not supported. Use 'assentctl member list'");
+cs_error_t cpg_iteration_initialize(cpg_handle_t handle, cpg_iteration_type_t type,
+                                    const cpg_name* group, cpg_iteration_handle_t* iteration) {
+    return with_connection(handle, [&](Connection& connection) {
+        require_argument(iteration);
+        require_argument(group ? type == CPG_ITERATION_ONE_GROUP
+                               : type == CPG_ITERATION_NAME_ONLY || type == CPG_ITERATION_ALL,
+                         "the type of the iteration is invalid, or does not match 'group'");
+        const std::string& address = connection.settings.address;
+        Descriptions items = type == CPG_ITERATION_NAME_ONLY ? fetch_group_names(address)
+                                                             : fetch_members(address, group);
+        Registry& registry = get_registry();
+        const std::lock_guard lock(registry.mutex);
+        *iteration = ++registry.last_handle;
+        registry.iterations[*iteration] = {handle, std::move(items)};
+    });
 }
 
-cs_error_t cpg_iteration_next(cpg_iteration_handle_t, cpg_iteration_description_t*) {
-    return cpg_iteration_initialize(0, CPG_ITERATION_ALL, nullptr, nullptr);
+cs_error_t cpg_iteration_next(cpg_iteration_handle_t handle, cpg_iteration_description_t* item) {
+    return with_iteration(handle, [item](auto iteration) {
+        require_argument(item);
+        Descriptions& remaining = iteration->second.remaining;
+        if (remaining.empty()) throw CpgError(CS_ERR_NO_SECTIONS, "the iteration has ended");
+        *item = remaining.front();
+        remaining.pop_front();
+    });
 }
 
-cs_error_t cpg_iteration_finalize(cpg_iteration_handle_t) {
-    return cpg_iteration_initialize(0, CPG_ITERATION_ALL, nullptr, nullptr);
+cs_error_t cpg_iteration_finalize(cpg_iteration_handle_t handle) {
+    return with_iteration(handle,
+                          [](auto iteration) { get_registry().iterations.erase(iteration); });
 }

@@ -4,6 +4,7 @@ cpg_sources = \
 	src/common/base/event_fd.cc src/common/base/event_fd.h \
 	src/client/cpg/acknowledgements.cc src/client/cpg/acknowledgements.h \
 	src/client/cpg/cpg_api.cc src/client/cpg/cpg_error.h \
+	src/client/cpg/daemon_queries.cc src/client/cpg/daemon_queries.h \
 	src/client/cpg/delivery_queue.cc src/client/cpg/delivery_queue.h \
 	src/client/cpg/event_translator.cc src/client/cpg/event_translator.h \
 	src/client/cpg/participation.cc src/client/cpg/participation.h

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "common/base/scoped_signal_block.h"
+#include "common/codec/cpg_name.h"
 
 namespace assent::cpg {
 
@@ -81,20 +82,8 @@ struct OwnedReply {
 std::string to_group_name(const cpg_name& name) {
     if (name.length > CPG_MAX_NAME_LENGTH)
         throw CpgError(CS_ERR_NAME_TOO_LONG, "the name of the group exceeds 128 bytes");
-    std::string group(name.value, name.length);
-    group.erase(group.find_last_not_of('\0') + 1);
-    for (char& byte : group) {
-        if (byte >= 'A' && byte <= 'Z') byte = char(byte - 'A' + 'a');
-        if ((byte < 'a' || byte > 'z') && (byte < '0' || byte > '9') && byte != '_') byte = '-';
-    }
-    if (group.empty() || group.size() > 32 || group[0] < 'a') {
-        throw CpgError(CS_ERR_INVALID_PARAM,
-                       fmt::format("cannot use the group '{}', because a group's name must start "
-                                   "with a letter and have at most 32 characters",
-                                   group),
-                       Audience::administrator);
-    }
-    return group;
+    if (!name.length) throw CpgError(CS_ERR_INVALID_PARAM, "the name of the group is empty");
+    return wire::map_cpg_name({name.value, name.length});
 }
 
 bool wait_for_unsent_messages() {

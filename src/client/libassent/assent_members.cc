@@ -126,3 +126,24 @@ cs_error_t assent_acknowledge(assent_handle_t handle, uint64_t index, const void
         return error;
     });
 }
+
+cs_error_t assent_subscribers_list(assent_handle_t handle, const char* cpg_name, size_t length,
+                                   assent_subscriber_fn_t each, void* user) {
+    return api::with_handle(handle, [&](assent::lib::Handle& self) {
+        if (!api::is_valid_buffer(cpg_name, length) || !each)
+            return api::invalid_argument("'cpg_name' or 'each' is NULL");
+        assent::pb::Request request;
+        request.mutable_cpg_members()->set_cpg_name(cpg_name ? cpg_name : "", length);
+        assent::pb::Reply reply;
+        if (const cs_error_t error = self.call(std::move(request), 0, reply); error != CS_OK)
+            return error;
+        if (reply.code() != assent::pb::DONE)
+            return api::set_error(assent::lib::to_cs_error(reply.code()), reply.reason());
+        assent::pb::MemberTable table;
+        if (!table.ParseFromString(reply.result()))
+            return api::set_error(CS_ERR_LIBRARY, "assentd has sent an invalid table");
+        for (const assent::pb::GroupMember& row : table.members())
+            each(row.cpg_name().data(), row.cpg_name().size(), row.node(), row.pid(), user);
+        return CS_OK;
+    });
+}

@@ -11,6 +11,7 @@
 #include "common/base/log.h"
 #include "common/base/users.h"
 #include "common/base/version.h"
+#include "common/codec/cpg_name.h"
 #include "common/net/token_key.h"
 #include "daemon/assentd/arbiter_connections.h"
 #include "daemon/assentd/memfd_lease_page.h"
@@ -331,6 +332,8 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         reply = answer_settings_request(session, request.settings().trusts_local_copy());
     } else if (is_locked_out(session, name)) {
         reply = refuse_locked_out_client();
+    } else if (request.has_cpg_members() && hooks_.get_node()) {
+        reply = list_cpg_members(session, request.cpg_members().cpg_name());
     } else if (const std::string delay = hosted ? "" : explain_closed_group(name); !delay.empty()) {
         reply = make_refusal(hooks_.get_node() ? pb::BUSY : pb::NO_MAJORITY,
                              ASSENT_CAUSE_GROUP_NOT_OPEN, delay);
@@ -462,6 +465,40 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     local.set_has_secrets(permission == Permission::admin);
     local.set_has_outdated_permissions(keeper_.has_outdated_permissions());
     reply.set_result(local.SerializeAsString());
+    return reply;
+}
+
+pb::Reply ClientService::list_cpg_members(const net::SessionInfo& session,
+                                          const std::string& cpg_name) {
+    constexpr size_t kMaxCpgNameBytes = 128;
+    if (cpg_name.size() > kMaxCpgNameBytes)
+        return make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
+                            "the name of the CPG group exceeds 128 bytes");
+    const std::string selected = cpg_name.empty() ? "" : wire::map_cpg_name(cpg_name);
+    std::vector<pb::GroupMember> rows;
+    for (const GroupConfig& group : keeper_.config().groups) {
+        if (group.application == ApplicationKind::kv ||
+            (!selected.empty() && group.name != selected))
+            continue;
+        if (is_locked_out(session, group.name)) return refuse_locked_out_client();
+        if (permissions_.permission_of(session, group.name) < Permission::read) {
+            if (selected.empty()) continue;
+            return refuse_permission(session, Permission::read, group.name);
+        }
+        HostedGroup* hosted = groups_.find(group.name);
+        if (!hosted)
+            return make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN,
+                                explain_closed_group(group.name));
+        std::ranges::move((*hosted)->member_service().list_cpg_members(cpg_name),
+                          std::back_inserter(rows));
+    }
+    std::ranges::sort(rows, {}, [](const pb::GroupMember& row) {
+        return std::tuple(std::string_view(row.cpg_name()), row.node(), row.pid());
+    });
+    pb::MemberTable table;
+    table.mutable_members()->Add(rows.begin(), rows.end());
+    pb::Reply reply;
+    reply.set_result(table.SerializeAsString());
     return reply;
 }
 

@@ -81,6 +81,7 @@ class ClientService : public ports::Clients {
     std::optional<pb::Reply> answer_host_request(const net::SessionInfo& session,
                                                  const pb::Request& request);
     pb::Reply answer_settings_request(const net::SessionInfo& session, bool trusts_local_copy);
+    pb::Reply list_cpg_members(const net::SessionInfo& session, const std::string& cpg_name);
     pb::Reply follow_recovery(HostedGroup& group, const std::string& cluster_id);
     pb::Caller identify_caller(const net::SessionInfo& session, HostedGroup& group);
     void on_attach(const net::SessionInfo& session, const pb::Attach& attach,

@@ -89,6 +89,7 @@ class Group : private Core, private HostListener {
     bool serves_subscribers() const { return options_.serves_subscribers; }
     const Replica& replica() const { return *replica_; }
     const Transport& transport() const { return transport_; }
+    const MemberService& member_service() const { return members_; }
 
     // ---- Inputs from the cluster, the ledger and the timer
 

@@ -132,6 +132,24 @@ uint64_t MemberService::longest_timeout_ms() const {
     return timeout_ms;
 }
 
+// A subscriber without a CPG name exchanges messages with any spelling, so it adopts the others'.
+std::vector<pb::GroupMember> MemberService::list_cpg_members(const std::string& cpg_name) const {
+    std::string spelling = cpg_name.empty() ? group_ : cpg_name;
+    for (const pb::GroupMember& member : roster_.table().members()) {
+        if (!member.cpg_name().empty()) spelling = member.cpg_name();
+    }
+    std::vector<pb::GroupMember> rows;
+    if (!cpg_name.empty() && spelling != cpg_name) return rows;
+    for (const pb::GroupMember& member : roster_.table().members()) {
+        if (!member.is_subscriber() || ring_.has_lost(NodeId(member.node()))) continue;
+        pb::GroupMember& row = rows.emplace_back();
+        row.set_cpg_name(spelling);
+        row.set_node(member.node());
+        row.set_pid(member.pid());
+    }
+    return rows;
+}
+
 // ---- Messages to other nodes
 
 pb::Forwarded MemberService::make_envelope() const {

@@ -54,6 +54,8 @@ class MemberService {
     int64_t deadline_us() const { return waits_.deadline_us(); }
 
     bool has_subscribers() const { return local_.has_subscribers() || !observers_.empty(); }
+    // Returns this group's part of the reply to a CpgMembersRequest for `cpg_name`.
+    std::vector<pb::GroupMember> list_cpg_members(const std::string& cpg_name) const;
     // Returns the longest time for which a client may rely on its membership without contact.
     uint64_t longest_timeout_ms() const;
 
