@@ -4,6 +4,7 @@
 #include <thread>
 
 #include <corosync/corotypes.h>
+#include <corosync/cpg.h>
 
 #include "corosync/addresses.h"
 #include "corosync/cfg_adapter.h"
@@ -46,12 +47,39 @@ CorosyncInfo query_corosync() {
     return info;
 }
 
-std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline) {
-    std::packaged_task<CorosyncInfo()> task(query_corosync);
-    std::future<CorosyncInfo> result = task.get_future();
+static std::optional<CpgGroups> query_cpg_groups() {
+    cpg_handle_t handle = 0;
+    if (cpg_initialize(&handle, nullptr) != CS_OK) return std::nullopt;
+    CpgGroups groups;
+    cpg_iteration_handle_t iteration = 0;
+    cpg_iteration_description_t item{};
+    cs_error_t error = cpg_iteration_initialize(handle, CPG_ITERATION_ALL, nullptr, &iteration);
+    while (error == CS_OK && (error = cpg_iteration_next(iteration, &item)) == CS_OK) {
+        const size_t length = std::min<size_t>(item.group.length, CPG_MAX_NAME_LENGTH);
+        groups[{item.group.value, length}].emplace_back(item.nodeid, item.pid);
+    }
+    // This also ends the iteration.
+    cpg_finalize(handle);
+    if (error != CS_ERR_NO_SECTIONS) return std::nullopt;
+    return groups;
+}
+
+template <typename Value>
+static std::optional<Value> run_query_until(auto query,
+                                            std::chrono::steady_clock::time_point deadline) {
+    std::packaged_task<std::optional<Value>()> task(query);
+    auto result = task.get_future();
     std::thread(std::move(task)).detach();
     if (result.wait_until(deadline) != std::future_status::ready) return std::nullopt;
     return result.get();
+}
+
+std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline) {
+    return run_query_until<CorosyncInfo>(query_corosync, deadline);
+}
+
+std::optional<CpgGroups> query_cpg_groups_until(std::chrono::steady_clock::time_point deadline) {
+    return run_query_until<CpgGroups>(query_cpg_groups, deadline);
 }
 
 std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCounts& votes) {

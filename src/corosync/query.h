@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -10,6 +11,9 @@
 #include "corosync/votequorum_adapter.h"
 
 namespace assent {
+
+// The node ID and the process ID of the members of each of corosync's CPG groups.
+using CpgGroups = std::map<std::string, std::vector<std::pair<uint32_t, uint32_t>>>;
 
 struct CorosyncInfo {
     // True if corosync is not running.
@@ -30,6 +34,8 @@ CorosyncInfo query_corosync();
 // Like query_corosync(), but returns nothing at `deadline`. A thread then remains blocked until
 // corosync responds.
 std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline);
+// Returns nothing after an error or at `deadline`, and may likewise leave a blocked thread.
+std::optional<CpgGroups> query_cpg_groups_until(std::chrono::steady_clock::time_point deadline);
 
 // Returns the keys of totem, nodelist and quorum in which corosync.conf differs from the running
 // configuration. Performs no I/O.

@@ -81,4 +81,4 @@ src_admin_assentctl_assentctl_LDADD = $(ctl_libs) src/admin/assentctl/libassent_
 	src/consensus/ledger/libassent_ledger.a src/common/codec/libassent_codec.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) \
-	$(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
+	$(CPG_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

@@ -28,7 +28,7 @@ host_admin_libs = src/admin/plans/libassent_host.a src/admin/plans/libassent_adm
 	./src/admin/plans/libassent_host.a $(status_library) src/corosync/libassent_cmap.a \
 	src/arbiter/connection/libassent_arbiter_connection.a src/common/net/libassent_net.a \
 	src/consensus/wire/libassent_wire.a $(local_settings_libs) $(ARCHIVE_LIBS) $(CMAP_LIBS) \
-	$(CFG_LIBS) $(VOTEQUORUM_LIBS)
+	$(CPG_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS)
 
 # The commands that change the nodes and the settings.
 noinst_LIBRARIES += src/admin/plans/libassent_changes.a

@@ -88,6 +88,10 @@ void read_corosync(TimePoint deadline, Facts& facts) {
     facts.votes = snapshot.votes;
     facts.running_nodes = std::move(snapshot.nodes);
     facts.dead_links = snapshot.dead_links;
+    if (auto groups = query_cpg_groups_until(deadline))
+        facts.libcpg_groups = std::move(*groups);
+    else
+        facts.unchecked_sources.push_back("the groups on libcpg: corosync did not list them");
 }
 
 void resolve_addresses(TimePoint deadline, Facts& facts) {
@@ -237,6 +241,23 @@ void fetch_other_groups(admin::Session& session, Facts& facts) {
     }
 }
 
+void fetch_switched_groups(admin::Session& session, Facts& facts) {
+    if (facts.groups.empty()) return;
+    for (const auto& [name, members] : facts.libcpg_groups) {
+        // The groups with this prefix are those of assentd itself.
+        if (name.empty() || name.starts_with("assent.")) continue;
+        pb::Request request;
+        request.mutable_cpg_members()->set_cpg_name(name);
+        const pb::Reply reply = session.call("", request, session.deadline());
+        pb::MemberTable table;
+        if (reply.code() != pb::DONE || !table.ParseFromString(reply.result()))
+            facts.unchecked_sources.push_back(
+                fmt::format("the members of CPG group {}: {}", name, reply.reason()));
+        for (const pb::GroupMember& member : table.members())
+            facts.switched_groups[name].emplace_back(member.node(), member.pid());
+    }
+}
+
 std::string join_sources(const std::vector<std::string>& sources) {
     std::string text;
     for (const std::string& source : sources)
@@ -342,6 +363,7 @@ Output run_check(admin::Session session, Facts facts) {
     std::stable_partition(facts.groups.begin(), facts.groups.end(),
                           [](const auto& group) { return group.group != kSettingsGroup; });
     fetch_settings(session, facts);
+    fetch_switched_groups(session, facts);
     facts.now_ms = wall_now_ms();
     const std::vector<Finding> findings = find_problems(facts);
     const bool has_serious_finding =

@@ -85,4 +85,20 @@ void ProblemFinder::check_groups() {
     }
 }
 
+void ProblemFinder::check_cpg_groups() {
+    const auto describe = [this](const CpgGroups::mapped_type& members) {
+        const auto [node, pid] = members.front();
+        return fmt::format("process {} on {}{}", pid, name_node(node),
+                           members.size() > 1 ? fmt::format(" and {} more", members.size() - 1)
+                                              : "");
+    };
+    for (const auto& [name, members] : facts_.switched_groups)
+        add("cpg-group-split", Severity::danger,
+            "two parts of one program run without seeing each other",
+            fmt::format("CPG group '{}' has members on libcpg ({}) and on libassent-cpg ({})",
+                        escape_text(name), describe(facts_.libcpg_groups.at(name)),
+                        describe(members)),
+            "stop the program on all nodes, and then start it with the same library everywhere");
+}
+
 }  // namespace assent::ctl

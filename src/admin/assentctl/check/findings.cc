@@ -63,6 +63,7 @@ std::vector<Finding> ProblemFinder::run() {
     check_host_differences();
     check_daemon();
     check_groups();
+    check_cpg_groups();
     check_hosts();
     check_backups();
     std::stable_sort(findings_.begin(), findings_.end(),

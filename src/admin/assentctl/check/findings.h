@@ -49,6 +49,9 @@ struct Facts {
     // The result of resolving each address in corosync.conf as corosync would resolve it now: a
     // numeric address, or nothing if the lookup failed.
     std::map<std::string, std::optional<std::string>> resolved_addresses;
+    // The groups on libcpg, and the members that groups with the same names have in assent.
+    CpgGroups libcpg_groups;
+    CpgGroups switched_groups;
     ClusterTools tools;
     // The error message if this host's assentd is unreachable or did not respond.
     std::string assentd_error;

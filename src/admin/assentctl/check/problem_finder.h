@@ -79,6 +79,7 @@ class ProblemFinder {
     // These functions are defined in daemon_findings.cc.
     void check_daemon();
     void check_groups();
+    void check_cpg_groups();
     bool is_member(uint64_t node) const;
     diagnosis::HostFacts describe_host() const;
 

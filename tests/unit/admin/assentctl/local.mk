@@ -20,7 +20,7 @@ tests_unit_admin_assentctl_test_ctl_LDADD = $(ctl_libs) src/admin/assentctl/liba
 	src/consensus/ledger/libassent_ledger.a src/common/codec/libassent_codec.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) \
-	$(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
+	$(CPG_LIBS) $(CMAP_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS) $(QB_LIBS) $(GNUTLS_LIBS) $(GTEST_LIBS)
 if WITH_MACHINE
 EXTRA_tests_unit_admin_assentctl_test_ctl_SOURCES += \
 	tests/unit/admin/assentctl/test_ctl_call.cc \
