@@ -8,6 +8,8 @@
 
 namespace assent::wire {
 
+constexpr size_t kMaxCpgNameBytes = 128;
+
 // Returns the group that serves the CPG group `name`. Existing groups depend on the result, so it
 // must never change.
 inline std::string map_cpg_name(std::string name) {

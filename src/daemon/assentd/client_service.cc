@@ -332,6 +332,10 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         reply = answer_settings_request(session, request.settings().trusts_local_copy());
     } else if (is_locked_out(session, name)) {
         reply = refuse_locked_out_client();
+    } else if (std::max(request.cpg_members().cpg_name().size(),
+                        request.join().member().cpg_name().size()) > wire::kMaxCpgNameBytes) {
+        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
+                             "the name of the CPG group exceeds 128 bytes");
     } else if (request.has_cpg_members() && hooks_.get_node()) {
         reply = list_cpg_members(session, request.cpg_members().cpg_name());
     } else if (const std::string delay = hosted ? "" : explain_closed_group(name); !delay.empty()) {
@@ -470,10 +474,6 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
 
 pb::Reply ClientService::list_cpg_members(const net::SessionInfo& session,
                                           const std::string& cpg_name) {
-    constexpr size_t kMaxCpgNameBytes = 128;
-    if (cpg_name.size() > kMaxCpgNameBytes)
-        return make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
-                            "the name of the CPG group exceeds 128 bytes");
     const std::string selected = cpg_name.empty() ? "" : wire::map_cpg_name(cpg_name);
     std::vector<pb::GroupMember> rows;
     for (const GroupConfig& group : keeper_.config().groups) {

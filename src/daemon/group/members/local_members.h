@@ -53,7 +53,7 @@ class LocalMembers {
     bool test_and_clear_progress() { return std::exchange(has_progress_, false); }
     // Returns the highest index that any subscriber has acknowledged.
     Index last_acknowledged() const { return last_acknowledged_; }
-    // Returns the last event that was acknowledged under `name` on this node, or 0 if it is unknown.
+    // Returns the last event that was acknowledged under `name` on this node, or 0.
     Index find_position(const std::string& name) const;
     // Returns whether every current subscriber has acknowledged the events up to `index`.
     bool have_all_acknowledged(Index index) const;
