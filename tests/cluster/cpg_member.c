@@ -4,6 +4,7 @@
  * It joins the group in its argument, prints one line of JSON per callback, and reads commands:
  *
  *   send TEXT             sends a message. Every member answers "ping X" with "pong X".
+ *                         The callback for "nest" dispatches, and that for "close" finalizes.
  *   burst TEXT COUNT      sends "TEXT 0", "TEXT 1", ...
  *   exit TEXT             sends a message, and exits at once
  *   crash-on TEXT         exits inside the callback for that message
@@ -69,6 +70,8 @@ static void deliver(cpg_handle_t source, const struct cpg_name* group, uint32_t 
            may_be_repeated);
     if (strcmp(text, fatal_message) == 0) _exit(1);
     if (strcmp(text, final_message) == 0) _exit(cpg_finalize(source) != CS_OK);
+    if (strcmp(text, "nest") == 0) report("nested", cpg_dispatch(source, CS_DISPATCH_ONE));
+    if (strcmp(text, "close") == 0) report("finalize", cpg_finalize(source));
     if (strncmp(text, "ping ", 5) != 0) return;
     text[1] = 'o';
     send_text(text);
@@ -205,7 +208,7 @@ int main(int argc, char** argv) {
     while (poll(fds, 2, -1) > 0) {
         const cs_error_t result = fds[0].revents ? cpg_dispatch(handle, CS_DISPATCH_ALL) : CS_OK;
         report("dispatch", result);
-        if (result == CS_ERR_LIBRARY) return 1;
+        if (result == CS_ERR_LIBRARY || result == CS_ERR_BAD_HANDLE) return 1;
         if (!fds[1].revents) continue;
         if (!fgets(line, sizeof line, stdin)) break;
         run_query(line);

@@ -419,23 +419,21 @@ cs_error_t assent_cpg_acknowledge(cpg_handle_t handle, uint64_t token, const voi
     });
 }
 
-// Programs ask before they join, so the function then returns a conservative limit.
 cs_error_t cpg_max_atomic_msgsize_get(cpg_handle_t handle, uint32_t* size) {
+    constexpr uint32_t kLibcpgAtomicBytes = 1023 << 10;
     return with_connection(handle, [&](Connection& connection) {
         require_argument(size);
         const auto participation = connection.find_participation();
         *size = participation ? participation->max_message_bytes() : 0;
-        if (!*size) *size = 1 << 20;
+        if (!*size || *size > kLibcpgAtomicBytes) *size = kLibcpgAtomicBytes;
     });
 }
 
+// libcpg also reports a full queue only through CS_ERR_TRY_AGAIN.
 cs_error_t cpg_flow_control_state_get(cpg_handle_t handle, cpg_flow_control_state_t* state) {
-    return with_connection(handle, [&](Connection& connection) {
+    return with_connection(handle, [&](Connection&) {
         require_argument(state);
-        const auto participation = connection.find_participation();
-        const bool is_blocked =
-            participation && participation->is_joined() && !participation->can_send();
-        *state = is_blocked ? CPG_FLOW_CONTROL_ENABLED : CPG_FLOW_CONTROL_DISABLED;
+        *state = CPG_FLOW_CONTROL_DISABLED;
     });
 }
 

@@ -32,20 +32,22 @@ bool DeliveryQueue::pop(Item& item) {
 cs_error_t DeliveryQueue::dispatch(cs_dispatch_flags_t flags) {
     // Bounds CS_DISPATCH_ALL, so that a fast sender cannot keep the program from its other work.
     constexpr size_t kMaxCallbacks = 4'096;
-    if (is_dispatching_.exchange(true))
-        throw CpgError(CS_ERR_BUSY, "the handle is already being dispatched");
+    const std::unique_lock lock(dispatch_mutex_, std::try_to_lock);
+    if (!lock) throw CpgError(CS_ERR_BUSY, "another thread is dispatching the handle");
     struct DispatchScope {
         DeliveryQueue& queue;
+        uint64_t outer_token;
         ~DispatchScope() {
             queue.acknowledgements_.send();
-            queue.is_dispatching_ = false;
+            queue.running_token_ = outer_token;
         }
-    } const scope{*this};
+    } const scope{*this, take_token()};
 
     const bool runs_one = flags == CS_DISPATCH_ONE || flags == CS_DISPATCH_ONE_NONBLOCKING;
     for (size_t count = 0; !is_closed_ && (flags != CS_DISPATCH_ALL || count < kMaxCallbacks);) {
         if (Item item; pop(item)) {
             run(item);
+            if (is_closed_) throw CpgError(CS_ERR_BAD_HANDLE, "the handle has been finalized");
             ++count;
             if (runs_one && item.run) break;
             continue;

@@ -49,7 +49,8 @@ class DeliveryQueue {
     std::deque<Item> items_;
     EventFd readable_;
     std::atomic<bool> is_closed_ = false;
-    std::atomic<bool> is_dispatching_ = false;
+    // The dispatching thread holds this mutex. Its callbacks may dispatch again.
+    std::recursive_mutex dispatch_mutex_;
     Acknowledgements acknowledgements_;
     // Only the dispatching thread uses this member.
     uint64_t running_token_ = 0;

@@ -156,13 +156,12 @@ cs_error_t Participation::send(std::string_view message, const AckedCall* acked)
                                    acked->timeout_ms, on_acked,
                                    &pending_acks_.emplace_back(PendingAck{this, *acked}))
               : assent_write(handle_, message.data(), message.size(), 0, on_sent, this);
-    is_queue_full_ = error == CS_ERR_TRY_AGAIN;
     if (error == CS_OK) {
         ++unsent_count_, ++total_unsent_count, ++undelivered_count_;
         return CS_OK;
     }
     if (acked) pending_acks_.pop_back();
-    if (is_queue_full_) return error;
+    if (error == CS_ERR_TRY_AGAIN) return error;
     throw CpgError(error, assent_error_detail());
 }
 
@@ -196,11 +195,6 @@ Participation::Carryover Participation::stop() {
 bool Participation::is_joined() {
     const Lock lock(mutex_);
     return stage_ != Stage::leaving && stage_ != Stage::ended;
-}
-
-bool Participation::can_send() {
-    const Lock lock(mutex_);
-    return stage_ == Stage::member && !is_cut_off_ && !is_queue_full_;
 }
 
 std::vector<cpg_address> Participation::list_members() {
@@ -350,7 +344,6 @@ void Participation::on_acked(assent_handle_t handle, const assent_reply_t* reply
 }
 
 void Participation::finish_message() {
-    is_queue_full_ = false;
     --total_unsent_count;
     if (--unsent_count_ == 0) changed_.notify_all();
 }

@@ -66,7 +66,6 @@ class Participation {
 
     const std::string& group() const { return group_; }
     bool is_joined();
-    bool can_send();
     std::vector<cpg_address> list_members();
     uint32_t max_message_bytes();
 
@@ -120,7 +119,6 @@ class Participation {
     // The number of messages whose replies are outstanding, including `pending_acks_`.
     size_t unsent_count_ = 0;
     std::list<PendingAck> pending_acks_;
-    bool is_queue_full_ = false;
     // Unlike in the translator, a new join resets this flag before the redelivered messages, whose
     // callbacks may send.
     bool is_cut_off_ = false;
