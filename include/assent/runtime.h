@@ -79,7 +79,8 @@ typedef void (*assent_ring_fn_t)(assent_handle_t handle, const assent_ring_t* ri
  * than 0 only makes the callback report an unknown outcome. The pending requests fail when the
  * member is removed, and further writes return CS_ERR_TRY_AGAIN until it has joined again.
  *
- * @return The return values are those of assent_join().
+ * @retval CS_OK The join has started. assent_join() lists further errors.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_ring_join(assent_handle_t handle, const assent_join_options_t* options,
                             const char* cpg_name, size_t length, assent_member_fn_t callback,
