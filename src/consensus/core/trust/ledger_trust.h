@@ -163,6 +163,9 @@ class LedgerTrust {
         // The end of the peer's ledger when it first checked this process for a rollback.
         std::optional<Position> first_last;
         int64_t last_report_us = 0;
+        // Whether the last report preceded the detection of a rollback. A machine that is resumed
+        // with its memory has such reports from before its snapshot.
+        bool may_be_outdated = false;
         // The period during which the peer has kept dropping this process's messages.
         std::optional<int64_t> first_drop_us;
         int64_t last_drop_us = 0;

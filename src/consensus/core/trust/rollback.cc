@@ -214,6 +214,7 @@ Verdict LedgerTrust::check_observations(NodeId sender, const Status& status) {
              "{}",
              sender, before_restart.ballot, before_restart.durable, before_restart.accepted});
     }
+    witness.may_be_outdated = false;
     // This node may have voted in the forgotten epoch, and after a boot also in the sender's. It
     // must neither vote there again nor support the master of an earlier epoch (rules R1 and R2).
     verdict.min_ballot = before_restart.ballot;
@@ -330,6 +331,7 @@ Verdict LedgerTrust::mark_rolled_back(const LogText& cause) {
         "master",
         log_.last(), hard_state_.ballot(), cause);
     hard_state_.set_rolled_back(true);
+    for (auto& [node, witness] : witnesses_) witness.may_be_outdated = true;
     stale_.invalidate_status();
     return {.voids_votes = true};
 }
@@ -352,7 +354,8 @@ bool LedgerTrust::is_most_recent_of_all(Position candidate_last) const {
     if (!hard_state_.is_rolled_back()) return true;
     const auto is_not_ahead = [&](NodeId node) {
         const Status* status = peers_.latest_status(node);
-        return is_checked_by(node) && status && status->last <= candidate_last;
+        return is_checked_by(node) && !witnesses_.at(node).may_be_outdated && status &&
+               status->last <= candidate_last;
     };
     for (const ListedNode& listed : view_.nodelist()) {
         if (listed.votes && listed.node != options_.node && !is_not_ahead(listed.node))

@@ -63,6 +63,19 @@ TEST(RolledBackLedger, DoesNotVoteUntilAllVotersHaveReported) {
     }
 }
 
+// A machine that is resumed with its memory still has the reports from before its snapshot.
+TEST(RolledBackLedger, DoesNotVoteOnReportsFromBeforeDetection) {
+    Bench bench(3, Bench::member_state(3), Bench::bootstrapped_ledger(3));
+    bench.connect_all_nodes();
+    bench.receive(3, status_reporting(bench, kThisIncarnation, {}));
+    bench.sleep(5'000'000);
+    bench.receive(2, status_reporting(bench, kThisIncarnation, {Epoch(17), {}, {}}));
+    ASSERT_TRUE(bench.view().state.rolled_back);
+    EXPECT_EQ(count_votes_granted_to(bench, 2, Epoch(20)), 0u);
+    bench.receive(3, status_reporting(bench, kThisIncarnation, {}));
+    EXPECT_EQ(count_votes_granted_to(bench, 2, Epoch(30)), 1u);
+}
+
 TEST(RolledBackLedger, IsNotAssumedIfLedgerCoversReportedProgress) {
     NodeState state = Bench::member_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
