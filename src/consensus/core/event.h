@@ -213,6 +213,9 @@ struct EntriesRead {
     Position previous;
     std::vector<EntryPtr> entries;
     bool compacted = false;
+    // With `compacted`: the point to send instead of the newest one, so that the requester also
+    // fetches the subscribers' backlog (rule R30). It may be null.
+    CompactionPointPtr backlog_point{};
 };
 
 // Submits a client's write. The master responds exactly once; other nodes refuse it immediately.
@@ -295,6 +298,8 @@ struct Bootstrap {
     // With a snapshot, the ID of the new cluster, and its arbiter key or nothing for a new key.
     ClusterId cluster{};
     std::string arbiter_key{};
+    // With a snapshot, the data of a MEMBERS entry without members, or nothing (rule R30).
+    std::string member_table{};
 };
 
 // Recovers from the permanent loss of a majority by creating a new cluster from this ledger, with

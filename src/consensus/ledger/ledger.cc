@@ -111,6 +111,9 @@ class ThreadedLedger : public Ledger {
     }
 
     void release(Index applied) override { store_->release(applied); }
+    void retain_backlog(std::optional<Index> after) override { store_->retain_backlog(after); }
+    uint64_t measure_backlog(Index after) const override { return store_->measure_backlog(after); }
+    CompactionPointPtr read_backlog_point() const override { return store_->read_backlog_point(); }
 
     Index first() const override { return store_->first(); }
 
@@ -243,6 +246,7 @@ class ThreadedLedger : public Ledger {
         affordable_retention_bytes_ = space.free < space.reserve() / 2 + segment_bytes_
                                           ? 0
                                           : std::min<uint64_t>(space.reserve(), 16 << 20);
+        publish_backlog_limit(space);
         LedgerSpace status;
         if (const std::string& shortage = store_->shortage_reason(); !shortage.empty()) {
             status = {store_->is_segment_nearly_full() ? DiskSpace::exhausted : DiskSpace::low,
@@ -259,6 +263,17 @@ class ThreadedLedger : public Ledger {
                       fmt::format("the file system of {} has {} MiB left", dir_, space.free >> 20)};
         }
         publish_space(std::move(status));
+    }
+
+    // A backlog may use half of the room that the ledger has before space is low. The other half
+    // remains for the application's store, for other groups and for new writes.
+    void publish_backlog_limit(const FileSystemSpace& space) {
+        const auto subtract = [](uint64_t a, uint64_t b) { return a - std::min(a, b); };
+        const uint64_t usable =
+            std::min(subtract(space.free, space.reserve() / 2 * 3), UINT64_MAX / 2);
+        const uint64_t room = std::min(quota_bytes_, store_->kept_bytes() + usable);
+        const std::lock_guard guard(mutex_);
+        stats_.backlog_limit_bytes = is_low_on_space() ? 0 : subtract(room, 6 * segment_bytes_) / 2;
     }
 
     // Publishes the disk space status, and wakes the event loop if its level has changed.

@@ -79,6 +79,8 @@ struct LedgerStats {
     // The CLOCK_MONOTONIC time at which the oldest unfinished persist request was submitted, or 0
     // if there is none.
     int64_t oldest_pending_us = 0;
+    // The size of the largest backlog that the ledger can afford (rule R30).
+    uint64_t backlog_limit_bytes = 0;
 };
 
 // Whether the ledger has enough disk space for new writes.
@@ -132,6 +134,14 @@ class Ledger {
     // recycled, except for LedgerOptions::retain_bytes (rule R11). No entry above `applied` is
     // deleted after this call returns, so the caller can check with first() which of them remain.
     virtual void release(Index applied) = 0;
+    // Unless space is low, also keeps the entries above `after`, back to the preceding compaction
+    // point, at which another node's ledger can start (rule R30). Thread-safe.
+    virtual void retain_backlog(std::optional<Index> after) = 0;
+    // Returns the number of bytes that the stored entries above `after` occupy. Thread-safe.
+    virtual uint64_t measure_backlog(Index after) const = 0;
+    // Reads the compaction point that precedes as much of the backlog as possible, on the calling
+    // thread. Returns null if there is no backlog, or if the point is unreadable.
+    virtual CompactionPointPtr read_backlog_point() const = 0;
     // Returns the lowest index that read() can return. If no entry is stored, returns the index of
     // the next entry. Thread-safe.
     virtual Index first() const = 0;

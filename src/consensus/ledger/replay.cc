@@ -134,6 +134,8 @@ class Replayer {
                         "index or epoch");
                 outline.compaction_point = position;
                 result_.compaction_point = {segment.number, record.offset};
+                if (header.kind == RecordKind::begin) result_.points.clear();
+                result_.points[position.index] = result_.compaction_point;
                 if (header.kind == RecordKind::compaction_point) break;
                 outline.begin_after(position);
                 result_.table.truncate(Index(1));

@@ -29,6 +29,8 @@ struct ReplayResult {
     LocationTable table;
     // The location of the newest compaction point record. Its segment is 0 if there is none.
     Location compaction_point;
+    // The locations of all compaction points since the ledger was last reset, by index.
+    std::map<Index, Location> points;
     // The segment in which the chain stops, and the link for the next record.
     uint32_t segment = 0;
     ChainLink link;

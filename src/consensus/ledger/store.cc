@@ -110,6 +110,7 @@ void Store::recover(RecoveryInfo& recovery) {
     recovery.compaction_point = check_consistency(env_, dir, state_, replayed);
     newest_compaction_point_ = recovery.compaction_point;
     compaction_point_ = replayed.compaction_point;
+    points_ = std::move(replayed.points);
     outline_ = std::move(replayed.outline);
     table_ = std::move(replayed.table);
     next_index_ = next(outline_.last.index);

@@ -14,7 +14,7 @@
 
 namespace assent::ledger {
 
-// read(), for_each(), first(), image() and release() are thread-safe. All other methods must be
+// read(), for_each(), first(), image(), release() and the methods for the backlog are thread-safe. All other methods must be
 // called by one thread. After the first error, every method that writes returns that error and does
 // nothing, and the store must be reopened.
 class Store {
@@ -36,9 +36,13 @@ class Store {
 
     // See Ledger::release().
     void release(Index applied);
+    // See the methods of Ledger that have these names.
+    void retain_backlog(std::optional<Index> after);
+    uint64_t measure_backlog(Index after) const;
+    CompactionPointPtr read_backlog_point() const;
     // Removes the segments that are no longer needed. Must not be called between write() and
     // sync(). If `is_low_on_space` is set, it also removes spare files and the segments retained
-    // for peers.
+    // for peers and subscribers.
     // Up to `affordable_bytes` of those segments remain even then.
     Result<void> compact(bool is_low_on_space = false, uint64_t affordable_bytes = 0);
     // Returns whether the store keeps more old segments than LedgerOptions::retain_bytes requires,
@@ -156,7 +160,8 @@ class Store {
     Result<void> create_next_segment(bool run_to_completion);
     Result<void> install_segment(const std::string& from, std::unique_ptr<File> file,
                                  uint64_t capacity);
-    std::vector<Segment> drop_segments();
+    std::vector<Segment> drop_segments(bool keeps_backlog);
+    std::map<Index, Location>::const_iterator find_backlog_point() const;
     Result<void> recycle_segments(const std::vector<Segment>& dropped,
                                   size_t max_spares = kMaxSpares);
 
@@ -167,6 +172,8 @@ class Store {
         bool is_truncation = false;
         // For a truncation: true if the entries below `index` are removed as well.
         bool is_reset = false;
+        // The record is a compaction point, which belongs in points_ instead.
+        bool is_point = false;
     };
 
     Env& env_;
@@ -227,6 +234,9 @@ class Store {
     Index next_index_;
     Segments segments_;
     Index released_index_;
+    std::optional<Index> backlog_after_;
+    // The locations of the durable compaction points, by index.
+    std::map<Index, Location> points_;
     // The end of the ledger as of the last sync().
     struct {
         ClusterId cluster;

@@ -5,6 +5,7 @@
 #include <bit>
 
 #include "consensus/ledger/store.h"
+#include "consensus/wire/compaction_point_codec.h"
 
 namespace assent::ledger {
 namespace {
@@ -152,7 +153,7 @@ Result<void> Store::compact(bool is_low_on_space, uint64_t affordable_bytes) {
     retained_segments_ = (options_.retain_bytes + segment_bytes - 1) / segment_bytes;
     if (is_low_on_space)
         retained_segments_ = std::min(retained_segments_, affordable_bytes / segment_bytes);
-    const std::vector<Segment> dropped = drop_segments();
+    const std::vector<Segment> dropped = drop_segments(!is_low_on_space);
     if (dropped.empty()) return {};
     if (Result<void> result = save_state(); !result) return result;
     return recycle_segments(dropped, is_low_on_space ? 0 : kMaxSpares);
@@ -163,15 +164,61 @@ void Store::release(Index applied) {
     released_index_ = applied;
 }
 
+void Store::retain_backlog(std::optional<Index> after) {
+    const std::lock_guard guard(mutex_);
+    backlog_after_ = after;
+}
+
+uint64_t Store::measure_backlog(Index after) const {
+    const std::lock_guard guard(mutex_);
+    const Index first = std::max(next(after), table_.first);
+    if (!table_.has(first) || !durable_.tail) return 0;
+    uint64_t end = durable_.tail->offset + durable_.tail->bytes.size();
+    for (auto it = segments_.find(table_[first].segment);
+         it != segments_.end() && it->first < durable_.segment; ++it)
+        end += it->second.bytes;
+    return end - std::min<uint64_t>(end, table_[first].offset);
+}
+
+// Among the points whose later entries are all stored, returns the newest one that precedes the
+// backlog, or else the oldest one. Requires the lock.
+std::map<Index, Location>::const_iterator Store::find_backlog_point() const {
+    if (!backlog_after_ || table_.locations.empty()) return points_.end();
+    const auto oldest = points_.lower_bound(prior(table_.first));
+    if (oldest == points_.end() || oldest->first > *backlog_after_) return oldest;
+    return std::prev(points_.upper_bound(*backlog_after_));
+}
+
+CompactionPointPtr Store::read_backlog_point() const {
+    std::unique_lock lock(mutex_);
+    const auto found = find_backlog_point();
+    if (found == points_.end()) return nullptr;
+    const auto [index, location] = *found;
+    const Segment view = make_view(segments_.at(location.segment),
+                                   location.segment == durable_.segment ? durable_.tail : nullptr);
+    lock.unlock();
+    BufferedReader reader(*view.file, kPageBytes);
+    const ParsedRecord record = read_record(reader, view, location.offset);
+    // A repair may have replaced the record (rule R25).
+    if (!record.is_valid || record.header.kind == RecordKind::entry) return nullptr;
+    const Result<CompactionPointPtr> point = wire::decode_compaction_point(record.payload);
+    return point && (*point)->position.index == index ? *point : nullptr;
+}
+
 // Removes the unneeded segments from the in-memory state and returns them. The lock is held from
 // reading released_ until table_ is updated, so that first() is accurate as soon as release()
 // returns, however slow the disk is.
-std::vector<Segment> Store::drop_segments() {
+std::vector<Segment> Store::drop_segments(bool keeps_backlog) {
     if (!outline_.compaction_point.index) return {};
     uint32_t first_kept_segment = compaction_point_.segment;
     const std::lock_guard guard(mutex_);
-    const Index first_needed_index =
-        next(std::min(released_index_, outline_.compaction_point.index));
+    Index first_needed_index = next(std::min(released_index_, outline_.compaction_point.index));
+    if (keeps_backlog && backlog_after_) {
+        const auto point = find_backlog_point();
+        const bool is_usable = point != points_.end() && point->first <= *backlog_after_;
+        first_needed_index = std::min(first_needed_index, next(is_usable ? point->first : Index()));
+        if (is_usable) first_kept_segment = std::min(first_kept_segment, point->second.segment);
+    }
     if (first_needed_index < table_.end() && !table_.locations.empty())
         first_kept_segment = std::min(first_kept_segment,
                                       table_[std::max(first_needed_index, table_.first)].segment);
@@ -180,6 +227,8 @@ std::vector<Segment> Store::drop_segments() {
         std::min(first_kept_segment, uint32_t(current_.number - retained_segments_));
     state_.first_segment = first_kept_segment;
     table_.drop_segments_below(first_kept_segment);
+    std::erase_if(points_,
+                  [&](const auto& item) { return item.second.segment < first_kept_segment; });
     std::vector<Segment> dropped;
     while (segments_.begin()->first < first_kept_segment) {
         dropped.push_back(segments_.begin()->second);

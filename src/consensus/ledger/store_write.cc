@@ -163,9 +163,12 @@ Result<void> Store::append_compaction_point(const CompactionPoint& compaction_po
         !result)
         return result;
     outline_.compaction_point = compaction_point.position;
-    if (!resets_ledger) return {};
-    outline_.begin_after(compaction_point.position);
-    changes_.push_back({next(compaction_point.position.index), {}, true, true});
+    if (resets_ledger) {
+        outline_.begin_after(compaction_point.position);
+        changes_.push_back({next(compaction_point.position.index), {}, true, true});
+    }
+    changes_.push_back(
+        {.index = Index(header.index), .location = compaction_point_, .is_point = true});
     return {};
 }
 
@@ -364,7 +367,10 @@ Result<void> Store::sync() {
     const std::lock_guard guard(mutex_);
     update_durable_state();
     for (const TableChange& change : changes_) {
-        if (change.is_truncation) {
+        if (change.is_reset) points_.clear();
+        if (change.is_point) {
+            points_[change.index] = change.location;
+        } else if (change.is_truncation) {
             table_.truncate(change.is_reset ? Index(1) : change.index);
             next_index_ = change.index;
         } else {

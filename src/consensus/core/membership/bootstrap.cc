@@ -172,6 +172,15 @@ void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
     point->fencing_number =
         choose_first_fencing_number(request.ancestor_fencing_number, context_.wall_ms(),
                                     request.min_fencing_number);
+    if (!request.member_table.empty()) {
+        auto members = std::make_shared<Entry>();
+        members->index = snapshot.last_index;
+        members->kind = EntryKind::members;
+        members->data = request.member_table;
+        members->member_ids = std::make_shared<std::vector<uint64_t>>();
+        members->stamp = Stamp{1, options_.node};
+        point->members = std::move(members);
+    }
 
     update_.log(
         "bootstrapping the cluster from a snapshot at index {}, with this node as the only voter",

@@ -194,7 +194,10 @@ std::optional<FetchServer::SentPiece> FetchServer::send_entries(event::EntriesRe
 }
 
 void FetchServer::send_compaction_point(const event::EntriesRead& result) {
-    const CompactionPointPtr& point = compaction_.latest_point();
+    // The ledger may have been reset while the older point was being read.
+    const bool has_backlog = result.backlog_point && log_.contains(result.backlog_point->position);
+    const CompactionPointPtr& point =
+        has_backlog ? result.backlog_point : compaction_.latest_point();
     const Index limit = storage_.matched_durable_index();
     if (!point || point->position.index > limit || !view_.is_connected_to(result.to)) return;
     Entries response;
