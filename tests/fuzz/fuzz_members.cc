@@ -85,9 +85,24 @@ class MemberHarness : public test::FakeEnvironment, public test::NullHost {
     MemberService service_{make_options(), nullptr, cache(2'000), *this, *this, ports()};
 };
 
+// Reads `stream` as the events of a backup.
+void read_restored_events(const std::string& stream) {
+    pb::MemberTable table;
+    table.mutable_restored()->set_index(100);
+    table.mutable_restored()->set_bytes(stream.size());
+    table.mutable_restored()->set_piece(stream);
+    Entry entry = *test::other_at(101, EntryKind::members);
+    entry.data = table.SerializeAsString();
+    RestoredEvents events(table.restored());
+    events.add(entry);
+    while (const auto* event = events.take()) ASSENT_ASSERT(event->index() <= 100);
+    ASSENT_ASSERT(events.is_complete() != events.is_broken());
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+    read_restored_events(std::string(data, data + size));
     MemberHarness harness;
     for (fuzz::Input input(data, size); !input.empty();) harness.step(input);
     return 0;

@@ -2,6 +2,7 @@
 noinst_LIBRARIES += src/common/codec/libassent_codec.a
 nodist_src_common_codec_libassent_codec_a_SOURCES = src/common/codec/libassent_codec_a.parts.cc
 EXTRA_src_common_codec_libassent_codec_a_SOURCES = \
+	src/common/codec/backlog_records.h \
 	src/common/codec/cpg_name.h \
 	src/common/codec/field_writer.h \
 	src/common/codec/kv_requests.cc src/common/codec/kv_requests.h \

@@ -17,6 +17,7 @@ constexpr uint32_t kMinMemberTimeoutMs = 500;
 constexpr uint32_t kMaxMemberTimeoutMs = 3'600'000;
 // The maximum size of the result with which a subscriber acknowledges a write.
 constexpr size_t kMaxSubscriberResultBytes = 64 << 10;
+constexpr size_t kMaxBacklogPieceBytes = 256 << 10;
 
 // The successive memberships of one handle that follows the ring have IDs that differ only in this
 // many low bits. The other bits identify the lock that proves the handle to be open.
@@ -44,9 +45,27 @@ inline const char* explain_invalid_member(const pb::GroupMember& member) {
     return nullptr;
 }
 
+// Returns whether the entry at `index` may contain `backlog`.
+inline bool is_valid_backlog(const pb::RestoredBacklog& backlog, uint64_t index) {
+    const auto is_valid = [&backlog](const pb::SubscriberPosition& position) {
+        return position.index() <= backlog.index() && is_valid_member_name(position.name());
+    };
+    return backlog.after() <= backlog.index() && backlog.index() <= index &&
+           backlog.loaded_bytes() <= backlog.bytes() &&
+           backlog.piece().size() <= kMaxBacklogPieceBytes &&
+           backlog.positions_size() <= kMaxSubscriberPositions &&
+           std::ranges::all_of(backlog.positions(), is_valid);
+}
+
+// Returns whether further pieces of `backlog` are expected.
+inline bool is_loading(const pb::RestoredBacklog& backlog) {
+    return backlog.loaded_bytes() < backlog.bytes() && !backlog.is_abandoned();
+}
+
 // Returns whether the entry at `index` may contain `table`.
 inline bool is_valid_table(const pb::MemberTable& table, uint64_t index) {
     if (table.members_size() > kMaxMembers || table.left_size() > kMaxMembers ||
+        table.progress_size() > kMaxMembers || !is_valid_backlog(table.restored(), index) ||
         table.positions_size() > kMaxSubscriberPositions || table.changed_index() > index)
         return false;
     uint64_t previous_id = 0;
@@ -83,6 +102,17 @@ inline const pb::SubscriberPosition* find_position(const pb::MemberTable& table,
     return nullptr;
 }
 
+// Returns the running subscriber that keeps `position`, or null.
+inline const pb::GroupMember* find_owner(const pb::MemberTable& table,
+                                         const pb::SubscriberPosition& position) {
+    for (const pb::GroupMember& member : table.members()) {
+        if (member.keeps_position() && member.node() == position.node() &&
+            member.name() == position.name())
+            return &member;
+    }
+    return nullptr;
+}
+
 // Returns whether the two members cannot both be in the group, because they have the same name or
 // are both the application of one node.
 inline bool is_same_role(const pb::GroupMember& a, const pb::GroupMember& b) {
@@ -95,6 +125,8 @@ inline pb::MemberTable decode_change(const std::string& data) {
     pb::MemberTable table;
     table.ParseFromString(data);
     table.clear_positions();
+    table.clear_progress();
+    table.clear_restored();
     return table;
 }
 

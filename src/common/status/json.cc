@@ -167,6 +167,13 @@ void visit(auto& field, Status::Ledger& value) {
     field("quota_bytes", value.quota_bytes)("disk_free_bytes", value.disk_free_bytes);
     field("retention_reason", value.retention_reason);
 }
+void visit(auto& field, Status::LaggingSubscriber& value) {
+    field("node", value.node)("pid", value.pid, kNullIfEmpty)("name", value.name);
+    field("bytes", value.bytes)("has_gap", value.has_gap);
+}
+void visit(auto& field, Status::Backlog& value) {
+    field("bytes", value.bytes)("limit_bytes", value.limit_bytes)("lagging", value.lagging);
+}
 void visit(auto& field, Status::Leases& value) {
     field("count", value.count)("keys", value.keys)("bytes", value.bytes);
     field("quota_bytes", value.quota_bytes);
@@ -215,6 +222,7 @@ void visit(auto& field, Status& value) {
     field("quarantined", value.quarantined)("replaced_data", value.replaced_data);
     field("mismatch", value.mismatch)("links", value.links)("replication", value.replication);
     field("application", value.application)("ledger", value.ledger);
+    field("backlog", value.backlog, kOmitIfEmpty);
     field("leases", value.leases, kOmitIfEmpty)("claims", value.claims, kOmitIfEmpty);
     field("writes", value.writes)("reads", value.reads)("master_changes", value.master_changes);
     field("sessions", value.sessions)("latency", value.latency);

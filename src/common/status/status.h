@@ -214,6 +214,18 @@ struct Status : Membership {
         // Only cmap shows this field.
         uint64_t fsync_p99_us = 0;
     } ledger;
+    struct LaggingSubscriber {
+        uint32_t node = 0, pid = 0;
+        std::string name;
+        uint64_t bytes = 0;
+        bool has_gap = false;
+    };
+    struct Backlog {
+        uint64_t bytes = 0, limit_bytes = 0;
+        std::vector<LaggingSubscriber> lagging;
+    };
+    // Version 0.11.0 does not report this field.
+    std::optional<Backlog> backlog;
     struct Leases {
         uint64_t count = 0, keys = 0, bytes = 0, quota_bytes = 0;
     };

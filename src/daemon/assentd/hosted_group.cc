@@ -405,6 +405,12 @@ void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t ma
     });
 }
 
+void HostedGroup::read_backlog_point(ports::Reader peer, PointFn done) {
+    peer_reader_->submit(uint64_t(peer), [this, done = std::move(done)]() -> std::function<void()> {
+        return std::bind_front(done, ledger_->read_backlog_point());
+    });
+}
+
 void HostedGroup::list_kept_directories() const {
     quarantine_directories_ = list_quarantine_directories(options_.state_dir, kQuarantinePrefix);
     replaced_directories_ = list_quarantine_directories(options_.state_dir, kReplacedDataPrefix);
@@ -423,7 +429,8 @@ ports::LedgerStats HostedGroup::stats() const {
             stats.is_low_on_space,
             quarantine_directories_,
             replaced_directories_,
-            disk_space_ == DiskSpace::exhausted};
+            disk_space_ == DiskSpace::exhausted,
+            stats.backlog_limit_bytes};
 }
 
 std::string HostedGroup::diverged_file() const { return options_.state_dir + kDivergedFile; }

@@ -128,6 +128,9 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
               ReadFn done) override;
     Index first() const override { return ledger_->first(); }
     void release(Index applied) override { ledger_->release(applied); }
+    void retain_backlog(std::optional<Index> after) override { ledger_->retain_backlog(after); }
+    uint64_t measure_backlog(Index after) const override { return ledger_->measure_backlog(after); }
+    void read_backlog_point(ports::Reader peer, PointFn done) override;
     void record_divergence(const std::string& reason) override;
     bool record_invalid_from(Index from) override;
     void record_gap(const ports::WriteGap& gap) override;

@@ -299,15 +299,19 @@ void Group::serve_entries(const ReadEntriesRequest& request) {
     const uint64_t max_bytes = transport_.max_entry_bytes(request.to, request.max_bytes);
     ports_.ledger.read(
         peer, request.first_index, request.last_index, max_bytes,
-        [this, request](Result<std::vector<EntryPtr>>&& entries) {
+        [this, peer, request](Result<std::vector<EntryPtr>>&& entries) {
             event::EntriesRead read{request.to, request.id, request.epoch, request.previous, {}};
             if (entries) read.entries = std::move(*entries);
             read.compacted = request.first_index < ports_.ledger.first();
-            run(std::move(read));
+            if (!read.compacted || !members_.backlogs().is_retaining()) return run(std::move(read));
+            ports_.ledger.read_backlog_point(peer, [this, read](CompactionPointPtr point) mutable {
+                read.backlog_point = std::move(point);
+                run(std::move(read));
+            });
         });
 }
 
-// Lets the ledger drop the entries that neither the application nor a lagging node needs.
+// Lets the ledger drop the entries that no application, subscriber or lagging node needs.
 void Group::release_ledger_entries(int64_t now_us) {
     // A node that is receiving a snapshot from this node might also start to fetch its entries from
     // this node.
@@ -321,6 +325,7 @@ void Group::release_ledger_entries(int64_t now_us) {
             ledger_held_for_ = hold->node;
         }
     }
+    members_.retain_backlogs();
     ports_.ledger.release(releasable_index);
     host_->maybe_request_checkpoint(bool(ledger_held_for_), now_us);
 }
@@ -800,6 +805,7 @@ status::Status Group::status() const {
         out.claims = usage->claims;
     }
 
+    out.backlog = members_.backlogs().report();
     fill_ledger(out, ports_.ledger.stats(), first(), ledger_held_for_);
     out.history_id = format_cluster_id(find_current_history_id(*this));
     out.fencing_number = last_fencing_number();

@@ -46,6 +46,10 @@ group_sources = \
 	src/daemon/group/hosting/typical_duration.h \
 	src/daemon/group/members/ack_waits.cc \
 	src/daemon/group/members/ack_waits.h \
+	src/daemon/group/members/backlog_requests.cc \
+	src/daemon/group/members/backlog_requests.h \
+	src/daemon/group/members/backlogs.cc \
+	src/daemon/group/members/backlogs.h \
 	src/daemon/group/members/local_members.cc \
 	src/daemon/group/members/local_members.h \
 	src/daemon/group/members/member_keeper.cc \
@@ -56,6 +60,8 @@ group_sources = \
 	src/daemon/group/members/observers.h \
 	src/daemon/group/members/receipt_source.cc \
 	src/daemon/group/members/receipt_source.h \
+	src/daemon/group/members/restored_events.cc \
+	src/daemon/group/members/restored_events.h \
 	src/daemon/group/members/ring_membership.cc \
 	src/daemon/group/members/ring_membership.h \
 	src/daemon/group/members/roster.cc \

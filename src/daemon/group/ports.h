@@ -128,6 +128,7 @@ enum class Reader : uint64_t {
     watchers,
     write_gap,
     last_backup,
+    backlog,
     first_subscriber,
     first_observer = uint64_t(2) << 32
 };
@@ -154,6 +155,8 @@ struct LedgerStats {
     std::vector<std::string> replaced{};
     // Whether the disk is so full that the ledger stores no further writes.
     bool is_space_exhausted = false;
+    // The size of the largest backlog that the ledger can afford (rule R30).
+    uint64_t backlog_limit_bytes = 0;
 };
 
 // A range of decided entries, (after, upto], that contains no confirmed write. An application that
@@ -182,6 +185,11 @@ class Ledger {
     // Allows the ledger to drop the entries up to `applied`, and requires it to keep all later
     // ones. After this call, first() reflects which of those entries still exist.
     virtual void release(Index applied) = 0;
+    // See the methods of ledger::Ledger that have these names. The read is queued like read().
+    using PointFn = std::function<void(CompactionPointPtr)>;
+    virtual void retain_backlog(std::optional<Index> /*after*/) {}
+    virtual uint64_t measure_backlog(Index /*after*/) const { return 0; }
+    virtual void read_backlog_point(Reader /*peer*/, PointFn /*done*/) {}
     // Persistently records how the application's state differs from that of the other nodes. An
     // empty string clears the record.
     virtual void record_divergence(const std::string& reason) = 0;

@@ -28,6 +28,7 @@ CONFIRMED = 1
 OK, LIBRARY, TRY_AGAIN, INVALID, NOT_EXIST, EXIST = 1, 2, 6, 7, 12, 14
 FAILED_OPERATION, MESSAGE_ERROR = 21, 22
 SMALL_LEDGER = "max_write_bytes: 262144\nledger_segment_bytes: 1M\nledger_retain_bytes: 1M\n"
+SMALL_QUOTA = SMALL_LEDGER + "ledger_quota_bytes: 71M\n"
 
 
 def list_departures(member):
@@ -91,7 +92,7 @@ def test_both_libraries_have_the_same_ordering_properties(library):
 
 @pytest.mark.ci
 def test_successor_receives_what_was_not_acknowledged():
-    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+    with subscriber_cluster(SMALL_QUOTA) as cluster, Members() as members:
         cluster.start()
         sender = members.start(cluster[1])
         listener, neighbour = (members.start(cluster[2], redelivery=name) for name in "ab")
@@ -404,7 +405,7 @@ def test_departure_stays_the_last_event_after_a_restart():
 
 
 def test_member_that_has_missed_changes_gets_the_current_members():
-    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+    with subscriber_cluster(SMALL_QUOTA) as cluster, Members() as members:
         cluster.start()
         sleeper, doomed = members.start_joined(cluster.others(3), redelivery="r", gap_callback=1)
         sleeper.pause()

@@ -375,6 +375,10 @@ void LocalMembers::subscribe(Local& local, Subscription::Start start) {
                 std::min(start.repeated_upto,
                          find_repetition_limit(core_, roster_.table(), start.member));
     }
+    // The ledger may have dropped entries without events after the point of a resumed subscriber.
+    if (const auto progress = roster_.find_progress(start.member);
+        progress && find_row(start.member) && start.next < core_.first())
+        start.next = std::max(start.next, next(*progress));
     if (free_feeds_.empty()) {
         const auto reader =
             ports::Reader(uint64_t(ports::Reader::first_subscriber) + feeds_.size());
@@ -411,6 +415,34 @@ void LocalMembers::record_sent_events(const Local& local, pb::MemberEvents& even
 void LocalMembers::send(const Key& key, pb::ServerFrame& frame) {
     frame.mutable_member_events()->set_id(key.second);
     ports_.clients.send(key.first, key.second, frame);
+}
+
+std::vector<Index> LocalMembers::list_sent_indexes() const {
+    std::vector<Index> indexes;
+    for (const auto& [key, local] : members_) {
+        if (local.subscription) indexes.push_back(local.subscription->sent_index());
+    }
+    return indexes;
+}
+
+// Progress only lets the ledgers drop entries, so a small step is not worth a MEMBERS entry.
+void LocalMembers::report_progress(pb::MemberReport& report) const {
+    if (!has_subscribers()) return;
+    const ports::Ledger& ledger = ports_.ledger;
+    const uint64_t step_bytes =
+        std::min<uint64_t>(ledger.stats().backlog_limit_bytes / 16, 256 << 10);
+    for (const auto& [key, local] : members_) {
+        if (!local.subscription || !find_row(local.member)) continue;
+        const Index index = local.subscription->progress();
+        const std::optional<Index> recorded = roster_.find_progress(local.member);
+        if (recorded && (index <= *recorded || (next(*recorded) >= core_.first() &&
+                                                ledger.measure_backlog(*recorded) <
+                                                    ledger.measure_backlog(index) + step_bytes)))
+            continue;
+        pb::SubscriberProgress& progress = *report.add_progress();
+        progress.set_member(local.member.id());
+        progress.set_index(index.value);
+    }
 }
 
 bool LocalMembers::have_all_acknowledged(Index index) const {
@@ -470,7 +502,9 @@ void LocalMembers::flush() {
     }
     if (!std::exchange(is_report_due_, false)) return;
     pb::MemberReport report = make_report();
+    report_progress(report);
     if (!report.ByteSizeLong()) return;
+    report.set_reports_progress(true);
     *report.mutable_decided() = history_point(core_, cache_.last());
     options_.send_report(std::move(report));
 }

@@ -55,6 +55,8 @@ class LocalMembers {
     Index last_acknowledged() const { return last_acknowledged_; }
     // Returns the last event that was acknowledged under `name` on this node, or 0.
     Index find_position(const std::string& name) const;
+    // Returns the index up to which events have been sent to each current subscriber.
+    std::vector<Index> list_sent_indexes() const;
     // Returns whether every current subscriber has acknowledged the events up to `index`.
     bool have_all_acknowledged(Index index) const;
     // Returns the receipts of the current and the recent subscribers for the write at `index`.
@@ -122,6 +124,7 @@ class LocalMembers {
                      pb::GroupMember::Reason reason = pb::GroupMember::NONE);
     pb::MemberReport make_report();
     void report_departures(pb::MemberReport& report, int64_t now_us);
+    void report_progress(pb::MemberReport& report) const;
 
     const Options options_;
     const Roster& roster_;

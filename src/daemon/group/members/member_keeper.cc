@@ -13,12 +13,15 @@ constexpr int64_t kReportLifetimeUs = 1'000'000;
 constexpr int64_t kPositionIntervalUs = 1'000'000;
 // Limits the size of an entry. The next entry removes the remaining members.
 constexpr int kMaxDeparturesPerEntry = 512;
+// After this time without a piece, an interrupted restore no longer delays the subscribers.
+constexpr int64_t kRestoredPieceTimeoutUs = 30'000'000;
 
 // Returns whether the group has ever lost confirmed entries, in a restore, a forced recovery or a
-// rollback. A name without a position may then have had one.
-bool may_have_lost_positions(const Core& core) {
-    const auto has_ancestor = [](const EntryPtr& entry) {
-        return bool(entry->config->ancestor.cluster);
+// rollback. A name without a position may then have had one, unless the restore has kept them all.
+bool may_have_lost_positions(const Core& core, const pb::MemberTable& table) {
+    const auto has_ancestor = [&](const EntryPtr& entry) {
+        const bool is_restored = entry->config->cluster == core.configs().front()->config->cluster;
+        return entry->config->ancestor.cluster && !(is_restored && table.has_restored());
     };
     const auto reports_loss = [](const EntryPtr& entry) { return entry->kind != EntryKind::skip; };
     return std::ranges::any_of(core.configs(), has_ancestor) ||
@@ -35,6 +38,9 @@ class MemberKeeper::TableEditor {
         for (const pb::SubscriberPosition& position : previous.positions())
             positions_[{position.node(), position.name()}] = position;
         result_.set_changed_index(previous.changed_index());
+        for (const pb::SubscriberProgress& progress : previous.progress())
+            progress_[progress.member()] = progress.index();
+        if (previous.has_restored()) *result_.mutable_restored() = previous.restored();
     }
 
     bool has_changed_members() const { return has_changed_members_; }
@@ -58,6 +64,7 @@ class MemberKeeper::TableEditor {
             kept->second.set_received_upto(left.stops_at_departure() ? index_ : 0);
             if (!left.cpg_name().empty()) kept->second.set_cpg_name(left.cpg_name());
         }
+        progress_.erase(found->first);
         members_.erase(found);
         record_change();
         return true;
@@ -107,7 +114,21 @@ class MemberKeeper::TableEditor {
         has_changed_positions_ = true;
     }
 
+    void advance_progress(NodeId node, uint64_t id, uint64_t index) {
+        const pb::GroupMember* member = find(id);
+        if (!member || !member->is_subscriber() || member->node() != node.value || index >= index_)
+            return;
+        if (member->keeps_position()) return advance_position(node, member->name(), index);
+        const uint64_t progress = std::max({progress_[id], index, member->join_index() - 1});
+        has_changed_positions_ |= std::exchange(progress_[id], progress) != progress;
+    }
+
     pb::MemberTable finish() {
+        for (const auto& [id, index] : progress_) {
+            pb::SubscriberProgress& progress = *result_.add_progress();
+            progress.set_member(id);
+            progress.set_index(index);
+        }
         for (auto& [id, member] : members_) *result_.add_members() = std::move(member);
         for (auto& [key, position] : positions_) *result_.add_positions() = std::move(position);
         return std::move(result_);
@@ -122,6 +143,8 @@ class MemberKeeper::TableEditor {
     const uint64_t index_;
     std::map<uint64_t, pb::GroupMember> members_;
     std::map<std::pair<uint32_t, std::string>, pb::SubscriberPosition> positions_;
+    // By member ID.
+    std::map<uint64_t, uint64_t> progress_;
     pb::MemberTable result_;
     bool has_changed_members_ = false;
     bool has_changed_positions_ = false;
@@ -130,6 +153,10 @@ class MemberKeeper::TableEditor {
 // The indexes in a report mean nothing unless the sender's ledger is a prefix of this one.
 void MemberKeeper::handle_report(NodeId from, pb::MemberReport report) {
     if (!core_.is_master() || !ledger_contains(core_, report.decided())) return;
+    if (report.has_backlog()) {
+        backlog_request_ = report.backlog();
+        return schedule_review();
+    }
     const int64_t now_us = read_lease_clock_us();
     for (const uint64_t id : report.alive()) {
         const pb::GroupMember* member = wire::find_member(roster_.table(), id);
@@ -137,7 +164,8 @@ void MemberKeeper::handle_report(NodeId from, pb::MemberReport report) {
             last_reported_us_[{id, member->join_index()}] = now_us;
     }
     report.clear_alive();
-    if (report.joining().empty() && report.leaving().empty() && report.positions().empty())
+    if (report.joining().empty() && report.leaving().empty() && report.positions().empty() &&
+        report.progress().empty())
         return void(reports_.erase(from));
     reports_[from] = {std::move(report), clock_.raw_us()};
     is_review_due_ = true;
@@ -146,6 +174,8 @@ void MemberKeeper::handle_report(NodeId from, pb::MemberReport report) {
 void MemberKeeper::handle_master_change() {
     last_reported_us_.clear();
     reports_.clear();
+    backlog_request_.Clear();
+    awaits_piece_since_us_.reset();
     has_silent_member_ = false;
 }
 
@@ -172,6 +202,11 @@ void MemberKeeper::tick() {
 }
 
 void MemberKeeper::flush(Index index) {
+    // A restore loads its backlog even while the new cluster accepts no writes yet.
+    if (const auto table = is_review_due_ && core_.is_master() ? edit_backlog() : std::nullopt) {
+        is_review_due_ = false;
+        return propose(index, *table);
+    }
     if (!std::exchange(is_review_due_, false) || (reports_.empty() && !has_silent_member_) ||
         !core_.is_master() || !core_.can_accept_renewals())
         return;
@@ -179,6 +214,8 @@ void MemberKeeper::flush(Index index) {
     for (const auto& [node, report] : reports_) {
         for (const pb::SubscriberPosition& position : report.message.positions())
             editor.advance_position(node, position.name(), position.index());
+        for (const pb::SubscriberProgress& progress : report.message.progress())
+            editor.advance_progress(node, progress.member(), progress.index());
         for (const pb::GroupMember& member : report.message.leaving())
             editor.remove(member, member.reason());
     }
@@ -189,7 +226,43 @@ void MemberKeeper::flush(Index index) {
     const bool are_positions_due = editor.has_changed_positions() && raw_us >= next_positions_us_;
     if (!editor.has_changed_members() && !are_positions_due) return;
     next_positions_us_ = raw_us + kPositionIntervalUs;
-    const pb::MemberTable table = editor.finish();
+    propose(index, editor.finish());
+}
+
+std::optional<pb::MemberTable> MemberKeeper::edit_backlog() {
+    const pb::RestoredBacklog& restored = roster_.table().restored();
+    if (!wire::is_loading(restored) && !backlog_request_.has_forget()) return std::nullopt;
+    pb::MemberTable table = roster_.table();
+    table.clear_left();
+    const pb::SubscriberPosition& name = backlog_request_.forget();
+    auto& positions = *table.mutable_positions();
+    const auto forgotten = std::find_if(positions.begin(), positions.end(), [&](const auto& kept) {
+        return kept.node() == name.node() && kept.name() == name.name() &&
+               kept.index() == name.index();
+    });
+    if (forgotten != positions.end() && !wire::find_owner(table, name)) {
+        positions.erase(forgotten);
+        return table;
+    }
+    const pb::RestoredBacklog& load = backlog_request_.load();
+    if (wire::is_loading(restored) && wire::is_valid_backlog(load, restored.index()) &&
+        load.bytes() == restored.bytes() && !load.piece().empty() &&
+        load.loaded_bytes() == restored.loaded_bytes() + load.piece().size()) {
+        table.mutable_restored()->set_piece(load.piece());
+        table.mutable_restored()->set_loaded_bytes(load.loaded_bytes());
+        awaits_piece_since_us_.reset();
+        return table;
+    }
+    backlog_request_.Clear();
+    if (!wire::is_loading(restored)) return std::nullopt;
+    const int64_t now_us = read_lease_clock_us();
+    if (!awaits_piece_since_us_) awaits_piece_since_us_ = now_us;
+    if (now_us - *awaits_piece_since_us_ < kRestoredPieceTimeoutUs) return std::nullopt;
+    table.mutable_restored()->set_is_abandoned(true);
+    return table;
+}
+
+void MemberKeeper::propose(Index index, const pb::MemberTable& table) {
     core_.run(event::ProposeMembers{index, table.SerializeAsString(), wire::list_member_ids(table),
                                     uint64_t(std::max<int64_t>(clock_.wall_us(), 1))});
 }
@@ -222,7 +295,8 @@ void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
         if (known && has_outlived_cluster(core_, *known) && has_same_identity(*known, member))
             editor.remove(*known, pb::GroupMember::REPLACED);
         if (const pb::GroupMember* current = editor.find(member.id()); !current) {
-            editor.add(std::move(member), may_have_lost_positions(core_));
+            editor.add(member, may_have_lost_positions(core_, roster_.table()));
+            if (report.reports_progress()) editor.advance_progress(node, member.id(), 0);
         } else if (has_same_identity(*current, member)) {
             editor.set_timeout(member.id(), member.timeout_ms());
         }

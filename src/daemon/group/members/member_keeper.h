@@ -40,6 +40,9 @@ class MemberKeeper {
     class TableEditor;
 
     int64_t read_lease_clock_us() const { return lease_clock_.read_us(clock_.raw_us()); }
+    // Returns the next table if a BacklogRequest or the timeout of a restore requires one.
+    std::optional<pb::MemberTable> edit_backlog();
+    void propose(Index index, const pb::MemberTable& table);
     void remove_silent_members(TableEditor& editor) const;
     void add_members(NodeId node, const pb::MemberReport& report, TableEditor& editor) const;
 
@@ -58,6 +61,10 @@ class MemberKeeper {
     bool is_review_due_ = false;
     // The earliest time for an entry that only advances positions.
     int64_t next_positions_us_ = 0;
+    // The latest `load` or `forget`, until the roster reflects it.
+    pb::BacklogRequest backlog_request_;
+    // The lease clock's reading when this master began to wait for the next restored piece.
+    std::optional<int64_t> awaits_piece_since_us_;
 };
 
 }  // namespace assent

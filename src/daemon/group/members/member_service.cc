@@ -13,7 +13,9 @@ MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
       observers_(options.members, local_, roster_, cache, core, ports),
       receipts_(options.waits.counts_subscribers ? &local_ : nullptr, host, core, ports.clock,
                 std::bind_front(&MemberService::send_receipts, this)),
-      waits_(connect(options.waits), roster_, cache, core, ports) {}
+      waits_(connect(options.waits), roster_, cache, core, ports),
+      backlogs_(group_, roster_, cache, core, ports.ledger),
+      backlog_requests_(connect(options.members), roster_, cache, core, ports) {}
 
 LocalMembers::Options MemberService::connect(LocalMembers::Options options) {
     options.group = group_;
@@ -35,11 +37,15 @@ bool MemberService::handle_request(uint64_t session, const pb::Request& request)
         local_.join(session, request);
     } else if (request.has_acks()) {
         waits_.start(session, request);
+    } else if (request.has_backlog()) {
+        backlog_requests_.start(session, request);
     } else if (request.has_member_table()) {
         pb::Reply reply;
         reply.set_id(request.id());
         reply.set_index(roster_.index().value);
-        reply.set_result(roster_.table().SerializeAsString());
+        pb::MemberTable table = roster_.table();
+        for (const pb::SubscriberBacklog& item : backlogs_.list()) *table.add_backlogs() = item;
+        reply.set_result(table.SerializeAsString());
         ports_.clients.reply(session, reply);
     } else {
         return false;
@@ -88,6 +94,7 @@ void MemberService::handle_session_closed(uint64_t session) {
     local_.handle_session_closed(session);
     observers_.handle_session_closed(session);
     waits_.handle_session_closed(session);
+    backlog_requests_.handle_session_closed(session);
 }
 
 void MemberService::handle_view(const event::View& view) {
@@ -97,12 +104,16 @@ void MemberService::handle_view(const event::View& view) {
 
 void MemberService::handle_decided(const Entry& entry) {
     roster_.add(entry);
+    // The next compaction point must not displace the one that precedes a first subscriber.
+    if (!backlogs_.is_retaining()) retain_backlogs();
     local_.schedule_review();
     keeper_.schedule_review();
 }
 
 void MemberService::handle_ledger_reset(const EntryPtr& last_entry) {
     roster_.restart(last_entry);
+    backlogs_.handle_ledger_reset();
+    retain_backlogs();
     local_.schedule_review();
 }
 
@@ -122,6 +133,13 @@ void MemberService::flush(Index next_index) {
     receipts_.flush();
     observers_.flush();
     waits_.flush();
+    backlog_requests_.flush();
+}
+
+void MemberService::retain_backlogs() {
+    std::vector<Index> positions = local_.list_sent_indexes();
+    if (const auto position = backlog_requests_.read_position()) positions.push_back(*position);
+    backlogs_.retain(std::move(positions));
 }
 
 uint64_t MemberService::longest_timeout_ms() const {
@@ -164,6 +182,8 @@ void MemberService::send_report(pb::MemberReport report) {
     if (!core_.master() || core_.master() == node_) return;
     pb::Forwarded forwarded = make_envelope();
     report.SerializeToString(forwarded.mutable_member_report());
+    if (report.has_backlog())
+        return void(ports_.peers.forward(core_.master(), forwarded.SerializeAsString()));
     ports_.peers.forward_urgent(core_.master(), forwarded.SerializeAsString());
 }
 

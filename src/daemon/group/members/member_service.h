@@ -1,8 +1,10 @@
 // Combines the parts of a group that concern members, subscribers and acknowledgements (rules R28
-// and R29), and carries their messages between the nodes.
+// to R30), and carries their messages between the nodes.
 #pragma once
 
 #include "daemon/group/members/ack_waits.h"
+#include "daemon/group/members/backlog_requests.h"
+#include "daemon/group/members/backlogs.h"
 #include "daemon/group/members/local_members.h"
 #include "daemon/group/members/member_keeper.h"
 #include "daemon/group/members/observers.h"
@@ -53,6 +55,10 @@ class MemberService {
     void flush(Index next_index);
     int64_t deadline_us() const { return waits_.deadline_us(); }
 
+    // Makes the ledger keep the subscribers' backlogs. Must precede each release of entries.
+    void retain_backlogs();
+    const Backlogs& backlogs() const { return backlogs_; }
+
     bool has_subscribers() const { return local_.has_subscribers() || !observers_.empty(); }
     // Returns this group's part of the reply to a CpgMembersRequest for `cpg_name`.
     std::vector<pb::GroupMember> list_cpg_members(const std::string& cpg_name) const;
@@ -78,6 +84,8 @@ class MemberService {
     Observers observers_;
     ReceiptSource receipts_;
     AckWaits waits_;
+    Backlogs backlogs_;
+    BacklogRequests backlog_requests_;
 };
 
 }  // namespace assent

@@ -9,6 +9,7 @@ namespace assent {
 void Roster::restart(const EntryPtr& entry) {
     table_.Clear();
     if (entry) table_.ParseFromString(entry->data);
+    unpack_restored_backlog();
     index_ = entry ? entry->index : Index();
     unknown_upto_ = Index(table_.changed_index());
     departures_.clear();
@@ -18,9 +19,30 @@ void Roster::restart(const EntryPtr& entry) {
 
 void Roster::add(const Entry& entry) {
     table_.ParseFromString(entry.data);
+    unpack_restored_backlog();
     index_ = entry.index;
     for (const pb::GroupMember& member : table_.left()) departures_[NodeId(member.node())] = index_;
     if (table_.changed_index() == index_.value) record_subscribers();
+}
+
+// Leaves only those fields of the restored backlog that the next table repeats.
+void Roster::unpack_restored_backlog() {
+    if (!table_.has_restored()) return;
+    pb::RestoredBacklog& restored = *table_.mutable_restored();
+    if (!restored.positions().empty()) *table_.mutable_positions() = restored.positions();
+    restored.clear_positions();
+    restored.clear_piece();
+}
+
+std::optional<Index> Roster::find_progress(const pb::GroupMember& member) const {
+    if (member.keeps_position()) {
+        const auto* kept = wire::find_position(table_, member.node(), member.name());
+        return kept ? std::optional(Index(kept->index())) : std::nullopt;
+    }
+    for (const pb::SubscriberProgress& progress : table_.progress()) {
+        if (progress.member() == member.id()) return Index(progress.index());
+    }
+    return std::nullopt;
 }
 
 void Roster::record_subscribers() {

@@ -23,6 +23,8 @@ class Roster {
     const pb::MemberTable& table() const { return table_; }
     // Returns the index of the entry that contains table(), or 0.
     Index index() const { return index_; }
+    // Returns the index up to which the subscriber `member` needs no entry, if the table has it.
+    std::optional<Index> find_progress(const pb::GroupMember& member) const;
     // Returns the subscribers that were members at the decided entry `index`, or null if this node
     // no longer knows them.
     const std::vector<pb::GroupMember>* find_subscribers_at(Index index) const;
@@ -34,6 +36,7 @@ class Roster {
         Index since;
         std::vector<pb::GroupMember> members;
     };
+    void unpack_restored_backlog();
     void record_subscribers();
 
     pb::MemberTable table_;

@@ -68,7 +68,11 @@ Subscription::Subscription(const Start& start, DecidedEntryFeed& feed,
                            const Redactor& redact)
     : start_(start), feed_(feed), cache_(cache), roster_(roster), core_(core), redact_(redact),
       next_index_(start.next) {
-    feed_.restart(next_index_);
+    const pb::RestoredBacklog& backlog = roster.table().restored();
+    if (!start.skips_restored_events && !start.has_lost_position &&
+        next_index_.value > backlog.after() && next_index_ <= backup_index_)
+        restored_.emplace(backlog);
+    feed_.restart(restored_ ? restored_->next_entry() : next_index_);
     acknowledged_.restart(start.received_from ? start.received_from : next_index_);
     acknowledged_.add_without_results(start.acknowledged);
     stop_if_past_departure();
@@ -97,13 +101,19 @@ bool Subscription::can_send_event() const {
 bool Subscription::add_events(pb::MemberEvents& frame) {
     if (start_.has_lost_position && next_index_ == start_.next)
         add_gap(frame, Index(start_.member.join_index()));
+    if (restored_ && !is_ring_due()) return add_restored_events(frame) || is_ring_due();
     for (uint64_t bytes = 0; can_send_event(); next_index_ = next(next_index_), feed_.pop()) {
         if (bytes >= kSubscriberFrameBytes) return true;
         if (const Index first = std::min(core_.first(), cache_.first()); next_index_ < first)
             add_gap(frame, first);
+        // A restore has undone the writes after its backup. A preceding gap already reports a loss.
+        if (backup_index_ && next_index_ == next(backup_index_) && next_index_ != resumed_at_)
+            add_gap(frame, next(next_index_));
         const DecidedEntry* decided = can_send_event() ? feed_.front() : nullptr;
         if (!decided) break;
         bytes += accounted_bytes(*decided->entry);
+        if (decided->entry->kind != EntryKind::members && !has_inherited_events())
+            last_passed_ = next_index_;
         if (!decided->cancel) add_entry(frame, *decided->entry);
     }
     if (!is_ring_due()) return false;
@@ -133,7 +143,7 @@ void Subscription::add_gap(pb::MemberEvents& frame, Index resume_index) {
         table.mutable_members()->Add(subscribers->begin(), subscribers->end());
         has_sent_departure_ = !wire::find_member(table, start_.member.id());
     }
-    next_index_ = resume_index;
+    resumed_at_ = next_index_ = resume_index;
     feed_.restart(next_index_);
     acknowledged_.restart(next_index_);
     stop_if_past_departure();
@@ -169,6 +179,48 @@ void Subscription::add_entry(pb::MemberEvents& frame, const Entry& entry) {
     event.set_node(entry.stamp->node.value);
     event.set_pid(entry.stamp->pid);
     event.set_member(entry.stamp->member);
+}
+
+// Returns true if add_events() can continue at once.
+bool Subscription::add_restored_events(pb::MemberEvents& frame) {
+    const Index first = std::min(core_.first(), cache_.first());
+    const Index end = next(backup_index_);
+    for (uint64_t bytes = 0; can_send_event();) {
+        if (bytes >= kSubscriberFrameBytes) return true;
+        if (pb::MemberEvents::Event* event = restored_->take()) {
+            bytes += event->ByteSizeLong();
+            if (Index(event->index()) >= next_index_) add_restored_event(frame, std::move(*event));
+        } else if (restored_->is_complete() || next_index_ == end) {
+            feed_.restart(next_index_ = end);
+            restored_.reset();
+            return true;
+        } else if (restored_->is_broken() || restored_->next_entry() < first) {
+            add_gap(frame, std::max(first, end));
+            restored_.reset();
+            return true;
+        } else if (const DecidedEntry* decided = feed_.front()) {
+            bytes += accounted_bytes(*decided->entry);
+            restored_->add(*decided->entry);
+            feed_.pop();
+        } else {
+            break;
+        }
+    }
+    return false;
+}
+
+// The event is marked, because it may have been delivered between the backup and the restore.
+void Subscription::add_restored_event(pb::MemberEvents& frame, pb::MemberEvents::Event&& event) {
+    const Index index(event.index());
+    if (event.has_gap_from()) {
+        event.set_gap_from(std::clamp(event.gap_from(), next_index_.value, index.value));
+        acknowledged_.restart(next(index));
+    }
+    has_sent_departure_ = event.has_change() && index.value > start_.member.join_index() &&
+                          !wire::find_member(event.change(), start_.member.id());
+    event.set_may_be_repeated(true);
+    add_event(frame, index, event.ByteSizeLong()).Swap(&event);
+    next_index_ = next(index);
 }
 
 void Subscription::acknowledge(Index index, const std::string& result) {

@@ -9,6 +9,7 @@
 
 #include "daemon/group/core.h"
 #include "daemon/group/hosting/feed.h"
+#include "daemon/group/members/restored_events.h"
 #include "daemon/group/members/roster.h"
 
 namespace assent {
@@ -57,6 +58,8 @@ class Subscription {
         bool has_departed = false;
         // In an earlier session, the subscriber has learned that it is cut off.
         bool is_cut_off = false;
+        // The events from before a restore are reported as a gap.
+        bool skips_restored_events = false;
     };
     // Returns the form of a write that clients may see, or nothing if it needs no change.
     using Redactor = std::function<std::optional<std::string>(std::string_view)>;
@@ -79,6 +82,11 @@ class Subscription {
 
     // Returns the index up to which all events have been sent.
     Index sent_index() const { return prior(next_index_); }
+    // Returns an index up to which the subscriber needs no entry. An entry that only records
+    // progress does not advance that index, because an idle group would otherwise keep writing.
+    Index progress() const {
+        return std::max(acknowledged_.last(), unacknowledged_.empty() ? last_passed_ : Index());
+    }
     bool has_unacknowledged_events() const { return !unacknowledged_.empty(); }
     // Returns whether the subscriber's own departure has been sent, which is its last event.
     bool has_sent_departure() const { return has_sent_departure_; }
@@ -100,6 +108,10 @@ class Subscription {
     void add_gap(pb::MemberEvents& frame, Index resume_index);
     void stop_if_past_departure();
     void add_entry(pb::MemberEvents& frame, const Entry& entry);
+    // Returns whether events that an earlier session has sent may still be unacknowledged.
+    bool has_inherited_events() const { return next(acknowledged_.last()) < start_.next; }
+    bool add_restored_events(pb::MemberEvents& frame);
+    void add_restored_event(pb::MemberEvents& frame, pb::MemberEvents::Event&& event);
 
     const Start start_;
     DecidedEntryFeed& feed_;
@@ -115,6 +127,14 @@ class Subscription {
     std::deque<QueuedRing> queued_rings_;
     pb::MemberEvents::Ring last_ring_;
     bool has_sent_cut_ = start_.is_cut_off;
+    // The index of the backup from which the group was restored with its positions, or 0.
+    const Index backup_index_{roster_.table().restored().index()};
+    // Set while the next event precedes a restore. The feed is then at the entry that it expects.
+    std::optional<RestoredEvents> restored_;
+    // The last entry other than a MEMBERS entry that has been sent or passed over.
+    Index last_passed_;
+    // The index after the latest gap.
+    Index resumed_at_;
 };
 
 }  // namespace assent

@@ -1,5 +1,6 @@
 #include "daemon/group/restore/coordinator.h"
 
+#include "common/codec/member_table.h"
 #include "consensus/core/text.h"
 
 namespace assent::restore {
@@ -41,7 +42,8 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
     const ClusterId successor{request.new_cluster_high(), request.new_cluster_low()};
     const ClusterId origin{snapshot.cluster_high(), snapshot.cluster_low()};
     if (!successor || !origin || successor == origin || !snapshot.index() ||
-        snapshot.index() >> 60 || request.arbiter_key().size() > kMaxArbiterKeyBytes)
+        snapshot.index() >> 60 || request.arbiter_key().size() > kMaxArbiterKeyBytes ||
+        !wire::is_valid_backlog(request.backlog(), snapshot.index()))
         return make_reply(pb::BAD_REQUEST,
                           "the snapshot's header is invalid. Restore another file");
     if (core_.cluster() == successor) {
@@ -193,6 +195,8 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
 
 void Coordinator::bootstrap(const pb::RestoreRequest& request, const Assessment& assessment) {
     const pb::HistoryPoint& point = request.snapshot().point();
+    pb::MemberTable table;
+    if (request.has_backlog()) *table.mutable_restored() = request.backlog();
     core_.post(event::Bootstrap{.token = Token(),
                                 .ancestor = {attempt_->survey.snapshot_cluster,
                                              Index(request.snapshot().index())},
@@ -201,7 +205,8 @@ void Coordinator::bootstrap(const pb::RestoreRequest& request, const Assessment&
                                     std::max(point.fencing_number(), assessment.fencing_number),
                                 .min_fencing_number = request.min_fencing_number(),
                                 .cluster = attempt_->survey.successor,
-                                .arbiter_key = assessment.arbiter_key});
+                                .arbiter_key = assessment.arbiter_key,
+                                .member_table = table.SerializeAsString()});
 }
 
 // ---- The arbiters
