@@ -81,6 +81,7 @@ class RuleRunner {
         check_pending_import();
         check_full_disks();
         check_quotas();
+        check_backlogs();
         check_slow_disks();
         check_path_mtu();
         check_non_voters();
@@ -352,6 +353,26 @@ class RuleRunner {
                     fmt::format("run '{0} debug ledger status' to see why entries are kept, or "
                                 "raise assent.ledger_quota_bytes",
                                 ctl_));
+    }
+
+    void check_backlogs() {
+        if (!status_.backlog || status_.backlog->lagging.empty()) return;
+        Names names;
+        for (const Status::LaggingSubscriber& item : status_.backlog->lagging) {
+            names.push_back(fmt::format("{} on node {} ({}{})",
+                                        item.name.empty() ? fmt::format("process {}", item.pid)
+                                                          : "'" + item.name + "'",
+                                        item.node, format_size(item.bytes),
+                                        item.has_gap ? " after a gap" : ""));
+        }
+        add({"subscriber-backlog", Severity::advice, "A subscriber is far behind",
+             fmt::format("a subscriber loses messages whenever its backlog exceeds {}",
+                         format_size(status_.backlog->limit_bytes)),
+             "the ledger keeps unacknowledged messages for " + join_list(names),
+             fmt::format(
+                 "start or resume the subscriber, or discard an unused name with '{} member "
+                 "forget --node ID NAME'",
+                 ctl_)});
     }
 
     void check_slow_disks() {

@@ -10,6 +10,8 @@
 #include "common/base/crc32c.h"
 #include "common/base/exit_code.h"
 #include "common/base/files.h"
+#include "common/codec/backlog_records.h"
+#include "common/codec/member_table.h"
 
 namespace assent::admin {
 
@@ -43,6 +45,18 @@ SavedGroup open_snapshot(const std::string& path, uint64_t start) {
     return group;
 }
 
+SavedBacklog open_backlog(const std::string& path, uint64_t start, const SnapshotHeader& snapshot) {
+    SavedGroup file = open_snapshot(path, start);
+    pb::RestoredBacklog summary;
+    const Result<std::string> head = file.reader.read(0, wire::kMaxBacklogPieceBytes);
+    const size_t offset = head ? wire::decode_backlog_record(*head, summary).value_or(0) : 0;
+    if (!offset || file.header.group != snapshot.group || summary.index() != snapshot.index ||
+        !wire::is_valid_backlog(summary, snapshot.index))
+        reject_archive("a backlog does not match its snapshot");
+    summary.set_bytes(file.header.bytes - offset);
+    return {std::move(file.reader), std::move(summary), offset};
+}
+
 std::string format_manifest(const Manifest& manifest) {
     ManifestJson files = ManifestJson::array();
     for (const HostFile& file : manifest.files) {
@@ -58,6 +72,7 @@ std::string format_manifest(const Manifest& manifest) {
                       {"stale", manifest.is_stale},
                       {"arbiter_key", manifest.arbiter_key},
                       {"groups", manifest.applications},
+                      {"backlogs", manifest.backlogs},
                       {"files", files}};
     const uint32_t checksum = crc32c(dump_manifest(json));
     json["checksum"] = checksum;
@@ -81,6 +96,7 @@ std::string Archive::describe() const {
 }
 
 std::string make_snapshot_path(const std::string& group) { return "groups/" + group + ".snapshot"; }
+std::string make_backlog_path(const std::string& group) { return "groups/" + group + ".backlog"; }
 
 void write_archive(const Manifest& manifest, const std::filesystem::path& staging,
                    const std::string& path) {
@@ -89,10 +105,12 @@ void write_archive(const Manifest& manifest, const std::filesystem::path& stagin
     TarWriter tar(file.get(), path, /*uses_gzip=*/false);
     tar.add(kManifestName, format_manifest(manifest));
     for (const HostFile& item : manifest.files) tar.add("files" + item.path, item.contents);
-    for (const auto& [group, application] : manifest.applications) {
-        tar.add_file(make_snapshot_path(group), staging / make_snapshot_path(group));
-        std::filesystem::remove(staging / make_snapshot_path(group));
-    }
+    const auto move_file = [&](const std::string& name) {
+        tar.add_file(name, staging / name);
+        std::filesystem::remove(staging / name);
+    };
+    for (const std::string& group : manifest.backlogs) move_file(make_backlog_path(group));
+    for (const auto& [group, kind] : manifest.applications) move_file(make_snapshot_path(group));
     tar.finish();
     if (::fsync(file.get()) != 0)
         throw Failure(fmt::format("cannot write {}: {}", path, std::strerror(errno)));
@@ -116,6 +134,7 @@ Manifest parse_manifest(const std::string& text,
     Manifest manifest{
         json.at("time"), json.at("host"), json.at("stale"), json.at("arbiter_key"), {}, {}};
     json.at("groups").get_to(manifest.applications);
+    if (json.contains("backlogs")) json.at("backlogs").get_to(manifest.backlogs);
     if (manifest.applications.empty() ||
         manifest.applications.size() + json.at("files").size() > kMaxItems)
         reject_archive("its manifest lists no group or too many items");
@@ -170,6 +189,9 @@ Archive open_archive(const std::string& path) {
                 open_snapshot(path, find_member(make_snapshot_path(name)).offset);
             if (group.header.group != name) reject_archive("a snapshot belongs to another group");
             group.application = application;
+            if (archive.manifest.backlogs.contains(name))
+                group.backlog =
+                    open_backlog(path, find_member(make_backlog_path(name)).offset, group.header);
         }
     } catch (const Failure& failure) {
         reject_archive(

@@ -5,10 +5,13 @@
 #include <filesystem>
 #include <functional>
 #include <map>
+#include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "common/base/snapshot_file.h"
+#include "proto/client.pb.h"
 
 namespace assent::admin {
 
@@ -41,6 +44,16 @@ struct Manifest {
     // The kind of each group's application, such as "kv", by the group's name.
     std::map<std::string, std::string> applications;
     std::vector<HostFile> files;
+    // The groups that have a backlog file, which version 0.11.0 did not write.
+    std::set<std::string> backlogs{};
+};
+
+// The positions of a group's subscribers, and their unacknowledged events.
+struct SavedBacklog {
+    SnapshotReader reader;
+    pb::RestoredBacklog summary;
+    // The offset in `reader` at which the stream of events begins.
+    uint64_t events_offset = 0;
 };
 
 struct SavedGroup {
@@ -48,6 +61,7 @@ struct SavedGroup {
     SnapshotHeader header;
     // The kind of the application, or empty if it is unknown.
     std::string application;
+    std::optional<SavedBacklog> backlog{};
 };
 
 struct Archive {
@@ -60,11 +74,12 @@ struct Archive {
     std::string describe() const;
 };
 
-// Returns where the snapshot of `group` belongs, relative to the root of a backup.
+// Returns where the snapshot or the backlog of `group` belongs, relative to the root of a backup.
 std::string make_snapshot_path(const std::string& group);
+std::string make_backlog_path(const std::string& group);
 
 // Writes, syncs and verifies a new backup at `path`, which only its owner can read. The private
-// directory `staging` must contain the snapshots, which are removed.
+// directory `staging` must contain the snapshots and the backlogs, which are removed.
 void write_archive(const Manifest& manifest, const std::filesystem::path& staging,
                    const std::string& path);
 

@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <set>
 
+#include "admin/plans/backlog.h"
 #include "common/base/clock.h"
 #include "common/base/directory.h"
 #include "common/settings/config.h"
@@ -80,15 +81,20 @@ TransferDeadline halve(TransferDeadline time_limit) {
     return time_limit;
 }
 
-void save_group(const Session& session, bool allows_stale, const std::string& group,
-                const fs::path& file, TransferDeadline& time_limit, SavedBackup& backup) {
+void save_group(const Session& session, bool allows_stale, const status::Status& status,
+                const fs::path& staging, TransferDeadline& time_limit, SavedBackup& backup) {
+    const std::string& group = status.group;
     lib::Reactor reactor;
     lib::Client client(reactor, session.make_client_options(group));
     TransferDeadline check_limit = halve(time_limit);
     if (allows_stale) check_limit = {Clock::now() + std::chrono::seconds(2), true};
     const pb::Reply check = wait_until_current(client, check_limit);
     if (!allows_stale) require_done(check, "cannot save group " + group);
-    backup.groups.emplace(group, save_snapshot(client, time_limit, file));
+    const SnapshotHeader header =
+        save_snapshot(client, time_limit, staging / make_snapshot_path(group));
+    if (status.backlog)
+        save_backlog(client, time_limit, header, staging / make_backlog_path(group));
+    backup.groups.emplace(group, header);
     if (check.code() != pb::DONE) backup.is_stale = true;
 }
 
@@ -141,12 +147,12 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
     const StagingDirectory staging(directory / (".assent-" + manifest.host));
     SavedBackup backup;
     for (const std::string& group : groups) {
-        const fs::path file = staging.path() / make_snapshot_path(group);
         try {
             time_limit.record_progress();
             const status::Status status =
                 require_group_status(session, group, halve(time_limit).end);
-            save_group(session, options.allows_stale, group, file, time_limit, backup);
+            save_group(session, options.allows_stale, status, staging.path(), time_limit, backup);
+            if (status.backlog) manifest.backlogs.insert(group);
             manifest.applications[group] = to_string(status.application.kind);
         } catch (const Failure& failure) {
             backup.missing_groups[group] = failure.what();

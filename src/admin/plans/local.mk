@@ -1,6 +1,7 @@
 noinst_LIBRARIES += src/admin/plans/libassent_admin.a
 admin_sources = \
 	src/admin/plans/archive.cc src/admin/plans/archive.h \
+	src/admin/plans/backlog.cc src/admin/plans/backlog.h \
 	src/admin/plans/backup.cc src/admin/plans/backup.h \
 	src/admin/plans/backup_transfer.cc src/admin/plans/backup_transfer.h \
 	src/admin/plans/plan.cc src/admin/plans/plan.h \

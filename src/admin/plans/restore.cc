@@ -7,6 +7,7 @@
 #include <condition_variable>
 #include <thread>
 
+#include "admin/plans/backlog.h"
 #include "proto/kv.pb.h"
 #include "common/settings/config.h"
 
@@ -175,6 +176,16 @@ pb::Request Restore::make_request(const RestoreTarget& target) const {
     // arbiters could otherwise mistake it for a clone of the old cluster, whose hosts may return.
     if (target.status && !target.status->arbiters.empty())
         restore.set_arbiter_key(options_.arbiter_key);
+    const std::optional<SavedBacklog>& backlog = archive_.require_group(target.name).backlog;
+    if (backlog) *restore.mutable_backlog() = backlog->summary;
+    if (!backlog || !target.status) return request;
+    if (backlog->summary.bytes() && !target.status->backlog)
+        throw Failure(
+            "nothing was changed, because this node's assentd is too old to restore the "
+            "subscribers' backlog. Upgrade and restart assentd");
+    lib::Reactor reactor;
+    lib::Client client(reactor, session_.make_client_options(target.name));
+    add_later_names(*restore.mutable_backlog(), read_member_table(client, time_limit_.end));
     return request;
 }
 
@@ -230,7 +241,15 @@ pb::Reply Restore::send_backup(const std::string& group, bool is_trial) {
     time_limit_.record_progress();
     pb::Reply connected = client.connect(time_limit_.end);
     if (connected.code() != pb::DONE) return connected;
-    return load_snapshot(client, time_limit_, saved.reader, saved.header, is_trial);
+    pb::Reply reply = load_snapshot(client, time_limit_, saved.reader, saved.header, is_trial);
+    if (is_trial || reply.code() != pb::DONE || !saved.backlog) return reply;
+    try {
+        load_backlog(client, time_limit_, *saved.backlog);
+    } catch (const Failure& failure) {
+        reply.set_code(pb::OTHER_ERROR);
+        reply.set_reason(failure.what());
+    }
+    return reply;
 }
 
 // Repeats the request of each group until its reply is final or the time has run out.

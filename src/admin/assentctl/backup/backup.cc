@@ -215,7 +215,8 @@ struct RepairReplica : Command {
         time_limit.record_progress();
         lib::Client& client = context.client();
         require_done(client.connect(time_limit.end));
-        const auto& [reader, header, application] = archive.require_group(context.session.group);
+        const auto& [reader, header, application, backlog] =
+            archive.require_group(context.session.group);
         if (const assent_cluster_id_t id = client.requests.cluster(); !id.high && !id.low)
             return make_error(ExitCode::no_majority,
                               "this node is not part of a cluster. To return all nodes to the "

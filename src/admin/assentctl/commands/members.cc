@@ -4,6 +4,8 @@
 #include <span>
 
 #include "admin/assentctl/commands/acks.h"
+#include "admin/diagnosis/number_format.h"
+#include "admin/plans/backlog.h"
 #include "common/text/table.h"
 #include "admin/assentctl/table.h"
 #include "common/codec/member_table.h"
@@ -179,6 +181,17 @@ pb::MemberTable fetch_member_table(Context& context) {
     return table;
 }
 
+// Returns the backlog of `member`, or null if it has none.
+const pb::SubscriberBacklog* find_backlog(const pb::MemberTable& table,
+                                          const pb::GroupMember& member) {
+    for (const pb::SubscriberBacklog& backlog : table.backlogs()) {
+        if (backlog.member() == member.id() && backlog.node() == member.node() &&
+            backlog.name() == member.name())
+            return &backlog;
+    }
+    return nullptr;
+}
+
 struct ListMembers : Command {
     Output run(Context& context) override {
         const pb::MemberTable table = fetch_member_table(context);
@@ -193,7 +206,8 @@ struct ListMembers : Command {
             return std::tuple(member.node(), member.name(), member.pid());
         });
         Output output{"", {{"members", Json::array()}}};
-        std::vector<TableRow> rows{{"NODE", "PID", "NAME", "KIND", "JOINED", "POSITION"}};
+        std::vector<TableRow> rows{
+            {"NODE", "PID", "NAME", "KIND", "JOINED", "POSITION", "BACKLOG", "WARNING"}};
         const auto show = [](uint64_t number) { return number ? std::to_string(number) : ""; };
         for (const pb::GroupMember& member : members) {
             const auto* kept = wire::find_position(table, member.node(), member.name());
@@ -202,14 +216,23 @@ struct ListMembers : Command {
                                : member.is_subscriber()  ? "subscriber"
                                : member.is_application() ? "application"
                                                          : "client";
+            const pb::SubscriberBacklog* backlog = find_backlog(table, member);
+            const std::string warning = !backlog              ? ""
+                                        : backlog->has_gap()  ? "gap"
+                                        : backlog->is_large() ? "behind"
+                                                              : "";
             rows.push_back({show(member.node()), show(member.pid()), escape_text(member.name()),
-                            kind, show(member.join_index()), show(position)});
-            output.json["members"].push_back({{"node", member.node()},
-                                              {"pid", number_or_null(member.pid())},
-                                              {"name", member.name()},
-                                              {"kind", kind},
-                                              {"join_index", number_or_null(member.join_index())},
-                                              {"position", number_or_null(position)}});
+                            kind, show(member.join_index()), show(position),
+                            backlog ? diagnosis::format_size(backlog->bytes()) : "", warning});
+            output.json["members"].push_back(
+                {{"node", member.node()},
+                 {"pid", number_or_null(member.pid())},
+                 {"name", member.name()},
+                 {"kind", kind},
+                 {"join_index", number_or_null(member.join_index())},
+                 {"position", number_or_null(position)},
+                 {"backlog_bytes", backlog ? Json(backlog->bytes()) : Json()},
+                 {"warning", warning.empty() ? Json() : Json(warning)}});
         }
         output.text = members.empty() ? fmt::format("group '{}' has no members\n",
                                                     escape_text(context.session.group))
@@ -221,17 +244,24 @@ struct ListMembers : Command {
 // The join of a subscriber that keeps no position discards the one under its name.
 struct ForgetMember : Command {
     std::string name;
+    uint32_t node = 0;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("NAME", name, "a subscriber of this node that is not running");
+        arguments.add_text("NAME", name, "a subscriber that is not running");
+        arguments.add_number("--node ID", node, "the subscriber's node, if it is not this one");
     }
     Output run(Context& context) override {
         lib::Client& client = context.client();
         const pb::MemberTable table = fetch_member_table(context);
-        if (!wire::find_position(table, client.requests.node(), name))
+        const auto* kept = wire::find_position(table, node ? node : client.requests.node(), name);
+        if (!kept)
             return make_plain_error(ExitCode::no_such_key,
-                                    "the group keeps no position under that name for this node",
+                                    "the group keeps no position under that name for the node",
                                     "Run 'assentctl member list'");
+        if (kept->node() != client.requests.node()) {
+            admin::forget_position(client, context.session.deadline(), *kept);
+            return {"done\n", {{"outcome", "done"}}};
+        }
         const auto output = std::make_shared<std::optional<Output>>();
         client.membership.join(make_subscriber(name, false), context.session.deadline(),
                                [output](const assent_member_event_t& event) {
