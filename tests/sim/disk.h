@@ -76,6 +76,9 @@ class Disk {
     // The following methods require an open disk.
     void submit(Persist unit);
     void release(Index applied) { store_->release(applied); }
+    void retain_backlog(std::optional<Index> after) { store_->retain_backlog(after); }
+    uint64_t measure_backlog(Index after) const { return store_->measure_backlog(after); }
+    CompactionPointPtr read_backlog_point() const { return store_->read_backlog_point(); }
     Index first() const { return store_->first(); }
     Index compaction_point() const { return store_->outline().compaction_point.index; }
     // Reads entries like the real ledger. The daemon exits if an existing entry is unreadable.
@@ -117,6 +120,8 @@ class Disk {
     bool is_damaged() const { return damaged_; }
     // Returns whether the running node reports damage that it has failed to repair in place.
     bool reports_damage() const { return damaged_ && scrubber_ && !scrubber_->damage().empty(); }
+    // Returns whether the disk has ever been full or damaged, which can cost a backlog (rule R30).
+    bool has_endangered_backlog() const { return has_endangered_backlog_; }
     // Ends all injected faults. Existing damage remains.
     void clear_faults();
     // Replaces the disk with an empty one. The daemon must be stopped.
@@ -216,6 +221,7 @@ class Disk {
     std::set<uint64_t> stale_records_;
     uint64_t end_at_start_ = 0;
     bool damaged_ = false;
+    bool has_endangered_backlog_ = false;
     // The damaged file is not a segment that had a successor with records.
     bool is_damage_near_tail_ = false;
     std::optional<repair::Scrubber> scrubber_;

@@ -33,6 +33,7 @@ planted_texts = \
 	tests/sim/planted/R24.txt \
 	tests/sim/planted/R26.txt \
 	tests/sim/planted/R28.txt \
+	tests/sim/planted/R30.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \

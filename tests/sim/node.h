@@ -150,6 +150,10 @@ class Node : private ports::Clients,
     WriteAvailability availability() const { return replica().evaluate_availability(); }
     const App& app() const { return app_; }
     App& app() { return app_; }
+    // Returns whether this node has ever had a reason to drop a backlog (rule R30).
+    bool may_have_dropped_backlog() const {
+        return has_exceeded_backlog_limit_ || disk_.has_endangered_backlog();
+    }
     Disk& disk() { return disk_; }
     const Disk& disk() const { return disk_; }
     uint64_t incarnation() const { return incarnation_; }
@@ -190,6 +194,9 @@ class Node : private ports::Clients,
               ReadFn done) override;
     Index first() const override { return disk_.first(); }
     void release(Index applied) override { disk_.release(applied); }
+    void retain_backlog(std::optional<Index> after) override { disk_.retain_backlog(after); }
+    uint64_t measure_backlog(Index after) const override;
+    void read_backlog_point(ports::Reader peer, PointFn done) override;
     void record_divergence(const std::string& reason) override;
     bool record_invalid_from(Index from) override {
         invalid_from_ = from;
@@ -203,9 +210,7 @@ class Node : private ports::Clients,
     }
     void record_gap(const ports::WriteGap& gap) override { write_gap_ = gap; }
     ports::WriteGap recorded_gap() const override { return write_gap_; }
-    ports::LedgerStats stats() const override {
-        return {.compaction_point = disk_.compaction_point()};
-    }
+    ports::LedgerStats stats() const override;
     // ---- ports::Clock
     Now now() const override { return stale_clock_ ? *stale_clock_ : clock(); }
     int64_t raw_us() const override { return now().raw_us; }
@@ -288,6 +293,7 @@ class Node : private ports::Clients,
     // The events since the daemon started, if they are being recorded.
     std::shared_ptr<MachineSnapshot> memory_;
     Disk disk_;
+    mutable bool has_exceeded_backlog_limit_ = false;
 
     App app_;
     // The application is hung.

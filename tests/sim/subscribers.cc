@@ -224,6 +224,8 @@ std::string Subscribers::find_mismatch(const Subscriber& subscriber,
         const Entry& last = *world_.cluster().decided(index);
         if (first == index && (last.kind == EntryKind::history || last.loss || last.config))
             return "";
+        if (!is_gap_permitted(subscriber, first))
+            return "as a gap, although its backlog was within the limit";
         Node& node = world_.node(subscriber.node);
         const bool has_entry = node.is_running() && node.incarnation() == subscriber.incarnation &&
                                node.disk().first() <= index;
@@ -251,6 +253,16 @@ bool Subscribers::is_mark_permitted(const pb::GroupMember& member, Index index) 
     const auto departure = departures_.find(member.name());
     return member.keeps_position() &&
            (index <= last_loss_ || (departure != departures_.end() && index <= departure->second));
+}
+
+// A gap from index 1 reports a lost position. Any node may have supplied the subscriber's ledger.
+bool Subscribers::is_gap_permitted(const Subscriber& subscriber, Index first) const {
+    const pb::GroupMember& member = subscriber.process.join.member();
+    if (!subscriber.keeps_position && !wire::find_member(table_, member.id())) return true;
+    for (uint32_t node = 1; node <= world_.size(); ++node) {
+        if (world_.node(NodeId(node)).may_have_dropped_backlog()) return true;
+    }
+    return first == Index(1);
 }
 
 void Subscribers::check_ledger() {

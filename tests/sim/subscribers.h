@@ -69,6 +69,7 @@ class Subscribers {
     std::string find_mismatch(const Subscriber& subscriber,
                               const pb::MemberEvents::Event& event) const;
     bool is_mark_permitted(const pb::GroupMember& member, Index index) const;
+    bool is_gap_permitted(const Subscriber& subscriber, Index first) const;
     void check_ledger();
     void check_change(const Entry& entry);
     void check_departure(const pb::GroupMember& member);
