@@ -8,6 +8,7 @@ import shutil
 import pytest
 
 from assentcluster import Cluster, example, small_disk, wait_for
+from assentcluster.corosync_conf import STEADY_MASTER
 from assentcluster.cpg_members import (
     LEAVE,
     NODEDOWN,
@@ -224,6 +225,21 @@ def test_member_in_a_minority_is_told_and_cannot_send():
 
         stranger = members.start(cluster[1], group="missing")
         assert wait_for(lambda: stranger.read("error"), 30, "the error")[0]["error"] == NOT_EXIST
+
+
+def test_master_with_a_hung_corosync_does_not_readmit_its_members():
+    with subscriber_cluster(STEADY_MASTER) as cluster, Members() as members:
+        master = cluster.start()
+        lost, *others = members.start_joined([master, *cluster.others(master.node)])
+        master.corosync.pause()
+        wait_view(others), wait_view([lost])
+        assert (
+            cluster[others[0].address[0]].ctl("send", "--acks", str(master.node), "x", timeout=2).rc
+        )
+        assert lost.ask("try refused", "tried")["tried"] == TRY_AGAIN
+        master.corosync.resume()
+        wait_view([lost, *others])
+        assert list_departures(others[0]) == [lost.address + [NODEDOWN]]
 
 
 def restart_daemon(cluster, host):

@@ -71,8 +71,10 @@ bool MemberService::refuse_unknown_node(uint64_t session, const pb::Request& wri
 
 bool MemberService::handle_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (!forwarded.member_report().empty()) {
-        if (pb::MemberReport report; report.ParseFromString(forwarded.member_report()))
-            keeper_.handle_report(from, std::move(report));
+        pb::MemberReport report;
+        if (!report.ParseFromString(forwarded.member_report())) return true;
+        ring_.handle_peer_ring(report.ring());
+        keeper_.handle_report(from, std::move(report));
     } else if (!forwarded.receipt_query().empty()) {
         if (pb::ReceiptQuery query; query.ParseFromString(forwarded.receipt_query()))
             receipts_.handle_query(from, query);

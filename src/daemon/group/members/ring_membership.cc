@@ -3,12 +3,18 @@
 namespace assent {
 
 void RingMembership::handle_view(const event::View& view) {
+    if (view_ && view_->ring != view.ring) peer_ring_.reset();
     view_ = view;
     if (!has_majority()) return;
     for (const pb::GroupMember& lost : list_lost_members()) unrecorded_losses_[lost.id()] = lost;
 }
 
+void RingMembership::handle_peer_ring(const pb::MemberEvents::Ring& ring) {
+    if (view_ && ring.sequence() > view_->ring.sequence) peer_ring_ = ring;
+}
+
 bool RingMembership::has_lost(NodeId node) const {
+    if (peer_ring_) return !std::ranges::count(peer_ring_->nodes(), node.value);
     return view_ && !std::ranges::binary_search(view_->ring_nodes, node);
 }
 
@@ -20,6 +26,8 @@ bool RingMembership::has_majority() const {
 std::optional<pb::MemberEvents::Ring> RingMembership::describe_ring() const {
     if (!view_) return std::nullopt;
     pb::MemberEvents::Ring ring;
+    ring.set_is_cut_off(true);
+    if (peer_ring_) return ring;
     ring.set_representative(view_->ring.representative.value);
     ring.set_sequence(view_->ring.sequence);
     for (const NodeId node : view_->ring_nodes) ring.add_nodes(node.value);
@@ -45,6 +53,8 @@ void RingMembership::report_lost_members(pb::MemberReport& report) {
         return !wire::find_member(roster_.table(), item.first);
     });
     for (const auto& [id, lost] : unrecorded_losses_) *report.add_leaving() = lost;
+    if (!peer_ring_ && has_lost(core_.master()) && has_majority())
+        *report.mutable_ring() = *describe_ring();
     if (!core_.is_master() || !core_.can_accept_renewals()) return;
     for (const pb::GroupMember& lost : list_lost_members()) *report.add_leaving() = lost;
 }

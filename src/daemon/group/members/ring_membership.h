@@ -16,6 +16,9 @@ class RingMembership {
 
     // Adopts the ring of `view`, which is empty if the connection to corosync is lost.
     void handle_view(const event::View& view);
+    // Handles MemberReport.ring. A master whose corosync hangs learns only in this way that the
+    // ring has lost it.
+    void handle_peer_ring(const pb::MemberEvents::Ring& ring);
 
     // Returns whether the ring is known and lacks `node`.
     bool has_lost(NodeId node) const;
@@ -31,6 +34,8 @@ class RingMembership {
     const Roster& roster_;
     const Core& core_;
     std::optional<event::View> view_;
+    // A later ring that lacks this node. It overrides `view_` until the local ring changes.
+    std::optional<pb::MemberEvents::Ring> peer_ring_;
     // The members that a ring with a majority has lost, until the ledger records their departures.
     // They must leave even if they return first, because they have seen the others leave.
     std::map<uint64_t, pb::GroupMember> unrecorded_losses_;
