@@ -109,7 +109,7 @@ template <typename Work> cs_error_t run_cpg_call(Work&& work) {
     try {
         const cs_error_t error = work();
         if (error == CS_ERR_TRY_AGAIN)
-            last_error = "the queue is full, the member is cut off, or no callback is pending";
+            last_error = "the send queue is full, or no callback is pending";
         return error;
     } catch (const CpgError& error) {
         last_error = error.what();

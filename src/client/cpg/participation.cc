@@ -136,14 +136,16 @@ cs_error_t Participation::send(std::string_view message, const AckedCall* acked)
     if (stage_ == Stage::leaving || stage_ == Stage::ended)
         throw CpgError(CS_ERR_NOT_EXIST, "the handle has left its group");
     if (std::exchange(has_unreported_loss_, false)) {
-        throw CpgError(CS_ERR_FAILED_OPERATION,
-                       fmt::format("the last messages to group '{}' may be lost, because the "
-                                   "process had left the group. This message was not sent either. "
-                                   "Send again those that are still needed",
-                                   group_),
-                       Audience::administrator);
+        throw CpgError(
+            CS_ERR_FAILED_OPERATION,
+            fmt::format("the last messages to group '{}' may be lost, because the "
+                        "process was cut off or removed. This message was not sent either. "
+                        "Send again those that are still needed",
+                        group_),
+            Audience::administrator);
     }
-    if (stage_ != Stage::member || is_cut_off_) return CS_ERR_TRY_AGAIN;
+    if (stage_ != Stage::member || is_cut_off_)
+        throw CpgError(CS_ERR_TRY_AGAIN, "the process is cut off, or is still joining the group");
     if (message.size() > max_write_bytes_) {
         throw CpgError(CS_ERR_TOO_BIG,
                        fmt::format("the message has {} bytes, but the group accepts at most {}. "

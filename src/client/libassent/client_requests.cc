@@ -573,12 +573,12 @@ void ClientRequests::start_outage_timer(uint64_t id, Pending& pending, Time now)
 
 // ---- Finishing
 
-void ClientRequests::discard_pending(const std::string& reason) {
+void ClientRequests::discard_pending() {
     while (!table_.empty()) {
         Pending& pending = table_.begin()->second;
         pending.code = pb::CANCELLED;
         pending.cause = ASSENT_CAUSE_MEMBERSHIP_ENDED;
-        pending.reason = reason;
+        pending.reason = "the sender was removed from the group";
         if (pending.request.has_write()) pending.wait_notice.reset();
         expire(table_.begin());
     }

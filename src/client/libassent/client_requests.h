@@ -67,7 +67,7 @@ class ClientRequests {
     // requests, even after a retry or a reconnection.
     void submit_urgent(pb::Request&& request, Time deadline, CompletionFn done);
     // Fails all pending requests, because the membership on which they depend has ended.
-    void discard_pending(const std::string& reason);
+    void discard_pending();
     // Returns the code and the reason with which the last attempt of the pending request `id`
     // failed. The code is DONE if there is no such attempt.
     std::pair<pb::Code, std::string> find_last_failure(uint64_t id) const;

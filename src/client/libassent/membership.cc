@@ -284,7 +284,7 @@ void Membership::expire() {
 void Membership::end(const pb::Reply& reply) {
     stage_ = Stage::ended;
     attempt_ = {};
-    if (follows_ring() && reply.code() != pb::DONE) requests_.discard_pending(reply.reason());
+    if (follows_ring() && reply.code() != pb::DONE) requests_.discard_pending();
     queue_notice(ASSENT_EVENT_ENDED, reply);
 }
 
