@@ -363,9 +363,12 @@ class RuleRunner {
                                         item.name.empty() ? fmt::format("process {}", item.pid)
                                                           : "'" + item.name + "'",
                                         item.node, format_size(item.bytes),
-                                        item.has_gap ? " after a gap" : ""));
+                                        item.has_gap ? ", and older ones are lost" : ""));
         }
-        add({"subscriber-backlog", Severity::advice, "A subscriber is far behind",
+        const bool has_loss =
+            std::ranges::any_of(status_.backlog->lagging, &Status::LaggingSubscriber::has_gap);
+        add({"subscriber-backlog", has_loss ? Severity::danger : Severity::advice,
+             "A subscriber is far behind",
              fmt::format("a subscriber loses messages whenever its backlog exceeds {}",
                          format_size(status_.backlog->limit_bytes)),
              "the ledger keeps unacknowledged messages for " + join_list(names),
