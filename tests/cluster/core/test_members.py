@@ -203,6 +203,7 @@ def test_member_in_a_minority_is_told_and_cannot_send():
         assert third.ask("try outdated", "tried")["tried"] == OK
         wait_view([third, leaving])
         assert third.ask("try refused", "tried")["tried"] == TRY_AGAIN
+        assert "outdated" in cluster[3].ctl("member", "list", as_json=False).err
         # pmxcfs leaves after an error, and then waits for the callback.
         assert leaving.ask("leave", "left")["left"] == [leaving.address + [LEAVE]]
         # pmxcfs then joins again, and would repeat a failed join without serving its clients.

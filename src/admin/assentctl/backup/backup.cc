@@ -111,9 +111,16 @@ struct BackupCommand : Command {
         if (!archive.manifest.time.empty() && !context.is_json())
             output.text = fmt::format("{}, with {} files of settings\n", archive.describe(),
                                       archive.manifest.files.size());
-        for (const auto& [name, group] : archive.groups)
+        for (const auto& [name, group] : archive.groups) {
             output.text +=
                 render(format_snapshot_header(group.header, "intact", path), context).out;
+            if (!group.backlog || group.backlog->summary.positions().empty() || context.is_json())
+                continue;
+            output.text +=
+                fmt::format("intact: group {}, {} subscriber positions, {} bytes of backlog\n",
+                            name, group.backlog->summary.positions_size(),
+                            group.backlog->summary.bytes());
+        }
         return output;
     }
 };

@@ -237,6 +237,11 @@ struct ListMembers : Command {
         output.text = members.empty() ? fmt::format("group '{}' has no members\n",
                                                     escape_text(context.session.group))
                                       : format_table(rows);
+        pb::Request request;
+        request.mutable_members();
+        if (const pb::Reply status = context.send(std::move(request)); status.write_availability())
+            output.notes = fmt::format("assentctl: warning: the list may be outdated: {}\n",
+                                       escape_text(status.reason()));
         return output;
     }
 };
@@ -257,7 +262,8 @@ struct ForgetMember : Command {
         if (!kept)
             return make_plain_error(ExitCode::no_such_key,
                                     "the group keeps no position under that name for the node",
-                                    "Run 'assentctl member list'");
+                                    fmt::format("Run '{} member list'",
+                                                diagnosis::name_assentctl(context.session.group)));
         if (kept->node() != client.requests.node()) {
             admin::forget_position(client, context.session.deadline(), *kept);
             return {"done\n", {{"outcome", "done"}}};
