@@ -14,9 +14,9 @@
 
 namespace assent::ledger {
 
-// read(), for_each(), first(), image(), release() and the methods for the backlog are thread-safe. All other methods must be
-// called by one thread. After the first error, every method that writes returns that error and does
-// nothing, and the store must be reopened.
+// read(), for_each(), first(), image(), release() and the methods for the backlog are thread-safe.
+// All other methods must be called by one thread. After the first error, every method that writes
+// returns that error and does nothing, and the store must be reopened.
 class Store {
   public:
     // Opens and recovers the store. See Ledger::open().
