@@ -6,6 +6,8 @@
  *   send TEXT             sends a message. Every member answers "ping X" with "pong X".
  *                         The callback for "nest" dispatches, and that for "close" finalizes.
  *   burst TEXT COUNT      sends "TEXT 0", "TEXT 1", ...
+ *   stream MS             tries to send the next number every MS milliseconds and in every
+ *                         configuration callback, and prints each result. 0 ends the stream.
  *   exit TEXT             sends a message, and exits at once
  *   crash-on TEXT         exits inside the callback for that message
  *   list-of GROUP         calls cpg_membership_get() for another group
@@ -28,6 +30,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -48,6 +51,19 @@ static void send_text(char* text) {
     cs_error_t error;
     while ((error = try_send(text)) == CS_ERR_TRY_AGAIN) usleep(1000);
     report("send", error);
+}
+
+static int stream_timer, stream_interval_ms;
+
+static void continue_stream(void) {
+    static int number;
+    char text[16];
+    const struct itimerspec next = {
+        .it_value = {stream_interval_ms / 1000, stream_interval_ms % 1000 * 1000000L}};
+    timerfd_settime(stream_timer, 0, &next, NULL);
+    if (!stream_interval_ms) return;
+    snprintf(text, sizeof text, "%d", number++);
+    printf("{\"streamed\": %s, \"result\": %d}\n", text, try_send(text));
 }
 
 static void deliver(cpg_handle_t source, const struct cpg_name* group, uint32_t node, uint32_t pid,
@@ -97,6 +113,15 @@ static void change(cpg_handle_t source, const struct cpg_name* group,
     print_list("members", members, member_count, 0, ", ");
     print_list("left", left, left_count, 1, ", ");
     print_list("joined", joined, joined_count, 1, "}\n");
+    continue_stream();
+}
+
+static void print_ring(cpg_handle_t source, struct cpg_ring_id ring, uint32_t count,
+                       const uint32_t* nodes) {
+    (void)source;
+    printf("{\"ring\": [%u, %llu], \"nodes\": [", ring.nodeid, (unsigned long long)ring.seq);
+    for (uint32_t i = 0; i < count; i++) printf("%s%u", i ? ", " : "", nodes[i]);
+    printf("]}\n");
 }
 
 #ifdef WITH_ASSENT
@@ -160,6 +185,7 @@ static void run_command(char* line, struct cpg_name* group) {
     if (sscanf(line, "burst %199s %d", word, &count) == 2) {
         for (int i = 0; i < count; i++) snprintf(text, sizeof text, "%s %d", word, i), send_text(text);
     }
+    if (sscanf(line, "stream %d", &stream_interval_ms) == 1) continue_stream();
     if (sscanf(line, "send %255[^\n]", text) == 1) send_text(text);
     if (sscanf(line, "exit %255[^\n]", text) == 1) send_text(text), exit(0);
     if (sscanf(line, "try %255[^\n]", text) == 1) printf("{\"tried\": %d}\n", try_send(text));
@@ -189,15 +215,18 @@ static void run_command(char* line, struct cpg_name* group) {
 }
 
 int main(int argc, char** argv) {
-    cpg_callbacks_t callbacks = {deliver, change};
+    cpg_model_v1_data_t model = {CPG_MODEL_V1, deliver, change, print_ring,
+                                 CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF};
     struct cpg_name group = {0};
-    struct pollfd fds[] = {{-1, POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}};
+    stream_timer = timerfd_create(CLOCK_MONOTONIC, 0);
+    struct pollfd fds[] = {{-1, POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}, {stream_timer, POLLIN, 0}};
     char line[512];
     if (argc != 2) return 64;
     setvbuf(stdin, NULL, _IONBF, 0);
     setvbuf(stdout, NULL, _IOLBF, 0);
     group.length = (uint32_t)snprintf(group.value, sizeof group.value, "%s", argv[1]);
-    const cs_error_t error = cpg_initialize(&handle, &callbacks);
+    const cs_error_t error =
+        cpg_model_initialize(&handle, CPG_MODEL_V1, (cpg_model_data_t*)&model, NULL);
     report("initialize", error);
     if (error != CS_OK || cpg_fd_get(handle, &fds[0].fd) != CS_OK) return 1;
 #ifdef WITH_ASSENT
@@ -205,10 +234,11 @@ int main(int argc, char** argv) {
         report("gap_callback_set", assent_cpg_gap_callback_set(handle, print_gap));
 #endif
     join(&group);
-    while (poll(fds, 2, -1) > 0) {
+    while (poll(fds, 3, -1) > 0) {
         const cs_error_t result = fds[0].revents ? cpg_dispatch(handle, CS_DISPATCH_ALL) : CS_OK;
         report("dispatch", result);
         if (result == CS_ERR_LIBRARY || result == CS_ERR_BAD_HANDLE) return 1;
+        if (fds[2].revents) continue_stream();
         if (!fds[1].revents) continue;
         if (!fgets(line, sizeof line, stdin)) break;
         run_query(line);
