@@ -16,13 +16,8 @@ def subscriber_cluster(settings="", **options):
     return Cluster(assent=f"{settings}groups: kv\nkv {{\napplication: subscribers\n}}", **options)
 
 
-class Member(Process):
-    def __init__(self, host, library, log, group, env, launcher):
-        argv = [*launcher, host.build.program(f"assent-test-{library}"), group]
-        super().__init__(f"a member on node {host.node}", host.namespaces, argv, log, env, True)
-        self.start()
-        self.library = library
-        self.address = [host.node, self.pid]
+class MemberOutput:
+    """Reads a member's output. A subclass sets `name`, `log`, `library` and `address`."""
 
     def read(self, *keys):
         """Returns the printed objects that have one of `keys`."""
@@ -43,6 +38,15 @@ class Member(Process):
             60,
             f"{self.name} to see the members {expected}",
         )
+
+
+class Member(Process, MemberOutput):
+    def __init__(self, host, library, log, group, env, launcher):
+        argv = [*launcher, host.build.program(f"assent-test-{library}"), group]
+        super().__init__(f"a member on node {host.node}", host.namespaces, argv, log, env, True)
+        self.start()
+        self.library = library
+        self.address = [host.node, self.pid]
 
     def ask(self, command, key):
         """Sends a command, and returns the next object that has `key`."""
@@ -70,7 +74,7 @@ class Members:
     def start(self, host, group="kv", launcher=(), **settings):
         """`settings` are the environment variables of libassent-cpg, without their prefix."""
         env = {f"ASSENT_CPG_{name.upper()}": str(value) for name, value in settings.items()}
-        log = f"{host.directory}/log/member{len(self.started)}.log"
+        log = f"{host.directory}/log/{self.library}-member{len(self.started)}.log"
         self.started.append(Member(host, self.library, log, group, env, launcher))
         return self.started[-1]
 
