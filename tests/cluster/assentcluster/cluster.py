@@ -161,7 +161,7 @@ class Cluster:
         Returns the master's host as soon as the master accepts writes and no ledger is empty. A
         node that is cut off before it has received its first entry does not know the voters.
         """
-        self.start_corosync(nodes)
+        self.start_corosync(nodes, max(deadline, 30))
         hosts = [self[node] for node in nodes or self.hosts]
         for host in hosts:
             host.daemon.start()
