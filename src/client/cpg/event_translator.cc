@@ -54,10 +54,10 @@ std::vector<cpg_address> list_addresses(std::span<const assent_process_t> proces
 }  // namespace
 
 EventTranslator::EventTranslator(const Receiver& receiver, DeliveryQueue& queue,
-                                 uint64_t last_number)
+                                 ReceivedNumbers received)
     : receiver_(std::make_shared<const Receiver>(receiver)),
       queue_(queue), self_{receiver.node, uint32_t(::getpid()), CPG_REASON_UNDEFINED},
-      last_number_(last_number) {}
+      received_(received) {}
 
 void EventTranslator::start(const assent_process_t& self) {
     member_id_ = self.id;
@@ -72,8 +72,8 @@ void EventTranslator::add(const assent_member_event_t& event) {
         item.run = translate_gap(event);
     } else if (event.kind == ASSENT_EVENT_CHANGE) {
         if (event.index >= join_index_) add_change(event);
-    } else if (event.fencing_number > last_number_ || event.index > join_index_) {
-        last_number_ = event.fencing_number;
+    } else if (!received_.contains(event.fencing_number) || event.index > join_index_) {
+        received_.add(event.fencing_number);
         item.run = translate_message(event);
     }
     queue_.push(std::move(item));

@@ -32,10 +32,22 @@ struct CurrentDelivery {
 };
 inline thread_local CurrentDelivery current_delivery;
 
+// The range of the fencing numbers that a handle has received, so that a redelivery can skip them.
+// A restore can bring back messages from before that range.
+struct ReceivedNumbers {
+    uint64_t first = UINT64_MAX;
+    uint64_t last = 0;
+
+    bool contains(uint64_t number) const { return first <= number && number <= last; }
+    void add(uint64_t number) {
+        if (number > last) *this = {std::min(first, number), number};
+    }
+};
+
 class EventTranslator {
   public:
-    // `queue` must outlive this object. Events up to `last_number` have been queued before.
-    EventTranslator(const Receiver& receiver, DeliveryQueue& queue, uint64_t last_number);
+    // `queue` must outlive this object.
+    EventTranslator(const Receiver& receiver, DeliveryQueue& queue, ReceivedNumbers received);
 
     // Starts a membership, whose own join is the first change that the program sees.
     void start(const assent_process_t& self);
@@ -52,7 +64,7 @@ class EventTranslator {
     const std::vector<cpg_address>& members() const { return view_; }
     bool is_cut_off() const { return is_cut_off_; }
     bool has_left() const { return has_left_; }
-    uint64_t last_number() const { return last_number_; }
+    ReceivedNumbers received() const { return received_; }
 
   private:
     // The lists are sorted by node and process.
@@ -70,7 +82,7 @@ class EventTranslator {
     const std::shared_ptr<const Receiver> receiver_;
     DeliveryQueue& queue_;
     const cpg_address self_;
-    uint64_t last_number_;
+    ReceivedNumbers received_;
     uint64_t member_id_ = 0;
     uint64_t join_index_ = 0;
     bool has_left_ = false;

@@ -101,7 +101,7 @@ Participation::Participation(const Settings& settings, const Receiver& receiver,
                              DeliveryQueue& queue, const Carryover& carryover)
     : settings_(settings), cpg_handle_(receiver.handle), cpg_name_(receiver.group),
       group_(to_group_name(receiver.group)), queue_(queue),
-      translator_(receiver, queue, carryover.last_number),
+      translator_(receiver, queue, carryover.received),
       has_unreported_loss_(carryover.has_unreported_loss) {
     cs_error_t error = assent_initialize(&handle_, settings_.address.c_str(), group_.c_str());
     if (error == CS_OK) error = join_group();
@@ -187,7 +187,7 @@ Participation::Carryover Participation::stop() {
         translator_.report_leave();
     }
     close_handle(Stage::ended);
-    const Carryover carryover{translator_.last_number(), has_unreported_loss_};
+    const Carryover carryover{translator_.received(), has_unreported_loss_};
     std::thread thread = std::move(thread_);
     lock.unlock();
     if (thread.joinable()) thread.join();

@@ -45,8 +45,7 @@ class Participation {
   public:
     // What a handle remembers when it leaves a group and joins it again.
     struct Carryover {
-        // See EventTranslator.
-        uint64_t last_number = 0;
+        ReceivedNumbers received;
         bool has_unreported_loss = false;
     };
 

@@ -163,6 +163,21 @@ def test_restore_delivers_the_backlog():
         assert all(item["repeated"] for item in member.read("message")[:16])
 
 
+def test_running_process_receives_a_restored_backlog_from_before_its_start():
+    with subscriber_cluster(size=1) as cluster, Members() as members:
+        host = cluster.start()
+        leave_name(members, host, "r")
+        send(host, 0)
+        backup = host.back_up()
+        assert "1 subscriber positions" in host.ctl("backup", "--verify", backup, as_json=False).out
+        assert host.ctl("member", "forget", "r").rc == 0
+        (member,) = members.start_joined([host], redelivery="r")
+        member.ask("send 1", "message")
+        host.restore(backup)
+        send(host, 2)
+        assert wait_labels(member, 2) == [1, 0, 2]
+
+
 def test_pair_restores_the_backlog_of_a_store_while_its_arbiter_is_down():
     with Cluster(2, Arbiters.conf(1), quorum=DEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
         arbiters.start(cluster.start())
