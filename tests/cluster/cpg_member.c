@@ -17,6 +17,7 @@
  *   leave, join, list     call cpg_leave(), cpg_join() and cpg_membership_get()
  *   finalize-on TEXT      finalizes and exits inside the callback for that message
  *   finish TOKEN RESULT   acknowledges a deferred message. Every message "job X" is deferred.
+ *   rename NAME           sets the name for redelivery
  *   setuid UID, exec      drop root, and become another program
  *
  * If ASSENT_CPG_GAP_CALLBACK is set, the program prints gaps in a callback.
@@ -203,6 +204,8 @@ static void run_command(char* line, struct cpg_name* group) {
     }
 #ifdef WITH_ASSENT
     unsigned scope, timeout_ms, token;
+    if (sscanf(line, "rename %199s", word) == 1)
+        report("rename", assent_cpg_redelivery_enable(handle, word));
     if (sscanf(line, "finish %u %255[^\n]", &token, text) == 2)
         printf("{\"finished\": %d}\n", assent_cpg_acknowledge(handle, token, text, strlen(text)));
     if (sscanf(line, "acked %u %u %255[^\n]", &scope, &timeout_ms, text) == 3) {

@@ -331,6 +331,7 @@ cs_error_t cpg_join(cpg_handle_t handle, const cpg_name* group) {
                                "the messages from before cpg_leave() are pending");
             carryover = previous->stop();
             if (previous->group() != to_group_name(*group)) carryover = {};
+            if (previous->subscriber() != connection.settings.subscriber) carryover.received = {};
         }
         Receiver receiver = connection.receiver;
         receiver.group = *group;

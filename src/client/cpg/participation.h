@@ -64,6 +64,7 @@ class Participation {
     Carryover stop();
 
     const std::string& group() const { return group_; }
+    const std::string& subscriber() const { return settings_.subscriber; }
     bool is_joined();
     std::vector<cpg_address> list_members();
     uint32_t max_message_bytes();

@@ -178,6 +178,18 @@ def test_running_process_receives_a_restored_backlog_from_before_its_start():
         assert wait_labels(member, 2) == [1, 0, 2]
 
 
+def test_handle_that_changes_its_name_receives_the_backlog_of_that_name():
+    with subscriber_cluster(size=1) as cluster, Members() as members:
+        (member,) = members.start_joined([cluster.start()], redelivery="a")
+        member.ask("send 0", "message")
+        member.ask("leave", "left")
+        send(cluster[1], 1)
+        member.ask("rename b\njoin", "joined")
+        member.ask("send 2", "message")
+        member.ask("leave\nrename a\njoin", "message")
+        assert member.messages()[2].strip() == "1"
+
+
 def test_pair_restores_the_backlog_of_a_store_while_its_arbiter_is_down():
     with Cluster(2, Arbiters.conf(1), quorum=DEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
         arbiters.start(cluster.start())
