@@ -243,6 +243,22 @@ def test_master_with_a_hung_corosync_does_not_readmit_its_members():
         assert list_departures(others[0]) == [lost.address + [NODEDOWN]]
 
 
+def test_loss_that_is_recorded_after_the_return_is_seen_once_by_both_sides():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        witness, lost = members.start_joined(cluster.others(1))
+        cluster[1].daemon.stop()
+        for count in (1, 2, 3):
+            cluster.wait_master([2, 3])
+            cluster.switch.cut(3)
+            wait_view([lost])
+            wait_for(lambda: cluster[2].corosync_view() == (True, [1, 2]), 30, "the new ring")
+            cluster.switch.heal()
+            wait_for(lambda count=count: list_departures(witness)[count - 1], 60, "the departure")
+            wait_view([witness, lost])
+            assert list_departures(lost) == [witness.address + [NODEDOWN]] * count
+
+
 def restart_daemon(cluster, host):
     host.daemon.stop()
     host.daemon.start()

@@ -17,6 +17,9 @@ constexpr size_t kMaxFormerSubscribers = 64;
 constexpr size_t kMaxSubscriberQueueBytes = 1 << 20;
 // How long a join that its client has abandoned may still appear in the roster.
 constexpr int64_t kAbandonedJoinUs = 60'000'000;
+// The time in which a new master normally receives the losses that the other nodes have seen. A
+// subscriber that returned sooner could see the others return twice.
+constexpr int64_t kLossReportDelayUs = 500'000;
 
 pb::Reply make_member_reply(pb::Code code, assent_cause_t cause, const std::string& reason) {
     pb::Reply reply;
@@ -309,7 +312,10 @@ void LocalMembers::follow_ring(Local& local) const {
     if (ring->is_cut_off()) local.catch_up_index.reset();
     Subscription& events = *local.subscription;
     if (!events.is_cut_off()) return events.queue_ring(*ring, cache_.last());
-    const bool has_returned = !ring->is_cut_off() && catch_up_for(local) && find_row(local.member);
+    const int64_t now_us = ports_.clock.raw_us();
+    if (ring->is_cut_off() || !core_.can_accept_renewals()) local.last_outage_us = now_us;
+    const bool has_returned = now_us - local.last_outage_us >= kLossReportDelayUs &&
+                              catch_up_for(local) && find_row(local.member);
     ring->set_is_cut_off(!has_returned);
     events.queue_ring(*ring,
                       has_returned ? find_previous_epoch_end(core_, cache_.last()) : Index());

@@ -74,6 +74,8 @@ class LocalMembers {
         int64_t behind_since_us = 0;
         // The confirm index that this node must reach before it knows whether the member has left.
         std::optional<Index> catch_up_index;
+        // The last time at which the member was cut off and the group could not write.
+        int64_t last_outage_us = 0;
         bool wants_to_leave = false;
         // Whether the member has sent a keepalive since the last report.
         bool has_sent_keepalive = true;
