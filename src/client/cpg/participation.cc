@@ -317,13 +317,13 @@ void Participation::handle_end(const assent_member_event_t& event) {
         fail({error, assent_error_detail(), Audience::administrator});
 }
 
-// handle_end() reports the messages that the end of a membership has discarded. Any other failure
+// The next send reports the messages that the end of a membership has discarded. Any other failure
 // is an error of the dispatch, because later messages are already queued.
 void Participation::on_sent(assent_handle_t handle, const assent_reply_t* reply, void* user) {
     Participation& self = *static_cast<Participation*>(user);
     const Lock lock(self.mutex_);
     if (handle != self.handle_) return;
-    self.finish_message();
+    self.finish_message(*reply);
     if (reply->outcome == ASSENT_CONFIRMED || reply->cause == ASSENT_CAUSE_MEMBERSHIP_ENDED) return;
     const CpgError error(CS_ERR_FAILED_OPERATION,
                          fmt::format("a message to group '{}' has failed: {}", self.group_,
@@ -337,7 +337,7 @@ void Participation::on_acked(assent_handle_t handle, const assent_reply_t* reply
     Participation& self = *finished->owner;
     const Lock lock(self.mutex_);
     if (handle != self.handle_) return;
-    self.finish_message();
+    self.finish_message(*reply);
     self.queue_reply(finished->call, *reply);
     self.pending_acks_.erase(
         std::ranges::find_if(self.pending_acks_, [finished](const PendingAck& pending) {
@@ -345,7 +345,11 @@ void Participation::on_acked(assent_handle_t handle, const assent_reply_t* reply
         }));
 }
 
-void Participation::finish_message() {
+// A program that is behind receives its cut and its removal only after its backlog, but must learn
+// of a discarded message at once.
+void Participation::finish_message(const assent_reply_t& reply) {
+    has_unreported_loss_ |=
+        reply.cause == ASSENT_CAUSE_MEMBERSHIP_ENDED && !is_cut_off_ && !translator_.is_cut_off();
     --total_unsent_count;
     if (--unsent_count_ == 0) changed_.notify_all();
 }

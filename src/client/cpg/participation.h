@@ -92,7 +92,7 @@ class Participation {
     static void on_acked(assent_handle_t, const assent_reply_t* reply, void* pending);
     void handle_event(const assent_member_event_t& event);
     void handle_end(const assent_member_event_t& event);
-    void finish_message();
+    void finish_message(const assent_reply_t& reply);
     void queue_reply(const AckedCall& call, const assent_reply_t& reply);
 
     const Settings settings_;

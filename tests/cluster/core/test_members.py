@@ -259,6 +259,22 @@ def test_loss_that_is_recorded_after_the_return_is_seen_once_by_both_sides():
             assert list_departures(lost) == [witness.address + [NODEDOWN]] * count
 
 
+def test_removed_member_that_is_behind_cannot_send_without_an_error():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        sender, behind = members.start_joined(cluster.others(2))
+        sender.send_line("send job 1")
+        behind.wait_message("job 1")
+        token = wait_for(lambda: sender.read("token")[0], 30, "the token")["token"]
+        sender.send_line(f"finish {token} done\nburst filler 6000")
+        sender.wait_message("filler 5999")
+        cluster.wait_converged()
+        cluster.switch.cut(3)
+        wait_view([sender])
+        cluster.switch.heal()
+        wait_for(lambda: behind.ask("try x", "tried")["tried"] == FAILED_OPERATION, 30, "the error")
+
+
 def restart_daemon(cluster, host):
     host.daemon.stop()
     host.daemon.start()
