@@ -43,7 +43,7 @@ void forget_unsent_messages();
 
 class Participation {
   public:
-    // What a handle remembers when it leaves a group and joins it again.
+    // The state that a handle keeps when it leaves a group and joins it again.
     struct Carryover {
         ReceivedNumbers received;
         bool has_unreported_loss = false;

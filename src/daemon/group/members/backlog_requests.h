@@ -13,7 +13,7 @@ class BacklogRequests {
         : options_(std::move(options)), roster_(roster), cache_(cache), core_(core), ports_(ports),
           feed_(cache, ports.ledger, 1 << 20, ports::Reader::backlog) {}
 
-    // Handles a BacklogRequest. The reply is BUSY while another one is pending.
+    // Handles a BacklogRequest. The reply is BUSY while another is pending.
     void start(uint64_t session, const pb::Request& request);
     void handle_session_closed(uint64_t session);
     // Sends the reply if it is due. Must be called at the end of each batch.
