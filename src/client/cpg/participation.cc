@@ -23,8 +23,8 @@ constexpr std::chrono::seconds kJoinTimeout{5};
 // How long a call waits for a view that may follow more messages than the daemon sends before the
 // program dispatches.
 constexpr std::chrono::milliseconds kViewTimeout{200};
-// Only a master of version 0.11.0 applies this timeout.
-constexpr uint32_t kOldMasterTimeoutMs = 5'000;
+// Only version 0.11.0 applies this timeout, which must outlast a slow restart of assentd.
+constexpr uint32_t kOldMasterTimeoutMs = 60'000;
 
 // The sum of Participation::unsent_count_ in this process.
 std::atomic<size_t> total_unsent_count = 0;
