@@ -139,8 +139,12 @@ void visit(auto& field, Membership::VoterChange& value) {
 void visit(auto& field, Membership::Bottleneck& value) {
     field("node", value.node)("reason", value.reason);
 }
+void visit(auto& field, Names::Node& value) {
+    field("node", value.node)("name", value.name);
+}
 void visit(auto& field, Membership& value) {
     field("group", value.group)("cluster_id", value.cluster_id)("reason", value.reason);
+    field("cluster_name", value.names.cluster)("nodelist", value.names.nodes);
     field("voters", value.voters)("observers", value.observers)("in_sync", value.in_sync);
     field("arbiters", value.arbiters)("voter_changes", value.voter_changes);
     field("bottleneck", value.bottleneck);
@@ -346,7 +350,14 @@ std::string to_json(const Status& status) { return write_document(status); }
 std::string to_json(const Membership& membership) { return write_document(membership); }
 std::string to_json(const Sessions& sessions) { return write_document(sessions); }
 
-std::optional<Status> parse_status(std::string_view json) { return read_document<Status>(json); }
+std::optional<Status> parse_status(std::string_view json) {
+    std::optional<Status> status = read_document<Status>(json);
+    // Version 0.11.0 reports only the names of the group's members.
+    if (status && status->names.nodes.empty())
+        for (const Member& member : list_members(*status))
+            if (!member.name.empty()) status->names.nodes.push_back({member.node, member.name});
+    return status;
+}
 std::optional<Sessions> parse_sessions(std::string_view json) {
     return read_document<Sessions>(json);
 }

@@ -14,6 +14,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/status/names.h"
 #include "common/status/replication.h"
 
 namespace assent::status {
@@ -143,6 +144,7 @@ struct Application {
 // The fields of the status that the reply to a MembersRequest contains.
 struct Membership {
     std::string group, cluster_id;
+    Names names;
     // The human-readable reason why this node cannot write or read.
     std::string reason;
     // A node whose ledger was replaced can appear in both lists. See list_members().

@@ -192,6 +192,9 @@ void Daemon::on_cluster(const Cluster& cluster) try {
     report_problems();
     if (!should_apply) return;
     cluster_ = cluster;
+    status::Names names{cluster.name, {}};
+    for (const Node& node : cluster.nodes) names.nodes.push_back({node.id.value, node.name});
+    status::LocalNames::set(std::move(names));
     if (is_first_nodelist) open_groups();
     peers_->update_addresses();
     announce_settings_to_groups();

@@ -783,6 +783,7 @@ status::Status Group::status() const {
     WriteAvailability availability = replica_->evaluate_availability();
     apply_stopped_writes(availability);
     fill_availability(out, availability);
+    out.names = status::LocalNames::get();
     fill_members(out, nodelist_, reports_);
     catch_up_meter_.fill_status(out);
     out.replication = transport_.report_replication(master(), now_us);

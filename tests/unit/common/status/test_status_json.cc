@@ -58,6 +58,19 @@ TEST(StatusJson, SurvivesDeepNesting) {
     EXPECT_EQ(parse_status(R"({"voters": )" + nested + R"(, "a": 1, "epoch": 7})")->epoch, 7u);
 }
 
+TEST(Names, IdReplacesNameThatCannotIdentifyTheNode) {
+    const Names names{"shop",
+                      {{1, "alpha"}, {2, "twin"}, {3, "twin"}, {4, "1"}, {5, "a\n"}, {6, ""}}};
+    EXPECT_EQ(names.join({1, 2, 3, 4, 5, 6, 7}), "alpha, 2, 3, 4, 5, 6, 7");
+    EXPECT_EQ(names.describe(1) + ", " + names.describe(2), "alpha, node 2");
+    EXPECT_EQ(names.find("alpha"), 1u);
+    EXPECT_EQ(names.find("twin") + names.find(""), 0u);
+}
+
+TEST(Names, ComeFromMembersIfStatusLacksNodelist) {
+    EXPECT_EQ(parse_status(R"({"voters": [{"node": 2, "name": "beta"}]})")->names.name(2), "beta");
+}
+
 TEST(Causes, EveryErrorHasACause) {
     EXPECT_EQ(select_cause(0, ASSENT_CAUSE_BUSY), ASSENT_CAUSE_NONE);
     EXPECT_STREQ(cause_name(75, ASSENT_CAUSE_DISKS_FULL), "disks_full");
