@@ -5,6 +5,7 @@
 
 #include <ostream>
 
+#include "common/status/names.h"
 #include "consensus/core/types.h"
 
 namespace assent {
@@ -17,26 +18,34 @@ inline std::ostream& operator<<(std::ostream& out, const Position& p) {
     return out << to_string(p);
 }
 
-// Returns the node IDs with `separator` between them.
-inline std::string join_node_ids(const std::vector<NodeId>& nodes, const char* separator) {
+// Returns the nodes' names with `separator` between them.
+inline std::string join_node_names(const std::vector<NodeId>& nodes, const char* separator) {
     std::string text;
     for (const NodeId node : nodes)
-        text += fmt::format("{}{}", text.empty() ? "" : separator, node.value);
+        text += fmt::format("{}{}", text.empty() ? "" : separator, status::node_name(node.value));
     return text;
 }
 
-// Describes a list of nodes, for example "nodes 1, 3".
+// Describes a list of nodes, for example "nodes alpha, gamma".
 inline std::string describe(const std::vector<NodeId>& nodes) {
-    return (nodes.size() == 1 ? "node " : "nodes ") + join_node_ids(nodes, ", ");
+    return (nodes.size() == 1 ? "node " : "nodes ") + join_node_names(nodes, ", ");
 }
 
 }  // namespace assent
 
-// Formats an Epoch, Index, NodeId or any other Number like its underlying integer.
+// Formats an Epoch, Index or any other Number except NodeId like its underlying integer.
 template <typename Tag, typename Rep>
 struct fmt::formatter<assent::Number<Tag, Rep>> : fmt::formatter<Rep> {
     auto format(const assent::Number<Tag, Rep>& number, fmt::format_context& context) const {
         return fmt::formatter<Rep>::format(number.value, context);
+    }
+};
+
+// Formats a NodeId as the node's name. Format its `value` wherever the ID itself matters.
+template <> struct fmt::formatter<assent::NodeId> : fmt::formatter<fmt::string_view> {
+    auto format(assent::NodeId node, fmt::format_context& context) const {
+        return fmt::formatter<fmt::string_view>::format(assent::status::node_name(node.value),
+                                                        context);
     }
 };
 

@@ -87,7 +87,7 @@ void Store::recover(RecoveryInfo& recovery) {
             "swapped, correct both), then restart corosync and assentd. Do not remove the "
             "directory, because a cluster that loses a majority of its ledgers cannot write. If "
             "this host was first started as a separate cluster, see assentd(8).",
-            dir, state_.state.node, options_.node));
+            dir, state_.state.node.value, options_.node.value));
     }
     segments_ = open_segments(env_, dir, state_, Env::Access::write);
     // Sync before reading, because everything that recovery finds is treated as durable (rule R4).

@@ -12,6 +12,7 @@
 #include "common/net/address.h"
 #include "proto/peer.pb.h"
 #include "common/settings/document.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 namespace {
@@ -179,7 +180,7 @@ void Daemon::on_cluster(const Cluster& cluster) try {
     } else if (!is_listed) {
         problems.push_back(fmt::format(
             "this host (node {}) was removed from the nodelist in corosync.conf; assentd will keep "
-            "using the previous nodelist. Wait until 'assentctl node list' on the other nodes no "
+            "using the previous nodelist. Wait until 'assentctl status' on the other nodes no "
             "longer shows this node, then stop assentd and corosync on this host. If you have "
             "since added the node back, run 'corosync-cfgtool -R' on this host instead",
             local_id.value));
@@ -326,7 +327,7 @@ void Daemon::announce_settings_to_groups() {
         for (const auto& [link, address] : node.addresses) addresses.push_back(address);
         for (const std::string& arbiter : list_critical_arbiters(config.arbiters, addresses))
             placement_problems[arbiter] =
-                fmt::format("it would fail together with node {}", node.id.value);
+                fmt::format("it would fail together with node {}", node.id);
     }
     arbiters_->set_placement_problems(placement_problems);
     // Check the file as well as the running nodelist, because the other nodes may remove this node

@@ -27,6 +27,7 @@
 #include "daemon/assentd/file_stores.h"
 #include "consensus/ledger/advice.h"
 #include "consensus/ledger/watermark.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 
@@ -343,8 +344,8 @@ void HostedGroup::join_cpg_group(Corosync& corosync) {
             constexpr int64_t kDropWarningIntervalUs = 10'000'000;
             if (raw_now_us() < next_drop_warning_us_) return;
             next_drop_warning_us_ = raw_now_us() + kDropWarningIntervalUs;
-            ASSENT_WARNING("group {}: dropped a CPG message from node {}: {}", options_.name,
-                           from.value, envelope.error());
+            ASSENT_WARNING("group {}: dropped a CPG message from node {}: {}", options_.name, from,
+                           envelope.error());
         } else if (envelope->group == options_.name) {
             group_->on_message(std::move(*envelope), true);
         }

@@ -13,6 +13,7 @@
 #include "daemon/assentd/file_stores.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 namespace {
@@ -204,7 +205,7 @@ bool SettingsKeeper::may_initialize(const pb::Hosts& hosts) {
         cluster_problem_ = fmt::format(
             "the cluster has no settings yet, because the initial settings of this node and node "
             "{} differ. Make {} equal, and run: systemctl reload assentd",
-            host.node(), options_.assent_conf);
+            NodeId(host.node()), options_.assent_conf);
         return false;
     }
     return true;

@@ -14,6 +14,7 @@
 #include "common/base/ticks.h"
 #include "daemon/network/peer_connections_impl.h"
 #include "common/net/tcp.h"
+#include "consensus/core/text.h"
 
 namespace assent::net {
 
@@ -144,14 +145,14 @@ uint16_t PeerConnections::port() const {
 bool PeerConnections::add_peer_key(NodeId from, std::string_view key) {
     const Keyring::AddResult result = keys_.add_announcement(from, key);
     if (result == Keyring::AddResult::malformed) {
-        log_refused(fmt::format("node {}", from.value),
+        log_refused(fmt::format("node {}", from),
                     "the node announced a malformed key through corosync");
         return false;
     }
     const bool is_new = result == Keyring::AddResult::added;
     if (const auto it = peers_.find(from); it != peers_.end()) {
         Peer& peer = *it->second;
-        if (is_new && peer.is_up) ASSENT_NOTICE("assentd on node {} has restarted", from.value);
+        if (is_new && peer.is_up) ASSENT_NOTICE("assentd on node {} has restarted", from);
         // The announcement shows that the peer is running, so connect without waiting for the
         // backoff.
         if (is_new || peer.reconnect_timer) {
@@ -167,8 +168,7 @@ void PeerConnections::set_peers(const std::map<NodeId, NodeAddresses>& peers) {
     std::map<NodeId, std::vector<Address>> configured;
     for (const auto& [node, node_addresses] : peers) {
         if (node == options_.node) continue;
-        auto addresses =
-            parse_numeric_addresses(node_addresses, fmt::format("node {}", node.value));
+        auto addresses = parse_numeric_addresses(node_addresses, fmt::format("node {}", node));
         if (!addresses.empty()) configured.emplace(node, std::move(addresses));
     }
     std::erase_if(peers_, [&](auto& item) {
@@ -361,10 +361,9 @@ int64_t PeerConnections::backoff_delay_us(size_t rounds) {
 void PeerConnections::schedule_reconnect(Peer& peer, const std::string& reason) {
     const std::string address = peer.address().text();
     if (peer.is_up)
-        ASSENT_WARNING("connection to node {} at {} is down: {}", peer.node.value, address, reason);
+        ASSENT_WARNING("connection to node {} at {} is down: {}", peer.node, address, reason);
     else if (peer.failures < peer.addresses.size())
-        ASSENT_NOTICE("cannot connect to node {} at {}: {}; retrying", peer.node.value, address,
-                      reason);
+        ASSENT_NOTICE("cannot connect to node {} at {}: {}; retrying", peer.node, address, reason);
     const size_t failures = (peer.is_up ? 0 : peer.failures) + 1;
     assess_failback(peer);
     disconnect(peer);
@@ -455,7 +454,7 @@ void PeerConnections::handle_acceptor_proof(Peer& peer, std::string_view payload
                                                     terms->refusal()));
     peer.is_up = true;
     peer.failures = 0;
-    ASSENT_INFO("connection to node {} at {} is up", peer.node.value, peer.address().text());
+    ASSENT_INFO("connection to node {} at {} is up", peer.node, peer.address().text());
     if (!peer.is_moving()) change_report_.schedule();
     for (auto& push : peer.end_move()) {
         if (!push(*peer.stream)) return schedule_reconnect(peer, "the send queue is full");
@@ -498,7 +497,7 @@ void PeerConnections::handle_stall(Peer& peer, const std::string& reason) {
             "connection to node {} at {}: a large packet was never acknowledged, so this "
             "connection now uses small packets. The path MTU may be lower than the MTU of the "
             "interface",
-            peer.node.value, peer.address().text());
+            peer.node, peer.address().text());
     }
     schedule_reconnect(peer, reason);
 }

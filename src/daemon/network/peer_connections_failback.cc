@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "daemon/network/peer_connections_impl.h"
 #include "common/net/tcp.h"
+#include "consensus/core/text.h"
 
 namespace assent::net {
 
@@ -59,7 +60,7 @@ void PeerConnections::probe_preferred_address(Peer& peer, int64_t now) {
         if (peer.is_ping_pending || !peer.stream->out().empty()) return;
         const size_t preferred = failback.candidate;
         ASSENT_NOTICE("moving the connection to node {} from {} to the preferred address {}",
-                      peer.node.value, peer.address().text(), peer.addresses[preferred].text());
+                      peer.node, peer.address().text(), peer.addresses[preferred].text());
         failback.phase = Peer::Failback::Phase::draining;
         failback.last_failback_us = now;
         return send_ping(peer, now);

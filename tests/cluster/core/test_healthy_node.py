@@ -34,7 +34,7 @@ def wait_write(host, key="probe"):
 
 
 def wait_refusal(host, other):
-    text = f"node {other.node} has the latest confirmed writes: start that node"
+    text = f"node node{other.node} has the latest confirmed writes: start that node"
     wait_for(lambda: text in host.ctl("status", as_json=False).out, 60, f'"{text}"', 0.2)
 
 
@@ -57,8 +57,8 @@ def test_handover_skips_frozen_node(reason):
             assert healthy.status()["master"] == healthy.node
         else:
             master.daemon.stop()
-        assert f"handed over to node {healthy.node}" in read_log(master.daemon)
-        assert f"handed over to node {frozen.node}" not in read_log(master.daemon)
+        assert f"handed over to node node{healthy.node}" in read_log(master.daemon)
+        assert f"handed over to node node{frozen.node}" not in read_log(master.daemon)
         frozen.daemon.resume()
 
 
@@ -95,13 +95,13 @@ def test_node_without_packet_loss_wins(sick_node):
 
         def is_loss_shown():
             healthy.ctl("put", "load", "1", timeout=1)
-            text = f"PACKET LOSS on node {sick.node}"
+            text = f"PACKET LOSS on node node{sick.node}"
             return all(text in host.ctl("status", as_json=False).out for host in cluster)
 
         wait_for(is_loss_shown, 90, "both nodes to show the packet loss", 0.2)
         wait_for(lambda: healthy.status()["master"] == healthy.node, 30, "the healthy master", 0.2)
         log = read_log(sick.daemon)[known_bytes:]
-        assert not re.search(rf"recorded the in-sync set: node {sick.node}\b", log), log
+        assert not re.search(rf"recorded the in-sync set: node node{sick.node}\b", log), log
         sick.daemon.kill()
         sick.corosync.kill()
         wait_write(healthy)

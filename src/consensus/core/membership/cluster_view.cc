@@ -43,8 +43,8 @@ void ClusterView::set_view(const event::View& view) {
     ring_ = view.ring;
     members_ = view.members;
     ring_nodes_ = view.ring_nodes;
-    update_.log("view {}.{}: members {}", ring_.representative, ring_.sequence,
-                join_node_ids(members_, " "));
+    update_.log("view {}.{}: members {}", ring_.representative.value, ring_.sequence,
+                join_node_names(members_, " "));
     stale_.invalidate_availability();
 }
 

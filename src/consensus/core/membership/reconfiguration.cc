@@ -39,7 +39,7 @@ VoterSet new_voter_set(const Config& config) { return {config.voters, config.arb
 std::string format_voters(const VoterSet& voter_set) {
     std::string result;
     for (const Voter& voter : voter_set.voters) {
-        result += fmt::format("{}{}", result.empty() ? "" : ", ", voter.node.value);
+        result += fmt::format("{}{}", result.empty() ? "" : ", ", voter.node);
         if (voter.votes != 1) result += fmt::format(" ({} votes)", voter.votes);
     }
     const char* separator = " with the arbiters ";

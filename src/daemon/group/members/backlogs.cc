@@ -1,6 +1,7 @@
 #include "daemon/group/members/backlogs.h"
 
 #include "common/base/log.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 
@@ -68,7 +69,7 @@ void Backlogs::log_warnings(const std::vector<pb::SubscriberBacklog>& backlogs) 
             group_,
             backlog.name().empty() ? fmt::format("with process ID {}", backlog.pid())
                                    : "'" + backlog.name() + "'",
-            backlog.node(),
+            NodeId(backlog.node()),
             backlog.has_gap() ? "needs messages that were dropped"
                               : fmt::format("is {} MiB behind", backlog.bytes() >> 20),
             ledger_.stats().backlog_limit_bytes >> 20);

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "consensus/core/text.h"
+
 namespace assent {
 
 MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
@@ -62,7 +64,8 @@ bool MemberService::refuse_unknown_node(uint64_t session, const pb::Request& wri
         pb::Reply reply;
         reply.set_id(write.id());
         reply.set_code(pb::BAD_REQUEST);
-        reply.set_reason(fmt::format("cannot wait for node {}, because the group lacks it", node));
+        reply.set_reason(
+            fmt::format("cannot wait for node {}, because the group lacks it", NodeId(node)));
         ports_.clients.reply(session, reply);
         return true;
     }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "daemon/group/history.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 
@@ -89,14 +90,14 @@ std::string explain_other_spelling(const pb::MemberTable& table, const pb::Group
             return fmt::format(
                 "process {} on node {} spells the group's name differently, which libcpg treats as "
                 "another group. Use the same bytes, or an unrelated name",
-                row.pid(), row.node());
+                row.pid(), NodeId(row.node()));
     }
     for (const pb::SubscriberPosition& row : table.positions()) {
         if (has_other_spelling(row, member))
             return fmt::format(
                 "the group keeps messages for '{}' on node {}, which spelled the group's name "
                 "differently. Use the same bytes, or run 'assentctl member forget' on that node",
-                row.name(), row.node());
+                row.name(), NodeId(row.node()));
     }
     return {};
 }

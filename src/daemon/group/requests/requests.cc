@@ -227,7 +227,7 @@ void Requests::handle_lost_reply(PendingRequest& pending) {
     if (is_read_for_other_node(pending.request))
         return fail(pending, pb::OTHER_ERROR, ASSENT_CAUSE_NO_PEER_CONNECTION,
                     fmt::format("node {} is not reachable. Run 'assentctl status'",
-                                pending.request.read().node()));
+                                NodeId(pending.request.read().node())));
     if (pending.is_follower_read() || (pending.is_nearest && pending.barrier_point))
         return leave_read_to_master(pending);
     if (!pending.request.has_write()) return park(pending);

@@ -3,6 +3,7 @@
 #include "common/base/log.h"
 #include "proto/peer.pb.h"
 #include "consensus/wire/entry_codec.h"
+#include "consensus/core/text.h"
 
 namespace assent::restore {
 
@@ -27,8 +28,7 @@ void Participant::stop_writes(NodeId coordinator) {
     if (!replica_.cluster()) return;
     const int64_t now_us = ports_.clock.raw_us();
     if (!stop_)
-        ASSENT_NOTICE("group {}: a restore on node {} stops writes", options_.group,
-                      coordinator.value);
+        ASSENT_NOTICE("group {}: a restore on node {} stops writes", options_.group, coordinator);
     stop_ = Stop{coordinator, stop_ ? stop_->start_us : now_us, now_us + kDurationUs};
 }
 
@@ -41,7 +41,7 @@ Reason Participant::explain_stopped_writes() const {
 void Participant::tick(size_t voting_nodes) {
     if (stop_ && ports_.clock.raw_us() >= stop_->expiry_us) {
         ASSENT_NOTICE("group {}: resuming writes, because the restore on node {} has ended",
-                      options_.group, stop_->coordinator.value);
+                      options_.group, stop_->coordinator);
         stop_.reset();
     }
     if (!record_.min_voters() || !voting_nodes || !has_joined_successor()) return;
@@ -171,7 +171,7 @@ void Participant::begin_retirement(NodeId coordinator, const pb::Succession& suc
     const ClusterId successor = to_id(succession.successor());
     if (!successor || is_retired(successor) || contains(succession.retired(), successor)) return;
     ASSENT_NOTICE("group {}: setting this node's data aside, because node {} reports a restore",
-                  options_.group, coordinator.value);
+                  options_.group, coordinator);
     retirement_ = Retirement{coordinator, succession, ports_.clock.raw_us() + kMaxApplyWaitUs};
 }
 

@@ -6,6 +6,7 @@
 #include "common/base/log.h"
 #include "consensus/core/digest.h"
 #include "daemon/group/history.h"
+#include "consensus/core/text.h"
 
 namespace assent {
 
@@ -218,7 +219,7 @@ void PeerSnapshots::start_transfer(int64_t now_us) {
     incoming_.emplace(candidates[attempt_count_++ % candidates.size()], ++last_key_, now_us);
     incoming_->matched = core_.matched();
     ASSENT_NOTICE("group {}: requesting a snapshot for the application from node {}", group_,
-                  incoming_->from.value);
+                  incoming_->from);
     host_->restore_snapshot({0, incoming_->key, kNever, &sender_},
                             {Index(), 0, core_.cluster(), true});
 }
@@ -377,7 +378,7 @@ bool PeerSnapshots::is_from_other_history() const {
 
 void PeerSnapshots::fail(const std::string& reason, int64_t pause_us) {
     ASSENT_NOTICE("group {}: the snapshot transfer from node {} failed: {}", group_,
-                  incoming_->from.value, reason);
+                  incoming_->from, reason);
     pb::ClientFrame stop;
     stop.mutable_watch_stop()->set_id(incoming_->key);
     send_to_sender(stop);

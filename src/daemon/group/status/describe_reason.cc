@@ -28,7 +28,7 @@ std::string describe_startup_wait(const Reason& reason) {
     return fmt::format(
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
         "waits for node {} {}{}",
-        join_node_ids(reason.nodes, ", node "), limit,
+        join_node_names(reason.nodes, ", node "), limit,
         reason.number ? ""
                       : ". Start those nodes, or run 'assentctl repair end-wait' here if this disk "
                         "is intact");
@@ -118,7 +118,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                 return fmt::format(
                     "a restore on node {} has stopped writes. They resume within 5 s if that "
                     "command ends",
-                    reason.node.value);
+                    reason.node);
             if (reason.number)
                 return fmt::format(
                     "the restored group needs {} voters before it accepts writes. Start assentd "
@@ -166,7 +166,7 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::unlisted_voters:
             return fmt::format(
                 "; voters that are no longer in corosync's nodelist: {}. {}",
-                join_node_ids(reason.nodes, ", "),
+                join_node_names(reason.nodes, ", "),
                 reason.nodes.size() == 1 && reason.number == 2
                     ? "Add the node back and start it. To remove one of two nodes, first give the "
                       "other node quorum_votes: 2"
@@ -198,7 +198,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                                             : fmt::format(
                                                   "; start node {}, or remove it from corosync's "
                                                   "nodelist if its disk is permanently lost",
-                                                  join_node_ids(reason.nodes, ", node "));
+                                                  join_node_names(reason.nodes, ", node "));
             return fmt::format(
                 "no master: a ledger was rolled back, so an election requires all nodes to be "
                 "present: {}{}{}",
@@ -223,7 +223,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                 "no master: node {} has the most recent ledger but is not a voter. This can happen "
                 "after a restore from backup. Run 'assentctl repair recover --dry-run' on that "
                 "node",
-                reason.node.value);
+                reason.node);
         case ReasonCode::awaiting_voters_after_boot: return describe_startup_wait(reason);
         case ReasonCode::voters_booting:
             return fmt::format(
@@ -250,7 +250,7 @@ std::string describe_master_reason(const Reason& reason) {
             return fmt::format(
                 "no disk space: too many nodes have a nearly full disk or have reached the ledger "
                 "quota ({}); {}",
-                join_node_ids(reason.nodes, ", "), kWritesResumeHint);
+                join_node_names(reason.nodes, ", "), kWritesResumeHint);
         case ReasonCode::master_disk_full:
             return fmt::format(
                 "no disk space: the master, node {}, has a nearly full disk or has reached the "

@@ -69,7 +69,7 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
             presence.emplace(member.node, member.is_present);
     });
     for (const auto& [node, is_present] : presence)
-        text += fmt::format("{}{}{}", std::exchange(separator, ", node "), node,
+        text += fmt::format("{}{}{}", std::exchange(separator, ", node "), NodeId(node),
                             is_present ? "" : " (offline)");
     return text;
 }
@@ -244,7 +244,7 @@ std::string describe_mismatch(const Mismatch& mismatch) {
         "{}, and no digest has a majority. Decide which node has the correct data, run 'assentctl "
         "backup DIRECTORY' there, and pass that file to 'assentctl repair replica' on the other "
         "nodes",
-        join_node_ids(mismatch.nodes, ", "), mismatch.index);
+        join_node_names(mismatch.nodes, ", "), mismatch.index);
 }
 
 StatusKeys make_status_keys(const status::Status& status) {

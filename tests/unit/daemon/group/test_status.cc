@@ -305,9 +305,10 @@ TEST(Status, ToleratesInvalidUtf8) {
 
 TEST(Status, MembersJsonHasOnlyMembership) {
     Json j = Json::parse(to_json(status::Membership(sample())));
-    EXPECT_EQ(keys_of(j), (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "group",
-                                                    "in_sync", "observers", "reason", "schema",
-                                                    "voter_changes", "voters"}));
+    EXPECT_EQ(keys_of(j),
+              (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "cluster_name",
+                                        "group", "in_sync", "nodelist", "observers", "reason",
+                                        "schema", "voter_changes", "voters"}));
     EXPECT_EQ(j["voters"], Json::parse(to_json(sample()))["voters"]);
 }
 
