@@ -85,6 +85,7 @@ Daemon::Daemon(const DaemonOptions& options, Guard& guard)
         ASSENT_WARNING("lost the connection to corosync; waiting for it to restart");
     };
     callbacks.on_quorum = [this](bool quorate, RingId) {
+        if (quorate != quorate_) ASSENT_NOTICE("corosync is {}quorate", quorate ? "" : "not ");
         quorate_ = quorate;
         for (auto& [name, group] : groups_) (*group)->on_event(event::Quorum{quorate});
     };

@@ -425,9 +425,24 @@ void Group::on_timer() {
 
 // ---- Inputs from the cluster
 
+static void log_view_change(const std::vector<NodeId>& previous, const event::View& view) {
+    for (const NodeId node : previous) {
+        if (std::ranges::count(view.members, node)) continue;
+        ASSENT_NOTICE("node {} is offline: {}", node,
+                      std::ranges::count(view.ring_nodes, node)
+                          ? "its assentd has stopped"
+                          : "corosync has lost contact with it");
+    }
+    for (const NodeId node : view.members)
+        if (!std::ranges::count(previous, node)) ASSENT_NOTICE("node {} is online", node);
+}
+
 void Group::on_event(Event&& event) {
     std::optional<event::View> view;
     if (const auto* received = std::get_if<event::View>(&event)) view = *received;
+    // Every node runs the settings, so that group reports the changes for all groups.
+    if (view && status::parse_application_kind(host_->kind()) == status::ApplicationKind::settings)
+        log_view_change(members(), *view);
     if (std::holds_alternative<event::CpgLost>(event)) view.emplace();
     run(std::move(event));
     if (view) members_.handle_view(*view);

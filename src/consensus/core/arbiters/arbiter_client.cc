@@ -369,8 +369,8 @@ void ArbiterClient::handle_vote_response(ArbiterId id, const event::ArbiterRespo
                                            : describe(node_ids_of(record.in_sync.members)));
         return;
     }
-    update_.log("arbiter {} voted for this node in epoch {}", response.address,
-                hard_state_.ballot());
+    update_.log_debug("arbiter {} voted for this node in epoch {}", response.address,
+                      hard_state_.ballot());
     if (master_state_.is_master()) {
         master_state_.record_late_arbiter_vote(id, record, response.is_waiting);
     } else {

@@ -167,7 +167,7 @@ void InSyncTracker::send_newest_set() {
 }
 
 void InSyncTracker::propose_set(std::vector<Member> members) {
-    update_.log("proposing the in-sync set: {}", describe(node_ids_of(members)));
+    update_.log_debug("proposing the in-sync set: {}", describe(node_ids_of(members)));
     const uint64_t generation =
         proposed_sets_.empty() ? 1 : proposed_sets_.back().set.generation + 1;
     const uint64_t epoch_digest = log_.position_at(master_state_.epoch_entry_index()).digest;

@@ -458,7 +458,7 @@ void Election::start_election(bool is_handover, const LogText& cause) {
     raise_ballot(next(highest_known_epoch()), options_.node, cause);
     campaign_ = std::move(campaign);
     arbiters_.end_bid();
-    update_.log("starting an election for epoch {}: {}", hard_state_.ballot(), cause);
+    update_.log_debug("starting an election for epoch {}: {}", hard_state_.ballot(), cause);
 }
 
 void Election::advance_campaign() {
@@ -688,7 +688,7 @@ void Election::cast_vote(const Header& header, const VoteRequest& request) {
     // counts as failed until a master emerges, so the delay doubles with each vote and eventually
     // becomes long enough even for a slow candidate.
     postpone_election(increase_backoff_us(options_.master_timeout_us / 4));
-    update_.log(
+    update_.log_debug(
         "voted for node {} in epoch {}: its last entry {} is at least as recent as the local last "
         "entry {}",
         header.from, request.epoch, request.last, log_.last());

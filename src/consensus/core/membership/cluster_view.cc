@@ -43,8 +43,8 @@ void ClusterView::set_view(const event::View& view) {
     ring_ = view.ring;
     members_ = view.members;
     ring_nodes_ = view.ring_nodes;
-    update_.log("view {}.{}: members {}", ring_.representative.value, ring_.sequence,
-                join_node_names(members_, " "));
+    update_.log_debug("view {}.{}: members {}", ring_.representative.value, ring_.sequence,
+                      join_node_names(members_, " "));
     stale_.invalidate_availability();
 }
 
@@ -55,12 +55,12 @@ void ClusterView::clear_members() {
 }
 
 void ClusterView::set_quorate(bool is_quorate) {
-    if (is_quorate && !is_quorate_) update_.log("quorate");
+    if (is_quorate && !is_quorate_) update_.log_debug("quorate");
     if (!is_quorate && is_quorate_) {
         if (log_.has_arbiters()) {
-            update_.log("corosync is not quorate: relying on the arbiters instead");
+            update_.log_debug("corosync is not quorate: relying on the arbiters instead");
         } else {
-            update_.log("not quorate: elections and proposals are suspended");
+            update_.log_debug("not quorate: elections and proposals are suspended");
         }
     }
     is_quorate_ = is_quorate;
@@ -84,9 +84,9 @@ void ClusterView::set_connections(std::vector<NodeId> connections) {
 
 void ClusterView::set_transport(const event::TransportReport& transport) {
     if (transport.cpg_stalled && !transport_.cpg_stalled)
-        update_.log("CPG is stalled: sending messages over the peer connections instead");
+        update_.log_debug("CPG is stalled: sending messages over the peer connections instead");
     if (!transport.cpg_stalled && transport_.cpg_stalled && !members_.empty())
-        update_.log("CPG is delivering messages again");
+        update_.log_debug("CPG is delivering messages again");
     transport_ = transport;
 }
 

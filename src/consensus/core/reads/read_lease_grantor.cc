@@ -55,7 +55,7 @@ void ReadLeaseGrantor::maybe_shorten_startup_wait() {
 void ReadLeaseGrantor::revoke_if_holder_exited(NodeId node) {
     const Incarnation exited = peers_.find(node)->exited_incarnation();
     if (!exited || !promise_.is_held_by(node, exited, context_.now_us())) return;
-    update_.log("assentd on node {} has exited, so its read lease has ended", node);
+    update_.log_debug("assentd on node {} has exited, so its read lease has ended", node);
     promise_.revoke_undelegated();
     if (master_state_.master() == node) election_.forget_master({"master {} exited", node});
     election_.retry_vote_requests_if_unblocked();

@@ -114,7 +114,7 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
 
     const Index epoch_entry = master_state_.epoch_entry_index();
     if (old_confirm < epoch_entry && new_confirm >= epoch_entry)
-        update_.log("epoch {} confirmed at index {}", hard_state_.ballot(), new_confirm);
+        update_.log_debug("epoch {} confirmed at index {}", hard_state_.ballot(), new_confirm);
     const int64_t delay_us = choose_announcement_delay_us(old_confirm);
     outcomes_.advance({new_confirm, stored});
     // Announce a cancellation without delay, because the followers that rejected the write cannot
