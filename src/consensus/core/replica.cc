@@ -316,7 +316,7 @@ void Replica::Impl::handle_start(const event::Start& start) {
     trust.start();
     status_sender.start_round();
     update.log("start: ballot {}, last {}, accepted {}{}", hard_state.ballot(), log.last(),
-               application.accepted_index(), hard_state.cluster() ? "" : ", no cluster yet");
+               application.accepted_index(), hard_state.cluster() ? "" : ", no history yet");
 }
 
 void Replica::Impl::handle_tick() {

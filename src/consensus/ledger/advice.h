@@ -23,7 +23,7 @@ constexpr const char* kOlderVersionMessage =
 inline std::string recovery_advice(const std::string& dir) {
     return fmt::format(
         " Nothing was changed. What to do: check the disk and system log. Run 'assentctl status' "
-        "on another node. If the cluster accepts writes, move {} aside on this node (do not delete "
+        "on another node. If the group accepts writes, move {} aside on this node (do not delete "
         "it) and restart assentd to resynchronize. If not, leave it in place: it may be the only "
         "copy.",
         dir);

@@ -505,7 +505,7 @@ pb::Reply ClientService::list_cpg_members(const net::SessionInfo& session,
 pb::Reply ClientService::follow_recovery(HostedGroup& group, const std::string& cluster_id) {
     if (cluster_id != format_cluster_id(group->cluster()) || group->replica().master())
         return make_refusal(pb::CANCELLED, ASSENT_CAUSE_CANCELLED,
-                            "the group has a master or belongs to another cluster by now");
+                            "the group has a master or another history by now");
     loop_.defer([this, name = group->name()] {
         groups_.reset(name, "another node has recovered the group");
     });

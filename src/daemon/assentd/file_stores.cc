@@ -50,7 +50,7 @@ class FileStore : public Application {
         pb::SettingsFile loaded;
         if (!settings::unseal_message(incoming_, loaded) || loaded.applied() != index.value ||
             (cluster && ClusterId{loaded.cluster_high(), loaded.cluster_low()} != cluster))
-            return Error{"the snapshot is damaged, or belongs to another application or cluster"};
+            return Error{"the snapshot is damaged, or belongs to another application or history"};
         return {};
     }
     Result<void> install_snapshot(Index index, const ClusterId& cluster) override {

@@ -143,11 +143,11 @@ void check_cluster(const ClusterId& store_cluster, const std::string& store,
     if (store_cluster && ledger_cluster && store_cluster != ledger_cluster &&
         !is_state_in_lineage(ledger.configs, store_cluster, Index())) {
         throw Failure(fmt::format(
-            "group {}: the application's store in {} belongs to a different cluster than the "
+            "group {}: the application's store in {} belongs to a different history than the "
             "ledger in {}. Nothing was changed. Run 'assentctl status' on another node. If the "
-            "cluster accepts writes, move the store's directory aside (do not delete it) and "
+            "group accepts writes, move the store's directory aside (do not delete it) and "
             "restart assentd to resynchronize. Do not move the parent directory, which contains "
-            "the ledger. If the cluster does not accept writes, leave the store and the ledger in "
+            "the ledger. If the group does not accept writes, leave the store and the ledger in "
             "place, because they may hold the only copy of some writes",
             options.name, store, options.state_dir));
     }

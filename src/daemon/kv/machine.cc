@@ -288,7 +288,7 @@ void Machine::apply_config(const Entry& entry) {
     if (cluster == cluster_ || !cluster) return;
     if (cluster_ && cluster_ != config.ancestor.cluster)
         store_.throw_damaged(
-            fmt::format("it belongs to a different cluster than ledger entry {}", entry.index));
+            fmt::format("it belongs to a different history than ledger entry {}", entry.index));
     // A restore creates its cluster in epoch 0, unlike a forced recovery.
     if (config.ancestor.cluster && !entry.epoch) leases_.record_restore(prior(entry.index));
     cluster_ = cluster;

@@ -137,7 +137,7 @@ Result<void> SnapshotLoader::check_complete(Index index, const ClusterId& cluste
         return invalid_snapshot("its applied index is higher than the announced index");
     const bool is_other_cluster =
         !cluster_.empty() && cluster_ != encode_number(cluster.high) + encode_number(cluster.low);
-    if (cluster && is_other_cluster) return invalid_snapshot("it belongs to another cluster");
+    if (cluster && is_other_cluster) return invalid_snapshot("it has an unrelated history");
     return {};
 }
 

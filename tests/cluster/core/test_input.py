@@ -330,10 +330,10 @@ def reports_foreign_ledger(host):
     """Returns a true value if the host has logged the foreign cluster ID, and has either exited
     with an error or refuses writes for that reason.
     """
-    if "foreign cluster_id" not in "".join(host.daemon.log_tail(15)):
+    if "it has an unrelated history" not in "".join(host.daemon.log_tail(15)):
         return False
     if not host.daemon.alive:
         return host.daemon.exit_code not in (0, -6, -11)
     status = host.status()
-    named = status and not status["can_write"] and "another cluster" in status["reason"]
+    named = status and not status["can_write"] and "unrelated history" in status["reason"]
     return status["reason"] if named else False

@@ -60,7 +60,7 @@ def test_one_node_recovers_after_majority_is_lost():
         cluster[2].corosync.start()
         cluster[2].daemon.start()
         wait_for(
-            lambda: "another cluster" in (cluster[2].status() or {"reason": ""})["reason"],
+            lambda: "unrelated history" in (cluster[2].status() or {"reason": ""})["reason"],
             20,
             "node 2 to report that its ledger belongs to another cluster",
         )

@@ -383,7 +383,7 @@ void ArbiterClient::handle_retirement_response(const event::ArbiterResponse& res
     if (response.record.in_sync.epoch != kAbandonedEpoch) return;
     if (sessions_.find(response.address)->retired_cluster == cluster) return;
     sessions_.record_retirement(response.address, cluster);
-    update_.log("arbiter {} no longer votes for the abandoned cluster", response.address);
+    update_.log("arbiter {} no longer votes for the abandoned history", response.address);
 }
 
 }  // namespace assent::core

@@ -137,7 +137,7 @@ void Bootstrap::bootstrap_from_nodelist(const LogText& cause) {
         config.voters.push_back({listed.node, ledger, listed.votes});
     }
     if (config.voters.empty()) return;
-    update_.log("bootstrapping the cluster: {}", cause);
+    update_.log("bootstrapping the group: {}", cause);
     storage_.append_config(Epoch(0), std::move(config));
 }
 
@@ -183,7 +183,7 @@ void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
     }
 
     update_.log(
-        "bootstrapping the cluster from a snapshot at index {}, with this node as the only voter",
+        "bootstrapping the group from a snapshot at index {}, with this node as the only voter",
         snapshot.last_index);
     compaction_.install_point(point);
     // A real CONFIG entry follows, from which the application learns the new cluster ID.
@@ -221,7 +221,7 @@ void Bootstrap::maybe_finish() {
 bool Bootstrap::join_cluster_of(const Header& header) {
     if (hard_state_.cluster()) return true;
     if (!header.cluster || log_.last_index()) return false;
-    update_.log("joining the cluster of node {}", header.from);
+    update_.log("adopting the history of node {}", header.from);
     hard_state_.set_cluster(header.cluster);
     return true;
 }
@@ -299,7 +299,7 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
     // The new entries need an epoch of their own, because the master of the current epoch may have
     // created different entries at the same indexes (rule R9).
     election_.raise_ballot(next(hard_state_.ballot()), options_.node,
-                           {"the cluster is being recovered with a new ID"});
+                           {"the group is being recovered with a new history"});
     Config config;
     // Including the ballot keeps the ID unique if this process performs several recoveries.
     config.cluster = {options_.new_cluster_id.high,
@@ -308,7 +308,8 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
     config.ancestor = {hard_state_.cluster(), outcomes_.confirm_index()};
     config.arbiter_key = log_.config().arbiter_key;
     update_.log(
-        "ALARM: recovering as a new cluster from this ledger, which ends at {}, with this node as "
+        "ALARM: recovering with a new history from this ledger, which ends at {}, with this node "
+        "as "
         "the only voter",
         log_.last());
 

@@ -63,9 +63,9 @@ bool PeerTable::admit(const event::MessageReceived& received) {
     const ClusterId& cluster = hard_state_.cluster();
     peer.record_contact(context_.now_us(),
                         /*is_foreign=*/header.cluster && cluster && header.cluster != cluster);
-    if (peer.is_foreign()) return drop("foreign cluster_id", received);
+    if (peer.is_foreign()) return drop("it has an unrelated history", received);
     if (!header.cluster && cluster && !std::holds_alternative<Status>(received.message))
-        return drop("no cluster_id", received);
+        return drop("it has no history yet", received);
     return true;
 }
 

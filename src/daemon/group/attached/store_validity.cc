@@ -73,7 +73,7 @@ StoreValidity::Refusal StoreValidity::check_store(NodeId source_node, Index appl
     }
     if (store_cluster && !own_cluster) {
         return {pb::BUSY,
-                "the application's store belongs to a cluster, but this node has not joined one "
+                "the application's store has data, but this node has not joined the group "
                 "yet; try again later"};
     }
     if (store_cluster && store_cluster != own_cluster && core_.config().cluster != own_cluster) {
@@ -82,7 +82,7 @@ StoreValidity::Refusal StoreValidity::check_store(NodeId source_node, Index appl
     if (store_cluster && store_cluster != own_cluster &&
         !is_state_in_lineage(core_.configs(), store_cluster, applied, source_node)) {
         return {pb::BAD_CONFIGURATION,
-                std::string("the application's store belongs to another cluster: ") +
+                std::string("the application's store has an unrelated history: ") +
                     kEmptyStoreHint};
     }
     if (applied > core_.durable()) {

@@ -198,11 +198,11 @@ BuiltInHost::Refusal BuiltInHost::check_save() const {
 
 BuiltInHost::Refusal BuiltInHost::check_restore(Snapshots::Restore& restore) const {
     if (!core_.cluster())
-        return {pb::BUSY, "this node has not joined a cluster yet; try again later"};
+        return {pb::BUSY, "this node has not joined the group yet; try again later"};
     if (restore.cluster != core_.cluster() &&
         !is_state_in_lineage(core_.configs(), restore.cluster, restore.index)) {
         return {pb::BAD_CONFIGURATION,
-                "the snapshot belongs to another cluster. To restore that cluster and discard all "
+                "the snapshot has an unrelated history. To restore that history and discard all "
                 "current data, run 'assentctl restore'"};
     }
     if (restore.is_open_ended || restore.index <= cache_.last()) return {};

@@ -364,7 +364,7 @@ void Requests::submit_to_core(PendingRequest& pending) {
     } else if (const std::string& expected = pending.request.recover().cluster_id();
                !expected.empty() && expected != format_cluster_id(core_.cluster())) {
         finish(pending, pb::OTHER_ERROR,
-               "nothing was done: this node's cluster ID has changed since the recovery was "
+               "nothing was done: this node's history has changed since the recovery was "
                "requested");
     } else {
         core_.post(make_operator_event(pending.request, token, ports_.clock.wall_ms()));

@@ -129,7 +129,7 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::data_quarantined:
             return "this node's data was quarantined in favor of the other nodes' data. Start "
                    "assentd on those nodes so that this node can join them. Run 'assentctl "
-                   "repair bootstrap' to create a new cluster only if those nodes are permanently "
+                   "repair bootstrap' to start without data only if those nodes are permanently "
                    "lost";
         case ReasonCode::awaiting_bootstrap:
             return fmt::format(
@@ -138,8 +138,8 @@ std::string describe_cluster_reason(const Reason& reason) {
                 reason.number, reason.problems.empty() ? "" : ": ", describe_problems(reason));
         case ReasonCode::foreign_cluster:
             return fmt::format(
-                "node {} belongs to another cluster (its cluster_id differs from this ledger's), "
-                "because the two clusters were bootstrapped separately. Compare 'assentctl status' "
+                "node {} has an unrelated history, because the group was bootstrapped, restored or "
+                "recovered separately there. Compare 'assentctl status -g GROUP' "
                 "on both nodes before you remove anything. If you are sure that a node's data is "
                 "not needed, move its state directory aside",
                 reason.node);
@@ -205,7 +205,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                 describe_problems(reason), missing, kRecoverHint);
         }
         case ReasonCode::ledger_empty:
-            return "this node belongs to a cluster but has no ledger entries yet, and is waiting "
+            return "this node has joined the group but has no ledger entries yet, and is waiting "
                    "for a node that has them. If no node in corosync's nodelist has any, as "
                    "'assentctl debug ledger status' shows, restore a backup. If the group's first "
                    "start was interrupted, move its directories aside instead, and restart all "
@@ -304,7 +304,7 @@ std::string describe_membership_reason(const Reason& reason) {
             return fmt::format("the voters are changing to {}", name_at(reason, 0));
         case ReasonCode::node_offline: return "the node is offline";
         case ReasonCode::foreign_ledger:
-            return "the node's ledger belongs to another cluster: run 'assentctl status' on that "
+            return "the node's ledger has an unrelated history: run 'assentctl status' on that "
                    "node for details";
         case ReasonCode::node_catching_up: return "the node must catch up";
         case ReasonCode::node_unhealthy:
@@ -365,10 +365,10 @@ std::string describe_recovery_plan(const Reason& reason) {
         "may have more entries: start corosync and assentd on that node first";
     plan +=
         "\nfirst: make sure that assentd never starts again on the abandoned nodes, because "
-        "together they could continue as the old cluster";
+        "together they could continue the old history";
     if (has_arbiters)
         plan +=
-            "; until the arbiters learn of the new cluster, even a single abandoned node could do "
+            "; until the arbiters learn of the new history, even a single abandoned node could do "
             "so";
     return plan;
 }
@@ -376,7 +376,7 @@ std::string describe_recovery_plan(const Reason& reason) {
 // Describes the result of a bootstrap or recovery request.
 std::string describe_recovery_reason(const Reason& reason) {
     switch (reason.code) {
-        case ReasonCode::bootstrap_in_progress: return "the cluster is already being bootstrapped";
+        case ReasonCode::bootstrap_in_progress: return "the group is already being bootstrapped";
         case ReasonCode::history_started:
             return fmt::format(
                 "the group has started a new history, whose fencing numbers exceed {}",
@@ -400,20 +400,20 @@ std::string describe_recovery_reason(const Reason& reason) {
                 "which an application has stopped",
                 reason.number);
         case ReasonCode::bootstrapped:
-            return "the cluster was bootstrapped with " + describe_voter_count(reason.number);
+            return "the group was bootstrapped with " + describe_voter_count(reason.number);
         case ReasonCode::cluster_recovered:
-            return "the cluster was recovered as a new cluster with " +
+            return "the group was recovered with a new history and " +
                    describe_voter_count(reason.number);
-        case ReasonCode::cluster_exists: return "a cluster already exists: nothing was changed";
+        case ReasonCode::cluster_exists: return "the group already exists: nothing was changed";
         case ReasonCode::bootstrap_needs_force:
             return describe_details(reason) +
                    ". Use --force to bootstrap with the nodes that are present, but only if no "
                    "other node has ever stored data for this group. Otherwise, you will end up "
-                   "with two clusters";
+                   "with two histories";
         case ReasonCode::fix_nodelist: return kFixNodelistHint;
         case ReasonCode::foreign_or_recovered_cluster:
             return fmt::format(
-                "node {} belongs to another cluster. If that cluster was recovered from this one, "
+                "node {} has an unrelated history. If that history was recovered from this one, "
                 "move this node's state directory aside so that this node can join it. Otherwise, "
                 "stop assentd on that node first",
                 reason.node);

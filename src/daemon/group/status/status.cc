@@ -77,9 +77,9 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
 // Returns a warning that two clusters are running side by side, each with its own clients.
 std::string describe_foreign_cluster(NodeId other) {
     return fmt::format(
-        "node {} belongs to another cluster, which may accept writes independently of this one. "
-        "Decide which cluster to keep (compare cluster_id in 'assentctl -o json status'), and stop "
-        "assentd on the nodes of the other cluster",
+        "node {} has an unrelated history of the group, and may accept writes independently. "
+        "Decide which history to keep (compare 'assentctl status -g GROUP'), and stop "
+        "assentd on the nodes that have the other history",
         other);
 }
 

@@ -379,7 +379,7 @@ TEST_F(KvTest, NonWriteEntriesOnlyAdvanceIndex) {
     std::vector<AppliedResult> results;
     EXPECT_NE(capture_failure([&] {
                   kv_->apply({config_entry(5, {6, 6})}, results);
-              }).find("different cluster"),
+              }).find("different history"),
               std::string::npos);
 }
 

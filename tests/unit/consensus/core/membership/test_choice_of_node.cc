@@ -75,7 +75,7 @@ TEST(RecoveryPlan, ReportsPeerThatBelongsToAnotherCluster) {
     set_quorate_view(bench, {NodeId(1), NodeId(2)});
     move_node_2_to_other_cluster(bench);
     const Response plan = request_recovery_plan(bench);
-    EXPECT_NE(reason_of(plan).find("another cluster"), std::string::npos) << reason_of(plan);
+    EXPECT_NE(reason_of(plan).find("unrelated history"), std::string::npos) << reason_of(plan);
 }
 
 // Nodes 1 and 2 would be a majority of three, but node 2 has already been recovered.

@@ -22,12 +22,12 @@ TEST(ForeignNodeWarning, IsClearedWhenNodeJoins) {
     bench.deliver(
         event::MessageReceived{header_from_node_2(502, {9, 9}, 1), bench.peer_status(), true});
     EXPECT_EQ(bench.status().foreign_node, 2u);
-    EXPECT_NE(describe(bench.availability().reason).find("node 2 belongs to another cluster"),
+    EXPECT_NE(describe(bench.availability().reason).find("node 2 has an unrelated history"),
               std::string::npos);
     bench.deliver(event::MessageReceived{header_from_node_2(503, Bench::member_state().cluster, 1),
                                          bench.peer_status(), true});
     EXPECT_EQ(bench.status().foreign_node, 0u);
-    EXPECT_EQ(describe(bench.availability().reason).find("another cluster"), std::string::npos)
+    EXPECT_EQ(describe(bench.availability().reason).find("unrelated history"), std::string::npos)
         << describe(bench.availability().reason);
 }
 
