@@ -17,6 +17,15 @@ bool advises(const Reason& reason, std::string_view command) {
     return describe(reason).find(fmt::format("'assentctl {}", command)) != std::string::npos;
 }
 
+// The runbook prescribes a recovery if the hosts that a status demands cannot be brought back.
+bool demands_absent_hosts(const Reason& reason) {
+    using enum ReasonCode;
+    if (reason.code == not_quorate)
+        return std::ranges::any_of(reason.details, demands_absent_hosts);
+    return reason.code == no_majority || reason.code == arbiters_unreachable ||
+           reason.code == in_sync_nodes_missing || reason.code == rollback_needs_all_nodes;
+}
+
 }  // namespace
 
 void Operator::start() {
@@ -49,7 +58,8 @@ void Operator::read_statuses() {
             (!behind || node.replica().last() > behind->replica().last()))
             behind = &node;
         if (std::exchange(statuses_[n], reason.code) != reason.code || !may_discard_data_) continue;
-        is_recovery_advised |= is_advised("repair recover");
+        is_recovery_advised |= is_advised("repair recover") || demands_absent_hosts(reason) ||
+                               demands_absent_hosts(responses_[n]);
         if (has_diverged_from_minority(node)) return remove_data(n);
     }
     if (is_recovery_advised) request_recovery_plans();

@@ -183,12 +183,9 @@ void require_writable_settings(const ClusterFacts& facts, Plan& plan) {
         plan.refuse(kSettingsQuorum,
                     facts.settings_error +
                         ". This host was being added or removed, so the cluster may have continued "
-                        "without it. Run 'assentctl cluster status' on another node");
+                        "without it. Run 'assentctl status' on another node");
     else if (!facts.settings_error.empty())
-        plan.refuse(kSettingsQuorum,
-                    facts.settings_error +
-                        ". Use a node that can write, start the missing nodes, or see 'assentctl "
-                        "repair recover' if they are lost");
+        plan.refuse(kSettingsQuorum, facts.settings_error);
 }
 
 // A node that is offline no longer needs its reservation, because the groups' statuses show the

@@ -43,9 +43,13 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
     if (!group.can_write)
         return plan.refuse(
             kGroupUnavailable,
-            fmt::format("group {} cannot change its voters, because it cannot write: "
-                        "{}. Repair the group first, or see 'assentctl repair recover'",
-                        group.group, group.reason));
+            fmt::format(
+                "group {} cannot change its voters, because it cannot write: "
+                "{}{}",
+                group.group, group.reason,
+                leaving.empty() || group.cluster_id.empty()
+                    ? ""
+                    : ". If the majority is permanently lost, see 'assentctl repair recover'"));
     if (!group.arbiters.empty() && 2 * reachable <= group.arbiters.size())
         plan.refuse(
             kArbitersNeeded,
@@ -69,8 +73,7 @@ Nodelist select_leaving_nodes(const ClusterFacts& facts, const std::vector<std::
     for (const std::string& name : names) {
         const pb::NodeIntent* node = find_node(facts.nodes, name);
         if (!node && !find_node(former, name))
-            fail(fmt::format("there is no node {}. 'assentctl cluster status' lists the nodes",
-                             name),
+            fail(fmt::format("there is no node {}. 'assentctl status' lists the nodes", name),
                  ExitCode::usage);
         if (node && !std::ranges::count(leaving, node->id(), &pb::NodeIntent::id))
             leaving.push_back(*node);

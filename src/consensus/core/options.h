@@ -24,6 +24,8 @@ struct Options {
     // Bootstrap a cluster automatically once all nodes of the nodelist are present with empty
     // ledgers. If false, only event::Bootstrap creates a cluster.
     bool auto_bootstrap = true;
+    // The last `assentctl cluster join` will bootstrap the group. This only changes the advice.
+    bool awaits_joins = false;
     // The previous ledger was quarantined (rule R16), which also disables the automatic bootstrap.
     bool quarantined = false;
     // A restore has retired the previous ledger and is expected to create a cluster (rule R22).

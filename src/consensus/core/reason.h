@@ -46,7 +46,8 @@ enum class ReasonCode : uint8_t {
     not_quorate = 2,
     // node: the node with a ledger; number: 1 if it is in corosync's nodelist.
     other_has_ledger = 3,
-    // details: the nodes that a bootstrap would have to wait for, if any.
+    // details: the nodes that a bootstrap would have to wait for, if any; number: 1 if
+    // Options::awaits_joins is set.
     not_bootstrapped = 4,
     awaiting_restore = 39,
     data_quarantined = 5,
@@ -56,7 +57,8 @@ enum class ReasonCode : uint8_t {
     removed_from_nodelist = 8,
     // Reasons why there is no usable master.
     arbiters_unreachable = 10,
-    // nodes: the nodes that have the most recently confirmed entries.
+    // nodes: the nodes that have the most recently confirmed entries; number: 1 if the status has
+    // found that all of them have lost their ledgers.
     in_sync_nodes_missing = 11,
     // problems; details: optionally unlisted_voters.
     no_majority = 12,

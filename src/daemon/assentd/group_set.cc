@@ -113,6 +113,9 @@ std::map<std::string, GroupSet::WantedGroup> GroupSet::list_wanted_groups(
     for (const GroupConfig& group : groups) {
         WantedGroup& wanted = result[group.name] = {make_options(settings.config, group), {}, {}};
         wanted.options.core.auto_bootstrap = has_bootstrap_file_;
+        // Only `cluster create` writes a first version that has new groups.
+        wanted.options.core.awaits_joins =
+            settings.document.version() == 1 && !settings.document.new_groups().empty();
         if (!settings.is_provisional || group.name == kSettingsGroup)
             wanted.generation = settings::get_generation(settings.document, group.name);
         for (const auto& [key, value] : settings.values) {

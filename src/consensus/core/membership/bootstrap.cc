@@ -115,7 +115,7 @@ Reason Bootstrap::explain_wait() const {
         if (problem != ProblemKind::none) reason.problems.push_back({listed.node, problem});
     }
     if (options_.auto_bootstrap) return reason;
-    Reason missing_request{ReasonCode::not_bootstrapped};
+    Reason missing_request{ReasonCode::not_bootstrapped, NodeId(), options_.awaits_joins};
     if (!reason.problems.empty()) missing_request.details.push_back(std::move(reason));
     return missing_request;
 }

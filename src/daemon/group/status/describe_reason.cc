@@ -10,7 +10,7 @@ namespace assent {
 namespace {
 
 constexpr const char* kRecoverHint =
-    "; if these nodes are permanently lost, run 'assentctl repair recover --dry-run'";
+    ". Waiting cannot help, so run 'assentctl repair recover --dry-run'";
 constexpr const char* kWritesResumeHint = "writes will resume as soon as space is available";
 constexpr const char* kFixNodelistHint =
     "corosync is not quorate. If 'assentctl repair recover' cannot lower its quorum, remove the "
@@ -92,6 +92,17 @@ std::string describe_missing_in_sync_nodes(const Reason& reason) {
                        is_single ? "has" : "have", is_single ? "that node" : "one of them");
 }
 
+// assentd cannot know whether an absent node will return, so it suggests a recovery only if no such
+// node is left.
+std::string advise_about_voters(const Reason& reason) {
+    std::vector<NodeId> absent = reason.nodes;
+    for (const NodeProblem& problem : reason.problems) {
+        if (problem.kind == ProblemKind::absent || problem.kind == ProblemKind::unresponsive)
+            absent.push_back(problem.node);
+    }
+    return absent.empty() ? kRecoverHint : ". Start or reconnect " + describe(absent);
+}
+
 // Describes why there is no view, no cluster or no master. Like the other describe_*_reason()
 // functions, returns an empty string for a code of another category.
 std::string describe_cluster_reason(const Reason& reason) {
@@ -109,9 +120,15 @@ std::string describe_cluster_reason(const Reason& reason) {
                               : "That node is missing from the local corosync nodelist: add it, "
                                 "and then run 'corosync-cfgtool -R'. ");
         case ReasonCode::not_bootstrapped:
-            return "this node has no data for the group. If the group has existed before, check "
-                   "that the data volumes are mounted, or run 'assentctl restore FILE'. To create "
-                   "a new, empty group, run 'assentctl repair bootstrap'" +
+            if (reason.number)
+                return "the new cluster starts when all nodes have joined. For each remaining "
+                       "node, "
+                       "run 'assentctl cluster token' here and 'assentctl cluster join TOKEN' "
+                       "there";
+            return "this node has no data for the group. Set up a new node with 'assentctl cluster "
+                   "join' or 'cluster create', or run 'assentctl repair bootstrap' after a manual "
+                   "setup. If the group has existed before, check that the data volumes are "
+                   "mounted, or restore a backup" +
                    describe_details(reason, "; ");
         case ReasonCode::awaiting_restore:
             if (reason.node)
@@ -153,16 +170,18 @@ std::string describe_cluster_reason(const Reason& reason) {
             return "the arbiters have not recorded the in-sync set yet";
         case ReasonCode::arbiters_unreachable:
             return "too few arbiters are reachable, and too few nodes are present to continue "
-                   "without the arbiters. Start them. If they are permanently lost, run 'assentctl "
-                   "repair recover --dry-run'";
+                   "without the arbiters. Start or reconnect the missing hosts";
         case ReasonCode::in_sync_nodes_missing:
+            if (reason.number)
+                return fmt::format("the latest confirmed writes were lost with the data of {}{}",
+                                   describe(reason.nodes), kRecoverHint);
             return describe_missing_in_sync_nodes(reason) +
-                   ". Leases and state machines write even without clients. Only if that data is "
-                   "permanently lost, run 'assentctl repair "
-                   "recover --dry-run'";
+                   ". Leases and state machines write even without clients";
         case ReasonCode::no_majority:
-            return fmt::format("no majority of the voters is present: {}{}{}",
-                               describe_problems(reason), describe_details(reason), kRecoverHint);
+            return fmt::format("no majority of the voters is present: {}{}",
+                               describe_problems(reason),
+                               reason.details.empty() ? advise_about_voters(reason)
+                                                      : describe_details(reason));
         case ReasonCode::unlisted_voters:
             return fmt::format(
                 "; voters that are no longer in corosync's nodelist: {}. {}",
@@ -192,18 +211,11 @@ std::string describe_cluster_reason(const Reason& reason) {
                 "confirmed writes that are missing from the other: {}. Run 'assentctl repair "
                 "recover --dry-run' to compare them",
                 describe_problems(reason));
-        case ReasonCode::rollback_needs_all_nodes: {
-            const std::string missing = reason.nodes.empty()
-                                            ? ""
-                                            : fmt::format(
-                                                  "; start node {}, or remove it from corosync's "
-                                                  "nodelist if its disk is permanently lost",
-                                                  join_node_names(reason.nodes, ", node "));
+        case ReasonCode::rollback_needs_all_nodes:
             return fmt::format(
                 "no master: a ledger was rolled back, so an election requires all nodes to be "
-                "present: {}{}{}",
-                describe_problems(reason), missing, kRecoverHint);
-        }
+                "present: {}{}",
+                describe_problems(reason), advise_about_voters(reason));
         case ReasonCode::ledger_empty:
             return "this node has joined the group but has no ledger entries yet, and is waiting "
                    "for a node that has them. If no node in corosync's nodelist has any, as "

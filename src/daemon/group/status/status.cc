@@ -163,7 +163,14 @@ void CatchUpMeter::fill_status(status::Membership& out) const {
 void fill_availability(status::Status& out, const WriteAvailability& availability) {
     out.can_write = availability.can_write;
     out.can_read = availability.can_read;
-    out.reason = describe(availability.reason);
+    Reason reason = availability.reason;
+    const auto has_lost_ledger = [&out](NodeId node) {
+        const auto voter = std::ranges::find(out.voters, node.value, &status::Member::node);
+        return voter != out.voters.end() && voter->health == status::Health::different_ledger;
+    };
+    if (reason.code == ReasonCode::in_sync_nodes_missing)
+        reason.number = std::ranges::all_of(reason.nodes, has_lost_ledger);
+    out.reason = describe(reason);
     if (availability.reason)
         out.cause = status::select_cause(out.master ? pb::NO_MAJORITY : pb::NO_MASTER,
                                          to_cause(availability.reason));

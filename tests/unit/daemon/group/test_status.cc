@@ -87,6 +87,23 @@ TEST(Status, ShowsOnlyReportedVersions) {
     EXPECT_FALSE(members["voters"][2].contains("version"));
 }
 
+TEST(Status, SuggestsRecoveryOnlyIfNoAbsentNodeCanHelp) {
+    for (const bool is_wiped : {false, true}) {
+        const NodeProblem problem{NodeId(3),
+                                  is_wiped ? ProblemKind::different_ledger : ProblemKind::absent};
+        for (const ReasonCode code : {ReasonCode::no_majority, ReasonCode::in_sync_nodes_missing,
+                                      ReasonCode::rollback_needs_all_nodes}) {
+            status::Status s = sample();
+            if (is_wiped) s.voters[2].health = status::Health::different_ledger;
+            WriteAvailability availability;
+            availability.reason = {.code = code, .problems = {problem}};
+            if (code == ReasonCode::in_sync_nodes_missing) availability.reason.nodes = {NodeId(3)};
+            fill_availability(s, availability);
+            EXPECT_EQ(s.reason.find("repair recover") != s.reason.npos, is_wiped) << s.reason;
+        }
+    }
+}
+
 TEST(Status, ReportsOverdueCheckpoint) {
     status::Status s = sample();
     EXPECT_FALSE(Json::parse(to_json(s))["application"].contains("checkpoint_overdue"));
