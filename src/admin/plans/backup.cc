@@ -213,7 +213,7 @@ SavedBackup back_up(const Session& session, const BackupOptions& options) {
     if (!backup.missing_groups.empty()) {
         std::vector<std::string> problems;
         for (const auto& [group, reason] : backup.missing_groups)
-            problems.push_back(fmt::format("group {} is missing: {}", group, reason));
+            problems.push_back(fmt::format("{} is missing: {}", describe_group(group), reason));
         throw Failure(fmt::format("the backup {} has the other groups, but {}", backup.path,
                                   fmt::join(problems, "; ")));
     }

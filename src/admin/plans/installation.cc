@@ -317,7 +317,7 @@ void wait_for_groups(const Session& session, bool as_voter,
         parse_config(settings::get_values(read_local_settings(session).settings())).groups;
     groups.push_back({kSettingsGroup});
     for (const GroupConfig& group : groups) {
-        wait_until("group " + group.name, step_timeout(session), [&]() -> std::string {
+        wait_until(describe_group(group.name), step_timeout(session), [&]() -> std::string {
             const status::Status state = read_group_status(session, group.name);
             if (!state.node) return "it is not open: " + state.reason;
             if (state.cluster_id.empty() && std::ranges::count(empty_groups, group.name)) return "";

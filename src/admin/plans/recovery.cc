@@ -124,26 +124,27 @@ bool plan_group_recovery(const ClusterFacts& cluster,
                 cause != ASSENT_CAUSE_MAJORITY_NOT_QUORATE &&
                 !(cause == ASSENT_CAUSE_NO_LEDGER &&
                   informed.status.cause == ASSENT_CAUSE_NOT_BOOTSTRAPPED))
-                plan.refuse(kCannotRecover,
-                            fmt::format("group {}: {}", group, informed.assessment.reason()));
+                plan.refuse(kCannotRecover, fmt::format("{}: {}", describe_group(group),
+                                                        informed.assessment.reason()));
             return cause == ASSENT_CAUSE_MAJORITY_NOT_QUORATE;
         }
         old_cluster = replicas.at(leader).status.cluster_id;
-        plan.consequences.push_back(
-            fmt::format("Group {}: {}", group, replicas.at(leader).assessment.reason()));
+        plan.consequences.push_back(fmt::format("In {}: {}", describe_group(group),
+                                                replicas.at(leader).assessment.reason()));
         plan.add({RecoveryStep::recover, group, leader, old_cluster},
-                 fmt::format("Recovering group {} from {}", group,
+                 fmt::format("Recovering {} from {}", describe_group(group),
                              describe_node(cluster.nodes, leader)));
     }
     for (const auto& [node, host] : cluster.hosts) {
         const std::string name = describe_node(cluster.nodes, node);
         if (!replicas.contains(node))
             plan.advice += fmt::format(
-                "\n{} has no agent. Follow 'A disk is lost' in the runbook there for group {}.",
-                name, group);
+                "\n{} has no agent. Follow 'A disk is lost' in the runbook there for {}.", name,
+                describe_group(group));
         else if (node != leader && replicas.at(node).status.cluster_id == old_cluster)
             plan.add({RecoveryStep::follow, group, node, old_cluster},
-                     fmt::format("Quarantining the old data of group {} on {}", group, name));
+                     fmt::format("Quarantining the old data of {} on {}", describe_group(group),
+                                 name));
     }
     return true;
 }
@@ -307,7 +308,7 @@ static Outcome run_recovery(const Session& session, const Consent& consent,
         request.mutable_recover()->set_follows_other_node(step.kind == RecoveryStep::follow);
         request.mutable_recover()->set_cluster_id(step.cluster_id);
         request.mutable_recover()->set_min_fencing_number(min_fencing_number);
-        wait_until("group " + step.group, step_timeout(session), [&]() -> std::string {
+        wait_until(describe_group(step.group), step_timeout(session), [&]() -> std::string {
             const status::Status now =
                 read_node_status(session, facts.cluster, step.node, step.group);
             if (now.cluster_id != step.cluster_id)
@@ -325,8 +326,8 @@ static Outcome run_recovery(const Session& session, const Consent& consent,
                 return reply.reason();
             }
             if (reply.cause() != ASSENT_CAUSE_BOOTSTRAP_IN_PROGRESS)
-                require_done(reply, "cannot recover group " + step.group);
-            return "the new cluster has not started yet";
+                require_done(reply, "cannot recover " + describe_group(step.group));
+            return "the new history has not started yet";
         });
         if (step.group != kSettingsGroup) return;
         // The newest copy must be confirmed before a later step changes the settings.

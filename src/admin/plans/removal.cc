@@ -35,35 +35,33 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
             ? remaining > 0 && (group.can_write || 2 * intact >= group.voters.size())
             : std::ranges::any_of(group.in_sync, stays);
     if (!leaving.empty() && !has_other_copy)
-        plan.refuse(kOnlyCopy,
-                    fmt::format("only {} may have the latest confirmed writes of group {}, "
-                                "which would be lost. Start all nodes and their "
-                                "applications, and let them catch up first",
-                                fmt::join(names, ", "), group.group));
+        plan.refuse(kOnlyCopy, fmt::format("only {} may have the latest confirmed writes of {}, "
+                                           "which would be lost. Start all nodes and their "
+                                           "applications, and let them catch up first",
+                                           fmt::join(names, ", "), describe_group(group.group)));
     if (!group.can_write)
         return plan.refuse(
             kGroupUnavailable,
             fmt::format(
-                "group {} cannot change its voters, because it cannot write: "
+                "{} cannot change its voters, because it cannot write: "
                 "{}{}",
-                group.group, group.reason,
+                describe_group(group.group), group.reason,
                 leaving.empty() || group.cluster_id.empty()
                     ? ""
                     : ". If the majority is permanently lost, see 'assentctl repair recover'"));
     if (!group.arbiters.empty() && 2 * reachable <= group.arbiters.size())
         plan.refuse(
             kArbitersNeeded,
-            fmt::format("group {} cannot change its voters without a majority of its arbiters. "
+            fmt::format("{} cannot change its voters without a majority of its arbiters. "
                         "Start them, or first run 'assentctl arbiter add HOST TOKEN --replace "
                         "OLD' or 'assentctl arbiter remove OLD' on a node",
-                        group.group));
+                        describe_group(group.group)));
     const bool can_continue = is_orderly ? 2 * working + !group.arbiters.empty() > remaining
                                          : std::ranges::all_of(group.critical_nodes, stays);
     if (!leaving.empty() && (has_other_copy || !is_orderly) && !can_continue)
-        plan.refuse(kNodeNeeded,
-                    fmt::format("group {} could not write without {}. Start the missing "
-                                "nodes, applications or arbiters first",
-                                group.group, fmt::join(names, ", ")));
+        plan.refuse(kNodeNeeded, fmt::format("{} could not write without {}. Start the missing "
+                                             "nodes, applications or arbiters first",
+                                             describe_group(group.group), fmt::join(names, ", ")));
 }
 
 // Returns the nodes that `names` select. A node that has already been removed is omitted.
@@ -85,7 +83,7 @@ void wait_until_demoted(const Session& session, const ClusterFacts& facts,
                         const Nodelist& leaving) {
     for (const status::Status& group : facts.groups) {
         if (!group.can_write) continue;
-        wait_until("group " + group.group, step_timeout(session), [&]() -> std::string {
+        wait_until(describe_group(group.group), step_timeout(session), [&]() -> std::string {
             const status::Status now = read_group_status(session, group.group);
             for (const auto& step : now.voter_changes)
                 if (!step.node) return step.change + "; " + step.waits_for;
@@ -134,12 +132,12 @@ std::string explain_dependence(const status::Status& group) {
 // Returns why this node must keep running for `group`, or an empty string if it may stop.
 std::string find_drain_obstacle(const status::Status& group) {
     if (!group.can_write)
-        return fmt::format("group {} may need this node, because it cannot write: {}", group.group,
-                           group.reason);
+        return fmt::format("{} may need this node, because it cannot write: {}",
+                           describe_group(group.group), group.reason);
     if (group.tolerated_failures > 0 ||
         (!group.critical_nodes.empty() && !status::has_node(group.critical_nodes, group.node)))
         return "";
-    return fmt::format("stopping this node would stop group {}, because {}", group.group,
+    return fmt::format("stopping this node would stop {}, because {}", describe_group(group.group),
                        explain_dependence(group));
 }
 
@@ -153,7 +151,7 @@ std::string move_masters(const Session& session, const ClusterFacts& facts) {
         pb::Request request;
         request.mutable_move_master();
         const pb::Reply reply = session.send_once(group.group, request, deadline_after(Seconds(5)));
-        return fmt::format("the master of group {} has not moved yet{}", group.group,
+        return fmt::format("the master of {} has not moved yet{}", describe_group(group.group),
                            reply.reason().empty() ? "" : ": " + reply.reason());
     }
     return "";

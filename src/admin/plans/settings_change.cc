@@ -123,11 +123,10 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
         });
         if (loses_votes && group.can_write &&
             2 * size_t(healthy) < group.voters.size() + next.arbiters.empty())
-            plan.refuse(
-                kGroupNeedsArbiter,
-                fmt::format("group {} could not write without the arbiters' votes. Start its "
-                            "applications, and start or remove the missing nodes first",
-                            group.group));
+            plan.refuse(kGroupNeedsArbiter,
+                        fmt::format("{} could not write without the arbiters' votes. Start its "
+                                    "applications, and start or remove the missing nodes first",
+                                    describe_group(group.group)));
     }
     if (next.arbiters.empty() && !current.arbiters.empty())
         plan.consequences.emplace_back(
@@ -289,7 +288,7 @@ void wait_for_arbiters(const Session& session, const DaemonConfig& config,
     Names groups{kSettingsGroup};
     for (const GroupConfig& group : config.groups) groups.push_back(group.name);
     for (const std::string& group : groups) {
-        wait_until("group " + group, step_timeout(session), [&]() -> std::string {
+        wait_until(describe_group(group), step_timeout(session), [&]() -> std::string {
             const status::Status state = read_group_status(session, group);
             if (!state.can_write && state.application.kind == status::ApplicationKind::attached) {
                 print_progress(fmt::format("Group {} will follow when it can write.", group));
@@ -456,10 +455,10 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
         if (next.ledger_quota_bytes < facts.config().ledger_quota_bytes &&
             group.ledger.bytes > next.ledger_quota_bytes / 2)
             plan.refuse(kQuotaTooSmall,
-                        fmt::format("the ledger of group {} has {} MiB, so writes could stop with "
+                        fmt::format("the ledger of {} has {} MiB, so writes could stop with "
                                     "this quota. First lower only ledger_segment_bytes and "
                                     "ledger_retain_bytes, restart, and let the ledger shrink",
-                                    group.group, group.ledger.bytes >> 20));
+                                    describe_group(group.group), group.ledger.bytes >> 20));
     }
     plan_effects(before, values, keys, plan);
     Names changes;
@@ -521,7 +520,8 @@ void add_group_values(Section& values, const std::string& name, Section group_va
 
 void remove_group_values(Section& values, const std::string& name) {
     const Names groups = settings::Values(values).list("groups");
-    if (!std::ranges::count(groups, name)) return print_progress("There is no group " + name + ".");
+    if (!std::ranges::count(groups, name))
+        return print_progress("There is no " + describe_group(name) + ".");
     if (groups.size() == 1)
         fail("a cluster needs at least one group. Add another one first", ExitCode::usage);
     settings::set_list(values, "groups", subtract(groups, {name}));
@@ -569,20 +569,23 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
 }
 
 void bootstrap_group(const Session& session, const std::string& group, bool omits_absent_nodes) {
-    wait_until("the bootstrap of group " + group, step_timeout(session), [&]() -> std::string {
-        if (!read_group_status(session, group).cluster_id.empty()) return "";
-        pb::Request request;
-        request.mutable_bootstrap()->set_force(omits_absent_nodes);
-        const pb::Reply reply = session.send_once(group, request, deadline_after(Seconds(3)));
-        return reply.code() == pb::DONE ? "the first entry has not arrived" : reply.reason();
-    });
+    wait_until("the bootstrap of " + describe_group(group), step_timeout(session),
+               [&]() -> std::string {
+                   if (!read_group_status(session, group).cluster_id.empty()) return "";
+                   pb::Request request;
+                   request.mutable_bootstrap()->set_force(omits_absent_nodes);
+                   const pb::Reply reply =
+                       session.send_once(group, request, deadline_after(Seconds(3)));
+                   return reply.code() == pb::DONE ? "the first entry has not arrived"
+                                                   : reply.reason();
+               });
 }
 
 void bootstrap_new_groups(const Session& session, bool omits_absent_nodes) {
     const pb::ClusterSettings document = read_settings(session);
     for (const std::string& group : document.new_groups()) {
         bootstrap_group(session, group, omits_absent_nodes);
-        wait_until("group " + group, step_timeout(session), [&] {
+        wait_until(describe_group(group), step_timeout(session), [&] {
             const status::Status state = read_group_status(session, group);
             const bool is_attached = state.application.kind == status::ApplicationKind::attached;
             return state.can_write || is_attached ? "" : "it cannot write: " + state.reason;
@@ -633,7 +636,7 @@ void add_group_from_backup(const Session& session, const std::string& group,
         settings::set_values(next, values);
     });
     wait_for_settings(session, document.version());
-    wait_until("group " + group, step_timeout(session), [&] {
+    wait_until(describe_group(group), step_timeout(session), [&] {
         const status::Status state = read_group_status(session, group);
         return state.node ? "" : "it is not open: " + state.reason;
     });

@@ -14,6 +14,10 @@ namespace assent {
 
 // The built-in group that replicates the settings. No configured group can have this name.
 inline constexpr char kSettingsGroup[] = "_settings";
+// Returns "group kv" or "the settings group", because that group's name is an internal detail.
+inline std::string describe_group(const std::string& name) {
+    return name == kSettingsGroup ? "the settings group" : "group " + name;
+}
 inline constexpr uint16_t kAgentPort = 5406;
 
 // A group's application is built into assentd, or is a separate process that attaches to it.

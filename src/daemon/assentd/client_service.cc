@@ -268,7 +268,7 @@ pb::Reply ClientService::reject_unknown_group(const std::string& name) const {
         return make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
                             fmt::format("this node does not know the group '{}', but has not "
                                         "received the cluster's current settings yet. Check the "
-                                        "name, and run 'assentctl -g _settings status'",
+                                        "name, and run 'assentctl status'",
                                         name));
     pb::Reply reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_UNKNOWN_GROUP, "");
     for (const GroupConfig& group : keeper_.config().groups) reply.add_available_groups(group.name);

@@ -167,9 +167,9 @@ std::vector<GroupConfig> list_grants(const DaemonConfig& config) {
 std::string describe_missing_permission(const net::SessionInfo& session, Permission needed,
                                         const std::string& group) {
     return fmt::format(
-        "{} lacks the permission '{}' in group {}. Grant it with the setting {}; see "
+        "{} lacks the permission '{}' in {}. Grant it with the setting {}; see "
         "assent.conf(5)",
-        session.peer_description, permission_name(needed), group,
+        session.peer_description, permission_name(needed), describe_group(group),
         group == kSettingsGroup ? "admins" : group + "." + permission_name(needed));
 }
 

@@ -38,8 +38,7 @@ NodeSettings read_node_settings(const DaemonOptions& options);
 // Explains SettingsKeeper::has_outdated_permissions() to clients and to the operator.
 inline constexpr char kOutdatedPermissions[] =
     "this node serves only local root, because it cannot apply the cluster's newer permissions. "
-    "Use another node. On this node, check the disk, the lookup of users and 'assentctl -g "
-    "_settings status'";
+    "Use another node. On this node, check the disk, the lookup of users and 'assentctl status'";
 
 class SettingsKeeper {
   public:

@@ -274,7 +274,7 @@ def test_one_recovery_covers_the_groups_that_a_wiped_node_does_not_know(wiped_co
             host.run("sh", "-c", "rm -r /var/lib/assent/*")
         boot(operator, *wiped, gamma)
         wait_agents(gamma, [host.node for host in (*wiped, gamma)])
-        assert "Group jobs" in operator.ctl(operator.cluster[node], "-t 30 repair recover --yes")
+        assert "In group jobs" in operator.ctl(operator.cluster[node], "-t 30 repair recover --yes")
         wait_writable(alpha)
         assert alpha.ctl("get", "job", group="jobs", timeout=20).json["value"] == "old"
         assert [key["name"] for key in alpha.ctl("key", "list").json["keys"]] == ["web"]
@@ -293,7 +293,7 @@ def test_wiped_node_that_had_the_only_current_copy_recovers_from_its_peer():
         boot(operator, alpha, beta)
         wait_agents(beta, [1, 2])
         wait_for(lambda: beta.status()["in_sync"] == [1], 30, "the arbiter's in-sync set")
-        assert "Group jobs" in operator.ctl(alpha, "-t 30 repair recover --yes")
+        assert "In group jobs" in operator.ctl(alpha, "-t 30 repair recover --yes")
         wait_no_findings(alpha, beta)
         wait_writable(alpha)
 

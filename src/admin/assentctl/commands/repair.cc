@@ -35,7 +35,7 @@ struct Bootstrap : Command {
         }
         for (const std::string& group : session.select_groups(session.deadline())) {
             const pb::Reply reply = bootstrap(session, group);
-            require_unforced(reply, kNodesMissing, "cannot bootstrap group " + group);
+            require_unforced(reply, kNodesMissing, "cannot bootstrap " + describe_group(group));
             output.text += fmt::format("done: group {}: {}\n", group, reply.reason());
             output.json["groups"][group] = reply.reason();
         }
@@ -104,11 +104,12 @@ struct EndWait : Command {
         for (const std::string& group : groups) {
             const pb::Reply reply = send(session, group, false);
             if (reply.code() == pb::NEEDS_FORCE) {
-                plan.add(group, "Ending the wait of group " + group);
+                plan.add(group, "Ending the wait of " + describe_group(group));
             } else if (reply.cause() == ASSENT_CAUSE_GROUP_NOT_OPEN) {
-                skipped += fmt::format("\nGroup {} was skipped: {}", group, reply.reason());
+                skipped += fmt::format("\nThe command skipped {}: {}", describe_group(group),
+                                       reply.reason());
             } else {
-                require_done(reply, "cannot examine group " + group);
+                require_done(reply, "cannot examine " + describe_group(group));
             }
         }
         const auto report = [&skipped](const admin::Outcome& outcome) {
@@ -127,8 +128,9 @@ struct EndWait : Command {
             "reverted or damaged, confirmed writes that only the absent nodes have can be lost. "
             "Those nodes stay members.");
         admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
-            require_done(send(session, group, true), "cannot end the wait of group " + group);
-            admin::wait_until("group " + group, session.timeout_or(admin::Seconds(30)),
+            require_done(send(session, group, true),
+                         "cannot end the wait of " + describe_group(group));
+            admin::wait_until(describe_group(group), session.timeout_or(admin::Seconds(30)),
                               [&] { return send(session, group, false).reason(); });
         });
         if (outcome.is_executed)
@@ -174,8 +176,9 @@ struct AcceptLoss : Command {
         admin::TypedPlan<std::string> plan;
         for (const auto& [group, reply] : losses) {
             if (reply.code() != pb::NEEDS_FORCE) continue;
-            plan.consequences.push_back(fmt::format("Group {}: {}", group, reply.reason()));
-            plan.add(group, "Accepting the loss in group " + group);
+            plan.consequences.push_back(
+                fmt::format("In {}: {}", describe_group(group), reply.reason()));
+            plan.add(group, "Accepting the loss in " + describe_group(group));
             if (group == kSettingsGroup) warn_about_newer_copies(session, plan);
         }
         const pb::Reply& other = losses.contains(kSettingsGroup) ? losses[kSettingsGroup] : loss;

@@ -158,7 +158,7 @@ struct Wait : Command {
             const std::string obstacle = request.has_read()
                                              ? check_value(reply)
                                              : check_status(condition, require_status(reply));
-            if (!obstacle.empty()) return fmt::format("group {}: {}", group, obstacle);
+            if (!obstacle.empty()) return fmt::format("{}: {}", describe_group(group), obstacle);
         }
         return "";
     }
