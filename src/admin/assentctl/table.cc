@@ -64,7 +64,7 @@ const CommandTable& get_command_table() {
         {"config get", "print one setting, or all that are set", make_config_get},
         {"config set", "change settings on all nodes", make_config_set},
         {"config export", "print all settings in the form that apply reads", make_config_export},
-        {"config apply", "make the settings equal to those in a file", make_config_apply},
+        {"config apply", "take the settings from a file", make_config_apply},
         {"key", "manage the keys of remote clients"},
         {"key add", "create a key with permissions, and print it", make_key_add},
         {"key list", "list the keys with their sessions and permissions", make_key_list},

@@ -495,6 +495,48 @@ Section parse_assignments(const Names& assignments, const std::string& prefix) {
     return values;
 }
 
+Section merge_applied_values(const Section& current, const Section& file) {
+    const settings::Values old_values(current), file_values(file);
+    const Names arbiters = old_values.list("arbiters"), listed = file_values.list("arbiters");
+    if (const Names omitted = subtract(arbiters, listed);
+        !omitted.empty() && !subtract(listed, arbiters).empty())
+        fail(fmt::format("the file adds an arbiter but omits {0}. List both, or first run "
+                         "'assentctl arbiter add HOST TOKEN --instead-of {0}'",
+                         omitted[0]),
+             ExitCode::bad_configuration);
+    Section values = file;
+    // The items keep their order, so that a repetition changes nothing, and because the first group
+    // is the default quorum group.
+    const auto keep_items = [&](const std::string& key, std::string_view prefix) {
+        const Names before = old_values.list(key),
+                    wanted = file.contains(key) ? file_values.list(key) : Names();
+        Names dropped = subtract(before, wanted);
+        if (!std::erase_if(dropped, [prefix](auto& item) { return item.starts_with(prefix); }))
+            return;
+        Names items = subtract(before, dropped);
+        std::ranges::copy(subtract(wanted, before), std::back_inserter(items));
+        settings::set_list(values, key, items);
+    };
+    for (const char* key : {"groups", "arbiters", "assent-gateway.keys"}) keep_items(key, "");
+    const Names omitted_groups = subtract(old_values.list("groups"), file_values.list("groups"));
+    for (const auto& [key, value] : current) {
+        const settings::Setting& setting = *settings::find_setting(key);
+        const std::string group =
+            setting.type == settings::Type::group ? value : key.substr(0, key.find('.'));
+        const bool is_of_group =
+            setting.name.starts_with('*') || setting.type == settings::Type::group;
+        if ((is_of_group && std::ranges::count(omitted_groups, group)) || key == "client_port")
+            values.try_emplace(key, value);
+        if (setting.type == settings::Type::principals &&
+            (file.contains(key) || !values.contains(key)))
+            keep_items(key, "key:");
+    }
+    // An export names the groups even if they have their default.
+    if (!current.contains("groups") && values["groups"] == old_values.text("groups"))
+        values.erase("groups");
+    return values;
+}
+
 void add_group_values(Section& values, const std::string& name, Section group_values) {
     if (!settings::is_valid_group_name(name))
         fail(fmt::format("invalid group name \"{}\": see 'groups' in assent.conf(5)", name),

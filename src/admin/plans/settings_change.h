@@ -57,6 +57,9 @@ Outcome change_settings(const Session& session, const Consent& consent, const Ed
 
 // Returns the values of arguments such as "KEY=VALUE", with `prefix` before each key.
 Section parse_assignments(const std::vector<std::string>& assignments, const std::string& prefix);
+// Returns the values of `config apply`: those in `file`, and the arbiters, the groups and the access
+// of keys that only `current` has. Throws Failure if the file would replace an arbiter.
+Section merge_applied_values(const Section& current, const Section& file);
 // These functions implement `group add` and `group remove` as edits.
 void add_group_values(Section& values, const std::string& name, Section group_values);
 void remove_group_values(Section& values, const std::string& name);

@@ -8,6 +8,7 @@
 #include "common/text/table.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "admin/plans/system.h"
 
 namespace assent::ctl {
 namespace {
@@ -105,10 +106,12 @@ struct ApplyConfig : EditConfig {
         return EditConfig::change(context);
     }
     void edit(Section& values) const override {
-        // An export names the groups even if they have their default.
-        const bool has_default = !values.contains("groups");
-        values = wanted;
-        if (has_default && settings::Values(values).text("groups") == "kv") values.erase("groups");
+        values = admin::merge_applied_values(values, wanted);
+        for (const auto& [key, value] : values) {
+            if (!wanted.contains(key) || wanted.at(key) != value)
+                admin::print_progress(
+                    fmt::format("Keeping what the file omits: {}={}", key, value));
+        }
     }
 };
 
