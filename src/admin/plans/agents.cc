@@ -180,6 +180,7 @@ pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {
         }));
     }
     pb::ProbeResult result;
+    result.set_host_name(read_host_name());
     result.set_node(self);
     for (std::future<void>& attempt : attempts) {
         try {

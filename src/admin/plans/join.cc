@@ -19,10 +19,12 @@ namespace {
 constexpr char kJoinAdvice[] =
     "run 'assentctl cluster token' here and 'assentctl cluster join TOKEN' there.";
 
+std::string strip_domain(const std::string& name) { return name.substr(0, name.find('.')); }
+
 pb::NodeIntent describe_local_node(const HostFacts& host, const NodeOptions& options,
                                    const std::function<std::string()>& find_address) {
     pb::NodeIntent node;
-    node.set_name(options.name.empty() ? host.name : options.name);
+    node.set_name(options.name.empty() ? strip_domain(host.name) : options.name);
     for (const std::string& address :
          options.addresses.empty() ? std::vector{find_address()} : options.addresses) {
         if (!is_local_host(address))
@@ -33,6 +35,15 @@ pb::NodeIntent describe_local_node(const HostFacts& host, const NodeOptions& opt
         node.add_addresses(address);
     }
     return node;
+}
+
+std::string describe_installation(const HostFacts& host, const SetupPlan& plan) {
+    return fmt::format("Writing the configuration for {} ({}), which {} {}",
+                       describe_node(plan.node), fmt::join(plan.node.addresses(), ", "),
+                       !plan.installation.configures_corosync ? "does not change"
+                       : host.corosync_conf.empty()           ? "creates"
+                                                              : "replaces",
+                       kCorosyncConfPath);
 }
 
 // ---- cluster create
@@ -158,8 +169,8 @@ struct Issuer {
 };
 
 // Tests every path that this host will use as a node, except for datagrams to the running corosync
-// of the other nodes.
-std::vector<std::string> probe_paths(const Issuer& issuer, const JoinFacts& facts) {
+// of the other nodes. Sets `probe_errors` and `host_names`.
+void probe_paths(const Issuer& issuer, JoinFacts& facts) {
     const auto port = uint16_t(settings::Values(facts.cluster.host_settings).number("port"));
     pb::AgentRequest inbound;
     pb::Probe outbound;
@@ -203,11 +214,12 @@ std::vector<std::string> probe_paths(const Issuer& issuer, const JoinFacts& fact
         sockets[number] = std::move(socket);
     }
     const pb::ProbeResult own = run_probe(outbound, 0);
-    std::vector<std::string> errors;
+    std::vector<std::string>& errors = facts.probe_errors;
     for (const std::string& error : own.errors()) errors.push_back("on this host, " + error);
     std::set<uint32_t> senders;
     const pb::AgentReply reply = issuer.call(inbound);
     for (const pb::ProbeResult& result : reply.probes()) {
+        facts.host_names[result.node()] = result.host_name();
         if (result.errors().empty()) senders.insert(result.node());
         for (const std::string& error : result.errors())
             errors.push_back(
@@ -225,7 +237,6 @@ std::vector<std::string> probe_paths(const Issuer& issuer, const JoinFacts& fact
             errors.push_back(fmt::format("nothing arrives from {} on UDP port {}",
                                          describe_node(facts.cluster.nodes, node), number));
     }
-    return errors;
 }
 
 JoinFacts collect_join_facts(const Issuer& issuer, const JoinOptions& options) {
@@ -260,7 +271,7 @@ JoinFacts collect_join_facts(const Issuer& issuer, const JoinOptions& options) {
         is_member ? *listed : describe_local_node(facts.host, options, [&] { return local_ip; });
     if (is_owned_by_assent(cluster.corosync_conf) && (!is_member || options.replaces_node)) {
         print_progress("Testing the connections to the nodes and the arbiters");
-        facts.probe_errors = probe_paths(issuer, facts);
+        probe_paths(issuer, facts);
     }
     return facts;
 }
@@ -314,17 +325,44 @@ void plan_new_node(const JoinFacts& facts, const JoinOptions& options, SetupPlan
     for (const pb::NodeIntent& node : cluster.nodes) {
         if (node.id() == plan.node.id() || (plan.replaced && plan.replaced->id() == node.id()))
             continue;
-        if (node.name() == plan.node.name())
-            plan.refuse(kNameInUse,
-                        fmt::format("the cluster already has a node named {}. Switch it "
-                                    "off and use --replace, or choose another name "
-                                    "with --name",
-                                    node.name()));
         if (find_node(offline, std::to_string(node.id())))
             plan.refuse(kOfflineNodes, fmt::format("{} is offline, and a further vote raises the "
                                                    "quorum. Start that node, or use --replace if "
                                                    "this host takes its place",
                                                    describe_node(node)));
+    }
+}
+
+// Returns whether corosync could take the entry named `other` for that of the host whose entry is
+// named `own`. It compares the host name, with and then without the domain, before any address.
+bool can_mistake_entry(const std::string& host_name, const std::string& own,
+                       const std::string& other) {
+    return !host_name.empty() && strip_domain(host_name) == strip_domain(other) &&
+           (host_name != own || own == other);
+}
+
+void require_distinct_names(const JoinFacts& facts, SetupPlan& plan) {
+    const std::string& name = plan.node.name();
+    for (const pb::NodeIntent& node : facts.cluster.nodes) {
+        if (node.id() == plan.node.id() || (plan.replaced && plan.replaced->id() == node.id()))
+            continue;
+        const auto host = facts.host_names.find(node.id());
+        const char* alternative = facts.cluster.hosts.contains(node.id())
+                                      ? ""
+                                      : ". To take the place of that node instead, use --replace";
+        if (can_mistake_entry(facts.host.name, name, node.name()))
+            plan.refuse(
+                kNameInUse,
+                fmt::format("this host has the name of the node {} ({}), and corosync "
+                            "identifies a host by its host name, even with --name. Run "
+                            "'hostnamectl set-hostname NAME' here, and repeat the command{}",
+                            node.name(), node.addresses(0), alternative));
+        else if ((!name.empty() && name == node.name()) ||
+                 (host != facts.host_names.end() &&
+                  can_mistake_entry(host->second, node.name(), name)))
+            plan.refuse(kNameInUse, fmt::format("the name {} already identifies the host at {}. "
+                                                "Choose another name with --name{}",
+                                                name, node.addresses(0), alternative));
     }
 }
 
@@ -385,7 +423,7 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
                 fmt::format("The new cluster starts without this host's data, which will be "
                             "renamed and kept: {}.",
                             fmt::join(host.data, ", ")));
-        plan.add(SetupStep::install, "Writing the configuration");
+        plan.add(SetupStep::install, describe_installation(host, plan));
     }
     plan.add(SetupStep::start, "Starting the services");
     plan.add(SetupStep::bootstrap, "Bootstrapping the cluster, if all nodes have joined");
@@ -518,6 +556,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
             !is_in_cluster || (is_owned_by_assent(host.corosync_conf) && replaces_data);
         if (configures_corosync) require_free_host(facts, has_cluster_key, plan);
         if (!is_listed) plan_new_node(facts, options, plan);
+        if (configures_corosync) require_distinct_names(facts, plan);
         if (is_listed && !is_in_cluster && !options.replaces_node)
             plan.refuse(kAddressInUse, fmt::format("this host has the address of the node {}. Use "
                                                    "--replace to take its place",
@@ -554,13 +593,17 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
         if (configures_corosync) {
             pb::ClusterSettings document = cluster.document;
             if (!is_listed) settings::put_intent(document, plan.node);
-            put_file(installation.files, kCorosyncConfPath, 0644,
-                     apply_intents(cluster.corosync_conf, document, plan.node.id()));
+            std::string conf = apply_intents(cluster.corosync_conf, document, plan.node.id());
+            // The replaced node stays in the nodelist until this node gets its vote.
+            if (plan.replaced &&
+                can_mistake_entry(host.name, plan.node.name(), plan.replaced->name()))
+                rename_node(conf, plan.replaced->id(), "replaced-" + plan.replaced->name());
+            put_file(installation.files, kCorosyncConfPath, 0644, conf);
             put_document(installation.files, document);
         } else {
             drop_corosync_files(installation);
         }
-        plan.add(SetupStep::install, "Writing the configuration");
+        plan.add(SetupStep::install, describe_installation(host, plan));
     }
     if (!is_listed)
         plan.add(SetupStep::announce,

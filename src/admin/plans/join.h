@@ -57,6 +57,8 @@ struct JoinFacts {
     std::string token;
     // The paths between this host and the nodes or the arbiters that do not work.
     std::vector<std::string> probe_errors;
+    // The host names that the online nodes have reported, by node ID.
+    std::map<uint32_t, std::string> host_names;
 };
 
 SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options);

@@ -187,6 +187,12 @@ const pb::NodeIntent* find_node(const Nodelist& nodes, const std::string& name) 
     return nullptr;
 }
 
+void rename_node(std::string& conf, uint32_t id, const std::string& name) {
+    const Nodelist nodes = list_nodes(conf);
+    if (const auto node = std::ranges::find(nodes, id, &pb::NodeIntent::id); node != nodes.end())
+        set_key(conf, "nodelist.node", size_t(node - nodes.begin()), "name", name);
+}
+
 bool is_example_conf(const std::string& conf) {
     const Nodelist nodes = list_nodes(conf);
     if (nodes.size() != 1) return parse_corosync_conf(conf).empty();

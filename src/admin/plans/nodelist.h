@@ -20,6 +20,8 @@ const pb::NodeIntent* find_node(const Nodelist& nodes, const std::string& name);
 // Returns a node's name, or its address if it has no name.
 std::string describe_node(const pb::NodeIntent& node);
 std::string describe_node(const Nodelist& nodes, uint32_t id);
+// Changes the name of a node in the text of corosync.conf, if that text lists the node.
+void rename_node(std::string& conf, uint32_t id, const std::string& name);
 // Returns the numbers of corosync's links.
 std::vector<int> list_links(const std::string& conf);
 

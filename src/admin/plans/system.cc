@@ -157,7 +157,7 @@ bool is_local_host(const std::string& host) {
 std::string read_host_name() {
     char name[256] = {};
     ::gethostname(name, sizeof name - 1);
-    return std::string(name, std::strcspn(name, "."));
+    return name;
 }
 
 }  // namespace assent::admin

@@ -41,7 +41,7 @@ std::vector<net::Address> resolve_host(const std::string& host, uint16_t port);
 // Returns the addresses of this host's interfaces, except for loopback and link-local ones.
 std::vector<net::Address> list_local_addresses();
 bool is_local_host(const std::string& host);
-// Returns this host's name without its domain.
+// Returns this host's name, which may include its domain.
 std::string read_host_name();
 
 }  // namespace assent::admin
