@@ -7,6 +7,7 @@
 #include "common/base/users.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "admin/plans/system.h"
 
 namespace assent::admin {
 namespace {
@@ -23,6 +24,25 @@ bool is_same_arbiter(const std::string& left, const std::string& right) {
     pb::Probe probe;
     for (const std::string& address : {left, right}) add_arbiter_target(probe, address);
     return probe.targets(0).SerializeAsString() == probe.targets(1).SerializeAsString();
+}
+
+// Returns whether the cluster may still use an arbiter under another address. `id` can be empty.
+bool may_use_arbiter(const Session& session, const std::string& address, const std::string& id) {
+    const auto resolve = [](const std::string& arbiter) {
+        pb::Probe probe;
+        add_arbiter_target(probe, arbiter);
+        Names endpoints;
+        for (const net::Address& found :
+             resolve_host(probe.targets(0).host(), uint16_t(probe.targets(0).port())))
+            endpoints.push_back(found.text());
+        return endpoints;
+    };
+    const status::Status state = read_group_status(session, kSettingsGroup);
+    return !state.node || std::ranges::any_of(state.arbiters, [&](const status::Arbiter& other) {
+        if (!id.empty() && other.id == id) return true;
+        const Names endpoints = resolve(address);
+        return subtract(endpoints, resolve(other.address)) != endpoints;
+    });
 }
 
 void plan_groups(const ClusterFacts& facts, const DaemonConfig& next, SettingsPlan& plan) {
@@ -598,16 +618,19 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
         if (token)
             plan.insert(0, {SettingsStep::send_key, address},
                         "Sending the cluster's key to " + address);
-        const Names rest = settings::Values(settings::get_values(plan.document)).list("arbiters");
-        if (is_removed && std::ranges::none_of(rest, std::bind_front(is_same_arbiter, removed)))
-            plan.advice +=
-                fmt::format("\nDelete the cluster's key on {} with 'assent-arbiterctl remove'.",
-                            removed);
         if (!plan.steps.empty())
             plan.add({SettingsStep::await_arbiters, address},
                      "Waiting until all groups use the arbiters");
     };
-    return run_settings_change(session, consent, edit, amend, token);
+    std::string removed_id;
+    for (const status::Arbiter& arbiter : read_group_status(session, kSettingsGroup).arbiters)
+        if (arbiter.address == removed) removed_id = arbiter.id;
+    Outcome outcome = run_settings_change(session, consent, edit, amend, token);
+    if (is_removed && outcome.is_executed && !may_use_arbiter(session, removed, removed_id))
+        outcome.summary +=
+            fmt::format("\nDelete the cluster's key on {} with 'assent-arbiterctl remove'.",
+                        removed);
+    return outcome;
 }
 
 void bootstrap_group(const Session& session, const std::string& group, bool omits_absent_nodes) {
