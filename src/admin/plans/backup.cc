@@ -7,6 +7,8 @@
 #include <sys/utsname.h>
 
 #include <cerrno>
+#include <cstring>
+#include <fstream>
 #include <set>
 
 #include "admin/plans/backlog.h"
@@ -14,12 +16,15 @@
 #include "common/base/directory.h"
 #include "common/settings/config.h"
 #include "common/settings/document.h"
+#include "common/net/token_key.h"
 
 namespace assent::admin {
 
 namespace {
 
 namespace fs = std::filesystem;
+
+constexpr char kStagingPrefix[] = ".assent-";
 
 // A private directory for an unfinished backup. Its name is fixed, so that the next backup removes
 // what an interrupted one has left behind.
@@ -47,6 +52,15 @@ class StagingDirectory {
     StagingDirectory& operator=(const StagingDirectory&) = delete;
 
     const fs::path& path() const { return path_; }
+    // Records in the lock file which host last used the name. See list_host_names().
+    void record_origin(const std::string& origin) const {
+        struct stat file {};
+        // In a shared directory, the name could be a link to an unrelated file.
+        if (::fstat(lock_.get(), &file) != 0 || file.st_nlink != 1) return;
+        if (::ftruncate(lock_.get(), 0) != 0 ||
+            ::write(lock_.get(), origin.data(), origin.size()) < 0)
+            throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
+    }
 
   private:
     const fs::path path_;
@@ -62,14 +76,46 @@ bool is_backup_name(std::string name, const std::string& stem) {
     return name == "-00000000T000000.000Z.tar";
 }
 
-// The new backup is always kept, because its name is not the last one if a clock was wrong.
-void remove_old_backups(const fs::path& newest, const std::string& stem, uint32_t keep) try {
-    std::set<fs::path> others;
-    for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
-        if (entry.path() != newest && is_backup_name(entry.path().filename(), stem))
-            others.insert(entry.path());
+// Returns a value that identifies this host under any name, or an empty string. The machine ID does
+// not suffice, because cloned machines often share it.
+std::string identify_origin(const Session& session) {
+    pb::Request request;
+    request.mutable_status();
+    const auto state = status::parse_status(
+        session.send_once(kSettingsGroup, request, deadline_after(Seconds(1))).json());
+    if (!state || state->cluster_id.empty()) return "";
+    std::string machine;
+    std::ifstream("/etc/machine-id") >> machine;
+    return net::digest_secret(fmt::format("{} {} {}", machine, state->cluster_id, state->node));
+}
+
+// Returns the host names whose last backup in `directory` had this origin.
+std::set<std::string> list_host_names(const fs::path& directory, const std::string& origin) {
+    std::set<std::string> names;
+    for (const fs::directory_entry& entry : fs::directory_iterator(directory)) {
+        const std::string stem = entry.path().stem();
+        if (!stem.starts_with(kStagingPrefix) || entry.path().extension() != ".lock") continue;
+        const Fd file(::open(entry.path().c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+        std::string recorded(origin.size(), '\0');
+        if (::read(file.get(), recorded.data(), recorded.size()) > 0 && recorded == origin)
+            names.insert(stem.substr(std::strlen(kStagingPrefix)));
     }
-    while (others.size() >= keep) fs::remove(others.extract(others.begin()).value());
+    return names;
+}
+
+// The new backup is always kept, because its name is not the last one if a clock was wrong.
+void remove_old_backups(const fs::path& newest, const std::string& stem, const std::string& host,
+                        const std::string& origin, uint32_t keep) try {
+    std::set<std::string> hosts = list_host_names(newest.parent_path(), origin);
+    hosts.insert(host);
+    std::multimap<std::string, fs::path> by_time;
+    for (const fs::directory_entry& entry : fs::directory_iterator(newest.parent_path())) {
+        const std::string file = entry.path().filename();
+        for (const std::string& name : hosts)
+            if (entry.path() != newest && is_backup_name(file, stem + name))
+                by_time.emplace(file.substr(file.rfind('-')), entry.path());
+    }
+    while (by_time.size() >= keep) fs::remove(by_time.extract(by_time.begin()).mapped());
 } catch (const fs::filesystem_error& error) {
     throw Failure(fmt::format("{} was saved, but the old backups cannot be deleted: {}: {}",
                               newest.string(), error.path1().string(), error.code().message()));
@@ -144,7 +190,9 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
     if (options.add_settings) options.add_settings(manifest, time_limit.end);
 
     const fs::path directory = fs::absolute(options.directory);
-    const StagingDirectory staging(directory / (".assent-" + manifest.host));
+    const StagingDirectory staging(directory / (kStagingPrefix + manifest.host));
+    const std::string origin = identify_origin(session);
+    staging.record_origin(origin);
     SavedBackup backup;
     for (const std::string& group : groups) {
         try {
@@ -167,15 +215,16 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
     if (wall_now_ms() - now_ms > 1000)
         fmt::print(stderr, "assentctl: writing and verifying the backup\n");
     // A partial backup has another name, so that it never displaces a complete one.
-    const std::string stem =
-        prefix + (backup.missing_groups.empty() ? "-" : ".partial-") + manifest.host;
-    const fs::path path = directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem, time,
-                                                  now_ms % 1000, manifest.is_stale ? ".stale" : "");
+    const std::string stem = prefix + (backup.missing_groups.empty() ? "-" : ".partial-");
+    const fs::path path =
+        directory / fmt::format("{}-{:%Y%m%dT%H%M%S}.{:03}Z{}.tar", stem + manifest.host, time,
+                                now_ms % 1000, manifest.is_stale ? ".stale" : "");
     write_archive(manifest, staging.path(), staging.path() / "backup.tar");
     fs::rename(staging.path() / "backup.tar", path);
     if (!sync_directory(directory))
         throw fs::filesystem_error("", std::error_code(errno, std::generic_category()));
-    if (options.keep && !manifest.is_stale) remove_old_backups(path, stem, options.keep);
+    if (options.keep && !manifest.is_stale)
+        remove_old_backups(path, stem, manifest.host, origin, options.keep);
     time_limit.record_progress();
     backup.path = path;
     return backup;
