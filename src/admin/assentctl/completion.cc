@@ -28,6 +28,7 @@ struct Vocabulary {
 
     void add(const std::string& path, const Arguments& arguments) {
         for (const Parameter& parameter : arguments.parameters()) {
+            if (parameter.is_hidden) continue;
             if (is_file(parameter.names)) commands[path].accepts_files = true;
             std::istringstream names(parameter.is_option() ? parameter.names : "");
             for (std::string name; std::getline(names, name, ',');) {

@@ -34,6 +34,7 @@ struct ParserNode {
                                       : app->add_option(names, CLI::callback_t(), help);
             if (parameter.kind == Kind::list || parameter.kind == Kind::command)
                 option->expected(-1)->take_all()->allow_extra_args(!parameter.is_option());
+            if (parameter.is_hidden) option->group("");
             option->required(parameter.is_required);
             option->type_name(parameter.is_option() ? parameter.placeholder : "");
             for (const std::string& name : parameter.needed) option->needs(name);

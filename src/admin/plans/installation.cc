@@ -141,7 +141,8 @@ bool is_file_changed(const HostFile& file) {
 HostFacts collect_host_facts(const NodeOptions& options) {
     for (const std::string& path : options.kept_files) {
         if (!path.starts_with('/') || ::access(path.c_str(), F_OK) != 0)
-            fail(fmt::format("--keep {}: expected the absolute path of an existing file", path),
+            fail(fmt::format("--keep-file {}: expected the absolute path of an existing file",
+                             path),
                  ExitCode::usage);
     }
     pb::SettingsFile copy;

@@ -439,7 +439,7 @@ Outcome create_cluster(const Session& session, const Consent& consent,
         print_progress("Verifying " + options.backup);
         saved = upgrade_host_files(open_archive(options.backup).manifest.files);
         if (saved.empty())
-            fail(options.backup + " contains no settings. Use a complete backup, or omit --from",
+            fail(options.backup + " contains no settings. Use a complete backup, or omit --backup",
                  ExitCode::bad_data);
         settings::validate_document(get_document(saved));
     }
@@ -642,9 +642,10 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
         for (const HostFile& file : plan.installation.files)
             if (const std::string own = read_conf_text(file.path);
                 file.path != kSettingsCopyPath && !own.empty() && own != file.contents)
-                print_progress(fmt::format(
-                    "The cluster's {0} replaces this host's version, unless you pass --keep {0}.",
-                    file.path));
+                print_progress(
+                    fmt::format("The cluster's {0} replaces this host's version, unless you pass "
+                                "--keep-file {0}.",
+                                file.path));
     const auto change_state = [&](pb::NodeIntent::State to) {
         pb::IntentChange change;
         if (to == pb::NodeIntent::JOINING)

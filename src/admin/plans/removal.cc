@@ -53,7 +53,7 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
         plan.refuse(
             kArbitersNeeded,
             fmt::format("{} cannot change its voters without a majority of its arbiters. "
-                        "Start them, or first run 'assentctl arbiter add HOST TOKEN --replace "
+                        "Start them, or first run 'assentctl arbiter add HOST TOKEN --instead-of "
                         "OLD' or 'assentctl arbiter remove OLD' on a node",
                         describe_group(group.group)));
     const bool can_continue = is_orderly ? 2 * working + !group.arbiters.empty() > remaining

@@ -113,7 +113,7 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
                 plan.refuse(
                     kArbiterUnreachable,
                     fmt::format("the arbiter {0} does not respond. Start it, or remove it in "
-                                "the same step with 'arbiter add --replace {0}'",
+                                "the same step with 'arbiter add --instead-of {0}'",
                                 arbiter.address));
         }
         if (const std::string setting = find_other_tie_breaker(facts.corosync_conf);

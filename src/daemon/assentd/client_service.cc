@@ -352,7 +352,7 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         reply =
             make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
                          "the settings can be restored only into a new cluster, because revoked "
-                         "keys would return. See 'assentctl cluster create --from'");
+                         "keys would return. See 'assentctl cluster create --backup'");
     } else if (request.has_restore() &&
                settings::has_left(keeper_.settings().document, hooks_.get_node().value)) {
         reply = make_refusal(pb::NOT_PERMITTED, ASSENT_CAUSE_REMOVED_FROM_NODELIST,

@@ -20,8 +20,9 @@ void add_node_options(Arguments& arguments, admin::NodeOptions& options) {
     arguments.add_text("--name NAME", options.name, "this node's name (default: the host name)");
     arguments.add_list("--address ADDRESS", options.addresses,
                        "this node's address; repeat it for each further link of corosync");
-    arguments.add_list("--keep FILE", options.kept_files,
+    arguments.add_list("--keep-file FILE", options.kept_files,
                        "keep this host's version of a file, such as its certificate; repeatable");
+    arguments.add_former_name("--keep");
 }
 
 struct CreateCluster : ChangeCommand {
@@ -33,9 +34,10 @@ struct CreateCluster : ChangeCommand {
         arguments.add_flag("--etcd", options.with_etcd,
                            "create the group etcd, and start assent-etcd");
         arguments
-            .add_text("--from FILE", options.backup,
+            .add_text("--backup FILE", options.backup,
                       "take the settings and keys from a backup, which you then restore")
             .excludes("--etcd");
+        arguments.add_former_name("--from");
         add_node_options(arguments, options);
         arguments.add_consent(consent);
     }

@@ -148,7 +148,8 @@ struct AddArbiter : ChangeCommand {
         arguments.add_text("HOST", address, "the arbiter's address, with an optional port");
         arguments.add_text("TOKEN", token,
                            "the output of 'assent-arbiterctl token', or \"-\" for standard input");
-        arguments.add_text("--replace HOST", replaced, "stop using this arbiter");
+        arguments.add_text("--instead-of HOST", replaced, "stop using this arbiter");
+        arguments.add_former_name("--replace");
         arguments.add_consent(consent, admin::kSettingsChecks);
     }
     admin::Outcome change(Context& context) override {
@@ -161,7 +162,7 @@ struct RemoveArbiter : ChangeCommand {
     std::string address;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("HOST", address, "the address that 'assentctl cluster status' shows");
+        arguments.add_text("HOST", address, "the address that 'assentctl arbiter list' shows");
         arguments.add_consent(consent, admin::kSettingsChecks);
     }
     admin::Outcome change(Context& context) override {
@@ -190,16 +191,19 @@ struct ChangeKey : ClusterCommand {
                     },
                     Parameter::Kind::list);
             arguments.add(
-                "--gateway", "let the key use assent-gateway",
+                "--allow-gateway", "let the key use assent-gateway",
                 [this](const std::string&) { change.grants.emplace_back("assent-gateway.keys"); },
                 Parameter::Kind::flag);
+            arguments.add_former_name("--gateway");
         }
-        if (change.kind == Kind::revoke)
+        if (change.kind == Kind::revoke) {
             arguments.add_flag("--previous", is_previous,
                                "revoke only the key that a rotation has replaced");
-        else
-            arguments.add_text("--from FILE", file,
+        } else {
+            arguments.add_text("--secret-file FILE", file,
                                "take the secret from a key file instead of generating it");
+            arguments.add_former_name("--from");
+        }
         arguments.add_consent(consent);
     }
     Output run(Context& context) override {
