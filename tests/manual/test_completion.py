@@ -13,10 +13,12 @@ _describe() { print -l -- ${(P)2%%:*} }
 compadd() { print -l -- ${(P)2} }
 _files() { print FILES }
 words=("$@"); CURRENT=$#
+assentctl() { echo alpha; echo beta; }
 eval "$(src/admin/assentctl/assentctl completion zsh)"
 """
 BASH = """
 compopt() { echo FILES; }
+assentctl() { echo alpha; echo beta; }
 eval "$(src/admin/assentctl/assentctl completion bash)"
 COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
 _assentctl
@@ -53,6 +55,10 @@ class Completion(unittest.TestCase):
                 self.assertIn("FILES", offered(shell, "assentctl backup "))
                 self.assertEqual(offered(shell, "assentctl -s /ru"), ["FILES"])
                 self.assertEqual(offered(shell, "assentctl -g "), [])
+                for words in ("master move", "cluster remove", "wait gone", "put --acks"):
+                    self.assertEqual(offered(shell, f"assentctl {words} b"), ["beta"])
+                self.assertEqual(offered(shell, "assentctl backup --keep "), [])
+                self.assertEqual(offered(shell, "assentctl cluster join --keep"), ["--keep-file"])
                 self.assertIn("check", offered(shell, "assentctl "))
 
 

@@ -194,8 +194,8 @@ void apply_authkey() {
     const auto replies = call_agents(list_other_members(corosync), request);
     for (const auto& [node, reply] : replies) {
         if (!reply.error().empty())
-            fail(fmt::format("corosync cannot load its new key, because on node {}, {}", node,
-                             reply.error()));
+            fail(fmt::format("corosync cannot load its new key, because on {}, {}",
+                             describe_node(list_other_nodes(), node), reply.error()));
         is_loaded |= reply.authkey_state() == pb::AgentReply::LOADED;
         should_reload &= reply.authkey_state() == pb::AgentReply::INSTALLED && node > find_own_id();
     }

@@ -67,6 +67,17 @@ Parameter& Arguments::add_seconds(const char* syntax, double& value, const char*
                });
 }
 
+Parameter& Arguments::add_node(const char* syntax, std::string& value, const char* help) {
+    return add(syntax, help, [&value](const std::string& text) {
+        if (!can_name_node(value = text)) reject_value(text, "the name or the ID of a node");
+    });
+}
+
+bool Arguments::can_name_node(const std::string& text) {
+    uint32_t node = 0;
+    return text.find_first_not_of("-0123456789") != text.npos || (parse_number(text, node) && node);
+}
+
 void Arguments::add_former_name(const char* name) {
     Parameter& alias = parameters_.emplace_back(parameters_.back());
     alias.names = name;

@@ -63,6 +63,8 @@ class Arguments {
                           std::vector<std::string> choices);
     Parameter& add_seconds(const char* syntax, double& value, const char* help, double min,
                            double max);
+    // Accepts the name or the ID of a node, for Context::resolve_node().
+    Parameter& add_node(const char* syntax, std::string& value, const char* help);
     // Accepts a positive integer that fits into `value`.
     template <typename Number>
     Parameter& add_number(const char* syntax, Number& value, const char* help) {
@@ -90,6 +92,8 @@ class Arguments {
         const auto result = std::from_chars(text.data(), end, number, base...);
         return result.ec == std::errc() && result.ptr == end;
     }
+    // Returns whether `text` is a valid node ID, or could be the name of a node.
+    static bool can_name_node(const std::string& text);
     // Throws the usage error for an invalid value.
     [[noreturn]] static void reject_value(const std::string& text, const std::string& expected);
 

@@ -11,10 +11,13 @@
 namespace assent::ctl {
 namespace {
 
+constexpr char kListNodes[] = "$(assentctl -t 1 completion nodes 2>/dev/null)";
+
 // The words that can follow a command, with their descriptions.
 struct Candidates {
     std::map<std::string, std::string> words;
     bool accepts_files = false;
+    bool accepts_nodes = false;
 };
 
 struct Vocabulary {
@@ -30,12 +33,16 @@ struct Vocabulary {
         for (const Parameter& parameter : arguments.parameters()) {
             if (parameter.is_hidden) continue;
             if (is_file(parameter.names)) commands[path].accepts_files = true;
+            if (is_node(parameter.names)) commands[path].accepts_nodes = true;
             std::istringstream names(parameter.is_option() ? parameter.names : "");
             for (std::string name; std::getline(names, name, ',');) {
                 commands[path].words[name] = parameter.help;
                 if (!parameter.placeholder.empty()) placeholders[name] = parameter.placeholder;
             }
         }
+    }
+    static bool is_node(const std::string& name) {
+        return name == "NODE" || name == "WHO" || name == "SOURCE" || name == "FIRST";
     }
     static bool is_file(const std::string& name) {
         return name == "FILE" || name == "DIRECTORY" || name == "PATH" || name == "SOCKET";
@@ -64,11 +71,14 @@ Vocabulary collect_vocabulary() {
             vocabulary.add(path, arguments);
         }
     }
+    vocabulary.placeholders["gone"] = "NODE";
     return vocabulary;
 }
 
-// Returns the values that a placeholder such as "text|json" lists, or an empty string.
+// Returns the values that a placeholder such as "text|json" stands for, or an empty string. The
+// shell must expand the result.
 std::string list_choices(std::string placeholder) {
+    if (Vocabulary::is_node(placeholder)) return kListNodes;
     if (placeholder.find('|') == placeholder.npos) return "";
     std::ranges::replace(placeholder, '|', ' ');
     return placeholder;
@@ -104,6 +114,8 @@ _assentctl() {
     for (const auto& [path, candidates] : vocabulary.commands) {
         std::string words;
         for (const auto& [word, help] : candidates.words) words += " " + word;
+        // compgen expands its list once, so the names themselves are not evaluated.
+        if (candidates.accepts_nodes) words += std::string(" ") + kListNodes;
         text += fmt::format("                '{}') words='{}'{} ;;\n", path, words.substr(1),
                             candidates.accepts_files ? " && compopt -o default" : "");
     }
@@ -142,6 +154,7 @@ case $words[CURRENT-1] in
                             candidates.accepts_files ? "        _files\n" : "");
         for (const auto& [word, help] : candidates.words)
             text += "            " + shell_quote(word + ":" + help) + "\n";
+        if (candidates.accepts_nodes) text += fmt::format("            {}\n", kListNodes);
         text += "        ) ;;\n";
     }
     return text + "esac\n_describe 'subcommand or option' offered\n";
@@ -151,9 +164,18 @@ struct Completion : Command {
     std::string shell;
 
     void declare(Arguments& arguments) override {
-        arguments.add_choice("SHELL", shell, "bash or zsh", {"bash", "zsh"});
+        arguments.add_choice("SHELL", shell,
+                             "bash or zsh; the scripts use 'nodes' to list the nodes",
+                             {"bash", "zsh", "nodes"});
     }
-    Output run(Context&) override {
+    bool accepts_any_group() const override { return true; }
+    Output run(Context& context) override {
+        if (shell == "nodes") {
+            const status::Names names = require_status(context.request_status()).names;
+            Output output;
+            for (const auto& entry : names.nodes) output.text += names.name(entry.node) + "\n";
+            return output;
+        }
         return {shell == "zsh" ? generate_zsh_completion(collect_vocabulary())
                                : generate_bash_completion(collect_vocabulary())};
     }

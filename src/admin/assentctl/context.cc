@@ -9,6 +9,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "admin/assentctl/output/output.h"
+
 namespace assent::ctl {
 
 void Context::declare(Arguments& arguments) {
@@ -42,6 +44,7 @@ bool Context::should_use_color() const {
 void Context::select_group(const std::string& name) {
     session.group = name;
     connection_.reset();
+    names_.reset();
 }
 
 bool Context::is_group_rejected() const {
@@ -68,6 +71,29 @@ pb::Reply Context::request_status() {
     pb::Request request;
     request.mutable_status();
     return send(std::move(request));
+}
+
+// The request has its own time limit, because a command also prints names after it has timed out.
+const status::Names& Context::names() {
+    if (names_) return *names_;
+    if (is_json()) return names_.emplace();
+    pb::Request request;
+    request.mutable_members();
+    const pb::Reply reply = session.fake_daemon
+                                ? session.fake_daemon(request)
+                                : client().call(request, admin::deadline_after(admin::Seconds(1)));
+    return names_.emplace(status::parse_status(reply.json()).value_or(status::Status()).names);
+}
+
+uint32_t Context::resolve_node(const std::string& text) {
+    uint32_t node = 0;
+    if (Arguments::parse_number(text, node)) return node;
+    if (!names_ || names_->nodes.empty()) names_ = require_status(request_status()).names;
+    if ((node = names_->find(text))) return node;
+    status::Nodes known;
+    for (const status::Names::Node& entry : names_->nodes) known.push_back(entry.node);
+    throw Failure(fmt::format("unknown node \"{}\" (available: {})", text, names_->join(known)),
+                  int(ExitCode::usage));
 }
 
 Context::Connection& Context::connection() {

@@ -3,10 +3,12 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "admin/plans/session.h"
 #include "admin/assentctl/command.h"
+#include "common/status/names.h"
 
 namespace assent::ctl {
 
@@ -42,6 +44,12 @@ class Context {
     pb::Reply send_read(const std::string& query, pb::ReadLevel level = pb::LEVEL_MASTER);
     pb::Reply request_status();
 
+    // Returns the names for human-readable output, which are empty if assentd does not report them
+    // promptly. The first call sends a request, so it must not occur in a callback of the client.
+    const status::Names& names();
+    // Returns the ID for a node's name or ID. Throws Failure if the name cannot be resolved.
+    uint32_t resolve_node(const std::string& text);
+
   private:
     struct Connection {
         explicit Connection(const lib::ClientOptions& options) : client(reactor, options) {}
@@ -53,6 +61,7 @@ class Context {
     std::string format_ = "text";
     std::string color_ = "auto";
     std::unique_ptr<Connection> connection_;
+    std::optional<status::Names> names_;
 };
 
 // The option --level of the commands that read.

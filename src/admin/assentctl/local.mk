@@ -22,6 +22,7 @@ ctl_sources = \
 	src/admin/assentctl/commands/debug.cc \
 	src/admin/assentctl/commands/kv.cc \
 	src/admin/assentctl/commands/ledger.cc \
+	src/admin/assentctl/commands/master.cc \
 	src/admin/assentctl/commands/members.cc \
 	src/admin/assentctl/commands/repair.cc \
 	src/admin/assentctl/commands/report.cc src/admin/assentctl/commands/report.h \

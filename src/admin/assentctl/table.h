@@ -18,12 +18,14 @@ CommandFactory make_cluster_create, make_cluster_token, make_cluster_join, make_
     make_repair_recover;
 CommandFactory make_config_get, make_config_set, make_config_export, make_config_apply,
     make_group_add, make_group_remove, make_arbiter_add, make_arbiter_remove, make_key_add,
-    make_key_list, make_key_rotate, make_key_revoke, make_key_trust_local;
+    make_key_list, make_key_rotate, make_key_revoke, make_key_trust_local, make_group_list,
+    make_arbiter_list;
 CommandFactory make_completion;
 CommandFactory make_debug_read, make_debug_write, make_debug_outcome;
 CommandFactory make_ledger_verify, make_ledger_dump;
 CommandFactory make_machine_log, make_machine_dump, make_machine_diff, make_machine_checkpoint,
     make_machine_keys, make_machine_hold, make_machine_upgrade, make_machine_clear;
+CommandFactory make_master_show, make_handover;
 CommandFactory make_put, make_get, make_del, make_cas, make_scan;
 CommandFactory make_repair_bootstrap, make_repair_new_history, make_repair_accept_loss,
     make_repair_end_wait, make_repair_skip;

@@ -116,8 +116,8 @@ void forget_position(lib::Client& client, TimePoint deadline,
     for (pb::MemberTable table = read_member_table(client, deadline);
          const auto* kept = wire::find_position(table, position.node(), position.name());) {
         if (const pb::GroupMember* owner = wire::find_owner(table, *kept))
-            throw Failure(fmt::format("process {} on node {} is using that name. Stop it first",
-                                      owner->pid(), owner->node()),
+            throw Failure(fmt::format("process {} on that node is using the name. Stop it first",
+                                      owner->pid()),
                           pb::COMPARE_FAILED);
         *request.mutable_backlog()->mutable_forget() = *kept;
         table = parse_member_table(

@@ -171,7 +171,7 @@ status::Status require_group_status(const Session& session, const std::string& g
     pb::Request request;
     request.mutable_status();
     const pb::Reply reply = session.call(group, request, deadline);
-    require_done(reply, "cannot get the status of group " + group);
+    require_done(reply, "cannot get the status of " + describe_group(group));
     if (auto status = status::parse_status(reply.json())) return std::move(*status);
     throw Failure("assentd has sent an invalid status. Upgrade assentd");
 }

@@ -198,7 +198,7 @@ void require_no_reservation(const ClusterFacts& facts, Plan& plan) {
         return;
     plan.refuse(kReserved, fmt::format("{} has been drained and may stop within {} seconds. Finish "
                                        "its maintenance, or run 'assentctl node resume' there",
-                                       describe_node(facts.nodes, reservation.node()),
+                                       facts.describe(reservation.node()),
                                        (reservation.expires_ms() - facts.now_ms) / 1000 + 1));
 }
 

@@ -39,6 +39,11 @@ struct ClusterFacts {
     int64_t now_ms = 0;
 
     DaemonConfig config() const;
+    // Returns the name of a node, also in a session with another host.
+    std::string describe(uint32_t id) const {
+        return nodes.empty() && !groups.empty() ? groups.back().names.describe(id)
+                                                : describe_node(nodes, id);
+    }
     // Returns whether the agents report different key files for corosync.
     bool has_different_authkeys() const;
     bool has_agent(uint32_t id) const {

@@ -133,10 +133,10 @@ bool plan_group_recovery(const ClusterFacts& cluster,
                                                 replicas.at(leader).assessment.reason()));
         plan.add({RecoveryStep::recover, group, leader, old_cluster},
                  fmt::format("Recovering {} from {}", describe_group(group),
-                             describe_node(cluster.nodes, leader)));
+                             cluster.describe(leader)));
     }
     for (const auto& [node, host] : cluster.hosts) {
-        const std::string name = describe_node(cluster.nodes, node);
+        const std::string name = cluster.describe(node);
         if (!replicas.contains(node))
             plan.advice += fmt::format(
                 "\n{} has no agent. Follow 'A disk is lost' in the runbook there for {}.", name,
@@ -262,7 +262,7 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
                     fmt::format("assentd on {} still accepts connections, so it may continue "
                                 "with its own copy of the data. Repair the network, or "
                                 "switch that host off",
-                                describe_node(cluster.nodes, node)));
+                                cluster.describe(node)));
     if (!lost.empty() && !is_owned_by_assent(cluster.corosync_conf))
         plan.advice += fmt::format(
             "\nRemove {} from corosync.conf with your cluster tool, because "

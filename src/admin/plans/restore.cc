@@ -24,8 +24,9 @@ std::string describe_pending_work(const status::Status& status) {
             (member.is_voter && member.health == status::Health::healthy))
             continue;
         if (member.loading)
-            return fmt::format("node {} has received {} bytes", member.node, member.loading->bytes);
-        return fmt::format("node {} is joining (application: {})", member.node,
+            return fmt::format("node {} has received {} bytes", status.names.name(member.node),
+                               member.loading->bytes);
+        return fmt::format("node {} is joining (application: {})", status.names.name(member.node),
                            to_string(member.health));
     }
     if (!status.can_write) return "waiting until the group can write (" + status.reason + ")";

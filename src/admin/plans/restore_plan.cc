@@ -25,7 +25,8 @@ std::string describe_lease(const RestoreTarget& target, const pb::LastingLease& 
         claim == target.claims.end()
             ? fmt::format("the lease with the index {}", lease.id())
             : fmt::format("the claim {:?} of {:?}", claim->second.first, claim->second.second);
-    return fmt::format("{} on node {}, which {}", name, lease.node(), duration);
+    return fmt::format("{} on node {}, which {}", name, target.names().name(lease.node()),
+                       duration);
 }
 
 std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
@@ -36,7 +37,9 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
                 "assentd on node {} does not respond and may continue with the old data. Start it, "
                 "or switch off each such host until it can reach this node. The restored group "
                 "will confirm writes without those nodes",
-                fmt::join(assessment.absent_nodes(), " and node "));
+                target.names().join({assessment.absent_nodes().begin(),
+                                     assessment.absent_nodes().end()},
+                                    " and node "));
         case pb::RISK_OTHER_CLUSTER:
             return "no reachable node has belonged to the cluster in which the backup was made. If "
                    "this cluster replaces the old cluster, switch off its remaining hosts, and "
@@ -50,9 +53,10 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
                 "the copy of the current data lacks writes up to index {}, so the restore cannot "
                 "be undone without loss. {}",
                 assessment.unsaved_index(),
-                assessment.unsaved_node() ? fmt::format("Run the command with -g {} on node {}",
-                                                        target.name, assessment.unsaved_node())
-                                          : "Start the nodes and applications that have them");
+                assessment.unsaved_node()
+                    ? fmt::format("Run the command with -g {} on node {}", target.name,
+                                  target.names().name(assessment.unsaved_node()))
+                    : "Start the nodes and applications that have them");
         default: break;
     }
     std::vector<std::string> leases;

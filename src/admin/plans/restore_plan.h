@@ -44,6 +44,7 @@ struct RestoreTarget {
     // The names and holders of the claims, by the IDs of their leases.
     std::map<uint64_t, std::pair<std::string, std::string>> claims{};
 
+    status::Names names() const { return status ? status->names : status::Names(); }
     // Returns whether the group exists, and an earlier restore of it has not finished.
     bool is_interrupted() const { return status && is_restore_interrupted(*status); }
     // Returns whether the application on this node has a state that can be saved.

@@ -92,7 +92,7 @@ void plan_groups(const ClusterFacts& facts, const DaemonConfig& next, SettingsPl
         if (!pending.empty() && !facts.hosts.contains(member.node))
             plan.refuse(kAbsentNodes, fmt::format("a new group should start with all nodes, but {} "
                                                   "is offline. It would follow when it returns",
-                                                  describe_node(facts.nodes, member.node)));
+                                                  facts.describe(member.node)));
     }
 }
 
@@ -182,7 +182,7 @@ void require_support_for_tcp_mode(const ClusterFacts& facts, SettingsPlan& plan)
         if (!is_offline && host->second.settings_level() >= settings::kTcpModeLevel) continue;
         plan.refuse(kNotUpgraded,
                     fmt::format("replication=tcp needs version 0.12.0 on all nodes, but {} {}",
-                                describe_node(facts.nodes, node),
+                                facts.describe(node),
                                 is_offline ? "is offline, so its version is unknown. Start or "
                                              "remove that node first"
                                            : "runs an older version. Upgrade that node first"));
@@ -254,7 +254,7 @@ Names probe_arbiters(const ClusterFacts& facts, const Names& arbiters) {
             for (const std::string& error : result.errors())
                 problems.push_back(
                     fmt::format("on {}, {}. Start assent-arbiterd, and open its port",
-                                describe_node(facts.nodes, node), error));
+                                facts.describe(node), error));
     return problems;
 }
 
@@ -465,7 +465,7 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
         plan.refuse(kPortInUse,
                     fmt::format("another program listens on port {} of {}, so that "
                                 "node could not serve remote clients. Choose another port",
-                                next.client_port, describe_node(facts.nodes, node)));
+                                next.client_port, facts.describe(node)));
     if (!probes.unknown_names.empty())
         plan.advice += fmt::format(
             "\nWarning: this host does not know {}. A user or Unix group has "

@@ -29,7 +29,7 @@ constexpr time_t kReplyTimeoutSeconds = 20;
 
 constexpr const char* kCommandsHelp =
     "Commands:\n"
-    "  status          show the clusters, their in-sync sets, and the effect of stopping the "
+    "  status, list    show the clusters, their in-sync sets, and the effect of stopping the "
     "arbiter\n"
     "  token           print a token with which 'assentctl arbiter add' adds one cluster\n"
     "  add -           add a cluster; reads the output of 'assentctl arbiter key' from standard "
@@ -79,7 +79,7 @@ Arguments parse_arguments(int argc, char** argv) {
 
 pb::ArbiterControl build_request(const std::vector<std::string>& command) {
     pb::ArbiterControl request;
-    if (command == std::vector<std::string>{"status"}) {
+    if (command.size() == 1 && (command[0] == "status" || command[0] == "list")) {
         request.set_status(true);
     } else if (command == std::vector<std::string>{"token"}) {
         request.set_token(true);

@@ -95,7 +95,7 @@ def test_node_without_packet_loss_wins(sick_node):
 
         def is_loss_shown():
             healthy.ctl("put", "load", "1", timeout=1)
-            text = f"PACKET LOSS on node node{sick.node}"
+            text = f"PACKET LOSS on node{sick.node}"
             return all(text in host.ctl("status", as_json=False).out for host in cluster)
 
         wait_for(is_loss_shown, 90, "both nodes to show the packet loss", 0.2)

@@ -266,7 +266,7 @@ def test_master_reports_follower_without_arbiter():
         site.place_masters(1)
         site.cluster.switch.cut(2, peer=FIRST)
         site.wait_text(
-            1, "writes stop without node node1, because node node2 cannot reach enough usable arbiters"
+            1, "writes stop without node1, because node node2 cannot reach enough usable arbiters"
         )
         wait_outage_risks(site.cluster[1], "no-fault-tolerance")
 

@@ -299,7 +299,7 @@ def test_slow_disk_is_reported_when_it_delays_writes():
             wait_reported_slow([master, slow], slow, "check its disk")
             output = diagnose(slow, allowed=[1])
             assert (
-                f"SLOW:        node node{slow.node} is delaying writes" in output
+                f"SLOW:        node{slow.node} is delaying writes" in output
                 and "p50 / p99 of the last minute" in output
             ), output
             wait_logged(master, f"node node{slow.node} is delaying writes: it takes")

@@ -10,7 +10,7 @@ void AckOption::declare(Arguments& arguments, const char* scope) {
     parse(scope);
     arguments.add("--acks WHO",
                   fmt::format("wait until these applications have processed the write: majority, "
-                              "local, all, node IDs such as 1,3, or none (default: {})",
+                              "local, all, nodes such as alpha,beta, or none (default: {})",
                               scope),
                   [this](const std::string& text) { parse(text); });
 }
@@ -24,15 +24,19 @@ void AckOption::parse(const std::string& text) {
     if (terms_->scope() != pb::AckRequest::NODES) return;
     std::istringstream items(text + ",");
     for (std::string item; std::getline(items, item, ',');) {
-        uint32_t node = 0;
-        if (!Arguments::parse_number(item, node) || !node || terms_->nodes_size() == 255)
-            Arguments::reject_value(text, "majority, local, all, none, or node IDs such as 1,3");
-        terms_->add_nodes(node);
+        if (!Arguments::can_name_node(item) || nodes_.size() == 255)
+            Arguments::reject_value(text,
+                                    "majority, local, all, none, or nodes such as alpha,beta");
+        nodes_.push_back(item);
     }
 }
 
 pb::Reply AckOption::send(Context& context, pb::Request request) {
-    if (terms_ && request.has_write()) *request.mutable_awaited_acks() = *terms_;
+    if (terms_ && request.has_write()) {
+        *request.mutable_awaited_acks() = *terms_;
+        for (const std::string& node : nodes_)
+            request.mutable_awaited_acks()->add_nodes(context.resolve_node(node));
+    }
     pb::Reply reply = context.send(std::move(request));
     wait_.Clear();
     wait_.mutable_receipts()->Swap(reply.mutable_receipts());

@@ -11,6 +11,7 @@ class AckOption {
     void declare(Arguments& arguments, const char* scope = "none");
 
     // Sends a write and waits for the acknowledgements. The reply describes only the write.
+    // Throws Failure before it sends the write if a node is unknown.
     pb::Reply send(Context& context, pb::Request request);
     pb::Reply send_write(Context& context, std::string data,
                          pb::Request::Format format = pb::Request::KEY_VALUE);
@@ -25,6 +26,8 @@ class AckOption {
     void parse(const std::string& text);
 
     std::optional<pb::AckRequest> terms_;
+    // The names or IDs for the scope NODES.
+    std::vector<std::string> nodes_;
     // The receipts, and the code and reason of the wait.
     pb::Reply wait_;
 };

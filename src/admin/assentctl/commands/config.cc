@@ -9,6 +9,8 @@
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 #include "admin/plans/system.h"
+#include "admin/assentctl/output/status_text.h"
+#include "admin/plans/backup.h"
 
 namespace assent::ctl {
 namespace {
@@ -139,6 +141,46 @@ struct RemoveGroup : EditConfig {
         arguments.add_consent(consent, {admin::kAbsentNodes});
     }
     void edit(Section& values) const override { admin::remove_group_values(values, name); }
+};
+
+struct ListGroups : ClusterCommand {
+    Output run(Context& context) override {
+        const admin::Session& session = context.session;
+        Json groups = Json::array();
+        std::vector<TableRow> rows{{"GROUP", "APPLICATION", "MASTER"}};
+        pb::Request request;
+        request.mutable_status();
+        for (const std::string& name : session.list_groups(session.deadline())) {
+            const status::Status group =
+                admin::parse_group_status(name,
+                                          session.send_once(name, request, session.deadline()));
+            const char* kind = to_string(group.application.kind);
+            rows.push_back(
+                {escape_text(name), kind, group.master ? group.names.name(group.master) : "-"});
+            groups.push_back(
+                {{"group", name}, {"application", kind}, {"master", number_or_null(group.master)}});
+        }
+        return {format_table(rows), {{"groups", groups}}};
+    }
+};
+
+struct ListArbiters : ClusterCommand {
+    Output run(Context& context) override {
+        const status::Status state =
+            require_group_status(context.session, kSettingsGroup, context.session.deadline());
+        Json arbiters = Json::array();
+        std::vector<TableRow> rows{{"ARBITER", "STATE"}};
+        for (const status::Arbiter& arbiter : state.arbiters) {
+            const std::string problem = describe_arbiter_problem(arbiter);
+            rows.push_back(
+                {escape_text(arbiter.address), problem.empty() ? "voting" : escape_text(problem)});
+            arbiters.push_back({{"address", arbiter.address},
+                                {"reachable", arbiter.is_reachable},
+                                {"problem", problem}});
+        }
+        return {arbiters.empty() ? "the cluster has no arbiters\n" : format_table(rows),
+                {{"arbiters", arbiters}}};
+    }
 };
 
 struct AddArbiter : ChangeCommand {
@@ -276,6 +318,8 @@ std::unique_ptr<Command> make_config_export() { return std::make_unique<ExportCo
 std::unique_ptr<Command> make_config_apply() { return std::make_unique<ApplyConfig>(); }
 std::unique_ptr<Command> make_group_add() { return std::make_unique<AddGroup>(); }
 std::unique_ptr<Command> make_group_remove() { return std::make_unique<RemoveGroup>(); }
+std::unique_ptr<Command> make_group_list() { return std::make_unique<ListGroups>(); }
+std::unique_ptr<Command> make_arbiter_list() { return std::make_unique<ListArbiters>(); }
 std::unique_ptr<Command> make_arbiter_add() { return std::make_unique<AddArbiter>(); }
 std::unique_ptr<Command> make_arbiter_remove() { return std::make_unique<RemoveArbiter>(); }
 std::unique_ptr<Command> make_key_add() {

@@ -29,7 +29,7 @@ struct Send : WriteCommand {
         std::vector<TableRow> rows{{"NODE", "PID", "NAME", "STATE", "RESULT"}};
         for (const Json& receipt : acks.format_receipts()) {
             const Json result = receipt.value("result", Json("(binary)"));
-            rows.push_back({receipt["node"].dump(),
+            rows.push_back({context.names().name(receipt["node"]),
                             receipt["pid"].is_null() ? "" : receipt["pid"].dump(),
                             escape_text(receipt["name"].get<std::string>()),
                             receipt["acknowledged"] ? "acknowledged" : "missing",
@@ -72,11 +72,11 @@ bool has_position_in_order(const assent_member_event_t& event) {
 // Returns one line. The text has the columns index, event, node, process and detail.
 std::string format_event_line(const assent_member_event_t& event, const char* name,
                               const assent_process_t& process, const char* key,
-                              std::string_view detail, bool is_json) {
-    if (!is_json)
+                              std::string_view detail, Context& context) {
+    if (!context.is_json())
         return fmt::format("{}\t{}{}\t{}\t{}\t{}\n", event.index, name,
-                           event.may_be_repeated ? "?" : "", process.node, process.pid,
-                           escape_text(detail));
+                           event.may_be_repeated ? "?" : "", context.names().name(process.node),
+                           process.pid, escape_text(detail));
     Json json{{"schema", 1},
               {"index", event.index},
               {"number", number_or_null(event.fencing_number)},
@@ -88,15 +88,15 @@ std::string format_event_line(const assent_member_event_t& event, const char* na
     return dump_json(json) + "\n";
 }
 
-std::string format_member_event(const assent_member_event_t& event, bool is_json) {
+std::string format_member_event(const assent_member_event_t& event, Context& context) {
     if (event.kind == ASSENT_EVENT_MESSAGE)
         return format_event_line(event, "message", event.process, "data",
-                                 {static_cast<const char*>(event.data), event.length}, is_json);
+                                 {static_cast<const char*>(event.data), event.length}, context);
     if (event.kind == ASSENT_EVENT_GAP)
         return format_event_line(event, "gap", {}, "reason",
                                  fmt::format("the ledger lacks the entries from index {}",
                                              event.gap_from),
-                                 is_json);
+                                 context);
     std::string text;
     const assent_membership_t& change = event.membership;
     for (const auto& processes : {std::span(change.left, change.left_count),
@@ -104,7 +104,7 @@ std::string format_member_event(const assent_member_event_t& event, bool is_json
         for (const assent_process_t& process : processes)
             text +=
                 format_event_line(event, wire::name_reason(pb::GroupMember::Reason(process.reason)),
-                                  process, "name", process.name, is_json);
+                                  process, "name", process.name, context);
     }
     return text;
 }
@@ -132,6 +132,8 @@ struct Subscribe : Command {
         const TimePoint join_deadline = std::min(deadline, Clock::now() + kJoinTimeout);
         lib::Client& client = context.client();
         require_done(client.connect(join_deadline));
+        // The callback cannot fetch the names.
+        context.names();
         client.membership.join(acknowledges ? make_subscriber(name, !starts_now)
                                             : make_observer(name),
                                join_deadline, [this, &context](const auto& event) {
@@ -159,7 +161,7 @@ struct Subscribe : Command {
             fmt::print(stderr, "assentctl: this subscriber is cut off: {}\n",
                        escape_text(event.reason));
         if (!has_position_in_order(event)) return;
-        if (!context.emit(format_member_event(event, context.is_json())))
+        if (!context.emit(format_member_event(event, context)))
             return void(output_ = make_print_error());
         context.client().membership.acknowledge(event.index, {});
         context.client().session.flush();
@@ -172,13 +174,7 @@ struct Subscribe : Command {
 };
 
 pb::MemberTable fetch_member_table(Context& context) {
-    pb::Request request;
-    request.mutable_member_table();
-    const pb::Reply reply = context.send(std::move(request));
-    require_done(reply);
-    pb::MemberTable table;
-    if (!table.ParseFromString(reply.result())) throw Failure("assentd has sent an invalid table");
-    return table;
+    return admin::read_member_table(context.client(), context.session.deadline());
 }
 
 // Returns the backlog of `member`, or null if it has none.
@@ -221,9 +217,10 @@ struct ListMembers : Command {
                                         : backlog->has_gap()  ? "gap"
                                         : backlog->is_large() ? "behind"
                                                               : "";
-            rows.push_back({show(member.node()), show(member.pid()), escape_text(member.name()),
-                            kind, show(member.join_index()), show(position),
-                            backlog ? diagnosis::format_size(backlog->bytes()) : "", warning});
+            rows.push_back({context.names().name(member.node()), show(member.pid()),
+                            escape_text(member.name()), kind, show(member.join_index()),
+                            show(position), backlog ? diagnosis::format_size(backlog->bytes()) : "",
+                            warning});
             output.json["members"].push_back(
                 {{"node", member.node()},
                  {"pid", number_or_null(member.pid())},
@@ -248,17 +245,19 @@ struct ListMembers : Command {
 
 // The join of a subscriber that keeps no position discards the one under its name.
 struct ForgetMember : Command {
-    std::string name;
-    uint32_t node = 0;
+    std::string name, node;
 
     void declare(Arguments& arguments) override {
         arguments.add_text("NAME", name, "a subscriber that is not running");
-        arguments.add_number("--node ID", node, "the subscriber's node, if it is not this one");
+        arguments.add_node("--node NODE", node, "the subscriber's node, if it is not this one");
     }
     Output run(Context& context) override {
         lib::Client& client = context.client();
         const pb::MemberTable table = fetch_member_table(context);
-        const auto* kept = wire::find_position(table, node ? node : client.requests.node(), name);
+        const auto* kept =
+            wire::find_position(table,
+                                node.empty() ? client.requests.node() : context.resolve_node(node),
+                                name);
         if (!kept)
             return make_plain_error(ExitCode::no_such_key,
                                     "the group keeps no position under that name for the node",

@@ -148,14 +148,15 @@ struct EndWait : Command {
 };
 
 // Only the node that receives the request writes its copy of the settings back.
-void warn_about_newer_copies(const admin::Session& session, admin::Plan& plan) {
+void warn_about_newer_copies(Context& context, admin::Plan& plan) {
+    const admin::Session& session = context.session;
     const uint64_t own = read_local_settings(session).settings().version();
     for (const auto& [node, host] : read_host_states(session)) {
         if (host.settings_version() > own)
             plan.consequences.push_back(
                 fmt::format("Node {} has newer settings and keys, which are "
                             "kept only if you run the command there.",
-                            node));
+                            context.names().name(node)));
     }
 }
 
@@ -179,7 +180,7 @@ struct AcceptLoss : Command {
             plan.consequences.push_back(
                 fmt::format("In {}: {}", describe_group(group), reply.reason()));
             plan.add(group, "Accepting the loss in " + describe_group(group));
-            if (group == kSettingsGroup) warn_about_newer_copies(session, plan);
+            if (group == kSettingsGroup) warn_about_newer_copies(context, plan);
         }
         const pb::Reply& other = losses.contains(kSettingsGroup) ? losses[kSettingsGroup] : loss;
         const bool is_unknown = other.code() != pb::DONE && other.code() != pb::NEEDS_FORCE;

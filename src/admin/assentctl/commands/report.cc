@@ -101,6 +101,7 @@ std::string sanitize_file_name(std::string name) {
 struct ReportCoverage {
     std::vector<std::string> groups;
     std::vector<uint32_t> nodes;
+    status::Names names;
 };
 
 // Adds the status that each node last sent to this node, which can be a minute old.
@@ -116,6 +117,7 @@ ReportCoverage add_statuses(const admin::Session& session, ReportFiles& files) {
         for (const pb::GroupReport& report : host.groups()) {
             const auto status = status::parse_status(report.status());
             if (!status) continue;
+            if (coverage.nodes.empty()) coverage.names = status->names;
             const std::string name =
                 fmt::format("{}.status.node{}", sanitize_file_name(report.group()), host.node());
             files[name + ".json"] = report.status() + "\n";
@@ -211,7 +213,7 @@ struct Report : Command {
         const std::string statuses =
             coverage.nodes.empty()
                 ? "no status, because assentd did not respond"
-                : fmt::format("the status of nodes {}", fmt::join(coverage.nodes, ", "));
+                : fmt::format("the status of nodes {}", coverage.names.join(coverage.nodes));
         return {fmt::format("done: {} contains the logs and configuration of this host and {}. It "
                             "includes names and addresses, but no keys or application data\n",
                             path, statuses),

@@ -14,26 +14,26 @@ namespace assent::ctl {
 namespace {
 
 // Each of these functions returns why its condition does not hold for a group that can write, or an
-// empty string. `number` is the condition's argument.
+// empty string. The second parameter is the condition's argument.
 
-std::string check_redundant(const status::Status& status, uint32_t) {
+std::string check_redundant(const status::Status& status, const std::string&) {
     if (status.tolerated_failures > 0) return "";
     if (!status.tolerance_reason.empty()) return status.tolerance_reason;
     return fmt::format("writes would stop without node {}",
-                       fmt::join(status.critical_nodes, " or node "));
+                       status.names.join(status.critical_nodes, " or node "));
 }
 
-std::string check_voter(const status::Status& status, uint32_t) {
+std::string check_voter(const status::Status& status, const std::string&) {
     if (status.state != status::NodeState::master && status.state != status::NodeState::follower)
         return "this node is not a voter yet";
     if (status.application.state == status::Health::healthy) return "";
     return fmt::format("this node's application is {}", to_string(status.application.state));
 }
 
-std::string check_healthy(const status::Status& status, uint32_t) {
+std::string check_healthy(const status::Status& status, const std::string&) {
     for (const status::ListedMember& member : status::list_members(status)) {
         if (member.health != status::Health::healthy)
-            return fmt::format("the state of node {} is '{}'", member.node,
+            return fmt::format("the state of node {} is '{}'", status.names.name(member.node),
                                to_string(member.health));
     }
     for (const auto& [node, change, waits_for] : status.voter_changes)
@@ -41,15 +41,21 @@ std::string check_healthy(const status::Status& status, uint32_t) {
     return "";
 }
 
-std::string check_gone(const status::Status& status, uint32_t node) {
-    if (!std::ranges::count(status::list_members(status), node, &status::Member::node)) return "";
-    return fmt::format("node {} is still a member", node);
+// A node loses its name when it leaves the nodelist, which can be before it leaves the group.
+std::string check_gone(const status::Status& status, const std::string& name) {
+    uint32_t node = 0;
+    if (!Arguments::parse_number(name, node)) node = status.names.find(name);
+    for (const status::Member& member : status::list_members(status)) {
+        if (node ? member.node == node : member.name.empty() || member.name == name)
+            return fmt::format("node {} is still a member", status.names.name(member.node));
+    }
+    return "";
 }
 
-std::string check_version(const status::Status& status, uint32_t version) {
+std::string check_version(const status::Status& status, const std::string& version) {
     const std::optional<uint32_t> active = status.application.active_version;
     if (!active) return "the application reports no version";
-    if (*active >= version) return "";
+    if (*active >= std::stoul(version)) return "";
     for (const status::Application::Fault& fault : status.application.faults)
         if (fault.kind == status::FaultKind::switch_failed) return fault.message;
     return fmt::format("the version is {}{}", *active,
@@ -60,7 +66,7 @@ struct WaitCondition {
     const char* name;
     // The placeholders of the arguments.
     std::vector<const char*> operands{};
-    std::string (*check)(const status::Status&, uint32_t) = nullptr;
+    std::string (*check)(const status::Status&, const std::string&) = nullptr;
     // If set, the condition concerns the default group instead of all groups.
     bool has_one_group = false;
 };
@@ -86,7 +92,7 @@ struct Wait : Command {
                              "(this node is a healthy voter), healthy (all nodes are), gone NODE, "
                              "version N, or value KEY PATTERN. The default time limit is 600 s",
                              names);
-        arguments.add_text("[ARGUMENT]", first, "a node ID, a state machine's version, or a key")
+        arguments.add_text("[ARGUMENT]", first, "a node, a state machine's version, or a key")
             .record(has_first);
         arguments.add_text("[PATTERN]", second, "a shell pattern that the key's value must match")
             .record(has_second);
@@ -100,8 +106,9 @@ struct Wait : Command {
         using namespace std::chrono_literals;
         const WaitCondition& condition =
             *std::ranges::find(kWaitConditions, name, &WaitCondition::name);
-        if (size_t(has_first + has_second) != condition.operands.size() ||
-            (condition.operands.size() == 1 && !Arguments::parse_number(first, number_))) {
+        if (uint32_t version = 0; size_t(has_first + has_second) != condition.operands.size() ||
+                                  (name == "gone" && !Arguments::can_name_node(first)) ||
+                                  (name == "version" && !Arguments::parse_number(first, version))) {
             return make_error(ExitCode::usage, fmt::format("expected 'wait {}{}{}'", name,
                                                            condition.operands.empty() ? "" : " ",
                                                            fmt::join(condition.operands, " ")));
@@ -167,7 +174,7 @@ struct Wait : Command {
         if (name == "quorate") return status.is_quorate ? "" : "corosync is not quorate";
         // A node that cannot write may have an outdated view of the other nodes.
         if (!status.can_write) return "this node cannot write: " + status.reason;
-        return condition.check ? condition.check(status, number_) : "";
+        return condition.check ? condition.check(status, first) : "";
     }
 
     std::string check_value(const pb::Reply& reply) const {
@@ -177,8 +184,6 @@ struct Wait : Command {
         if (::fnmatch(second.c_str(), decoded->value->c_str(), 0) == 0) return "";
         return fmt::format("the value is \"{}\"", decoded->value->substr(0, 100));
     }
-
-    uint32_t number_ = 0;
 };
 
 }  // namespace

@@ -617,7 +617,7 @@ struct ListLeases : Command {
             const pb::KvOpen& terms = lease.terms();
             const uint32_t node = terms.owner().node();
             rows.push_back({format_lease(terms.secret()), escape_text(terms.claim()),
-                            escape_text(terms.holder()), node ? std::to_string(node) : "-",
+                            escape_text(terms.holder()), node ? context.names().name(node) : "-",
                             fmt::format("{} s", terms.ttl_ms() / 1000), lease_scope_name(lease)});
             Json& item = leases.emplace_back(Json{{"lease", format_lease(terms.secret())},
                                                   {"node", number_or_null(node)},
@@ -685,7 +685,8 @@ Output list_claims(const std::string& prefix, Context& context) {
         const uint32_t node = lease.terms().owner().node();
         rows.push_back({lease.fencing_number() ? escape_text(lease.terms().claim()) : "",
                         lease.fencing_number() ? std::to_string(lease.fencing_number()) : "waiting",
-                        escape_text(lease.terms().holder()), node ? std::to_string(node) : "-",
+                        escape_text(lease.terms().holder()),
+                        node ? context.names().name(node) : "-",
                         fmt::format("{} s", lease_age_s(lease)),
                         lease.fencing_number() ? lease_scope_name(lease) : ""});
     }

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -121,7 +122,8 @@ class ReplicaAccess {
             request.set_capture(capture_id_ = calls::generate_id());
             write(std::move(request), "cannot make the replicas save their states");
         }
-        const std::string failed_action = fmt::format("cannot get the state of node {}", node);
+        const std::string failed_action =
+            fmt::format("cannot get the state of node {}", context_.names().name(node));
         pb::MachineQuery query;
         query.mutable_captured()->set_id(capture_id_);
         for (std::string bytes;;) {
@@ -214,32 +216,41 @@ class ReplicaAccess {
     uint64_t capture_id_ = 0;
 };
 
-// Returns 0 unless `source` is the ID of a node.
-uint32_t parse_source_node(std::string_view source) {
+// Returns 0 unless `source` is the ID or the name of a node. A file has priority over a name.
+uint32_t parse_source_node(const std::string& source, Context& context) {
+    if (uint32_t node = 0; Arguments::parse_number(source, node)) return node;
+    if (source.find('/') != source.npos || ::access(source.c_str(), F_OK) == 0) return 0;
+    try {
+        return context.resolve_node(source);
+    } catch (const Failure& failure) {
+        throw Failure(fmt::format("there is no file {}, and no such node was found: {}", source,
+                                  failure.what()),
+                      failure.exit_code(), failure.cause());
+    }
+}
+
+std::string name_source(const std::string& source, Context& context) {
+    if (source.empty()) return "this node";
     uint32_t node = 0;
-    return Arguments::parse_number(source, node) ? node : 0;
+    return Arguments::parse_number(source, node) ? context.names().describe(node) : source;
 }
 
-std::string name_source(const std::string& source) {
-    return source.empty() ? "this node" : parse_source_node(source) ? "node " + source : source;
-}
-
-std::string fetch_checkpoint(const std::string& source, const admin::Session& session,
-                             ReplicaAccess& replicas) {
+std::string fetch_checkpoint(const std::string& source, Context& context, ReplicaAccess& replicas) {
     if (source.empty()) return replicas.save_own_state();
-    const uint32_t node = parse_source_node(source);
-    return node ? replicas.capture_state(node) : read_checkpoint_file(source, session);
+    const uint32_t node = parse_source_node(source, context);
+    return node ? replicas.capture_state(node) : read_checkpoint_file(source, context.session);
 }
 
-std::string decode_checkpoint(std::string_view checkpoint, const std::string& source) {
+std::string decode_checkpoint(std::string_view checkpoint, const std::string& source,
+                              Context& context) {
     return require_value(make_document(checkpoint),
-                         "cannot decode the data of " + name_source(source));
+                         "cannot decode the data of " + name_source(source, context));
 }
 
 // ---- The subcommands
 
 constexpr const char* kSourceHelp =
-    "a node ID, a backup, a snapshot, or a replica's directory or checkpoint";
+    "a node, a backup, a snapshot, or a replica's directory or checkpoint";
 
 struct Dump : Command {
     std::string source;
@@ -251,8 +262,8 @@ struct Dump : Command {
     }
     Output run(Context& context) override {
         ReplicaAccess replicas(context);
-        std::string checkpoint = fetch_checkpoint(source, context.session, replicas);
-        const std::string document = decode_checkpoint(checkpoint, source);
+        std::string checkpoint = fetch_checkpoint(source, context, replicas);
+        const std::string document = decode_checkpoint(checkpoint, source, context);
         if (is_raw) return {std::move(checkpoint)};
         return {require_value(calls::format_value(document, nullptr, !context.is_json()),
                               "cannot print the state") +
@@ -278,9 +289,9 @@ struct Diff : Command {
     Output run(Context& context) override {
         ReplicaAccess replicas(context);
         const std::string first_document =
-            decode_checkpoint(fetch_checkpoint(first, context.session, replicas), first);
+            decode_checkpoint(fetch_checkpoint(first, context, replicas), first, context);
         const std::string second_document =
-            decode_checkpoint(fetch_checkpoint(second, context.session, replicas), second);
+            decode_checkpoint(fetch_checkpoint(second, context, replicas), second, context);
         std::vector<Difference> differences =
             require_value(compare_documents(first_document, second_document, size_t(limit) + 1),
                           "cannot compare the states");
@@ -300,13 +311,13 @@ struct Diff : Command {
                     ? fmt::format("{{\"schema\":1,\"path\":{}{}{}}}\n", calls::quote_text(path),
                                   format_member("first", first_value),
                                   format_member("second", second_value))
-                    : fmt::format("{}\n  {}: {}\n  {}: {}\n", path, name_source(first),
-                                  shorten_value(first_value), name_source(second),
+                    : fmt::format("{}\n  {}: {}\n  {}: {}\n", path, name_source(first, context),
+                                  shorten_value(first_value), name_source(second, context),
                                   shorten_value(second_value));
         }
         if (differences.empty() && !context.is_json())
-            output.text = fmt::format("the states of {} and {} are equal\n", name_source(first),
-                                      name_source(second));
+            output.text = fmt::format("the states of {} and {} are equal\n",
+                                      name_source(first, context), name_source(second, context));
         return output;
     }
 };

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "admin/diagnosis/number_format.h"
 #include "admin/diagnosis/rules.h"
 #include "common/text/encoding.h"
 #include "common/text/table.h"
@@ -21,9 +22,10 @@ void append_item(std::string& list, const char* separator, const std::string& it
     list += (list.empty() ? "" : separator) + item;
 }
 
-std::string format_node_list(const status::Nodes& nodes, const char* separator) {
+std::string format_node_list(const status::Status& status, const status::Nodes& nodes,
+                             const char* separator) {
     std::string text;
-    for (const uint32_t node : nodes) append_item(text, separator, fmt::format("node {}", node));
+    for (const uint32_t node : nodes) append_item(text, separator, status.names.describe(node));
     return text;
 }
 
@@ -60,10 +62,10 @@ std::string format_member_remark(const status::Status& status, const status::Mem
 std::string format_member_tables(const status::Status& status, bool shows_versions) {
     std::string text;
     for (const bool is_voter : {true, false}) {
-        std::vector<TableRow> rows{{"node", "name", "votes", "present", "durable", "accepted",
-                                    "lag", "application", "version", "ledger id", ""}};
+        std::vector<TableRow> rows{{"node", "id", "votes", "present", "durable", "accepted", "lag",
+                                    "application", "version", "ledger id", ""}};
         for (const status::Member& member : is_voter ? status.voters : status.observers)
-            rows.push_back({format_cell(member.node), format_cell(member.name),
+            rows.push_back({status.names.name(member.node), format_cell(member.node),
                             format_cell(member.votes), member.is_present ? "yes" : "no",
                             format_cell(member.durable), format_cell(member.accepted),
                             format_cell(member.lag), to_string(member.health),
@@ -92,7 +94,7 @@ std::string format_latency_section(const status::Status& status) {
     std::vector<TableRow> rows{{"node", "disk", "application", "ack to the master"}};
     for (const status::Member& voter : status.voters) {
         if (voter.disk_latency || voter.application_latency || voter.ack_latency)
-            rows.push_back({format_cell(voter.node), format_latency(voter.disk_latency),
+            rows.push_back({status.names.name(voter.node), format_latency(voter.disk_latency),
                             format_latency(voter.application_latency),
                             format_latency(voter.ack_latency)});
     }
@@ -103,7 +105,8 @@ std::string format_latency_section(const status::Status& status) {
 
 std::string format_slow_node_line(const status::Status& status) {
     if (!status.bottleneck) return "";
-    return fmt::format("SLOW:        node {} is delaying writes: {}\n", status.bottleneck->node,
+    return fmt::format("SLOW:        {} is delaying writes: {}\n",
+                       status.names.describe(status.bottleneck->node),
                        escape_text(status.bottleneck->reason));
 }
 
@@ -127,7 +130,7 @@ std::string format_permissions(const status::Sessions::Session& session) {
 std::string format_membership_changes(const status::Status& status) {
     std::string text;
     for (const auto& [node, change, waits_for] : status.voter_changes)
-        text += fmt::format("  {}{}; {}\n", node ? fmt::format("node {}: ", node) : "",
+        text += fmt::format("  {}{}; {}\n", node ? status.names.describe(node) + ": " : "",
                             escape_text(change), escape_text(waits_for));
     return text.empty() ? "" : "\nmembership changes in progress:\n" + text;
 }
@@ -148,7 +151,7 @@ std::string format_fault_tolerance_line(const status::Status& status) {
         return fmt::format("survives:    the loss of any {} nodes\n", status.tolerated_failures);
     std::string text = "survives:    no further failure";
     if (!status.critical_nodes.empty())
-        text += ": writes stop without " + format_node_list(status.critical_nodes, " or ");
+        text += ": writes stop without " + format_node_list(status, status.critical_nodes, " or ");
     if (!status.tolerance_reason.empty())
         text += ", because " + escape_text(status.tolerance_reason);
     return text + "\n";
@@ -161,15 +164,14 @@ std::string format_network_line(const status::Status& status) {
     for (const status::Member& voter : status.voters) {
         if (voter.packet_loss_percent)
             append_item(text, "; ",
-                        fmt::format("PACKET LOSS on node {}: {} % of its requests to the arbiters "
+                        fmt::format("PACKET LOSS on {}: {} % of its requests to the arbiters "
                                     "need a retransmission",
-                                    voter.node, voter.packet_loss_percent));
+                                    status.names.describe(voter.node), voter.packet_loss_percent));
     }
     for (const auto& [from, to] : status.dead_paths)
-        append_item(
-            text, "; ",
-            fmt::format("no path between node {} and node {}, although other nodes reach both",
-                        from, to));
+        append_item(text, "; ",
+                    fmt::format("no path between {} and {}, although other nodes reach both",
+                                status.names.describe(from), status.names.describe(to)));
     if (status.view.changes >= diagnosis::kUnstableRingChanges)
         append_item(text, "; ",
                     fmt::format("corosync formed a new ring {} times in the last minute",
@@ -177,33 +179,21 @@ std::string format_network_line(const status::Status& status) {
     return text.empty() ? "" : "network:     " + text + "\n";
 }
 
-// Returns the remark that follows an arbiter's address, or an empty string if the arbiter is
-// healthy.
-std::string format_arbiter_remark(const status::Arbiter& arbiter) {
-    if (arbiter.refuses_this_node_as_clone)
-        return " (REFUSES this node as a clone of another cluster)";
-    if (!arbiter.refused_clones.empty())
-        return fmt::format(" (refuses a CLONE of this cluster at {})", arbiter.refused_clones);
-    if (!arbiter.duplicate_of.empty())
-        return fmt::format(" (same arbiter as {})", arbiter.duplicate_of);
-    if (!arbiter.is_reachable) return " (not responding)";
-    if (!arbiter.problem.empty()) return fmt::format(" (NOT USABLE: {})", arbiter.problem);
-    return arbiter.is_up_to_date ? "" : " (not up to date)";
-}
-
 // Returns the lines that show the in-sync set and the arbiters, or an empty string if no arbiters
 // are configured.
 std::string format_arbiter_lines(const status::Status& status) {
     if (status.arbiters.empty()) return "";
     std::string text;
-    for (const status::Arbiter& arbiter : status.arbiters)
-        append_item(text, ", ", arbiter.address + format_arbiter_remark(arbiter));
+    for (const status::Arbiter& arbiter : status.arbiters) {
+        const std::string problem = describe_arbiter_problem(arbiter);
+        append_item(text, ", ", arbiter.address + (problem.empty() ? "" : " (" + problem + ")"));
+    }
     const std::string in_sync =
-        !status.in_sync.empty() ? format_node_list(status.in_sync, ", ")
+        !status.in_sync.empty() ? format_node_list(status, status.in_sync, ", ")
         : !status.master        ? "unknown on this node"
         : status.node == status.master
             ? "not recorded yet"
-            : fmt::format("known only to the master (node {})", status.master);
+            : fmt::format("known only to the master ({})", status.names.describe(status.master));
     return fmt::format("in sync:     {}\narbiters:    {}\n", in_sync, escape_text(text));
 }
 
@@ -211,7 +201,7 @@ std::string format_connections_line(const status::Status& status) {
     std::string text;
     for (const status::Link& link : find_broken_links(status))
         append_item(text, "; ",
-                    fmt::format("no connection to node {}: {}", link.node,
+                    fmt::format("no connection to {}: {}", status.names.describe(link.node),
                                 format_cell(link.reason)));
     if (std::ranges::count(status.links, status::KeySource::none, &status::Link::key_source))
         append_item(text, "; ", "not encrypted (tls: off)");
@@ -263,7 +253,7 @@ std::string format_warnings(const status::Status& status) {
         diverged.push_back(member.node);
     if (!diverged.empty())
         warn(fmt::format("the store has diverged from the majority's on {}. Run 'assentctl check'",
-                         format_node_list(diverged, ", ")));
+                         format_node_list(status, diverged, ", ")));
     for (const status::Member& voter : status.voters) {
         if (voter.health == status::Health::rejecting) rejecting.push_back(voter.node);
     }
@@ -271,7 +261,7 @@ std::string format_warnings(const status::Status& status) {
         warn(
             fmt::format("the application on {} has rejected all recent writes. The reasons are "
                         "reported to the clients that sent the writes",
-                        format_node_list(rejecting, ", ")));
+                        format_node_list(status, rejecting, ", ")));
     if (status.in_sync_for_all_groups == status::Nodes())
         warn(
             "no node is in sync for all groups and runs their applications, so no node can "
@@ -297,6 +287,23 @@ std::string format_application_lines(const status::Status& status) {
     return text + "\n";
 }
 
+// Returns the size of the largest backlog, and a line for each subscriber that is far behind.
+std::string format_backlog_lines(const status::Status& status) {
+    using diagnosis::format_size;
+    if (!status.backlog || (!status.backlog->bytes && status.backlog->lagging.empty())) return "";
+    std::string text =
+        fmt::format("backlog:     {} of at most {}; see '{} member list'\n",
+                    format_size(status.backlog->bytes), format_size(status.backlog->limit_bytes),
+                    diagnosis::name_assentctl(escape_text(status.group)));
+    for (const auto& [node, pid, name, bytes, has_gap] : status.backlog->lagging)
+        text += fmt::format("             {} on {} {}\n",
+                            name.empty() ? fmt::format("process {}", pid) : escape_text(name),
+                            status.names.describe(node),
+                            has_gap ? "needs messages that were dropped"
+                                    : "is " + format_size(bytes) + " behind");
+    return text;
+}
+
 }  // namespace
 
 std::string format_status(const status::Status& status, bool use_color) {
@@ -308,26 +315,26 @@ std::string format_status(const status::Status& status, bool use_color) {
             format_network_line(status) + format_connections_line(status) +
             format_replication_line(status);
     text += fmt::format("master:      {}{}, epoch {}\n",
-                        status.master ? fmt::format("node {}", status.master) : "none",
+                        status.master ? status.names.describe(status.master) : "none",
                         status.master && status.master == status.node ? " (this node)" : "",
                         status.epoch);
-    text +=
-        fmt::format("this node:   {}, {}, {}, group {}{}\n", status.node, to_string(status.state),
-                    status.is_quorate ? "quorate" : "not quorate", format_cell(status.group),
-                    status.version.empty() ? "" : ", assentd " + escape_text(status.version));
+    text += fmt::format("this node:   {}, {}, {}, group {}{}\n", status.names.name(status.node),
+                        to_string(status.state), status.is_quorate ? "quorate" : "not quorate",
+                        format_cell(status.group),
+                        status.version.empty() ? "" : ", assentd " + escape_text(status.version));
     text += fmt::format("view:        {}{}, ring {}\n",
                         status.view.members.empty() ? "no nodes" : "nodes ",
-                        fmt::join(status.view.members, " "), format_cell(status.view.ring));
+                        status.names.join(status.view.members, " "), format_cell(status.view.ring));
     const status::Status::Indexes& index = status.index;
     text += fmt::format(
         "indexes:     confirmed {}, applied {}, stored {}, durable {}, last {}, first {}\n",
         index.confirmed, index.applied, index.stored, index.durable, index.last, index.first);
-    text += format_application_lines(status);
+    text += format_application_lines(status) + format_backlog_lines(status);
     text += fmt::format("writes:      {} confirmed, {} cancelled, {} unknown\n",
                         status.writes.confirmed, status.writes.cancelled, status.writes.unknown);
     text += fmt::format("reads:       {} as master, {} forwarded, {} local\n", status.reads.master,
                         status.reads.forwarded, status.reads.local);
-    text += fmt::format("cluster:     {}\n", format_cell(status.cluster_id));
+    text += fmt::format("history:     {}\n", format_cell(status.history_id));
     for (const std::string& directory : status.replaced_data)
         text += fmt::format("old data:    {} (replaced by a restore; you may remove it)\n",
                             escape_text(directory));
@@ -358,6 +365,18 @@ std::string format_members(const status::Status& members) {
     if (!members.reason.empty())
         text += fmt::format("\nthis node cannot write: {}\n", escape_text(members.reason));
     return text.substr(1);
+}
+
+std::string describe_arbiter_problem(const status::Arbiter& arbiter) {
+    if (arbiter.refuses_this_node_as_clone)
+        return "REFUSES this node as a clone of another cluster";
+    if (!arbiter.refused_clones.empty())
+        return fmt::format("refuses a CLONE of this cluster at {}", arbiter.refused_clones);
+    if (!arbiter.duplicate_of.empty())
+        return fmt::format("same arbiter as {}", arbiter.duplicate_of);
+    if (!arbiter.is_reachable) return "not responding";
+    if (!arbiter.problem.empty()) return fmt::format("NOT USABLE: {}", arbiter.problem);
+    return arbiter.is_up_to_date ? "" : "not up to date";
 }
 
 std::string format_sessions(const status::Sessions& sessions) {

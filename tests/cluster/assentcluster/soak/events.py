@@ -118,6 +118,8 @@ def inspect(site):
         "report - >/dev/null",
         "config get",
         "key list",
+        "group list",
+        "arbiter list",
         "arbiter key >/dev/null",
         "repair bootstrap",
         "-g cpg member list",
