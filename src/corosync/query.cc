@@ -1,5 +1,6 @@
 #include "corosync/query.h"
 
+#include <atomic>
 #include <future>
 #include <thread>
 
@@ -67,7 +68,16 @@ static std::optional<CpgGroups> query_cpg_groups() {
 template <typename Value>
 static std::optional<Value> run_query_until(auto query,
                                             std::chrono::steady_clock::time_point deadline) {
-    std::packaged_task<std::optional<Value>()> task(query);
+    // A program that polls a hung corosync must not accumulate blocked threads.
+    constexpr int kMaxBlockedQueries = 16;
+    static std::atomic<int> running = 0;
+    if (running >= kMaxBlockedQueries) return std::nullopt;
+    ++running;
+    std::packaged_task<std::optional<Value>()> task([query] {
+        std::optional<Value> value = query();
+        --running;
+        return value;
+    });
     auto result = task.get_future();
     std::thread(std::move(task)).detach();
     if (result.wait_until(deadline) != std::future_status::ready) return std::nullopt;
@@ -80,6 +90,19 @@ std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time
 
 std::optional<CpgGroups> query_cpg_groups_until(std::chrono::steady_clock::time_point deadline) {
     return run_query_until<CpgGroups>(query_cpg_groups, deadline);
+}
+
+void write_status_keys_until(StatusKeys keys, std::chrono::steady_clock::time_point deadline) {
+    const auto write = [keys = std::move(keys), deadline] {
+        Cmap cmap;
+        int error = cmap.open();
+        // After the deadline, a later call may have written newer values.
+        for (const auto& [key, value] : keys)
+            if (error == CS_OK && std::chrono::steady_clock::now() < deadline)
+                error = cmap.set(kStatusPrefix + key, value);
+        return error;
+    };
+    run_query_until<int>(write, deadline);
 }
 
 std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCounts& votes) {

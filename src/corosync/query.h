@@ -1,4 +1,4 @@
-// A one-time query of the running corosync, for short-lived programs such as assentctl.
+// Single requests to the running corosync, for programs that keep no connection to it.
 #pragma once
 
 #include <chrono>
@@ -36,6 +36,8 @@ CorosyncInfo query_corosync();
 std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline);
 // Returns nothing after an error or at `deadline`, and may likewise leave a blocked thread.
 std::optional<CpgGroups> query_cpg_groups_until(std::chrono::steady_clock::time_point deadline);
+// Sets keys below "runtime.assent." in the same way. Errors are ignored, so repeat the call.
+void write_status_keys_until(StatusKeys keys, std::chrono::steady_clock::time_point deadline);
 
 // Returns the keys of totem, nodelist and quorum in which corosync.conf differs from the running
 // configuration. Performs no I/O.

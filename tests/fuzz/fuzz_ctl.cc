@@ -18,7 +18,7 @@ std::vector<std::string> make_words(uint8_t command, uint8_t flags, const std::s
                                     const std::string& value, const std::string& client) {
     std::vector<std::string> words{"-o", flags & 1 ? "json" : "text"};
     const std::vector<std::string> commands[] = {
-        {"status"},
+        {"-g", "kv", "status"},
         {"put", "--", key, value},
         {"get", flags & 2 ? "--raw" : "--level=local", "--", key},
         {"del", "--", key},
@@ -30,7 +30,7 @@ std::vector<std::string> make_words(uint8_t command, uint8_t flags, const std::s
         {"call", "pool", "--", key, value},
         {"debug", "outcome", "--", client, "1"},
         {"master"},
-        {"node", "list"}};
+        {flags & 2 ? "check" : "status"}};
     words.insert(words.end(), commands[command].begin(), commands[command].end());
     return words;
 }

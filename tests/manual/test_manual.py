@@ -352,13 +352,15 @@ class TestManual(unittest.TestCase):
 
     def test_every_check_and_finding_is_in_the_manual(self) -> None:
         code = "".join(read(path) for path in glob.glob("src/**/*.h", root_dir=TOP, recursive=True))
-        for directory in ("src/admin/assentctl", "src/admin/diagnosis"):
+        for directory in ("src/admin/assentctl", "src/admin/check", "src/admin/diagnosis"):
             for path in glob.glob(f"{directory}/**/*.cc", root_dir=TOP, recursive=True):
                 code += read(path)
         checks = re.findall(r'Check k\w+\{"([a-z-]+)"', code)
-        findings = re.findall(r'add\(\{?"([a-z-]+)", [^"]*Severity::(?:advice|outage|danger)', code)
+        severity = r"\b(?:advice|warning|danger|outage|severity|if_unusable)\b"
+        findings = re.findall(rf'(?:[({{]|id = )"([a-z]+-[a-z-]+)",[^";]*{severity}', code)
         self.assertGreater(min(len(checks), len(findings)), 30)
-        documented = re.findall(r"^\.(?:It |Pq )?(?:Li|Cm) .*", read("man/assentctl.8"), flags=re.M)
+        manual = read("man/assentctl.8") + read("man/assent_findings.7")
+        documented = re.findall(r"^\.(?:It |Pq )?(?:Li|Cm) .*", manual, flags=re.M)
         self.assertEqual({*checks, *findings} - set(" ".join(documented).split()), set())
 
     def test_status_page_lists_every_json_field(self) -> None:

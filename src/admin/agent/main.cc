@@ -1,5 +1,5 @@
 // assent-agent runs as root on every node, because assentd may not write to /etc. It applies the
-// confirmed settings, serves the holders of join tokens, and inspects the host. A signal may
+// confirmed settings, serves the holders of join tokens, and checks the host. A signal may
 // terminate it at any time. See assent-agent(8).
 #include <fmt/format.h>
 #include <sys/prctl.h>
@@ -17,10 +17,10 @@
 #include "common/base/loop.h"
 #include "common/base/service_manager.h"
 #include "common/base/version.h"
-#include "corosync/query.h"
 #include "common/net/keys.h"
 #include "common/net/listener.h"
 #include "admin/agent/applier.h"
+#include "admin/agent/monitor.h"
 #include "admin/agent/removal_watch.h"
 #include "common/settings/document.h"
 
@@ -164,19 +164,18 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier,
     connection.send(reply.SerializeAsString(), deadline_after(Seconds(30)));
 }
 
-void publish_inspection(const std::string& error, RemovalWatch& removals) {
+void publish_inspection(const std::string& error, RemovalWatch& removals, Monitor& monitor) {
     pb::SettingsFile copy;
     (void)settings::read_sealed_file(kSettingsCopyPath, copy);
-    const auto corosync = query_corosync_until(deadline_after(Seconds(5)));
-    pb::HostInspection inspection = inspect_host(settings::get_values(copy.settings()),
-                                                 corosync.value_or(CorosyncInfo()).dead_links);
+    pb::HostInspection inspection =
+        inspect_host(settings::get_values(copy.settings()), monitor.get_dead_links());
     inspection.set_agent_pid(uint32_t(::getpid()));
     inspection.set_agent_error(error);
     removals.report(inspection);
     write_file({.path = settings::kInspectionPath, .contents = settings::seal_message(inspection)});
 }
 
-[[noreturn]] void work_periodically(Applier& applier, RemovalWatch& removals,
+[[noreturn]] void work_periodically(Applier& applier, RemovalWatch& removals, Monitor& monitor,
                                     std::latch& first_poll) {
     std::string last_error;
     for (bool is_first = true;; is_first = false) {
@@ -197,7 +196,7 @@ void publish_inspection(const std::string& error, RemovalWatch& removals) {
         // assentd must not start before a removed host has had the chance to close.
         first_poll.wait();
         // A single failure is usual while corosync forms a ring.
-        attempt([&] { publish_inspection(error == last_error ? error : "", removals); });
+        attempt([&] { publish_inspection(error == last_error ? error : "", removals, monitor); });
         // corosync starts after this notification, and therefore with the current nodelist.
         if (is_first) notify_service_manager("READY=1");
         if (error != std::exchange(last_error, error))
@@ -287,6 +286,13 @@ class SessionPool {
 };
 
 [[noreturn]] void serve() {
+    Monitor monitor;
+    // `cluster create` and `cluster join` create this file, and then restart the agent.
+    if (::access(kAgentStatePath, F_OK) != 0) {
+        print_progress("This host was configured by hand, so the agent only checks it.");
+        notify_service_manager("READY=1");
+        monitor.run();
+    }
     Applier applier;
     RemovalWatch removals;
     std::latch first_poll(1);
@@ -294,9 +300,11 @@ class SessionPool {
     SessionPool sessions(loop, applier, removals);
     const net::Listener listener(loop, *net::Address::parse("", kAgentPort),
                                  std::bind_front(&SessionPool::add, &sessions));
-    std::thread(work_periodically, std::ref(applier), std::ref(removals), std::ref(first_poll))
+    std::thread(work_periodically, std::ref(applier), std::ref(removals), std::ref(monitor),
+                std::ref(first_poll))
         .detach();
     std::thread(poll_removals_periodically, std::ref(removals), std::ref(first_poll)).detach();
+    std::thread(&Monitor::run, &monitor).detach();
     std::thread(notify_periodically).detach();
     for (;;) loop.run();
 }

@@ -136,7 +136,7 @@ struct CommandSection {
 
 struct CommandTable {
     std::vector<CommandSection> sections;
-    // The advice for each former command, by its first word.
+    // The advice for each former command, by its one or two words.
     std::map<std::string, const char*> successors;
     // The text at the end of --help.
     const char* footer = "";

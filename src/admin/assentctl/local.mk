@@ -3,23 +3,13 @@ ctl_sources = \
 	$(text_sources) \
 	src/admin/assentctl/backup/backup.cc \
 	src/admin/assentctl/backup/quarantine.cc src/admin/assentctl/backup/quarantine.h \
-	src/admin/assentctl/check/check.cc src/admin/assentctl/check/check.h \
-	src/admin/assentctl/check/cluster_tools.cc src/admin/assentctl/check/cluster_tools.h \
-	src/admin/assentctl/check/config_findings.cc \
-	src/admin/assentctl/check/daemon_findings.cc \
-	src/admin/assentctl/check/findings.cc src/admin/assentctl/check/findings.h \
-	src/admin/assentctl/check/host_findings.cc \
-	src/admin/assentctl/check/problem_finder.h \
-	src/admin/assentctl/check/quorum_findings.cc \
-	src/admin/assentctl/check/section_values.h \
-	src/admin/assentctl/check/split_findings.cc src/admin/assentctl/check/split_findings.h \
-	src/admin/assentctl/check/split_rules.cc src/admin/assentctl/check/split_rules.h \
 	src/admin/assentctl/command.cc src/admin/assentctl/command.h \
 	src/admin/assentctl/commands/acks.cc src/admin/assentctl/commands/acks.h \
 	src/admin/assentctl/commands/administration.h \
 	src/admin/assentctl/commands/cluster.cc \
 	src/admin/assentctl/commands/config.cc \
 	src/admin/assentctl/commands/debug.cc \
+	src/admin/assentctl/commands/health.cc src/admin/assentctl/commands/health.h \
 	src/admin/assentctl/commands/kv.cc \
 	src/admin/assentctl/commands/ledger.cc \
 	src/admin/assentctl/commands/master.cc \
@@ -55,7 +45,7 @@ nodist_src_admin_assentctl_libassent_ctl_a_SOURCES = \
 EXTRA_src_admin_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
 
 ctl_libs = src/admin/assentctl/libassent_ctl.a src/admin/plans/libassent_changes.a \
-	src/admin/diagnosis/libassent_diagnosis.a $(calls_libs) $(host_admin_libs) $(PUGIXML_LIBS)
+	$(host_check_libs) $(calls_libs) $(host_admin_libs)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer
 # to compile than the rest of both programs.

@@ -33,21 +33,19 @@ const CommandTable& get_command_table() {
     // clang-format off
     static const CommandTable table{.sections = {
     {"Health", {
-        {"status", "show whether this node can write and read, and why", make_status},
-        {"check", "find problems in assent, corosync and the configuration", make_check},
+        {"status", "show the cluster's health, or a group's details with -g", make_status},
+        {"check", "print only the findings, and fail if one is serious", make_check},
         {"wait", "wait until the groups are writable, redundant or healthy", make_wait},
         {"report", "collect status, logs and configuration, without secrets", make_report}}},
     {"Administration", {
         {"cluster", "create a cluster, and add, replace or remove nodes"},
-        {"cluster status", "show nodes, links, arbiters, groups and backups", make_cluster_status},
         {"cluster create", "set up and start the first node of a cluster", make_cluster_create},
         {"cluster token", "print a secret token with which one host can join", make_cluster_token},
         {"cluster join", "make this host a node of a cluster", make_cluster_join},
         {"cluster remove", "remove another node from the cluster", make_cluster_remove},
         {"cluster leave", "remove this node, and release the host", make_cluster_leave},
         {"cluster rekey", "replace corosync's key on all nodes", make_cluster_rekey},
-        {"node", "list the nodes, or prepare this node for maintenance"},
-        {"node list", "list the voters and observers", make_node_list},
+        {"node", "prepare this node for maintenance"},
         {"node drain", "move all masters away, unless a group needs this node", make_node_drain},
         {"node resume", "end a drain without stopping this node", make_node_resume},
         {"group", "list, add, import or remove groups"},
@@ -136,10 +134,12 @@ const CommandTable& get_command_table() {
     .successors = {
         {"bootstrap", "'assentctl repair bootstrap'"},
         {"claims", "'assentctl claim --list'"},
+        {"cluster status", "'assentctl status'"},
         {"history", "'assentctl repair new-history'"},
         {"ledger", "'assentctl debug ledger'"},
         {"loss", "'assentctl repair accept-loss'"},
-        {"members", "'assentctl node list' or 'assentctl member list'"},
+        {"members", "'assentctl status' or 'assentctl member list'"},
+        {"node list", "'assentctl status'"},
         {"outcome", "'assentctl debug outcome'"},
         {"quarantine", "'assentctl backup --quarantined'"},
         {"read", "'assentctl debug read'"},

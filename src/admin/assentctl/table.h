@@ -10,12 +10,11 @@ const CommandTable& get_command_table();
 // The factories of the commands, one line for each source file.
 CommandFactory make_backup;
 CommandFactory make_call;
-CommandFactory make_check;
+CommandFactory make_check, make_status;
 CommandFactory make_claim, make_lock, make_lease_grant, make_lease_renew, make_lease_end,
     make_lease_list;
 CommandFactory make_cluster_create, make_cluster_token, make_cluster_join, make_cluster_remove,
-    make_cluster_leave, make_cluster_rekey, make_cluster_status, make_node_drain, make_node_resume,
-    make_repair_recover;
+    make_cluster_leave, make_cluster_rekey, make_node_drain, make_node_resume, make_repair_recover;
 CommandFactory make_config_get, make_config_set, make_config_export, make_config_apply,
     make_group_add, make_group_remove, make_arbiter_add, make_arbiter_remove, make_key_add,
     make_key_list, make_key_rotate, make_key_revoke, make_key_trust_local, make_group_list,
@@ -33,8 +32,7 @@ CommandFactory make_repair_replica;
 CommandFactory make_report;
 CommandFactory make_restore, make_group_import;
 CommandFactory make_send, make_subscribe, make_member_list, make_member_forget;
-CommandFactory make_status, make_master, make_master_move, make_node_list, make_debug_sessions,
-    make_ledger_status, make_arbiter_key;
+CommandFactory make_debug_sessions, make_ledger_status, make_arbiter_key;
 CommandFactory make_try;
 CommandFactory make_txn;
 CommandFactory make_wait;

@@ -22,4 +22,11 @@ std::string format_size(uint64_t bytes) {
     return fmt::format("{:.1f} GiB", double(bytes) / (1u << 30));
 }
 
+std::string format_age(uint64_t seconds) {
+    if (seconds < 120) return fmt::format("{} s", seconds);
+    if (seconds < 7'200) return fmt::format("{} min", seconds / 60);
+    return seconds < 172'800 ? fmt::format("{} h", seconds / 3'600)
+                             : fmt::format("{} days", seconds / 86'400);
+}
+
 }  // namespace assent::diagnosis

@@ -6,7 +6,7 @@
 #include <numbers>
 
 #include "admin/diagnosis/number_format.h"
-#include "admin/exporter/diagnosis.h"
+#include "admin/diagnosis/rules.h"
 
 namespace assent::exporter {
 namespace {
@@ -71,7 +71,8 @@ std::string classify_connection(const Status& status, const Member& a, const Mem
     }
     if (!involves_master) return "idle";
     const Member& follower = opposite_endpoint(status.master);
-    if (diagnose_member(follower).severity == Severity::busy) return "behind";
+    if (diagnosis::classify_member(follower).kind == diagnosis::MemberCondition::Kind::catching_up)
+        return "behind";
     const status::Health health = follower.health;
     return health == status::Health::no_link || health == status::Health::silent ? "down"
                                                                                  : "replicating";
@@ -97,7 +98,7 @@ Html draw_line(const Status& status, const MemberPosition& a, const MemberPositi
 Html draw_member(const Status& status, const MemberPosition& position, double radius,
                  bool show_name) {
     const Member& member = position.member;
-    const Finding condition = diagnose_member(member);
+    const diagnosis::MemberCondition condition = diagnosis::classify_member(member);
     const bool is_master = member.node == status.master;
     const std::string role = is_master          ? "master"
                              : !member.is_voter ? "observer"
@@ -105,19 +106,19 @@ Html draw_member(const Status& status, const MemberPosition& position, double ra
                                                 : "no master";
     Html out = html(R"svg(<g class="node {}{}" transform="translate({:.0f} {:.0f})">)svg"
                     "<title>{}: {}, {}</title>",
-                    css_class(condition.severity), is_master ? " master" : "", position.x,
-                    position.y, display_name(member), role, condition.summary);
+                    select_tone(member), is_master ? " master" : "", position.x, position.y,
+                    status.names.describe(member.node), role, condition.label);
     if (member.node == status.node) out += html(R"(<circle class="here" r="{:.0f}"/>)", radius + 6);
     out += html(R"(<circle class="disc" r="{:.0f}"/>)"
                 R"(<text class="id" y="{:.0f}" font-size="{:.0f}">{}</text>)",
                 radius, radius / 4, radius * (member.node < 1000 ? 0.7 : 0.3), member.node);
     if (show_name) {
         const double y = position.label_above ? -radius - 31 : radius + 25;
-        const std::string state = is_master ? role + ", " + condition.summary : condition.summary;
+        const std::string state = is_master ? role + ", " + condition.label : condition.label;
         out += html(
             R"(<text class="name" y="{:.0f}">{}</text><text class="role" y="{:.0f}">{}</text>)", y,
-            truncate_text(display_name(member), 13), y + 17,
-            condition.severity == Severity::good ? role : state);
+            truncate_text(status.names.describe(member.node), 13), y + 17,
+            condition.kind == diagnosis::MemberCondition::Kind::healthy ? role : state);
     }
     out += html("</g>");
     return out;
@@ -128,17 +129,17 @@ Html draw_arbiters(const std::vector<status::Arbiter>& arbiters, double y) {
     const double slot_width = kWidth / double(arbiters.size());
     for (size_t i = 0; i < arbiters.size(); ++i) {
         const status::Arbiter& arbiter = arbiters[i];
-        const Severity severity = !arbiter.is_reachable   ? Severity::bad
-                                  : arbiter.is_up_to_date ? Severity::good
-                                                          : Severity::busy;
+        const char* const tone = !arbiter.is_reachable   ? "bad"
+                                 : arbiter.is_up_to_date ? "good"
+                                                         : "busy";
         out += html(
             R"svg(<g class="node arbiter {}" transform="translate({:.0f} {:.0f})">)svg"
             "<title>{}</title>"
             R"(<path class="disc" d="M0-14 14 0 0 14-14 0z"/><text class="name" y="32">{}</text>)"
             R"(<text class="role" y="48">{}</text></g>)",
-            css_class(severity), slot_width * (double(i) + 0.5), y, arbiter.address,
+            tone, slot_width * (double(i) + 0.5), y, arbiter.address,
             truncate_text(arbiter.address, size_t(slot_width / 7)),
-            severity == Severity::bad ? "unreachable" : "arbiter");
+            arbiter.is_reachable ? "arbiter" : "unreachable");
     }
     return out;
 }
@@ -172,6 +173,11 @@ Html render_cluster_diagram(const Status& status) {
         R"(<svg class="cluster" viewBox="0 0 {:.0f} {:.0f}" role="img" )"
         R"(aria-label="Cluster diagram; the table of nodes has the same information">{}</svg>)",
         kWidth, height, parts);
+}
+
+const char* select_tone(const Member& member) {
+    constexpr const char* kTones[] = {"good", "busy", "warning", "bad"};
+    return kTones[size_t(diagnosis::classify_member(member).kind)];
 }
 
 }  // namespace assent::exporter

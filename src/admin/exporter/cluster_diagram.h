@@ -11,5 +11,7 @@ namespace assent::exporter {
 // The diagram shows only connections whose state is known to this node: its own, the master's, and
 // those that are reported in `dead_paths`.
 Html render_cluster_diagram(const Status& status);
+// Returns the class in page.css that colours a member according to its condition.
+const char* select_tone(const Member& member);
 
 }  // namespace assent::exporter

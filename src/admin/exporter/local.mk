@@ -2,7 +2,6 @@
 noinst_LIBRARIES += src/admin/exporter/libassent_exporter.a
 exporter_sources = \
 	src/admin/exporter/charts.cc src/admin/exporter/charts.h \
-	src/admin/exporter/diagnosis.cc src/admin/exporter/diagnosis.h \
 	src/admin/exporter/cluster_diagram.cc src/admin/exporter/cluster_diagram.h \
 	src/admin/exporter/history.cc src/admin/exporter/history.h \
 	src/admin/exporter/html.h \
@@ -21,9 +20,10 @@ nodist_src_admin_exporter_assent_exporter_SOURCES = src/admin/exporter/page_file
 	src/admin/exporter/assent_exporter.parts.cc
 EXTRA_src_admin_exporter_assent_exporter_SOURCES = $(exporter_program_sources)
 src_admin_exporter_assent_exporter_LDADD = src/admin/exporter/libassent_exporter.a \
+	$(settings_library) \
 	src/admin/diagnosis/libassent_diagnosis.a $(status_library) src/common/http/libassent_http.a \
 	src/client/libassent/libassent_client.la src/common/net/libassent_channel.la \
-	src/common/base/libassent_base.a proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) \
+	src/common/base/libassent_base.a $(proto_libs) \
 	$(MICROHTTPD_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)
 
 # -O1 compiles faster and is sufficient, because the exporter renders about one page per second.

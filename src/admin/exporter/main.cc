@@ -114,7 +114,11 @@ class StatusSite {
         if (request.path == "/")
             return {200, "text/html; charset=utf-8",
                     render_page(sample_, history_, request.find_parameter("group").value_or(""))};
-        if (request.path != "/metrics") return {404, kPlainText, "Not found: try / or /metrics.\n"};
+        if (request.path == "/health")
+            return {sample_.overview.state == diagnosis::State::healthy ? 200u : 503u,
+                    "application/json", to_json(sample_.overview) + "\n"};
+        if (request.path != "/metrics")
+            return {404, kPlainText, "Not found: try /, /health or /metrics.\n"};
         if (request.find_header("accept").value_or("").find("application/openmetrics-text") ==
             std::string::npos)
             return {200, "text/plain; version=0.0.4; charset=utf-8",

@@ -138,6 +138,12 @@ void write_daemon_metrics(MetricsWriter& out, const Sample& sample, const std::s
     out.add_value(1, format_label("version", version));
     out.declare("up", "1 if assentd responds to the exporter.");
     out.add_value(!sample.groups.empty());
+    out.declare("finding", "1 for each current finding of 'assentctl check'.");
+    std::set<std::string> findings;
+    for (const diagnosis::Finding& finding : sample.overview.findings)
+        findings.insert(format_label("id", finding.id) + "," +
+                        format_label("severity", to_string(finding.severity)));
+    for (const std::string& labels : findings) out.add_value(1, labels);
     out.declare("group_up", "1 if assentd returns the status of this group.");
     Number sessions;
     for (const GroupSample& group : sample.groups) {

@@ -2,12 +2,11 @@
 #include "admin/exporter/page.h"
 
 #include <algorithm>
-#include <ctime>
 
 #include "admin/diagnosis/number_format.h"
+#include "admin/diagnosis/rules.h"
 #include "admin/exporter/charts.h"
 #include "admin/exporter/cluster_diagram.h"
-#include "admin/exporter/diagnosis.h"
 
 namespace assent::exporter {
 namespace {
@@ -22,63 +21,31 @@ std::vector<GroupSample> select_displayed_groups(const Sample& sample, const His
     return groups;
 }
 
-Html render_header(const std::vector<GroupSample>& groups, const GroupSample& displayed,
-                   int64_t wall_ms) {
-    Html tabs, local_node_text;
-    for (const GroupSample& group : groups) {
-        if (group.name.empty()) continue;
-        const Finding headline = diagnose(group).headline;
-        tabs += html(R"(<a class="dot {}" href="?group={}" title="{}" aria-current="{}">{}</a>)",
-                     css_class(headline.severity), group.name, headline.summary,
-                     &group == &displayed ? "page" : "false", group.name);
-    }
-    for (const Member& member : list_members(displayed.status.value_or(Status()))) {
-        if (member.node == displayed.status->node)
-            local_node_text = html("seen from <b>{}</b> at ", display_name(member));
-    }
-    const std::time_t seconds = wall_ms / 1000;
-    std::tm utc{};
-    ::gmtime_r(&seconds, &utc);
-    return html(R"(<header class="top"><span class="brand">assent</span>)"
-                R"(<nav aria-label="Groups">{}</nav>)"
-                "<p>{}{:02}:{:02}:{:02} UTC</p></header>",
-                tabs, local_node_text, utc.tm_hour, utc.tm_min, utc.tm_sec);
+Html render_header(const diagnosis::Overview& overview, bool has_fleet) {
+    return html(R"(<header class="top"><span class="brand">assent</span>{}<p>{}{}</p></header>)",
+                has_fleet ? html(R"(<nav><a href="fleet">Sites of this arbiter</a></nav>)")
+                          : Html(),
+                overview.node.empty() ? Html() : html("seen from <b>{}</b> at ", overview.node),
+                format_event_time(overview, overview.time_ms));
 }
 
-// Adds a finding for each other group that is in a worse state than the displayed group, so that
-// the headline "Healthy" does not hide a problem.
-void add_findings_of_other_groups(const std::vector<GroupSample>& groups,
-                                  const GroupSample& displayed, Diagnosis& diagnosis) {
-    if (!displayed.status) return;
-    for (const GroupSample& group : groups) {
-        const Finding headline = diagnose(group).headline;
-        if (&group == &displayed || headline.severity <= diagnosis.headline.severity) continue;
-        diagnosis.findings.push_back({headline.severity,
-                                      fmt::format("Group {}: {}", group.name, headline.summary),
-                                      headline.details});
-    }
-    if (diagnosis.headline.severity == Severity::good && !diagnosis.findings.empty())
-        diagnosis.headline.summary = fmt::format("Group {} is healthy", displayed.name);
-}
-
-Html render_diagnosis(const Diagnosis& diagnosis) {
+Html render_findings(const diagnosis::Overview& overview) {
+    constexpr const char* kSeverityTones[] = {"bad", "bad", "warning", "busy"};
+    constexpr const char* kStateTones[] = {"bad", "bad", "warning", "good", "warning"};
     Html items;
-    for (const Finding& finding : diagnosis.findings) {
-        const Html title = finding.summary == diagnosis.headline.summary
-                               ? Html()
-                               : html("<b>{}.</b> ", finding.summary);
-        items += html(R"(<li class="dot {}">{}{}</li>)", css_class(finding.severity), title,
-                      finding.details);
-    }
+    for (const diagnosis::Finding& finding : overview.findings)
+        items +=
+            html(R"(<li class="dot {}" data-finding="{}"><b>{}</b> {} <code>{}: {}</code></li>)",
+                 kSeverityTones[size_t(finding.severity)], finding.id, finding.cause,
+                 finding.remedy, to_string(finding.severity), finding.id);
     return html(R"(<section class="card headline {}"><h1>{}</h1><p>{}</p>{}</section>)",
-                css_class(diagnosis.headline.severity), diagnosis.headline.summary,
-                diagnosis.headline.details,
-                diagnosis.findings.empty() ? Html() : html("<ul>{}</ul>", items));
+                kStateTones[size_t(overview.state)], format_title(overview), overview.summary,
+                overview.findings.empty() ? Html() : html("<ul>{}</ul>", items));
 }
 
 Html render_cluster_section(const Status& status) {
     return html(
-        R"(<section class="card picture"><header><h2>Cluster</h2><p>epoch {}</p></header>{})"
+        R"(<section class="card picture"><header><h2>Replication</h2><p>epoch {}</p></header>{})"
         R"(<p class="legend"><span class="key replicating">replicating, with ack latency</span> )"
         R"(<span class="key idle">connected</span> )"
         R"(<span class="key here">this node</span></p></section>)",
@@ -88,25 +55,75 @@ Html render_cluster_section(const Status& status) {
 // Renders one table cell. On narrow screens the table header is hidden, and `label` is shown in the
 // cell instead.
 Html render_cell(const char* label, const std::string& text, const std::string& caption = "",
-                 Severity severity = Severity::good) {
+                 const char* tone = "good") {
     return html(R"(<td data-label="{}"><span class="{}">{}</span><small>{}</small></td>)", label,
-                css_class(severity), text, caption);
+                tone, text, caption);
+}
+
+Html render_overview(const diagnosis::Overview& overview) {
+    using diagnosis::format_share;
+    Html hosts, groups, events, sections;
+    for (const diagnosis::Overview::Host& host : overview.hosts) {
+        const char* const tone = host.is_healthy ? "good" : "warning";
+        hosts +=
+            html(R"(<tr><th scope="row"><span class="dot {}">{}</span></th>{}{}</tr>)", tone,
+                 host.label(), render_cell("State", host.state, "", tone),
+                 render_cell(host.links ? "Links" : "", format_share(host.links_up, host.links), "",
+                             host.links_up == host.links ? "good" : "warning"));
+    }
+    for (const diagnosis::Overview::Group& group : overview.groups) {
+        const char* const tone = group.copies == group.voters ? "good" : "warning";
+        groups += html(R"(<tr><th scope="row"><span class="dot {}">{}</span></th>{}{}{}</tr>)",
+                       group.can_write ? tone : "bad", group.name,
+                       render_cell("Master", group.master.empty() ? "none" : group.master),
+                       render_cell("Writes", group.can_write ? "yes" : "no", "",
+                                   group.can_write ? "good" : "bad"),
+                       render_cell("Copies", format_share(group.copies, group.voters), "", tone));
+    }
+    for (const diagnosis::Overview::Event& event : overview.events)
+        events += html("<li><time>{}</time> {}</li>", format_event_time(overview, event.time_ms),
+                       event.text);
+    if (!overview.hosts.empty())
+        sections += html(
+            "<table><thead><tr><th>Node</th><th>State</th><th>Links</th></tr></thead><tbody>{}</"
+            "tbody></table>",
+            hosts);
+    if (!overview.groups.empty())
+        sections += html(
+            "<table><thead><tr><th>Group</th><th>Master</th><th>Writes</th><th>Copies</th></tr></"
+            "thead><tbody>{}</tbody></table>",
+            groups);
+    if (!overview.events.empty()) sections += html(R"(<ol aria-label="Events">{}</ol>)", events);
+    return sections.markup.empty()
+               ? Html()
+               : html(R"(<section class="card overview">{}</section>)", sections);
+}
+
+Html render_tabs(const std::vector<GroupSample>& groups, const GroupSample& displayed) {
+    if (displayed.name.empty()) return {};
+    Html tabs;
+    for (const GroupSample& group : groups)
+        tabs += html(R"(<a href="?group={}" aria-current="{}">{}</a>)", group.name,
+                     &group == &displayed ? "page" : "false", group.name);
+    return html(
+        R"(<header class="top"><h2>Details of group</h2><nav aria-label="Groups">{}</nav></header>)",
+        tabs);
 }
 
 Html render_latency_cell(const char* label, const std::optional<status::Percentiles>& percentiles,
                          const std::string& warning = "") {
-    const Severity severity = warning.empty() ? Severity::good : Severity::warning;
-    if (!percentiles) return render_cell(label, warning.empty() ? "–" : warning, "", severity);
+    const char* const tone = warning.empty() ? "good" : "warning";
+    if (!percentiles) return render_cell(label, warning.empty() ? "–" : warning, "", tone);
     return render_cell(label,
                        diagnosis::format_duration(double(percentiles->p50_us)) +
                            (warning.empty() ? "" : ", " + warning),
-                       "p99 " + diagnosis::format_duration(double(percentiles->p99_us)), severity);
+                       "p99 " + diagnosis::format_duration(double(percentiles->p99_us)), tone);
 }
 
 Html render_connection_cell(const Status& status, const Member& member) {
     for (const status::Link& link : status.links) {
         if (link.node != member.node) continue;
-        if (!link.is_up) return render_cell("Connection", "down", "", Severity::bad);
+        if (!link.is_up) return render_cell("Connection", "down", "", "bad");
         std::string text = link.key_source == status::KeySource::none ? "up, not encrypted" : "up";
         if (link.has_small_packets) text += ", drops large packets";
         return render_cell("Connection", text, link.address);
@@ -115,7 +132,6 @@ Html render_connection_cell(const Status& status, const Member& member) {
 }
 
 Html render_member_row(const Status& status, const Member& member) {
-    const Finding condition = diagnose_member(member);
     const bool has_lag = member.is_present && member.lag;
     const uint64_t lag = has_lag ? *member.lag : 0;
     const char* role = member.node == status.master ? "master"
@@ -126,8 +142,9 @@ Html render_member_row(const Status& status, const Member& member) {
                                                                              : "not in sync";
     Html row =
         html(R"(<tr><th scope="row"><span class="dot {}">{}</span><small>node {}, {}</small></th>)",
-             css_class(condition.severity), display_name(member), member.node, role);
-    row += render_cell("State", condition.summary, sync_state, condition.severity);
+             select_tone(member), status.names.describe(member.node), member.node, role);
+    row += render_cell("State", diagnosis::classify_member(member).label, sync_state,
+                       select_tone(member));
     row += render_connection_cell(status, member);
     row += render_cell("Lag", has_lag ? diagnosis::format_count(double(lag)) : "–",
                        lag == 0   ? ""
@@ -145,7 +162,7 @@ Html render_members_table(const Status& status) {
     Html rows;
     for (const Member& member : list_members(status)) rows += render_member_row(status, member);
     if (rows.markup.empty()) return {};
-    return html(R"(<section class="card"><header><h2>Nodes</h2>)"
+    return html(R"(<section class="card"><header><h2>Copies</h2>)"
                 "<p>latencies are medians over the last minute{}</p></header>"
                 "<table><thead><tr><th>Node</th><th>State</th><th>Connection</th><th>Lag</th>"
                 "<th>Disk</th><th>Application</th><th>Ack</th></tr></thead>"
@@ -176,21 +193,19 @@ Html render_statistics(const Status& status) {
 }
 
 Html render_footer(const std::optional<Status>& status) {
-    const Html version_text =
-        status ? html("assentd {} · cluster {} · ", status->version, status->cluster_id) : Html();
-    return html(R"(<footer>{}<a href="metrics">metrics</a></footer>)", version_text);
+    const Html version_text = status ? html("assentd {} · ", status->version) : Html();
+    return html(R"(<footer>{}<a href="health">health</a> · <a href="metrics">metrics</a></footer>)",
+                version_text);
 }
 
 }  // namespace
 
 // All URLs in the page are relative, so that a reverse proxy can serve it under any path.
 std::string render_page(const Sample& sample, const History& history,
-                        const std::string& requested_group) {
+                        const std::string& requested_group, bool has_fleet) {
     const std::vector<GroupSample> groups = select_displayed_groups(sample, history);
     const auto found = std::ranges::find(groups, requested_group, &GroupSample::name);
     const GroupSample& displayed = found == groups.end() ? groups.front() : *found;
-    Diagnosis diagnosis = diagnose(displayed);
-    add_findings_of_other_groups(groups, displayed, diagnosis);
     const auto render_section = [&displayed](Html (*render)(const Status&)) {
         return displayed.status ? render(*displayed.status) : Html();
     };
@@ -204,13 +219,16 @@ std::string render_page(const Sample& sample, const History& history,
 <p id="stale" role="alert" hidden>assent-exporter is not responding. This page is out of date.</p>
 <main>{}
 {}
+{}
+{}
 <div class="columns">{}<div class="charts">{}</div></div>
 {}
 {}
 {}</main></body></html>
 )",
-                diagnosis.headline.summary, render_header(groups, displayed, sample.wall_ms),
-                render_diagnosis(diagnosis), render_section(render_cluster_section),
+                format_title(sample.overview), render_header(sample.overview, has_fleet),
+                render_findings(sample.overview), render_overview(sample.overview),
+                render_tabs(groups, displayed), render_section(render_cluster_section),
                 render_charts(history.points(displayed.name)), render_section(render_members_table),
                 render_section(render_statistics), render_footer(displayed.status))
         .markup;

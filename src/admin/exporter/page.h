@@ -11,8 +11,9 @@ namespace assent::exporter {
 // The contents of page.css and page.js, which local.mk embeds in the program.
 extern const char kPageCss[], kPageJs[];
 
-// Returns the status page of `requested_group`, or of the first group if no group has that name.
+// Returns the overview, followed by the details of `requested_group`, or of the first group if no
+// group has that name. `has_fleet` adds a link to the arbiter's page.
 std::string render_page(const Sample& sample, const History& history,
-                        const std::string& requested_group);
+                        const std::string& requested_group, bool has_fleet = false);
 
 }  // namespace assent::exporter

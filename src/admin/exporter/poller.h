@@ -1,4 +1,4 @@
-// Requests the status of every group from assentd over one persistent session.
+// Requests the reports of all hosts and groups from assentd over one persistent session.
 #pragma once
 
 #include <map>
@@ -20,7 +20,8 @@ class Poller {
 
   private:
     void connect(lib::Time deadline);
-    std::vector<GroupSample> request_statuses(lib::Time deadline);
+    void request_reports(lib::Time deadline);
+    void fail(pb::Code code, const std::string& reason);
     // Runs the reactor until `is_done` returns true or error_ is set. Sets error_ if `deadline`
     // passes.
     void wait_until(lib::Time deadline, const std::function<bool()>& is_done);
@@ -31,10 +32,10 @@ class Poller {
     // and because it waits for a stopped daemon to restart.
     std::optional<lib::DaemonSession> session_;
     std::vector<std::string> groups_;
-    // The replies of the current poll by request ID, which is the group's index in groups_ plus 1.
+    // The replies of the current poll by request ID. The hosts have the ID 1, and groups_ follow.
     std::map<uint64_t, pb::Reply> replies_;
     // The reason why the current poll failed. If it is set, poll() closes the session.
-    std::string error_;
+    std::optional<pb::Reply> error_;
 };
 
 }  // namespace assent::exporter

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "admin/diagnosis/overview.h"
 #include "common/status/status.h"
 
 namespace assent::exporter {
@@ -28,6 +29,7 @@ struct Sample {
     std::string error{};
     int64_t time_ms = 0;  // monotonic clock
     int64_t wall_ms = 0;  // Unix time
+    diagnosis::Overview overview{};
 };
 
 }  // namespace assent::exporter

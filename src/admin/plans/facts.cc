@@ -115,17 +115,6 @@ pb::Hosts read_host_reports(const Session& session) {
                                    "cannot list the hosts");
 }
 
-std::map<std::string, uint64_t> find_last_backups(const std::vector<pb::Host>& hosts,
-                                                  const std::vector<status::Status>& statuses) {
-    std::map<std::string, uint64_t> times;
-    for (const status::Status& group : statuses) times[group.group] = group.last_backup_ms;
-    for (const pb::Host& host : hosts)
-        for (const pb::GroupReport& report : host.groups())
-            if (const auto group = status::parse_status(report.status()))
-                times[report.group()] = std::max(times[report.group()], group->last_backup_ms);
-    return times;
-}
-
 std::map<uint32_t, pb::HostState> read_host_states(const Session& session) {
     const pb::Hosts reports = read_host_reports(session);
     std::map<uint32_t, pb::HostState> hosts;

@@ -63,10 +63,6 @@ status::Status read_group_status(const Session& session, const std::string& grou
 status::Status parse_group_status(const std::string& group, const pb::Reply& reply);
 std::map<uint32_t, pb::HostState> read_host_states(const Session& session);
 pb::Hosts read_host_reports(const Session& session);
-// Returns the Unix time of each group's last backup on any of `hosts`, whose reports can be a few
-// seconds older than this node's `statuses`. Performs no I/O.
-std::map<std::string, uint64_t> find_last_backups(const std::vector<pb::Host>& hosts,
-                                                  const std::vector<status::Status>& statuses);
 
 // Sets NodeIntent.removal_ms, and adds the ledgers that `groups` or an interrupted removal show for
 // the node. The last groups take priority. Performs no I/O.

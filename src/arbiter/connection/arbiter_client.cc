@@ -222,6 +222,7 @@ void ArbiterClient::check_timeout() {
 void ArbiterClient::handle_failure(const std::string& reason) {
     const bool was_up = is_up();
     const bool was_rejected = !was_up && stream_ && stream_->was_closed_by_peer();
+    rejection_count_ = was_rejected ? rejection_count_ + 1 : 0;
     check_exchange(/*has_response=*/false);
     earlier_retransmissions_.reset();
     if (stream_) stream_->close();

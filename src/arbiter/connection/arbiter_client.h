@@ -79,6 +79,9 @@ class ArbiterClient {
     std::optional<bool> take_exchange_result();
     // Returns whether the arbiter has rejected this node as a clone and has not accepted it since.
     bool is_refused_as_clone() const { return is_refused_as_clone_; }
+    // Returns whether the arbiter has closed the last attempts during the handshake, as it does if
+    // it lacks the key. A single failure can also be caused by its shutdown.
+    bool is_key_rejected() const { return !is_up() && rejection_count_ > 1; }
     // Returns the IP addresses of any clones of this cluster that the arbiter is currently
     // rejecting.
     const std::string& refused_clones() const { return refused_clones_; }
@@ -110,6 +113,7 @@ class ArbiterClient {
     ArbiterId arbiter_;
     std::string last_error_;
     bool is_refused_as_clone_ = false;
+    size_t rejection_count_ = 0;
     std::string refused_clones_;
     // The number of failures since the connection was last up.
     size_t failure_count_ = 0;

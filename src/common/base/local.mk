@@ -25,6 +25,7 @@ base_sources = \
 	src/common/base/failure.h \
 	src/common/base/fd.h \
 	src/common/base/file_system_space.h \
+	src/common/base/file_watch.h \
 	src/common/base/files.h \
 	src/common/base/hex.h \
 	src/common/base/histogram.h \

@@ -1,5 +1,6 @@
 noinst_LIBRARIES += src/common/settings/libassent_settings.a
 settings_sources = \
+	src/common/settings/agent_report.h \
 	src/common/settings/config.cc src/common/settings/config.h \
 	src/common/settings/document.cc src/common/settings/document.h \
 	src/common/settings/keys.cc src/common/settings/keys.h \

@@ -105,7 +105,7 @@ void visit(auto& field, Arbiter& value) {
     field("can_store", value.can_store)("problem", value.problem);
     field("up_to_date", value.is_up_to_date)("refused_as_clone", value.refuses_this_node_as_clone);
     field("refused_clones", value.refused_clones, kNullIfEmpty);
-    field("group_retired", value.has_retired_group);
+    field("group_retired", value.has_retired_group)("rejects_key", value.rejects_key);
     field("duplicate_of", value.duplicate_of, kNullIfEmpty);
 }
 void visit(auto& field, Link& value) {
@@ -152,6 +152,10 @@ void visit(auto& field, Membership& value) {
 void visit(auto& field, Status::Loss& value) {
     field("epoch", value.epoch)("index", value.index)("holder", value.holder, kNullIfEmpty);
     field("time_ms", value.time_ms);
+}
+void visit(auto& field, Status::Election& value) {
+    field("time_ms", value.time_ms)("master", value.master);
+    field("previous_master", value.previous_master, kNullIfEmpty)("pause_ms", value.pause_ms);
 }
 void visit(auto& field, Status::Ancestor& value) {
     field("cluster_id", value.cluster_id)("index", value.index);
@@ -229,7 +233,7 @@ void visit(auto& field, Status& value) {
     field("backlog", value.backlog, kOmitIfEmpty);
     field("leases", value.leases, kOmitIfEmpty)("claims", value.claims, kOmitIfEmpty);
     field("writes", value.writes)("reads", value.reads)("master_changes", value.master_changes);
-    field("sessions", value.sessions)("latency", value.latency);
+    field("sessions", value.sessions)("latency", value.latency)("elections", value.elections);
 }
 void visit(auto& field, Sessions::Session& value) {
     field("from", value.from)("key", value.key, kNullIfEmpty)("program", value.program);

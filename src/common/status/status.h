@@ -99,6 +99,8 @@ struct Arbiter {
     std::string address, id;
     bool is_reachable = false, can_store = false, is_up_to_date = false;
     bool refuses_this_node_as_clone = false, has_retired_group = false;
+    // The arbiter accepts connections, but ends them during the handshake.
+    bool rejects_key = false;
     std::string problem, refused_clones, duplicate_of;
 };
 
@@ -245,6 +247,14 @@ struct Status : Membership {
         uint64_t master = 0, forwarded = 0, local = 0;
     } reads;
     uint64_t master_changes = 0, sessions = 0;
+    struct Election {
+        uint64_t time_ms = 0;
+        uint32_t master = 0, previous_master = 0;
+        // The time for which this node had no contact with a master.
+        uint64_t pause_ms = 0;
+    };
+    // The last few changes of the master that this node has observed, oldest first.
+    std::vector<Election> elections;
     struct Latencies {
         Latency write, read, disk, application;
     } latency;

@@ -243,6 +243,7 @@ void ArbiterConnections::fill_status(const std::string& group, status::Arbiter& 
     const net::ArbiterClient& client = *found->second.connection;
     out.refuses_this_node_as_clone = client.is_refused_as_clone();
     out.is_up_to_date &= !out.refuses_this_node_as_clone;
+    out.rejects_key = client.is_key_rejected();
     out.refused_clones = client.refused_clones();
     out.has_retired_group = has_retired(found->second, group);
 }

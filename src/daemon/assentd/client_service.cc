@@ -122,6 +122,7 @@ ClientService::ClientService(Loop& loop, const std::string& socket, SettingsKeep
       server_(loop, make_server_options(socket), make_handlers()),
       granted_(list_grants(keeper.config())),
       run_directory_(std::filesystem::path(socket).parent_path()) {
+    accounts_watch_.take_change();
     apply_permissions(ResolvedPermissions(granted_));
 }
 
@@ -176,8 +177,9 @@ void ClientService::review_permissions(const pb::Hosts& hosts) {
 
 // A package may create a user later, and a directory service may be unreachable during a boot.
 void ClientService::retry_unknown_names() {
-    if (unknown_names_.empty() || permission_lookup_.is_running() || raw_now_us() < next_lookup_us_)
-        return;
+    if (permission_lookup_.is_running()) return;
+    const bool has_new_accounts = accounts_watch_.take_change();
+    if (!has_new_accounts && (unknown_names_.empty() || raw_now_us() < next_lookup_us_)) return;
     permission_lookup_.start(granted_);
     poll_permission_lookup();
 }
@@ -191,7 +193,8 @@ void ClientService::poll_permission_lookup() {
         // Unless the settings have changed, use the result only if it resolves more names. A user
         // must not lose permissions because the directory service is temporarily unreachable.
         if (std::exchange(permissions_changed_, false) ||
-            resolved->unknown_names.size() < unknown_names_.size())
+            resolved->unknown_names.size() < unknown_names_.size() ||
+            (resolved->exporter != exporter_ && resolved->unknown_names == unknown_names_))
             apply_permissions(std::move(*resolved));
         hooks_.on_permissions_applied();
     });
@@ -207,6 +210,7 @@ void ClientService::apply_permissions(ResolvedPermissions resolved) {
         ASSENT_NOTICE(
             "all users and Unix groups in the permission settings now exist on this host");
     unknown_names_ = std::move(resolved.unknown_names);
+    exporter_ = resolved.exporter;
     server_.set_world_accessible(permissions_.has_additional_local_users());
     // Close the sessions that lost a permission, so that long-running operations such as
     // watches end too. Sessions of attached applications are exempt, because they need no
@@ -398,7 +402,7 @@ std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionIn
         pb::Hosts hosts = hooks_.list_hosts();
         const bool is_admin =
             permissions_.permission_of(session, kSettingsGroup) == Permission::admin;
-        for (pb::Host& host : *hosts.mutable_hosts()) {
+        const auto redact = [&](pb::Host& host) {
             if (pb::HostState state; !is_admin && state.ParseFromString(host.state())) {
                 state.clear_key_sessions();
                 host.set_state(state.SerializeAsString());
@@ -408,7 +412,9 @@ std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionIn
                     permissions_.permission_of(session, report.group()) < Permission::status)
                     report.Clear();
             }
-        }
+        };
+        std::ranges::for_each(*hosts.mutable_hosts(), redact);
+        std::ranges::for_each(*hosts.mutable_lost_hosts(), redact);
         reply.set_result(hosts.SerializeAsString());
     } else if (request.has_sessions()) {
         if (permissions_.highest_permission_of(session) < Permission::admin)

@@ -9,6 +9,7 @@
 #include <set>
 #include <string>
 
+#include "common/base/file_watch.h"
 #include "daemon/network/client_server.h"
 #include "daemon/assentd/group_set.h"
 #include "daemon/assentd/permission_lookup.h"
@@ -102,6 +103,8 @@ class ClientService : public ports::Clients {
     Permissions permissions_;
     // A warning for each user or Unix group in the settings that is unknown on this host.
     std::vector<std::string> unknown_names_;
+    std::optional<uid_t> exporter_;
+    FileWatch accounts_watch_{"/etc/passwd"};
     PermissionLookup permission_lookup_;
     // True while the names in changed permission settings are being resolved.
     bool permissions_changed_ = false;

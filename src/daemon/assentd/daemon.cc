@@ -41,6 +41,14 @@ const DaemonOptions& create_directories(const DaemonOptions& options) {
     return options;
 }
 
+// The agent owns these keys. assentd overwrites them only while they would be outdated.
+StatusKeys make_unknown_health_keys() {
+    return {{"health.status", "unknown"},
+            {"health.summary", "assent-agent has not checked this node recently."},
+            {"health.findings", "warning:agent-stopped"},
+            {"health.details", "[]"}};
+}
+
 }  // namespace
 
 bool is_unconfigured(const std::vector<Node>& nodes) {
@@ -270,7 +278,7 @@ ClientService::Hooks Daemon::make_client_hooks() {
             [this] {
                 // A client that has just changed the files must not see the previous report.
                 if (host_reports_->is_outdated()) report_groups();
-                return host_reports_->current_reports();
+                return host_reports_->report_with_history();
             },
             [this] {
                 if (!report_count_) return;
@@ -498,7 +506,8 @@ void Daemon::report_groups() {
         reports.back().set_status_ms(uint64_t(wall_now_ms()));
     }
     const bool was_in_file = host_reports_->is_in_conf_file();
-    host_reports_->refresh(std::move(reports), describe_host_state());
+    host_reports_->refresh(std::move(reports), describe_host_state(),
+                           keeper_.settings().document.reservation());
     if (host_reports_->is_in_conf_file() != was_in_file) announce_settings_to_groups();
 }
 
@@ -537,6 +546,7 @@ void Daemon::run_periodic_tasks() {
         keys["device.total_votes"] = quorum_device_.total_votes;
         keys["device.problem"] = quorum_device_.problem;
     }
+    if (!hosts.hosts(0).has_check()) keys.merge(make_unknown_health_keys());
     keys["updated_ms"] = static_cast<uint64_t>(wall_now_ms());
     corosync_->publish(std::move(keys));
     loop_.timer_once(kPublishIntervalUs, [this] { run_periodic_tasks(); });

@@ -1,16 +1,13 @@
 #include "daemon/assentd/host_reports.h"
 
-#include <sys/stat.h>
-
 #include <algorithm>
-#include <csignal>
 
 #include "common/base/clock.h"
 #include "common/base/crc32c.h"
 #include "common/base/failure.h"
 #include "common/base/version.h"
 #include "corosync/cmap_adapter.h"
-#include "common/settings/document.h"
+#include "common/settings/agent_report.h"
 #include "common/settings/keys.h"
 
 namespace assent {
@@ -27,21 +24,6 @@ uint32_t digest(const Section& section) {
     uint32_t sum = 0;
     for (const auto& [key, value] : section) sum = crc32c(key + ":" + value + "\n", sum);
     return sum;
-}
-
-// Returns nothing unless the agent is running and has inspected the host recently. The file is in
-// memory, so reading it does not block.
-std::optional<pb::HostInspection> read_inspection() {
-    constexpr int64_t kMaxAgeSeconds = 60;
-    pb::HostInspection inspection;
-    struct stat status {};
-    if (::stat(settings::kInspectionPath, &status) != 0 ||
-        std::abs(wall_now_ms() / 1000 - status.st_mtime) > kMaxAgeSeconds)
-        return std::nullopt;
-    const Result<bool> read = settings::read_sealed_file(settings::kInspectionPath, inspection);
-    if (!read || !*read || (::kill(pid_t(inspection.agent_pid()), 0) != 0 && errno == ESRCH))
-        return std::nullopt;
-    return inspection;
 }
 
 // Returns false only if `node` is definitely not in the file. An entry whose ID corosync generates
@@ -66,27 +48,30 @@ void carry_over_statuses(pb::Host& previous, pb::Host& current) {
 
 }  // namespace
 
-bool FileWatch::take_change() {
-    struct stat status {};
-    ::stat(path_.c_str(), &status);  // All fields stay zero if the file is missing.
-    const std::array<int64_t, 4> metadata{int64_t(status.st_ino), status.st_size,
-                                          status.st_ctim.tv_sec, status.st_ctim.tv_nsec};
-    return std::exchange(last_seen_, metadata) != metadata;
-}
-
 HostReports::HostReports(NodeId self, std::string conf, std::string assent_conf, SendFn send)
     : conf_(std::move(conf)), assent_conf_(std::move(assent_conf)), send_(std::move(send)) {
     begin_run();
     local_report_.set_node(self.value);
     local_report_.set_version(software_version());
+    local_report_.set_needs_agent(conf_ == kCorosyncConfPath);
 }
 
 void HostReports::begin_run() { run_ = uint64_t(wall_now_ms()) << 20 ^ uint64_t(raw_now_us()); }
 
-void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState state) {
+void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState state,
+                          const pb::Reservation& reservation) {
     reload_digests();
     state.set_run(run_);
-    if (auto inspection = read_inspection()) *state.mutable_inspection() = std::move(*inspection);
+    if (auto inspection =
+            settings::read_agent_report<pb::HostInspection>(settings::kInspectionPath))
+        *state.mutable_inspection() = std::move(*inspection);
+    local_report_.clear_check();
+    if (auto check = settings::read_agent_report<pb::HostCheck>(settings::kCheckPath);
+        check && local_report_.needs_agent())
+        *local_report_.mutable_check() = std::move(*check);
+    local_report_.set_is_drained(reservation.node() == local_report_.node() &&
+                                 reservation.run() == run_ &&
+                                 reservation.expires_ms() > wall_now_ms());
     local_report_.set_state(state.SerializeAsString());
     pb::Host previous;
     previous.mutable_groups()->Swap(local_report_.mutable_groups());
@@ -121,10 +106,26 @@ void HostReports::reload_digests() try {
 
 void HostReports::on_connections(const std::vector<NodeId>& up) {
     for (const NodeId node : up) {
-        if (std::find(connected_.begin(), connected_.end(), node) == connected_.end())
-            send_report(node);
+        if (std::ranges::count(connected_, node)) continue;
+        send_report(node);
+        record_contact(node, /*is_up=*/true);
     }
-    connected_ = up;
+    for (const NodeId node : std::exchange(connected_, up))
+        if (!std::ranges::count(up, node)) record_contact(node, /*is_up=*/false);
+}
+
+// The limit applies to each node, so that an unstable node cannot displace the loss of another.
+void HostReports::record_contact(NodeId node, bool is_up) {
+    constexpr int kMaxContactsPerNode = 4;
+    using Contact = pb::Hosts::Contact;
+    if (!report_times_ms_.contains(node)) return;
+    if (std::ranges::count(contacts_, node.value, &Contact::node) == kMaxContactsPerNode)
+        contacts_.erase(std::ranges::find(contacts_, node.value, &Contact::node));
+    if (is_up) report_times_ms_[node] = uint64_t(wall_now_ms());
+    Contact& contact = contacts_.emplace_back();
+    contact.set_node(node.value);
+    contact.set_is_up(is_up);
+    contact.set_time_ms(report_times_ms_[node]);
 }
 
 void HostReports::on_report(NodeId from, const std::string& bytes) {
@@ -141,6 +142,16 @@ void HostReports::on_report(NodeId from, const std::string& bytes) {
     host.clear_wall_ms();
     carry_over_statuses(peer_reports_[from], host);
     peer_reports_[from] = std::move(host);
+    report_times_ms_[from] = uint64_t(wall_now_ms());
+}
+
+pb::Hosts HostReports::report_with_history() const {
+    pb::Hosts hosts = current_reports();
+    for (const auto& [node, report] : peer_reports_)
+        if (!std::ranges::count(connected_, node)) *hosts.add_lost_hosts() = report;
+    hosts.mutable_contacts()->Add(contacts_.begin(), contacts_.end());
+    hosts.set_now_ms(uint64_t(wall_now_ms()));
+    return hosts;
 }
 
 pb::Hosts HostReports::current_reports(bool lists_missing) const {

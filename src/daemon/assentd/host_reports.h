@@ -2,31 +2,17 @@
 // status`, `check` and `report`. They are independent of any group.
 #pragma once
 
-#include <array>
 #include <functional>
 #include <map>
 #include <string>
 #include <vector>
 
+#include "common/base/file_watch.h"
 #include "consensus/core/types.h"
 #include "proto/host.pb.h"
 #include "proto/settings.pb.h"
 
 namespace assent {
-
-// Detects changes to a file by comparing its metadata.
-class FileWatch {
-  public:
-    explicit FileWatch(std::string path) : path_(std::move(path)) {}
-    // Returns true if the file was created, changed or removed since the last call.
-    bool take_change();
-    // Returns whether take_change() would return true.
-    bool has_change() const { return FileWatch(*this).take_change(); }
-
-  private:
-    std::string path_;
-    std::array<int64_t, 4> last_seen_{-1};
-};
 
 class HostReports {
   public:
@@ -39,9 +25,10 @@ class HostReports {
 
     // Changes pb::HostState::run, which ends a reservation of this node.
     void begin_run();
-    // Sends a new report to all nodes, and adds the agent's inspection to `state`. Call it every
-    // second, and whenever the state changes.
-    void refresh(std::vector<pb::GroupReport> groups, pb::HostState state);
+    // Sends a new report to all nodes, and adds the agent's reports. Call it every second, and
+    // whenever the state changes.
+    void refresh(std::vector<pb::GroupReport> groups, pb::HostState state,
+                 const pb::Reservation& reservation = {});
     void on_connections(const std::vector<NodeId>& up);
     // Stores a serialized pb::Host from another node. An invalid report is ignored.
     void on_report(NodeId from, const std::string& host);
@@ -53,8 +40,11 @@ class HostReports {
     // Returns the reports of this host and of all connected hosts. If `lists_missing` is set, a
     // host whose report has not arrived gets an empty one.
     pb::Hosts current_reports(bool lists_missing = false) const;
+    // Like current_reports(), but adds the history of the connections, for clients.
+    pb::Hosts report_with_history() const;
 
   private:
+    void record_contact(NodeId node, bool is_up);
     void reload_digests();
     void send_report(NodeId to);
 
@@ -69,6 +59,9 @@ class HostReports {
     std::vector<NodeId> connected_;
     // The latest report from each other node, including nodes that are no longer connected.
     std::map<NodeId, pb::Host> peer_reports_;
+    // The Unix time at which each of those reports arrived.
+    std::map<NodeId, uint64_t> report_times_ms_;
+    std::vector<pb::Hosts::Contact> contacts_;
 };
 
 }  // namespace assent

@@ -24,7 +24,8 @@ static std::vector<std::string> describe_unknown_users(const std::vector<GroupCo
 }
 
 ResolvedPermissions::ResolvedPermissions(const std::vector<GroupConfig>& groups)
-    : unknown_names(describe_unknown_users(groups)), permissions(groups, unknown_names) {}
+    : unknown_names(describe_unknown_users(groups)), exporter(uid_of(kExporterUser)),
+      permissions(groups, unknown_names) {}
 
 struct PermissionLookup::Lookup {
     std::vector<GroupConfig> groups;

@@ -17,6 +17,8 @@ struct ResolvedPermissions {
 
     // A warning for each name that is currently unknown on this host.
     std::vector<std::string> unknown_names;
+    // The ID of kExporterUser. A missing user is no error, because the exporter is optional.
+    std::optional<uid_t> exporter;
     Permissions permissions;
 };
 

@@ -56,6 +56,7 @@ GroupPermissions::GroupPermissions(const GroupConfig& group, std::vector<std::st
     }
     grants_.push_back(resolve_grant(Permission::read, group.read, warnings));
     grants_.push_back(resolve_grant(Permission::status, group.status, warnings));
+    if (const auto exporter = uid_of(kExporterUser)) grants_.back().uids.push_back(*exporter);
 }
 
 GroupPermissions::Grant GroupPermissions::resolve_grant(Permission permission,

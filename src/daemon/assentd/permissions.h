@@ -15,6 +15,9 @@
 
 namespace assent {
 
+// The user of the packaged exporter, who has the permission `status` in every group.
+inline constexpr char kExporterUser[] = "assent-exporter";
+
 // Each permission includes all those before it.
 enum class Permission : uint8_t { none, status, read, write, admin };
 

@@ -145,6 +145,8 @@ void Group::step(Event&& event) {
         (participant_.is_retiring() || participant_.is_retired(received->header.cluster)))
         return;
     if (restore_coordinator_.intercept_event(event)) return;
+    if (role_.is_master || (received && received->header.from == role_.master))
+        last_master_contact_us_ = now.raw_us;
     if (!transport_.observe(event, last_step_time_us_)) return;
     is_stepping_ = true;
     timings_.before_step(event, last_step_time_us_);
@@ -267,12 +269,23 @@ void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
 void Group::track_master_change(Epoch ballot) {
     const Role previous = std::exchange(role_, {master(), ballot, is_master()});
     if (role_ == previous) return;
-    if (role_.master && role_.master != previous.master) ++status_.master_changes;
+    if (role_.master && role_.master != previous.master) record_election();
     if (previous.is_master && !role_.is_master) timings_.clear_acks();
     if (role_.is_master) participant_.record_mastership(ballot);
     if (attached_) attached_->set_role(role_.is_master, ballot);
     members_.handle_master_change();
     requests_->retry_unrouted();
+}
+
+void Group::record_election() {
+    constexpr size_t kMaxElections = 4;
+    std::vector<status::Status::Election>& elections = status_.elections;
+    const uint32_t previous = elections.empty() ? 0 : elections.back().master;
+    const int64_t contact_us = std::exchange(last_master_contact_us_, last_step_time_us_);
+    if (elections.size() == kMaxElections) elections.erase(elections.begin());
+    elections.push_back({uint64_t(ports_.clock.wall_ms()), role_.master.value, previous,
+                         previous ? uint64_t(last_step_time_us_ - contact_us) / 1000 : 0});
+    ++status_.master_changes;
 }
 
 void Group::send(OutgoingMessage&& outgoing, int64_t now_us) {
@@ -867,8 +880,13 @@ pb::GroupReport Group::report(bool with_status) {
 // The status has several kilobytes, so an idle group repeats it only rarely.
 void Group::add_status_if_changed(pb::GroupReport& report, int64_t now_us) {
     constexpr int64_t kRepeatIntervalUs = 60'000'000;
-    StatusKeys summary = keys();
-    summary["last_backup_ms"] = status_.last_backup_ms;
+    const status::Status current = status();
+    StatusKeys summary = make_status_keys(current);
+    // The other nodes derive findings from these fields.
+    summary["facts"] =
+        fmt::format("{} {} {} {} {} {}", current.last_backup_ms, current.config_problem,
+                    current.ledger_damage, current.quarantined.size(),
+                    current.application.faults.size(), current.application.is_checkpoint_overdue);
     if (summary == reported_summary_ && now_us < repeat_status_us_) return;
     reported_summary_ = std::move(summary);
     repeat_status_us_ = now_us + kRepeatIntervalUs;

@@ -245,6 +245,7 @@ class Group : private Core, private HostListener {
     void serve_entries(const ReadEntriesRequest& request);
     void release_ledger_entries(int64_t now_us);
     void track_master_change(Epoch ballot);
+    void record_election();
     void track_catch_up();
     void add_status_if_changed(pb::GroupReport& report, int64_t now_us);
     void identify_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
@@ -303,6 +304,7 @@ class Group : private Core, private HostListener {
     std::deque<Event> events_;
     // The time of the core's most recent step.
     int64_t last_step_time_us_ = 0;
+    int64_t last_master_contact_us_ = 0;
     bool is_stepping_ = false;
     // Whether the observer or a restore has stopped the group.
     bool is_stopped_ = false;

@@ -256,7 +256,7 @@ class Cluster:
         absent = set(self.hosts) - set(nodes)
 
         def find_stable_voters():
-            views = [self[node].ctl("node", "list").json for node in nodes]
+            views = [self[node].show_group().json for node in nodes]
             voters = [
                 {voter["node"]: voter["ledger_id"] for voter in view["voters"]} for view in views
             ]

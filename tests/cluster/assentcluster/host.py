@@ -97,6 +97,7 @@ class Host:
         self._daemon = None
         # The process of assent-agent.service, which Operator creates when that unit is enabled.
         self.agent = None
+        self._default_group = "kv"
 
     @property
     def daemon(self):
@@ -240,10 +241,19 @@ class Host:
         assert result.rc == 0 and "warning" not in result.err, str(result)
         return result
 
-    def status(self, timeout=1):
-        """Returns the parsed output of `assentctl status`, or None if no status is available."""
+    def show_group(self, timeout=5, as_json=True):
+        """Runs `assentctl status` for the group kv, or else for the first group."""
         # Callers poll this method, so the generous limit keeps a busy machine from failing a test.
-        result = self.ctl("status", timeout=timeout, limit=30)
+        options = {"timeout": timeout, "limit": timeout + 30}
+        result = self.ctl("status", group=self._default_group, as_json=as_json, **options)
+        if result.rc not in (65, 75):
+            return result
+        self._default_group = self.ctl("status", **options).json.get("group", self._default_group)
+        return self.ctl("status", group=self._default_group, as_json=as_json, **options)
+
+    def status(self, timeout=1):
+        """Returns the parsed output of show_group(), or None if no status is available."""
+        result = self.show_group(timeout)
         return result.json if result.out.startswith("{") and "error" not in result.json else None
 
     def indexes(self):

@@ -130,7 +130,7 @@ def check_refused_reload(cluster):
     )
     restart_daemon(cluster)
     for host in cluster:
-        assert len(host.ctl("node", "list", timeout=20).json["voters"]) == 3
+        assert len(host.show_group(timeout=20).json["voters"]) == 3
 
 
 def restart_daemon(cluster):

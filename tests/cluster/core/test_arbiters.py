@@ -291,7 +291,7 @@ def test_arbiter_refuses_copy_of_cluster():
                     "the clone to report that it is refused",
                     interval=0.2,
                 )
-                assert "REFUSES this node" in copy.ctl("status", as_json=False).out
+                assert "REFUSES this node" in copy.show_group(as_json=False).out
                 assert not copy.status()["arbiters"][0]["up_to_date"]
             for host in cluster:
                 wait_for(
@@ -300,7 +300,7 @@ def test_arbiter_refuses_copy_of_cluster():
                     "the original to report the clone",
                     interval=0.2,
                 )
-                assert "refuses a CLONE" in host.ctl("status", as_json=False).out
+                assert "refuses a CLONE" in host.show_group(as_json=False).out
             refused = arbiters[0].status()["clusters"][0]["refused_clones"]
             assert len(refused) == 2, refused
 
@@ -340,7 +340,7 @@ def test_arbiter_with_two_addresses_is_reported_as_duplicate():
             "assentctl check to report the duplicate",
         )
         assert not get_finding_ids(master) & {"cluster-cloned", "arbiter-refuses-clone"}
-        assert f"(same arbiter as {alias})" in master.ctl("status", as_json=False).out
+        assert f"(same arbiter as {alias})" in master.show_group(as_json=False).out
         assert "under several addresses" in arbiters[0].ctl("status").stdout
 
 

@@ -170,7 +170,7 @@ def loaded_bytes(observer, host):
     """
     Returns the snapshot bytes that `host` has loaded according to `observer`, or None if zero.
     """
-    members = observer.ctl("node", "list").json
+    members = observer.show_group().json
     rows = [
         row["loading"]
         for row in members["voters"] + members["observers"]

@@ -35,7 +35,7 @@ def wait_write(host, key="probe"):
 
 def wait_refusal(host, other):
     text = f"node node{other.node} has the latest confirmed writes: start that node"
-    wait_for(lambda: text in host.ctl("status", as_json=False).out, 60, f'"{text}"', 0.2)
+    wait_for(lambda: text in host.show_group(as_json=False).out, 60, f'"{text}"', 0.2)
 
 
 @pytest.mark.parametrize("reason", ["move", "stop"])
@@ -95,7 +95,7 @@ def test_node_without_packet_loss_wins(sick_node):
 
         def is_loss_shown():
             healthy.ctl("put", "load", "1", timeout=1)
-            text = f"PACKET LOSS on node{sick.node}"
+            text = f"from node{sick.node} to the arbiters need a retransmission"
             return all(text in host.ctl("status", as_json=False).out for host in cluster)
 
         wait_for(is_loss_shown, 90, "both nodes to show the packet loss", 0.2)

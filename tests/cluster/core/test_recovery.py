@@ -152,7 +152,7 @@ def test_conflicting_backup_is_quarantined():
         assert len(quarantined) == 1 and os.path.isdir(
             f"{last.state_directory}/kv/{os.path.basename(quarantined[0])}/kv"
         ), quarantined
-        assert "quarantined:" in last.ctl("status", as_json=False).out
+        assert "data-quarantined" in last.ctl("status", as_json=False).out
         assert "quarantined it in" in last.ctl("check", as_json=False).out
 
 

@@ -162,7 +162,7 @@ def test_rolling_change_moves_writes_to_cpg():
         wait_for(
             lambda: measure_write(cluster) < VALUE_BYTES / 2, 30, "a write that bypasses corosync"
         )
-        assert "over TCP, as configured" in master.ctl("status", as_json=False).out
+        assert "over TCP, as configured" in master.show_group(as_json=False).out
         master.change_settings("replication=cpg")
         with Load(cluster, clients=3, rate=20) as load:
             for host in cluster:
@@ -175,7 +175,7 @@ def test_rolling_change_moves_writes_to_cpg():
         wait_until_write_uses_cpg(cluster)
         wait_for(lambda: measure_write(cluster) >= VALUE_BYTES, 30, "a write that corosync carries")
         for host in cluster:
-            assert "(mode cpg)" in host.ctl("status", as_json=False).out
+            assert "(mode cpg)" in host.show_group(as_json=False).out
 
 
 @pytest.mark.time_limit(180)

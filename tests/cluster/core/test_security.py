@@ -370,14 +370,12 @@ def test_secrets_appear_in_no_output():
             outputs.append(host.run("corosync-cmapctl").stdout.encode())
             for command in (
                 "status",
-                "node list",
                 "check",
                 "debug ledger status",
                 "repair recover --dry-run",
                 "key rotate web --from /etc/corosync/typo.key",
                 "key list",
                 "config export",
-                "cluster status",
                 "report -",
             ):
                 result = host.ctl(*command.split(), limit=30)

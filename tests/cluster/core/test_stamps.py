@@ -83,7 +83,7 @@ def test_stamps_are_equal_on_all_nodes_and_checkpoints_free_the_ledger():
             applications.wait_healthy()
         for host in cluster:
             wait_versions(host, [2, 2, 2])
-        assert "application version 2" in cluster[1].ctl("status", as_json=False).out
+        assert "application version 2" in cluster[1].show_group(as_json=False).out
         assert write(cluster, cluster[2]).ok
 
         stamps = equal_stamps(cluster)

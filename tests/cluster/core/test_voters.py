@@ -79,7 +79,7 @@ def test_cluster_grows_to_five_and_shrinks_to_three():
         with Load(cluster, nodes=[1, 2, 3], patient=True) as load:
             reload(cluster, [1, 2, 3, 4, 5])
             steps = wait_for(
-                lambda: cluster[2].ctl("node", "list").json["voter_changes"],
+                lambda: cluster[2].show_group().json["voter_changes"],
                 20,
                 "the steps that wait for the new hosts",
             )
@@ -128,7 +128,7 @@ def test_cluster_shrinks_from_two_nodes_to_one():
             cluster.wait_voters()
             reload(cluster, [1, 2], votes={1: 2})
             wait_for(
-                lambda: [voter["votes"] for voter in cluster[1].ctl("node", "list").json["voters"]]
+                lambda: [voter["votes"] for voter in cluster[1].show_group().json["voters"]]
                 == [2, 1],
                 20,
                 "the new votes to take effect",

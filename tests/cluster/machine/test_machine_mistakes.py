@@ -195,7 +195,7 @@ def test_failed_timer_and_differing_results_are_reported_until_they_are_cleared(
             tenants.start_release(node, "Careless")
         wait_fault(tenants, "timer-failed", "fail raised KeyError")
         assert client.call("add", "after the crash") == 1
-        assert "fault:  " in tenants.run_ctl(3, "status", as_json=False).out
+        assert "-failed]" in tenants.run_ctl(3, "status", as_json=False).out
         tenants.run_ctl(3, "machine", "clear")
         wait_no_fault(tenants)
 

@@ -49,7 +49,7 @@ def test_trial_rollback_and_migration():
             with pytest.raises(tenants.api.Unsupported):
                 new_client.call(classes.Release2.create, classes.Vm2("gpu"))
         create(client, "c")
-        assert "1, held until" in tenants.run_ctl(2, "status", as_json=False).out
+        assert "1, held until" in tenants.cluster[2].show_group(as_json=False).out
         tenants.run_ctl(2, "machine", "checkpoint")
         on_trial = dump(tenants, tenants.replicas.store[2])
         assert on_trial["version"] == 1 and "notes" not in on_trial["state"]

@@ -61,7 +61,7 @@ def test_commands_return_documented_exit_codes():
         for host in cluster:
             check_commands(host)
             assert str(master.node) in host.ctl("master", as_json=False).out
-            members = host.ctl("node", "list")
+            members = host.show_group()
             assert members.rc == 0, str(members)
         assert master.ctl("status").json["state"] == "master"
         for host in cluster.others(master.node):

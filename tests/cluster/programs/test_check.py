@@ -104,7 +104,7 @@ def wait_gone(host, name):
 
 def run_remedy(operator, host, finding):
     """Runs the first command of a remedy on `host`, and waits until the finding disappears."""
-    command = re.search(r"run(?: on \S+)?: (.*?)(?:\. |$)", finding["remedy"])[1]
+    command = re.search(r"Run '(.*?)'", finding["remedy"])[1]
     operator.run(host, command + "\n")
     wait_gone(host, finding["id"])
 
@@ -128,9 +128,7 @@ def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
 
         cluster.switches[1].cut(2)
         assert "link 1" in wait_finding(alpha, "link-down")["cause"]
-        wait_for(
-            lambda: "DOWN" in alpha.ctl("cluster", "status", as_json=False).out, 20, "the link"
-        )
+        assert "node2  online  1 of 2" in alpha.ctl("status", as_json=False).out
         cluster.switches[1].heal()
 
         options = "-x509 -newkey ed25519 -nodes -subj /CN=beta -days 1 -keyout /run/key"

@@ -52,7 +52,6 @@ def check_requests_fail_without_corosync(host):
         ["put", "k", "v"],
         ["get", "k"],
         ["master", "move"],
-        ["node", "list"],
         ["watch"],
     ):
         result = host.ctl("-s", f"{run_dir}/assentd.sock", *command)

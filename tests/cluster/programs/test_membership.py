@@ -47,13 +47,16 @@ def wait_writable(host):
 
 
 def list_nodes(host):
-    return [node["name"] for node in host.ctl("cluster", "status").json["nodes"]]
+    return [node["name"] for node in host.ctl("check").json["nodes"]]
 
 
 def wait_agents(host, expected):
     def list_agents():
-        nodes = host.ctl("cluster", "status", limit=30).json.get("nodes", [])
-        return [node["node"] for node in nodes if node["agent"]]
+        health = host.ctl("check", limit=30).json
+        if any(finding["id"] == "agent-stopped" for finding in health["findings"]):
+            return None
+        connected = ("online", "not joined")
+        return [node["node"] for node in health["nodes"] if node["state"] in connected]
 
     wait_for(lambda: list_agents() == expected, 30, f"the reports of the nodes {expected}")
 
@@ -150,7 +153,7 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
             load.wait_confirmed(time.monotonic())
         assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
         wait_for(lambda: not beta.status()["quorate"], 20, "the removed host to lose its quorum")
-        assert "assentctl cluster leave" in find_outage_risks(beta)["no-writes"]["remedy"]
+        assert "assentctl cluster leave" in str(find_outage_risks(beta))
         operator.ctl(beta, "cluster leave --yes")
         wait_writable(alpha)
         assert alpha.ctl("put", "k", "v", group="jobs").rc == 0 and list_nodes(alpha) == ["node1"]

@@ -201,13 +201,12 @@ def find_voter(status, host):
 
 
 def wait_reported_slow(hosts, slow, cause):
-    """Waits until `status` and `node list` on all `hosts` report that `slow` delays writes."""
+    """Waits until all `hosts` report that `slow` delays writes."""
 
     def reported_reason():
         reports = [
-            host.ctl(*verb.split()).json["bottleneck"]
+            host.show_group().json["bottleneck"]
             for host in hosts
-            for verb in ("status", "node list")
         ]
         if not all(
             report and report["node"] == slow.node and cause in report["reason"]
@@ -272,9 +271,8 @@ def test_slow_disk_is_reported_when_it_delays_writes():
 
             def are_latencies_shown():
                 reports = [
-                    host.ctl(*verb.split()).json
+                    host.show_group().json
                     for host in cluster
-                    for verb in ("status", "node list")
                 ]
                 assert not any(report["bottleneck"] for report in reports), reports
                 return all(
@@ -299,7 +297,7 @@ def test_slow_disk_is_reported_when_it_delays_writes():
             wait_reported_slow([master, slow], slow, "check its disk")
             output = diagnose(slow, allowed=[1])
             assert (
-                f"SLOW:        node{slow.node} is delaying writes" in output
+                f"node{slow.node} is delaying writes" in output
                 and "p50 / p99 of the last minute" in output
             ), output
             wait_logged(master, f"node node{slow.node} is delaying writes: it takes")

@@ -81,7 +81,7 @@ def test_status_explains_why_writes_are_refused():
             f"the status to report the broken path {path}",
         )
         text = master.ctl("status", as_json=False).out
-        assert f"no path between node{path[0]} and node{path[1]}" in text, text
+        assert f"no TCP connection between node{path[0]} and node{path[1]}" in text, text
         cluster.switch.heal()
         cluster.wait_corosync()
         wait_for(

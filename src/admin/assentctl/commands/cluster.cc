@@ -1,7 +1,6 @@
 // Implements the subcommands of `cluster`, and those of `node` and `repair` that concern all
 // groups.
-#include <fmt/chrono.h>
-#include <fmt/ranges.h>
+#include <fmt/format.h>
 #include <poll.h>
 
 #include "admin/plans/join.h"
@@ -9,8 +8,6 @@
 #include "admin/plans/rekey.h"
 #include "common/base/clock.h"
 #include "admin/assentctl/commands/administration.h"
-#include "common/text/table.h"
-#include "proto/host.pb.h"
 #include "common/settings/document.h"
 
 namespace assent::ctl {
@@ -180,115 +177,6 @@ struct RecoverCluster : ChangeCommand {
     }
 };
 
-// Needs only the permission `status`.
-struct ClusterStatus : ClusterCommand {
-    std::vector<status::Status> groups;
-    std::map<uint32_t, pb::HostState> hosts;
-    std::map<std::string, uint64_t> backups_ms;
-    Output output;
-
-    Output run(Context& context) override {
-        const admin::Session& session = context.session;
-        std::vector<std::string> names = session.list_groups(session.deadline());
-        names.emplace_back(kSettingsGroup);
-        for (const std::string& name : names) groups.push_back(read_group_status(session, name));
-        const pb::Hosts reports = read_host_reports(session);
-        for (const pb::Host& host : reports.hosts())
-            hosts[host.node()].ParseFromString(host.state());
-        backups_ms =
-            admin::find_last_backups({reports.hosts().begin(), reports.hosts().end()}, groups);
-        output.json = {{"nodes", Json::array()},
-                       {"arbiters", Json::array()},
-                       {"groups", Json::array()}};
-        add_nodes();
-        add_arbiters();
-        add_groups();
-        return output;
-    }
-
-    std::string name_node(uint32_t node) const {
-        for (const auto& member : status::list_members(groups.back()))
-            if (member.node == node && !member.name.empty()) return escape_text(member.name);
-        return node ? std::to_string(node) : "-";
-    }
-
-    void add_nodes() {
-        std::vector<TableRow> rows{
-            {"NODE", "ID", "ADDRESS", "STATE", "LINKS", "AGENT", "SETTINGS"}};
-        for (const auto& member : status::list_members(groups.back())) {
-            const bool is_online = hosts.contains(member.node);
-            const pb::HostState host = is_online ? hosts.at(member.node) : pb::HostState();
-            std::set<std::string> dead;
-            for (const auto& link : host.inspection().dead_links())
-                dead.insert(fmt::format("link {} to {}", link.link(), name_node(link.node())));
-            for (const status::Link& link : status::find_broken_links(groups.back()))
-                if (link.node == member.node) dead.insert("TCP");
-            rows.push_back(
-                {name_node(member.node), std::to_string(member.node), escape_text(member.address),
-                 !is_online        ? "OFFLINE"
-                 : member.is_voter ? "voter"
-                                   : "observer",
-                 !dead.empty() ? fmt::format("DOWN: {}", fmt::join(dead, ", "))
-                 : is_online   ? "up"
-                               : "-",
-                 host.has_inspection() ? "running" : "-",
-                 !is_online ? "-"
-                            : fmt::format("version {}{}", host.settings_version(),
-                                          host.has_applied_settings() ? "" : ", UNCONFIRMED")});
-            output.json["nodes"].push_back({{"node", member.node},
-                                            {"name", member.name},
-                                            {"address", member.address},
-                                            {"online", is_online},
-                                            {"voter", member.is_voter},
-                                            {"dead_links", dead},
-                                            {"agent", host.has_inspection()},
-                                            {"settings_version", host.settings_version()},
-                                            {"settings_current", host.has_applied_settings()}});
-        }
-        output.text += format_table(rows) + "\n";
-    }
-
-    void add_arbiters() {
-        std::vector<TableRow> rows{{"ARBITER", "STATE"}};
-        for (const status::Arbiter& arbiter : groups.back().arbiters) {
-            rows.push_back({escape_text(arbiter.address), !arbiter.is_reachable ? "UNREACHABLE"
-                                                          : arbiter.problem.empty()
-                                                              ? "reachable"
-                                                              : escape_text(arbiter.problem)});
-            output.json["arbiters"].push_back({{"address", arbiter.address},
-                                               {"reachable", arbiter.is_reachable},
-                                               {"problem", arbiter.problem}});
-        }
-        if (rows.size() > 1) output.text += format_table(rows) + "\n";
-    }
-
-    void add_groups() {
-        std::vector<TableRow> rows{{"GROUP", "MASTER", "WRITES", "SURVIVES", "LAST BACKUP"}};
-        std::string reasons;
-        for (const status::Status& group : groups) {
-            const uint64_t backup_ms = backups_ms[group.group];
-            const std::tm time = fmt::gmtime(std::time_t(backup_ms / 1000));
-            rows.push_back(
-                {escape_text(group.group), name_node(group.master), group.can_write ? "yes" : "NO",
-                 group.tolerated_failures ? fmt::format("{} failed", group.tolerated_failures)
-                                          : "no failure",
-                 backup_ms                       ? fmt::format("{:%Y-%m-%d %H:%M} UTC", time)
-                 : group.group == kSettingsGroup ? "-"
-                                                 : "never"});
-            output.json["groups"].push_back({{"group", group.group},
-                                             {"master", number_or_null(group.master)},
-                                             {"can_write", group.can_write},
-                                             {"reason", group.reason},
-                                             {"tolerated_failures", group.tolerated_failures},
-                                             {"last_backup_ms", number_or_null(backup_ms)}});
-            if (group.can_write) continue;
-            reasons += escape_text(fmt::format("{}: {}", group.group, group.reason)) + "\n";
-            output.code = ExitCode::no_majority;
-        }
-        output.text += format_table(rows) + reasons;
-    }
-};
-
 }  // namespace
 
 // Reads only one line, so that a token can be pasted into a terminal.
@@ -312,7 +200,6 @@ std::unique_ptr<Command> make_cluster_join() { return std::make_unique<JoinClust
 std::unique_ptr<Command> make_cluster_remove() { return std::make_unique<RemoveNodes>(); }
 std::unique_ptr<Command> make_cluster_leave() { return std::make_unique<LeaveCluster>(); }
 std::unique_ptr<Command> make_cluster_rekey() { return std::make_unique<RekeyCluster>(); }
-std::unique_ptr<Command> make_cluster_status() { return std::make_unique<ClusterStatus>(); }
 std::unique_ptr<Command> make_node_drain() { return std::make_unique<DrainNode>(); }
 std::unique_ptr<Command> make_node_resume() { return std::make_unique<ResumeNode>(); }
 std::unique_ptr<Command> make_repair_recover() { return std::make_unique<RecoverCluster>(); }

@@ -17,7 +17,7 @@
 #include "admin/plans/tar_file.h"
 #include "common/base/clock.h"
 #include "common/base/files.h"
-#include "admin/assentctl/check/check.h"
+#include "admin/assentctl/commands/health.h"
 #include "admin/assentctl/output/status_text.h"
 #include "admin/assentctl/table.h"
 #include "common/base/process.h"
@@ -135,7 +135,7 @@ ReportCoverage add_statuses(const admin::Session& session, ReportFiles& files) {
 }
 
 // Starts the assentctl subcommands that describe this node.
-void start_node_queries(const admin::Session& session, const ConfOptions& conf,
+void start_node_queries(const admin::Session& session, const check::HostChecker& conf,
                         const std::vector<std::string>& groups, CommandCollector& collector) {
     std::error_code ignored;
     Words assentctl{fs::read_symlink("/proc/self/exe", ignored).string(), "-t",
@@ -148,15 +148,15 @@ void start_node_queries(const admin::Session& session, const ConfOptions& conf,
         collector.start(name + ".txt", command);
     };
     start_query("version", {"--version"});
+    for (const char* command : {"status", "check"})
+        start_query(command,
+                    {command, "--conf", conf.corosync_conf, "--assent-conf", conf.assent_conf});
     start_query("sessions", {"debug", "sessions"});
     start_query("settings", {"config", "get"});
     for (const std::string& group : groups) {
         const std::string name = sanitize_file_name(group);
         start_query(name + ".status", {"-g", group, "status"});
-        start_query(name + ".members", {"-g", group, "node", "list"});
         start_query(name + ".ledger", {"-g", group, "debug", "ledger", "status"});
-        start_query(name + ".check",
-                    {"-g", group, "check", "--conf", conf.corosync, "--assent-conf", conf.assent});
     }
 }
 
@@ -183,12 +183,12 @@ void start_host_queries(CommandCollector& collector) {
 // error messages.
 struct Report : Command {
     std::string path;
-    ConfOptions conf;
+    check::HostChecker conf;
 
     void declare(Arguments& arguments) override {
         arguments.add_text("FILE", path,
                            "the .tar.gz file to create, or \"-\" to print the report as text");
-        conf.declare(arguments);
+        add_conf_options(arguments, conf);
     }
 
     Output run(Context& context) override {
@@ -205,8 +205,8 @@ struct Report : Command {
                            coverage.groups.empty() ? std::vector{session.group} : coverage.groups,
                            collector);
         collector.finish(files);
-        files["corosync.conf"] = redact_secrets(read_file_or_error(conf.corosync));
-        files["assent.conf"] = redact_secrets(read_file_or_error(conf.assent));
+        files["corosync.conf"] = redact_secrets(read_file_or_error(conf.corosync_conf));
+        files["assent.conf"] = redact_secrets(read_file_or_error(conf.assent_conf));
         files["corosync-cmap.txt"] = redact_secrets(files["corosync-cmap.txt"]);
         if (path == "-") return {concatenate_files(files)};
         write_report(files, path);

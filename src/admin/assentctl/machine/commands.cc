@@ -12,7 +12,7 @@
 #include "admin/plans/archive.h"
 #include "admin/plans/backup_transfer.h"
 #include "machine/calls/json.h"
-#include "admin/diagnosis/rules.h"
+#include "admin/diagnosis/finding.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/protocol.h"
 #include "admin/assentctl/machine/call.h"
@@ -424,7 +424,7 @@ struct SetHold : Command {
                               version)
                 : fmt::format(
                       "the group is at version {}, and will switch when all voters run the same "
-                      "build of a newer version. '{} node list' shows the version of each",
+                      "build of a newer version. '{} status' shows the version of each",
                       version, ctl);
         return {fmt::format("done: {}\n", text),
                 {{"outcome", "done"}, {"version", version}, {"upgrade_held", holds}}};

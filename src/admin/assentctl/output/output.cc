@@ -227,6 +227,12 @@ status::Status require_status(const pb::Reply& reply) {
         "version");
 }
 
+Json require_document(const pb::Reply& reply) {
+    Json document = parse_reply_json(reply.json());
+    if (document.is_null()) throw Failure("assentd has sent a document that is nested too deeply");
+    return document;
+}
+
 Json parse_reply_json(const std::string& json) {
     constexpr int kMaxDepth = 64;
     bool too_deep = false;

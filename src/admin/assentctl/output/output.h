@@ -53,10 +53,6 @@ Output format_outcome(const admin::Outcome& outcome);
 // Returns the output for the reply to a write. In JSON, numbers that the reply lacks are null.
 Output format_write_reply(const pb::Reply& reply, const Context& context);
 
-// Returns lines that state whether each group other than the session's can write. They are empty if
-// there is no other group, or if the format is JSON.
-std::string describe_other_groups(Context& context);
-
 // The exit code and the contents of the standard streams.
 struct Printout {
     ExitCode code = ExitCode::done;
@@ -71,6 +67,8 @@ Printout render(Output output, const Context& context);
 // Parses the JSON in a reply from assentd. Returns null if it is not an object, or if it is nested
 // so deeply that serializing it again could overflow the stack.
 Json parse_reply_json(const std::string& json);
+// Like parse_reply_json(), but throws Failure. The result has the fields of later versions too.
+Json require_document(const pb::Reply& reply);
 
 // Returns the status in a reply. Throws Failure if the reply contains none.
 status::Status require_status(const pb::Reply& reply);

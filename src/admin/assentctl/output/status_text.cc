@@ -6,12 +6,14 @@
 #include <algorithm>
 
 #include "admin/diagnosis/number_format.h"
-#include "admin/diagnosis/rules.h"
+#include "admin/diagnosis/finding.h"
 #include "common/text/encoding.h"
 #include "common/text/table.h"
 
 namespace assent::ctl {
 namespace {
+
+using diagnosis::format_age, diagnosis::format_size;
 
 std::string format_cell(const std::string& text) { return text.empty() ? "-" : escape_text(text); }
 std::string format_cell(std::optional<uint64_t> number) {
@@ -45,6 +47,8 @@ std::string format_member_remark(const status::Status& status, const status::Mem
     std::string remark = status.master && member.node == status.master ? "master" : "";
     const auto add = [&remark](const std::string& item) { append_item(remark, ", ", item); };
     if (member.node == status.node) add("this node");
+    if (!member.version.empty() && member.version != status.version)
+        add("assentd " + escape_text(member.version));
     if (member.application_version)
         add(fmt::format("application version {}", member.application_version));
     if (member.disk == DiskState::nearly_full) add("disk nearly full");
@@ -59,21 +63,17 @@ std::string format_member_remark(const status::Status& status, const status::Mem
 }
 
 // Returns the tables of the voters and the observers.
-std::string format_member_tables(const status::Status& status, bool shows_versions) {
+std::string format_member_tables(const status::Status& status) {
     std::string text;
     for (const bool is_voter : {true, false}) {
         std::vector<TableRow> rows{{"node", "id", "votes", "present", "durable", "accepted", "lag",
-                                    "application", "version", "ledger id", ""}};
+                                    "application", "ledger id", ""}};
         for (const status::Member& member : is_voter ? status.voters : status.observers)
             rows.push_back({status.names.name(member.node), format_cell(member.node),
                             format_cell(member.votes), member.is_present ? "yes" : "no",
                             format_cell(member.durable), format_cell(member.accepted),
                             format_cell(member.lag), to_string(member.health),
-                            format_cell(member.version), format_cell(member.ledger_id),
-                            format_member_remark(status, member)});
-        for (TableRow& row : rows) {
-            if (!shows_versions) row.erase(row.end() - 3);
-        }
+                            format_cell(member.ledger_id), format_member_remark(status, member)});
         if (rows.size() > 1)
             text += (is_voter ? "\nvoters:\n" : "\nobservers:\n") + format_table(rows);
     }
@@ -101,20 +101,6 @@ std::string format_latency_section(const status::Status& status) {
     return rows.size() == 1
                ? ""
                : "\nwrite latency in ms (p50 / p99 of the last minute):\n" + format_table(rows);
-}
-
-std::string format_slow_node_line(const status::Status& status) {
-    if (!status.bottleneck) return "";
-    return fmt::format("SLOW:        {} is delaying writes: {}\n",
-                       status.names.describe(status.bottleneck->node),
-                       escape_text(status.bottleneck->reason));
-}
-
-std::string format_age(uint64_t age_s) {
-    if (age_s < 120) return fmt::format("{} s", age_s);
-    if (age_s < 7'200) return fmt::format("{} min", age_s / 60);
-    return age_s < 172'800 ? fmt::format("{} h", age_s / 3'600)
-                           : fmt::format("{} days", age_s / 86'400);
 }
 
 std::string format_permissions(const status::Sessions::Session& session) {
@@ -157,28 +143,6 @@ std::string format_fault_tolerance_line(const status::Status& status) {
     return text + "\n";
 }
 
-// Returns the line that reports network problems, or an empty string if corosync's ring is stable,
-// every node can reach every other node, and no node loses many packets.
-std::string format_network_line(const status::Status& status) {
-    std::string text;
-    for (const status::Member& voter : status.voters) {
-        if (voter.packet_loss_percent)
-            append_item(text, "; ",
-                        fmt::format("PACKET LOSS on {}: {} % of its requests to the arbiters "
-                                    "need a retransmission",
-                                    status.names.describe(voter.node), voter.packet_loss_percent));
-    }
-    for (const auto& [from, to] : status.dead_paths)
-        append_item(text, "; ",
-                    fmt::format("no path between {} and {}, although other nodes reach both",
-                                status.names.describe(from), status.names.describe(to)));
-    if (status.view.changes >= diagnosis::kUnstableRingChanges)
-        append_item(text, "; ",
-                    fmt::format("corosync formed a new ring {} times in the last minute",
-                                status.view.changes));
-    return text.empty() ? "" : "network:     " + text + "\n";
-}
-
 // Returns the lines that show the in-sync set and the arbiters, or an empty string if no arbiters
 // are configured.
 std::string format_arbiter_lines(const status::Status& status) {
@@ -195,17 +159,6 @@ std::string format_arbiter_lines(const status::Status& status) {
             ? "not recorded yet"
             : fmt::format("known only to the master ({})", status.names.describe(status.master));
     return fmt::format("in sync:     {}\narbiters:    {}\n", in_sync, escape_text(text));
-}
-
-std::string format_connections_line(const status::Status& status) {
-    std::string text;
-    for (const status::Link& link : find_broken_links(status))
-        append_item(text, "; ",
-                    fmt::format("no connection to {}: {}", status.names.describe(link.node),
-                                format_cell(link.reason)));
-    if (std::ranges::count(status.links, status::KeySource::none, &status::Link::key_source))
-        append_item(text, "; ", "not encrypted (tls: off)");
-    return text.empty() ? "" : "connections: " + text + "\n";
 }
 
 const char* describe_tcp_reason(status::TcpReason reason) {
@@ -229,54 +182,12 @@ std::string format_replication_line(const status::Status& status) {
                        describe_tcp_reason(replication.reason), to_string(replication.mode));
 }
 
-// Returns one line for each problem that concerns the data or the applications.
-std::string format_warnings(const status::Status& status) {
-    std::string text;
-    const auto warn = [&text](const std::string& warning) {
-        if (!warning.empty()) text += "ATTENTION:   " + escape_text(warning) + "\n";
-    };
-    warn(status.config_problem);
-    if (!status.ledger_damage.empty())
-        text += "DAMAGED:     " + escape_text(status.ledger_damage) + "\n";
-    for (const status::Status::Loss& loss : status.losses)
-        text += fmt::format(
-            "DATA LOST:   confirmed writes up to index {} of epoch {} are missing from this "
-            "history. Run 'assentctl check'\n",
-            loss.index, loss.epoch);
-    for (const std::string& directory : status.quarantined)
-        text += fmt::format(
-            "quarantined: {} (damaged or conflicting data; see the file \"why\" there)\n",
-            escape_text(directory));
-    if (status.mismatch) warn(status.mismatch->reason);
-    status::Nodes diverged, rejecting;
-    for (const status::Member& member : find_diverged_members(status))
-        diverged.push_back(member.node);
-    if (!diverged.empty())
-        warn(fmt::format("the store has diverged from the majority's on {}. Run 'assentctl check'",
-                         format_node_list(status, diverged, ", ")));
-    for (const status::Member& voter : status.voters) {
-        if (voter.health == status::Health::rejecting) rejecting.push_back(voter.node);
-    }
-    if (!rejecting.empty() && status.can_write)
-        warn(
-            fmt::format("the application on {} has rejected all recent writes. The reasons are "
-                        "reported to the clients that sent the writes",
-                        format_node_list(status, rejecting, ", ")));
-    if (status.in_sync_for_all_groups == status::Nodes())
-        warn(
-            "no node is in sync for all groups and runs their applications, so no node can "
-            "continue alone. Run 'assentctl check'");
-    return text;
-}
-
 std::string format_application_lines(const status::Status& status) {
     const status::Application& application = status.application;
     std::string text = fmt::format("application: {}, {}, applied {}\n", to_string(application.kind),
                                    to_string(application.state), application.applied);
     if (!application.reason.empty())
         text += "             " + escape_text(application.reason) + "\n";
-    for (const status::Application::Fault& fault : application.faults)
-        text += "fault:       " + escape_text(diagnosis::describe_fault(fault)) + "\n";
     if (!application.active_version) return text;
     text += fmt::format("version:     {}", *application.active_version);
     if (application.pending_version)
@@ -287,21 +198,11 @@ std::string format_application_lines(const status::Status& status) {
     return text + "\n";
 }
 
-// Returns the size of the largest backlog, and a line for each subscriber that is far behind.
-std::string format_backlog_lines(const status::Status& status) {
-    using diagnosis::format_size;
-    if (!status.backlog || (!status.backlog->bytes && status.backlog->lagging.empty())) return "";
-    std::string text =
-        fmt::format("backlog:     {} of at most {}; see '{} member list'\n",
-                    format_size(status.backlog->bytes), format_size(status.backlog->limit_bytes),
-                    diagnosis::name_assentctl(escape_text(status.group)));
-    for (const auto& [node, pid, name, bytes, has_gap] : status.backlog->lagging)
-        text += fmt::format("             {} on {} {}\n",
-                            name.empty() ? fmt::format("process {}", pid) : escape_text(name),
-                            status.names.describe(node),
-                            has_gap ? "needs messages that were dropped"
-                                    : "is " + format_size(bytes) + " behind");
-    return text;
+std::string format_backlog_line(const status::Status& status) {
+    if (!status.backlog || !status.backlog->bytes) return "";
+    return fmt::format("backlog:     {} of at most {}; see '{} member list'\n",
+                       format_size(status.backlog->bytes), format_size(status.backlog->limit_bytes),
+                       diagnosis::name_assentctl(escape_text(status.group)));
 }
 
 }  // namespace
@@ -310,10 +211,10 @@ std::string format_status(const status::Status& status, bool use_color) {
     std::string text =
         "can write:   " + format_yes_or_no(status.can_write, status.reason, use_color) +
         "can read:    " + format_yes_or_no(status.can_read, status.reason, use_color);
-    text += format_warnings(status) + format_slow_node_line(status) +
-            format_fault_tolerance_line(status) + format_arbiter_lines(status) +
-            format_network_line(status) + format_connections_line(status) +
+    text += format_fault_tolerance_line(status) + format_arbiter_lines(status) +
             format_replication_line(status);
+    if (std::ranges::count(status.links, status::KeySource::none, &status::Link::key_source))
+        text += "connections: not encrypted (tls: off)\n";
     text += fmt::format("master:      {}{}, epoch {}\n",
                         status.master ? status.names.describe(status.master) : "none",
                         status.master && status.master == status.node ? " (this node)" : "",
@@ -329,7 +230,7 @@ std::string format_status(const status::Status& status, bool use_color) {
     text += fmt::format(
         "indexes:     confirmed {}, applied {}, stored {}, durable {}, last {}, first {}\n",
         index.confirmed, index.applied, index.stored, index.durable, index.last, index.first);
-    text += format_application_lines(status) + format_backlog_lines(status);
+    text += format_application_lines(status) + format_backlog_line(status);
     text += fmt::format("writes:      {} confirmed, {} cancelled, {} unknown\n",
                         status.writes.confirmed, status.writes.cancelled, status.writes.unknown);
     text += fmt::format("reads:       {} as master, {} forwarded, {} local\n", status.reads.master,
@@ -339,32 +240,16 @@ std::string format_status(const status::Status& status, bool use_color) {
         text += fmt::format("old data:    {} (replaced by a restore; you may remove it)\n",
                             escape_text(directory));
     // assentd's messages may suggest commands, but do not name the group.
-    const bool has_advice =
-        !status.reason.empty() || !status.application.reason.empty() || status.mismatch;
+    const bool has_advice = !status.reason.empty() || !status.application.reason.empty();
     if (const std::string hint = format_group_hint(status.group); has_advice && !hint.empty())
         text += "note:        " + hint + "\n";
-    return text + format_member_tables(status, false) + format_latency_section(status) +
+    return text + format_member_tables(status) + format_latency_section(status) +
            format_membership_changes(status);
 }
 
 ExitCode status_to_exit_code(const status::Status& status) {
     if (status.can_write) return ExitCode::done;
     return status.is_quorate && !status.master ? ExitCode::no_master : ExitCode::no_majority;
-}
-
-std::string format_members(const status::Status& members) {
-    std::string text = format_member_tables(members, true) + format_latency_section(members) +
-                       format_membership_changes(members);
-    for (const std::string& lines :
-         {format_slow_node_line(members), format_arbiter_lines(members)}) {
-        if (!lines.empty()) text += "\n" + lines;
-    }
-    if (text.empty())
-        return "no voters yet, because the cluster has not been bootstrapped. Run 'assentctl "
-               "status' for details\n";
-    if (!members.reason.empty())
-        text += fmt::format("\nthis node cannot write: {}\n", escape_text(members.reason));
-    return text.substr(1);
 }
 
 std::string describe_arbiter_problem(const status::Arbiter& arbiter) {
@@ -374,6 +259,7 @@ std::string describe_arbiter_problem(const status::Arbiter& arbiter) {
         return fmt::format("refuses a CLONE of this cluster at {}", arbiter.refused_clones);
     if (!arbiter.duplicate_of.empty())
         return fmt::format("same arbiter as {}", arbiter.duplicate_of);
+    if (arbiter.rejects_key) return "rejects this cluster's key";
     if (!arbiter.is_reachable) return "not responding";
     if (!arbiter.problem.empty()) return fmt::format("NOT USABLE: {}", arbiter.problem);
     return arbiter.is_up_to_date ? "" : "not up to date";

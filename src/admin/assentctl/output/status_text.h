@@ -15,8 +15,6 @@ std::string format_status(const status::Status& status, bool use_color);
 // Returns `done` if this node can write, and otherwise `no_majority`, `no_master` or `error`.
 ExitCode status_to_exit_code(const status::Status& status);
 
-// Formats the output of `node list`: one line for each voter, then one for each observer.
-std::string format_members(const status::Status& members);
 // Returns what is wrong with an arbiter, or an empty string. The text is not escaped.
 std::string describe_arbiter_problem(const status::Arbiter& arbiter);
 // Formats the reply to a SessionsRequest.

@@ -267,7 +267,7 @@ class Deployment:
         def is_healthy(host):
             for process in itertools.chain(*map(self.list_services, self.hosts)):
                 assert process.alive, f"{process.name} exited with {process.exit_code}"
-            result = host.ctl("status", as_json=False, limit=DEADLINE_S)
+            result = host.show_group(as_json=False)
             if result.rc != 0 or not re.search(HEALTHY_STATUS, result.out, re.DOTALL):
                 raise ValueError(str(result))
             if problems := self.list_problems(host):

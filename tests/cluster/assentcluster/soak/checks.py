@@ -34,7 +34,8 @@ def apply_remedies(site):
     """Does what `check` asks of the operator on any node."""
     for node in site.nodes:
         for finding in list_findings(node) if node.units["assentd"].alive else ():
-            if match := re.search(r"(/var/lib/\S+) is .*remove the file", finding["cause"]):
+            text = finding["cause"] + finding["remedy"]
+            if match := re.search(r"(/var/lib/\S+) is .*remove the file", text):
                 site.log(f"  removing {match[1]} on {node}, as check advises")
                 site.counts["remedies"] += 1
                 node.path(match[1]).unlink()

@@ -113,8 +113,6 @@ def inspect(site):
     commands = [
         "status",
         "check",
-        "cluster status",
-        "node list",
         "report - >/dev/null",
         "config get",
         "key list",

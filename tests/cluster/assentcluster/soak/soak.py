@@ -147,7 +147,7 @@ def check_logs(site):
 def save_state(site):
     """Saves each node's view of the failure in its file log/state."""
     assentctl = site.cluster.build.program("assentctl")
-    commands = ["check", "cluster status", *(f"-g {group} status" for group in GROUPS)]
+    commands = ["status", *(f"-g {group} status" for group in GROUPS)]
     for node in site.nodes:
         script = "".join(f"{assentctl} -t 3 {command}; " for command in commands)
         script += f"find {' '.join(node.disk_paths)} -type f -printf '%k KiB %p\\n'; "

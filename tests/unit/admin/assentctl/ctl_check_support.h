@@ -2,10 +2,12 @@
 #pragma once
 
 #include "ctl_support.h"
-#include "admin/assentctl/check/check.h"
+#include "admin/check/check.h"
+#include "admin/diagnosis/overview.h"
 
 namespace assent::ctl {
 
+using namespace check;
 using Ids = std::vector<std::string>;
 
 inline Section conf(int nodes) {
@@ -39,16 +41,19 @@ inline status::Arbiter make_arbiter(const std::string& address, bool reachable =
     return arbiter;
 }
 
-struct TestFacts : Facts {
+struct TestFacts : HostFacts {
     // The status of the selected group. It is not used if its node is 0.
     status::Status status;
 };
 
-inline std::vector<Finding> find_problems(const TestFacts& seen) {
-    Facts facts = seen;
+inline diagnosis::Overview evaluate(const TestFacts& seen) {
+    HostFacts facts = seen;
     if (seen.status.node) facts.groups.insert(facts.groups.begin(), seen.status);
-    return find_problems(facts);
+    facts.check = check_host(facts);
+    return make_overview(facts);
 }
+
+inline std::vector<Finding> find_problems(const TestFacts& seen) { return evaluate(seen).findings; }
 
 // Returns the facts of a healthy cluster, as its first node sees them.
 inline TestFacts healthy_cluster(uint32_t nodes = 3) {
@@ -59,20 +64,20 @@ inline TestFacts healthy_cluster(uint32_t nodes = 3) {
     (*observed.running_conf)["runtime.config.totem.token"] = "1000";
     (*observed.running_conf)["runtime.config.totem.consensus"] = "1200";
     observed.votes = VoteCounts{nodes, nodes, nodes / 2 + 1};
-    observed.status.node = 1;
+    observed.node = observed.status.node = 1;
     observed.status.can_write = observed.status.is_quorate = true;
     for (uint32_t i = 1; i <= nodes; i++) {
         status::Member& voter = observed.status.voters.emplace_back();
         voter.node = i;
         voter.is_present = true;
-        observed.hosts.push_back(make_host(i));
+        *observed.reports.add_hosts() = make_host(i);
     }
     if (nodes == 2) observed.status.arbiters = {make_arbiter("third")};
     return observed;
 }
 
 // Sets a key of corosync or, with the prefix "assent.", one of the cluster's settings.
-inline void set_key(Facts& observed, const std::string& key, const std::string& value) {
+inline void set_key(HostFacts& observed, const std::string& key, const std::string& value) {
     if (key.starts_with("assent."))
         (*observed.cluster_settings)[key.substr(key.find('.') + 1)] = value;
     else
@@ -82,9 +87,10 @@ inline void set_key(Facts& observed, const std::string& key, const std::string& 
 inline Ids finding_ids(const TestFacts& facts) {
     Ids all;
     for (const Finding& observed : find_problems(facts)) {
-        EXPECT_FALSE(observed.consequence.empty() || observed.cause.empty() ||
-                     observed.remedy.empty())
-            << observed.id;
+        EXPECT_EQ(observed.cause.find(". "), std::string::npos)
+            << "not one sentence: " << observed.cause;
+        EXPECT_EQ((observed.cause + observed.remedy).find('$'), std::string::npos) << observed.id;
+        EXPECT_GT(observed.remedy.size(), 1u) << observed.id;
         all.push_back(observed.id);
     }
     return all;

@@ -1,8 +1,8 @@
 // Tests the findings about network splits, and the output and exit code of `assentctl check`.
 #include <nlohmann/json.hpp>
 
-#include "admin/assentctl/check/check.h"
-#include "admin/assentctl/check/split_findings.h"
+#include "admin/check/check.h"
+#include "admin/check/split_findings.h"
 #include "admin/assentctl/table.h"
 #include "common/settings/document.h"
 #include "ctl_check_support.h"
@@ -52,7 +52,7 @@ TestFacts with_remedy(TestFacts observed, const Finding& finding) {
         set_key(observed, "assent.arbiters", "third");
         observed.status.arbiters = {make_arbiter("third")};
     }
-    const auto words = split_list(finding.remedy + " " + finding.configuration, " .=\n");
+    const auto words = split_list(finding.remedy + " " + finding.configuration, " .='\n");
     for (size_t i = 0; i + 3 < words.size(); ++i)
         if (words[i] == "config" && words[i + 1] == "set")
             set_key(observed, "assent." + words[i + 2], words[i + 3]);
@@ -86,7 +86,7 @@ void expect_outage(const char* id, const std::vector<SplitCase>& cases) {
         const TestFacts observed = cluster_with(split_case.nodes, split_case.settings);
         ASSERT_EQ(finding_ids(observed), Ids{id});
         const Finding finding = find_problems(observed)[0];
-        EXPECT_EQ(finding.severity, Severity::outage);
+        EXPECT_EQ(finding.severity, Severity::warning);
         EXPECT_EQ(finding_ids(with_remedy(observed, finding)), Ids()) << finding.configuration;
     }
 }
@@ -203,7 +203,8 @@ TEST(SplitFindings, WarnsBeforeReloadOfConflictingFile) {
     TestFacts observed = cluster_with(2, {kArbiter});
     (*observed.file_conf)["quorum.two_node"] = "1";
     ASSERT_EQ(finding_ids(observed), (Ids{"two-tie-breakers", "not-reloaded"}));
-    EXPECT_TRUE(find_problems(observed)[0].cause.starts_with("once corosync has read"));
+    EXPECT_TRUE(find_problems(observed)[0].cause.ends_with(
+        "has read the changed corosync.conf on node 1."));
     observed.running_conf.reset();
     EXPECT_EQ(finding_ids(observed), Ids{"two-tie-breakers"});
 }
@@ -222,24 +223,26 @@ TEST(SplitFindings, ReportsOldTieBreakerThatSurvivedReload) {
 }
 
 TEST(SplitFindings, ReportsPacemakerThatFencesWithoutQuorum) {
-    const std::string ignore = R"(<nvpair id="a" value='Ignore' name="no-quorum-policy"/>)";
-    const auto parse_properties = [](const std::string& pairs) {
-        return parse_pacemaker_policy("<cib><crm_config>" + pairs + "</crm_config></cib>");
+    const auto parse_options = [](const std::string& options) {
+        return parse_pacemaker_policy(
+                   "warning: a < b\n<pacemaker-result><summary><cluster_options " + options +
+                   "/></summary></pacemaker-result>")
+            .value();
     };
     TestFacts observed = cluster_with(2, {kOwnDevice, kArbiter});
-    observed.pacemaker = parse_properties(ignore);
+    observed.pacemaker = parse_options("no-quorum-policy='ignore' stonith-enabled='true'");
     EXPECT_EQ(finding_ids(observed), Ids{"fencing-ignores-quorum"});
-    for (const std::string& pairs :
-         {ignore + R"(<nvpair id="b" name="stonith-enabled" value="false"/>)",
-          std::string(R"(<nvpair name="no-quorum-policy" value="stop"/><nvpair value="ignore"/>)"),
-          "<!--" + ignore + "-->", "</crm_config>" + ignore + "<crm_config>", ignore + "<"})
-        EXPECT_FALSE(parse_properties(pairs).fences_without_quorum) << pairs;
+    for (const char* options : {"no-quorum-policy='stop' stonith-enabled='true'",
+                                "no-quorum-policy='ignore' stonith-enabled='false'",
+                                "no-quorum-policy='ignore' fencing-enabled='false'"})
+        EXPECT_FALSE(parse_options(options).fences_without_quorum) << options;
+    EXPECT_FALSE(
+        parse_pacemaker_policy("<pacemaker-result><status code='102'/></pacemaker-result>"));
 }
 
 TEST(SplitFindings, AdvisesOwnDeviceOnlyIfPacemakerHasResources) {
     TestFacts observed = cluster_with(2, {kArbiter});
-    observed.pacemaker =
-        parse_pacemaker_policy(R"(<resources><primitive id="address"/></resources>)");
+    observed.pacemaker.has_resources = true;
     ASSERT_EQ(finding_ids(observed), Ids{"store-without-quorum"});
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::advice);
 }
@@ -254,12 +257,11 @@ status::Status group_status(const char* name, uint32_t master, const std::vector
     return status;
 }
 
-Ids group_ids(Facts observed, const std::vector<status::Status>& groups) {
+Ids group_ids(HostFacts observed, const std::vector<status::Status>& groups) {
     observed.groups = groups;
     Ids all;
-    // The findings of a single group are omitted, because these statuses are incomplete.
-    for (const Finding& finding : find_problems(observed))
-        if (finding.group.empty()) all.push_back(finding.id);
+    const pb::HostCheck result = check_host(observed);
+    for (const auto& finding : result.findings()) all.push_back(finding.id());
     return all;
 }
 
@@ -285,116 +287,81 @@ TEST(SplitFindings, ReportsGroupThatCountsOtherVotesThanCorosync) {
               Ids{"group-votes-differ"});
 }
 
-struct Check : ::testing::Test {
+// The fake assentd passes on the agent's check, as it does for a remote client.
+struct HealthCommands : ::testing::Test {
     FakeDaemon daemon;
-    Printout run(std::vector<std::string> arguments, Facts facts) {
-        Context context = daemon.make_context();
-        Arguments options;
-        context.declare(options);
-        EXPECT_EQ(parse_command_line(get_command_table(), options, arguments).error, "");
-        return render(run_check(context.session, std::move(facts)), context);
-    }
-    void queue_healthy_replies(const Section& values = {}) {
-        daemon.handlers.push_back([](const pb::Request& request) {
-            EXPECT_TRUE(request.has_status());
-            pb::Reply reply;
-            reply.set_json(R"({"can_write":true,"voters":[]})");
-            return reply;
-        });
-        daemon.handlers.push_back([](const pb::Request& request) {
-            EXPECT_TRUE(request.has_members() && request.group().empty());
-            pb::Hosts hosts;
-            *hosts.add_hosts() = make_host(1);
-            *hosts.add_hosts() = make_host(2);
-            pb::Reply reply;
-            reply.set_result(hosts.SerializeAsString());
-            return reply;
-        });
-        pb::LocalSettings local;
-        local.set_has_secrets(true);
-        settings::set_values(*local.mutable_settings(), values);
-        daemon.queue_reply(pb::DONE, "", 0, local.SerializeAsString());
+    Printout run(std::vector<std::string> arguments, TestFacts facts,
+                 pb::Code group_code = pb::DONE) {
+        *facts.reports.mutable_hosts(0)->mutable_check() = check_host(facts);
+        facts.reports.set_now_ms(1);
+        daemon.queue_reply(pb::DONE, "", 0, facts.reports.SerializeAsString());
+        for (const char* group : {"kv", kSettingsGroup}) {
+            facts.status.group = group;
+            if (group_code == pb::DONE)
+                daemon.queue_json(to_json(facts.status));
+            else
+                daemon.queue_reply(group_code, "the group is closed");
+        }
+        return daemon.run(arguments);
     }
 };
 
-Facts local_facts() {
-    Facts observed = healthy_cluster();
-    observed.hosts.clear();
-    return observed;
-}
-
-TEST_F(Check, ListsCheckedSources) {
-    queue_healthy_replies();
-    const Printout output = run({"check"}, local_facts());
+TEST_F(HealthCommands, StatusFitsOnOneScreen) {
+    TestFacts observed = healthy_cluster(2);
+    observed.status.names.nodes = {{1, "alpha"}, {2, "beta"}};
+    observed.status.master = 1;
+    observed.status.view.members = {1};
+    observed.status.voters[0].health = status::Health::healthy;
+    observed.status.voters[1].is_present = false;
+    observed.reports.mutable_hosts()->RemoveLast();
+    (*observed.running_conf)["runtime.members.1.status"] = "joined";
+    const Printout output = run({"status"}, observed);
     EXPECT_EQ(output.code, ExitCode::done);
-    EXPECT_EQ(output.out,
-              "no problems found\n"
-              "checked: the status of group kv; versions and corosync.conf of nodes 1, 2\n");
+    EXPECT_EQ(output.out, R"(shop: DEGRADED. Writes work, but another failure would stop them.
+
+  beta is offline. Start it, or see "Replace a node" in the runbook. [voter-missing]
+
+NODE           STATE    LINKS       GROUP  MASTER  WRITES  COPIES
+alpha          online   1 of 1      kv     alpha   yes     1 of 2
+beta           offline
+arbiter third  voting
+)");
 }
 
-TEST_F(Check, SortsBySeverityAndIgnoresAdviceInExitCode) {
-    queue_healthy_replies();
-    Facts observed = local_facts();
+TEST_F(HealthCommands, CheckSortsBySeverityAndIgnoresAdviceInExitCode) {
+    TestFacts observed = healthy_cluster();
     (*observed.running_conf)["runtime.config.totem.consensus"] = "9000";
-    Printout output = run({"-o", "json", "check"}, observed);
-    // Advice alone does not change the exit code.
-    EXPECT_EQ(output.code, ExitCode::done);
-    queue_healthy_replies();
+    EXPECT_EQ(run({"check"}, observed).code, ExitCode::done);
     set_key(observed, "quorum.two_node", "1");
-    output = run({"-o", "json", "check"}, observed);
+    const Printout output = run({"-o", "json", "check"}, observed);
     EXPECT_EQ(output.code, ExitCode::error);
     const Json json = Json::parse(output.out);
-    EXPECT_EQ(json["schema"], 1);
     EXPECT_EQ(json["findings"][0]["id"], "two-node");
     EXPECT_EQ(json["findings"][0]["severity"], "danger");
     EXPECT_EQ(json["findings"][1]["id"], "slow-token");
+    const Json status = Json::parse(run({"-o", "json", "status"}, observed).out);
+    EXPECT_EQ(status["health"], json);
+    EXPECT_EQ(status["can_write"], true);
 }
 
-TEST_F(Check, PrintsSafeConfigurationBelowFinding) {
-    Facts observed = cluster_with(2, {kTwoNode, kArbiter});
-    observed.hosts.clear();
-    queue_healthy_replies(*observed.cluster_settings);
-    const Printout output = run({"check"}, observed);
-    EXPECT_EQ(output.code, ExitCode::error);
-    EXPECT_TRUE(output.out.starts_with("outage: two-tie-breakers: ")) << output.out;
-    EXPECT_NE(output.out.find("\n    quorum {\n        provider: corosync_votequorum\n"),
+TEST_F(HealthCommands, CheckPrintsSafeConfigurationBelowFinding) {
+    const std::string text = run({"check"}, cluster_with(2, {kTwoNode, kArbiter})).out;
+    EXPECT_NE(text.find("\nwarning: two-tie-breakers: "), std::string::npos) << text;
+    EXPECT_NE(text.find("\n    quorum {\n        provider: corosync_votequorum\n"),
               std::string::npos)
-        << output.out;
+        << text;
 }
 
-TEST_F(Check, ReportsUnresponsiveDaemonButNotDeniedPermission) {
-    daemon.queue_reply(pb::NOT_PERMITTED, "you are not in the group assent");
-    Printout output = run({"check"}, local_facts());
-    EXPECT_EQ(output.code, ExitCode::done);
-    EXPECT_NE(output.out.find("not checked: the status of assentd: you are not"), std::string::npos)
-        << output.out;
-    EXPECT_NE(output.out.find("found, but the check was incomplete"), std::string::npos)
-        << output.out;
-    // No reply is queued, so the request times out.
-    output = run({"check"}, local_facts());
+TEST_F(HealthCommands, CheckFailsWithoutTheStatusOfAnyGroup) {
+    const Printout output = run({"check"}, healthy_cluster(), pb::BUSY);
     EXPECT_EQ(output.code, ExitCode::error);
-    EXPECT_NE(output.out.find("no-assentd"), std::string::npos) << output.out;
+    EXPECT_NE(output.out.find("outage: no-status: "), std::string::npos) << output.out;
+    EXPECT_EQ(run({"check"}, healthy_cluster(), pb::NOT_PERMITTED).code, ExitCode::error);
 }
 
-TEST_F(Check, ReportsGroupWithoutStatus) {
-    daemon.queue_reply(pb::BAD_REQUEST, "unknown group 'kv'");
-    daemon.queue_reply(pb::DONE, "");
-    const Printout output = run({"check"}, local_facts());
-    EXPECT_EQ(output.code, ExitCode::error);
-    EXPECT_TRUE(output.out.starts_with("outage: no-status: ")) << output.out;
-}
-
-TEST(Findings, CoverEveryGroupAndListSharedProblemsOnce) {
-    Facts observed = local_facts();
-    for (const char* name : {"kv", "jobs", "pool"}) {
-        observed.groups.push_back(group_status(name, 1, {1, 1, 1}));
-        observed.groups.back().can_write = observed.groups.size() == 1;
-    }
-    const std::vector<Finding> findings = find_problems(observed);
-    ASSERT_EQ(findings.size(), 1u);
-    EXPECT_EQ(findings[0].id, "no-writes");
-    EXPECT_EQ(findings[0].group, "jobs");
-    EXPECT_TRUE(findings[0].remedy.starts_with("run 'assentctl -g jobs status'"));
+TEST_F(HealthCommands, FormerCommandsNameTheirSuccessor) {
+    for (const Ids& words : {Ids{"cluster", "status"}, Ids{"node", "list"}})
+        EXPECT_NE(daemon.run(words).err.find("Use 'assentctl status'"), std::string::npos);
 }
 
 }  // namespace

@@ -116,7 +116,7 @@ TEST(Findings, ReportsWhatTheAgentsObserve) {
     const auto inspect = [](void (*change)(pb::HostState&)) {
         TestFacts observed = healthy_cluster();
         observed.now_ms = kNowMs;
-        for (pb::Host& host : observed.hosts) {
+        for (pb::Host& host : *observed.reports.mutable_hosts()) {
             pb::HostState state;
             state.mutable_inspection()->set_authkey_digest(7);
             state.mutable_inspection()->add_certificates()->set_expires_ms(kNowMs + 31 * kDayMs);
@@ -125,22 +125,23 @@ TEST(Findings, ReportsWhatTheAgentsObserve) {
         }
         std::string text;
         for (const Finding& finding : find_problems(observed)) {
-            EXPECT_NE((finding.consequence + finding.cause).find("node 3"), std::string::npos);
-            text += finding.id + " " + severity_name(finding.severity);
+            EXPECT_NE(finding.cause.find("node 3"), std::string::npos);
+            text += finding.id + " " + to_string(finding.severity);
         }
         return text;
     };
     using State = pb::HostState;
     const std::pair<const char*, void (*)(State&)> cases[] = {
         {"", [](State&) {}},
-        {"agent-stopped outage", [](State& s) { s.clear_inspection(); }},
-        {"agent-failing outage", [](State& s) { s.mutable_inspection()->set_agent_error("x"); }},
-        {"authkeys-differ outage", [](State& s) { s.mutable_inspection()->set_authkey_digest(8); }},
-        {"link-down outage", [](State& s) { s.mutable_inspection()->add_dead_links(); }},
+        {"agent-stopped warning", [](State& s) { s.clear_inspection(); }},
+        {"agent-failing warning", [](State& s) { s.mutable_inspection()->set_agent_error("x"); }},
+        {"authkeys-differ warning",
+         [](State& s) { s.mutable_inspection()->set_authkey_digest(8); }},
+        {"link-down warning", [](State& s) { s.mutable_inspection()->add_dead_links(); }},
         {"unit-disabled advice", [](State& s) { s.mutable_inspection()->add_disabled_units("x"); }},
         {"certificate-expires advice",
          [](State& s) { s.mutable_inspection()->add_certificates()->set_expires_ms(kNowMs + 1); }},
-        {"certificate-expires outage",
+        {"certificate-expires warning",
          [](State& s) { s.mutable_inspection()->add_certificates()->set_expires_ms(kNowMs); }}};
     for (const auto& [expected, change] : cases) EXPECT_EQ(inspect(change), expected);
 }
@@ -156,8 +157,7 @@ TEST(Findings, ReportsGroupThatNoNodeHasSavedForAWeek) {
     EXPECT_EQ(finding_ids(observed), Ids{"no-backup"});
     status::Status other = observed.status;
     other.last_backup_ms = kNowMs - 6 * kDayMs;
-    observed.hosts[1].add_groups()->set_group("kv");
-    observed.hosts[1].mutable_groups(0)->set_status(to_json(other));
+    observed.peer_groups = {other};
     EXPECT_EQ(finding_ids(observed), Ids());
 }
 
@@ -172,18 +172,18 @@ TEST(Findings, ReportsSettingsThatDaemonCouldNotApply) {
 
 TEST(Findings, ReportsDifferentFilesAndVersions) {
     TestFacts observed = healthy_cluster();
-    observed.hosts[2].set_config_digests(2, 7);
+    observed.reports.mutable_hosts(2)->set_config_digests(2, 7);
     EXPECT_EQ(finding_ids(observed), Ids{"files-differ"});
-    EXPECT_NE(find_problems(observed)[0].cause.find("node 3: quorum"), std::string::npos);
-    observed.hosts[2].clear_config_digests();
+    EXPECT_NE(find_problems(observed)[0].cause.find("section quorum"), std::string::npos);
+    observed.reports.mutable_hosts(2)->clear_config_digests();
     EXPECT_EQ(finding_ids(observed), Ids{"files-differ"});
     observed = healthy_cluster();
-    observed.hosts[1].set_version("2.0");
+    observed.reports.mutable_hosts(1)->set_version("2.0");
     EXPECT_EQ(finding_ids(observed), Ids{"versions-differ"});
     observed = healthy_cluster();
-    observed.hosts[1].set_clock_offset_ms(-9'000);
+    observed.reports.mutable_hosts(1)->set_clock_offset_ms(-9'000);
     EXPECT_EQ(finding_ids(observed), Ids{});
-    observed.hosts[1].set_clock_offset_ms(-10'000);
+    observed.reports.mutable_hosts(1)->set_clock_offset_ms(-10'000);
     EXPECT_EQ(finding_ids(observed), Ids{"clocks-differ"});
 }
 

@@ -27,28 +27,94 @@ TEST(Findings, ReportsNodesThatAreNotVoters) {
     EXPECT_EQ(finding_ids(observed), Ids{"non-voters"});
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::advice);
     observed.status.voters.pop_back();
-    EXPECT_EQ(find_problems(observed).at(0).severity, Severity::outage);
-    EXPECT_NE(find_problems(observed)[0].cause.find("node 2, node 3"), std::string::npos);
+    EXPECT_EQ(find_problems(observed).at(0).severity, Severity::warning);
+    EXPECT_NE(find_problems(observed)[0].cause.find("node 2 and node 3"), std::string::npos);
 }
 
-TEST(Findings, ReportsStoppedDaemonsAndOfflineVoters) {
+// Returns a cluster with the groups kv and jobs, whose third node failed four minutes ago.
+TestFacts lose_third_node(assent_cause_t cause = ASSENT_CAUSE_NONE) {
     TestFacts observed = healthy_cluster();
+    observed.now_ms = 1'240'000;
+    observed.reports.mutable_hosts()->RemoveLast();
+    observed.reports.add_contacts()->set_node(3);
+    observed.reports.mutable_contacts(0)->set_time_ms(1'000'000);
     observed.status.voters[2].is_present = false;
+    observed.status.elections = {{1'000'900, 1, 3, 600}};
+    observed.status.can_write = !cause;
+    observed.status.cause = cause;
+    for (const char* group : {"kv", "jobs", kSettingsGroup}) {
+        observed.status.group = group;
+        observed.groups.push_back(observed.status);
+    }
+    observed.status = {};
+    return observed;
+}
+
+TEST(Findings, ReportsLostNodeAndFailoverOnceForAllGroups) {
+    TestFacts observed = lose_third_node();
+    ASSERT_EQ(finding_ids(observed), Ids{"voter-missing"});
+    EXPECT_EQ(find_problems(observed)[0].cause, "node 3 has been offline for 4 min.");
+    ASSERT_EQ(evaluate(observed).events.size(), 1u);
+    EXPECT_EQ(evaluate(observed).events[0].text,
+              "node 3 stopped responding; node 1 became master after 0.6 s");
+    (*observed.running_conf)["runtime.members.3.status"] = "joined";
+    EXPECT_EQ(find_problems(observed)[0].remedy, "Run 'systemctl start assentd' there.");
+}
+
+TEST(Findings, MentionsRecoveryOnlyIfWaitingCannotHelp) {
+    for (const auto cause :
+         {ASSENT_CAUSE_AWAITING_VOTERS_AFTER_BOOT, ASSENT_CAUSE_IN_SYNC_NODES_MISSING}) {
+        const TestFacts observed = lose_third_node(cause);
+        ASSERT_EQ(finding_ids(observed), Ids{"no-writes"});
+        const Finding finding = find_problems(observed)[0];
+        EXPECT_EQ(finding.groups, (Ids{"kv", "jobs"}));
+        EXPECT_EQ(finding.remedy.find("The majority is lost") != std::string::npos,
+                  cause == ASSENT_CAUSE_IN_SYNC_NODES_MISSING);
+    }
+}
+
+TEST(Findings, KeepsTheBackupOfALostNode) {
+    TestFacts observed = lose_third_node();
+    observed.now_ms = 1'000'000'000;
+    observed.groups[0].cluster_id = "1";
+    EXPECT_EQ(finding_ids(observed), (Ids{"voter-missing", "no-backup"}));
+    observed.lost_groups = {observed.groups[0]};
+    observed.lost_groups[0].last_backup_ms = observed.now_ms - 30 * 3'600'000;
     EXPECT_EQ(finding_ids(observed), Ids{"voter-missing"});
-    EXPECT_NE(find_problems(observed)[0].remedy.find("start it on that host"), std::string::npos);
-    (*observed.running_conf)["runtime.members.1.status"] = "joined";
-    EXPECT_EQ(finding_ids(observed), Ids{"voter-missing"});
-    EXPECT_NE(find_problems(observed)[0].cause.find("cannot reach node 3"), std::string::npos);
-    observed.status.can_write = false;
-    EXPECT_EQ(finding_ids(observed), Ids{"no-writes"});
-    EXPECT_NE(find_problems(observed)[0].remedy.find("assentctl status"), std::string::npos);
-    observed.status.is_quorate = false;
-    EXPECT_NE(find_problems(observed)[0].remedy.find("authkey"), std::string::npos);
+    observed.has_backup_timer = true;
+    EXPECT_EQ(find_problems(observed).at(1).severity, Severity::warning);
+}
+
+TEST(Findings, ReportsStoppedDaemons) {
     TestFacts down;
     down.file_conf = conf(3);
     down.corosync_missing = true;
-    down.assentd_error = "no socket";
+    down.daemon_error.emplace().set_code(pb::NOT_REACHABLE);
     EXPECT_EQ(finding_ids(down), (Ids{"no-corosync", "no-assentd"}));
+    down.is_unlisted = true;
+    EXPECT_EQ(finding_ids(down), Ids{"address-missing"});
+}
+
+TEST(Findings, RepeatsOutageOfAnotherHostAsWarning) {
+    TestFacts observed = healthy_cluster(), other;
+    other.corosync_missing = true;
+    *observed.reports.mutable_hosts(2)->mutable_check() = check_host(other);
+    observed.status.voters[2].is_present = false;
+    ASSERT_EQ(finding_ids(observed), Ids{"no-corosync"});
+    EXPECT_EQ(find_problems(observed)[0].cause, "corosync is not running on node 3.");
+    EXPECT_EQ(evaluate(observed).state, diagnosis::State::degraded);
+}
+
+TEST(Findings, BlamesTheNodeThatAllDeadLinksShare) {
+    TestFacts observed = healthy_cluster();
+    pb::HostState state;
+    state.mutable_inspection();
+    observed.reports.mutable_hosts(2)->set_state(state.SerializeAsString());
+    state.mutable_inspection()->add_dead_links()->set_node(3);
+    for (const int i : {0, 1})
+        observed.reports.mutable_hosts(i)->set_state(state.SerializeAsString());
+    ASSERT_EQ(finding_ids(observed), Ids{"link-down"});
+    EXPECT_EQ(find_problems(observed)[0].cause, "corosync's link 0 is down on node 3.");
 }
 
 TEST(Findings, ReportsMissingConnectionToCorosyncMember) {
@@ -56,7 +122,8 @@ TEST(Findings, ReportsMissingConnectionToCorosyncMember) {
     observed.status.view.members = {1, 2, 3};
     observed.status.links = {make_link(2, true), make_link(3, false), make_link(4, false)};
     EXPECT_EQ(finding_ids(observed), Ids{"no-link"});
-    EXPECT_EQ(find_problems(observed)[0].cause, "no TCP connection with node 3");
+    EXPECT_EQ(find_problems(observed)[0].cause,
+              "assentd has no TCP connection between node 1 and node 3.");
 }
 
 TEST(Findings, ReportsMissingAndUnreachableArbiters) {
@@ -69,15 +136,16 @@ TEST(Findings, ReportsMissingAndUnreachableArbiters) {
     EXPECT_EQ(finding_ids(observed), Ids{"arbiter-missing"});
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::advice);
     observed.status.arbiters[2] = make_arbiter("fifth", false);
-    EXPECT_EQ(find_problems(observed)[0].severity, Severity::outage);
-    EXPECT_NE(find_problems(observed)[0].cause.find("fourth, fifth"), std::string::npos);
+    EXPECT_EQ(find_problems(observed)[0].severity, Severity::warning);
+    observed.status.arbiters[2].rejects_key = true;
+    EXPECT_EQ(finding_ids(observed), (Ids{"arbiter-missing", "arbiter-lacks-key"}));
 }
 
 TEST(Findings, ReportsArbitersOnClusterNodes) {
     TestFacts observed = healthy_cluster();
     set_key(observed, "assent.arbiters", "10.0.0.2:5409");
     EXPECT_EQ(finding_ids(observed), Ids{"arbiter-on-node"});
-    EXPECT_NE(find_problems(observed)[0].consequence.find("node 2"), std::string::npos);
+    EXPECT_NE(find_problems(observed)[0].cause.find("node 2"), std::string::npos);
     set_key(observed, "assent.arbiters", "10.0.0.2:5409,10.0.0.20,third");
     EXPECT_EQ(finding_ids(observed), Ids()) << "the other two are enough";
 }
@@ -88,8 +156,8 @@ TEST(Findings, NamesTheAbsentApplicationThatCostsTheRedundancy) {
     observed.status.critical_nodes = {1, 3};
     for (status::Member& voter : observed.status.voters) voter.health = status::Health::healthy;
     observed.status.voters[1].health = status::Health::absent;
-    ASSERT_EQ(finding_ids(observed), Ids{"no-fault-tolerance"});
-    EXPECT_TRUE(find_problems(observed)[0].remedy.starts_with("for node 2, start the application"));
+    ASSERT_EQ(finding_ids(observed), Ids{"member-unhealthy"});
+    EXPECT_TRUE(find_problems(observed)[0].remedy.starts_with("Start the application"));
 }
 
 TEST(Findings, ReportsIndispensableNodeWhenAllAreOnline) {
@@ -131,9 +199,9 @@ TEST(Findings, ReportsFullDisksThatStopWrites) {
     observed.status.can_write = false;
     observed.status.voters[0].disk = observed.status.voters[1].disk =
         status::DiskState::nearly_full;
-    EXPECT_EQ(finding_ids(observed), (Ids{"disk-full", "no-writes"}));
-    EXPECT_EQ(find_problems(observed)[1].remedy,
-              "free space on those disks. If writes are still refused, run: assentctl status");
+    observed.status.cause = ASSENT_CAUSE_DISKS_FULL;
+    ASSERT_EQ(finding_ids(observed), Ids{"disk-full"});
+    EXPECT_EQ(find_problems(observed)[0].severity, Severity::outage);
 }
 
 TEST(Findings, ReportsQuotasBeforeTheyAreReached) {
@@ -172,7 +240,7 @@ TEST(Findings, ReportsSlowDisk) {
     observed.status.voters[0].disk = status::DiskState::slow;
     observed.status.voters[0].sync_us = 412'000;
     EXPECT_EQ(finding_ids(observed), Ids{"disk-slow"});
-    EXPECT_NE(find_problems(observed)[0].cause.find("node 1 (412 ms)"), std::string::npos);
+    EXPECT_NE(find_problems(observed)[0].cause.find("node 1 needs 412 ms"), std::string::npos);
 }
 
 TEST(Findings, ReportsPacketLoss) {
@@ -187,7 +255,7 @@ TEST(Findings, ReportsPathThatDropsLargePackets) {
     observed.status.links[0].address = "10.0.0.2:5407";
     observed.status.links[0].has_small_packets = true;
     EXPECT_EQ(finding_ids(observed), Ids{"path-mtu"});
-    EXPECT_NE(find_problems(observed)[0].cause.find("node 2 at 10.0.0.2:5407"), std::string::npos);
+    EXPECT_NE(find_problems(observed)[0].cause.find("node 2"), std::string::npos);
 }
 
 }  // namespace

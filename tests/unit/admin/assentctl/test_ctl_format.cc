@@ -180,20 +180,6 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
               std::string::npos);
     status.tolerated_failures = 1u;
     EXPECT_EQ(status_line("survives:", status), "survives:    the loss of any one node");
-    EXPECT_EQ(status_line("ATTENTION:", status), "");
-    status.voters[1].health = status::Health::rejecting;
-    EXPECT_EQ(status_line("ATTENTION:", status),
-              "ATTENTION:   the application on node 2 has rejected all recent writes. The reasons "
-              "are reported to the clients that sent the writes");
-    status.dead_paths = {{2, 3}};
-    status.view.changes = 20u;
-    EXPECT_EQ(status_line("network:", status),
-              "network:     no path between node 2 and node 3, although other nodes reach both; "
-              "corosync formed a new ring 20 times in the last minute");
-    status.links = status::parse_status(R"({"links": [{"node": 2, "up": true},
-        {"node": 3, "reason": "refused"}, {"node": 4, "reason": "not in the view"}]})")
-                       ->links;
-    EXPECT_EQ(status_line("connections:", status), "connections: no connection to node 3: refused");
     status.voters[1].entries_per_second = 700u;
     status.voters[1].seconds_left = 3u;
     status.voters[1].disk = status::DiskState::nearly_full;
@@ -218,11 +204,9 @@ TEST(CtlStatus, FormatsSummaryBeforeDetails) {
 
 TEST(CtlStatus, ShowsMembershipChanges) {
     status::Status members = status::parse_status(kStatus).value();
-    members.reason = "the links are down";
     members.voter_changes = {{4, "becomes a voter", "it is not there"}};
-    const std::string text = format_members(members);
-    for (const char* part :
-         {"becomes a voter", "it is not there", "this node cannot write: the links are down"})
+    const std::string text = format_status(members, false);
+    for (const char* part : {"becomes a voter", "it is not there"})
         EXPECT_NE(text.find(part), std::string::npos) << text;
 }
 
@@ -256,14 +240,13 @@ TEST(CtlStatus, ToleratesUnexpectedJson) {
         EXPECT_NE(
             format_status(status::parse_status(json).value(), false).find("can write:   no\n"),
             std::string::npos);
-        format_members(status::parse_status(json).value());
     }
     for (const char* json : {"", "7", "[]", "{", "null"})
-        EXPECT_EQ(print_json_reply(json, {"status"}).code, ExitCode::error);
+        EXPECT_EQ(print_json_reply(json, {"-g", "kv", "status"}).code, ExitCode::error);
 }
 
 TEST(CtlStatus, PassesDaemonJsonThrough) {
-    EXPECT_EQ(print_json_reply(kStatus, {"-o", "json", "status"}).out,
+    EXPECT_EQ(print_json_reply(kStatus, {"-o", "json", "-g", "kv", "status"}).out,
               Json::parse(kStatus).dump() + "\n");
     EXPECT_EQ(
         print_json_reply(kStatus, {"-o", "json", "master"}).out,

@@ -4,8 +4,8 @@
 #include <nlohmann/json.hpp>
 
 #include "common/settings/syntax.h"
-#include "admin/assentctl/check/check.h"
-#include "admin/assentctl/check/split_findings.h"
+#include "admin/check/check.h"
+#include "admin/check/split_findings.h"
 #include "ctl_check_support.h"
 
 namespace assent::ctl {
@@ -122,7 +122,7 @@ TEST(Findings, ReportsFixedDeviceVotesIfOutdatedOrManagedByTools) {
     observed.tools.has_crmsh = false;
     set_key(observed, "quorum.expected_votes", "4");
     ASSERT_EQ(device_ids(observed), Ids{"device-fixed-votes"});
-    EXPECT_EQ(device_findings(observed).at(0).severity, Severity::outage);
+    EXPECT_EQ(device_findings(observed).at(0).severity, Severity::warning);
 
     // corosync requires fixed numbers if a node has several votes.
     set_key(observed, "nodelist.node.0.quorum_votes", "2");
@@ -181,7 +181,7 @@ TEST(Findings, ReportsExpectedVotesThatDifferFromNodelist) {
     // The file of another node expects 5 votes.
     observed.votes = VoteCounts{3, 5, 3};
     EXPECT_EQ(finding_ids(observed), Ids{"expected-votes"});
-    EXPECT_EQ(find_problems(observed)[0].severity, Severity::outage);
+    EXPECT_EQ(find_problems(observed)[0].severity, Severity::warning);
     EXPECT_EQ(find_problems(observed)[0].remedy.find("remove"), std::string::npos)
         << "there is nothing to remove here";
     observed.votes = VoteCounts{2, 2, 2, 2};
@@ -207,8 +207,7 @@ TEST(Findings, ReportsMissingEncryption) {
     TestFacts observed = healthy_cluster();
     set_key(observed, "totem.crypto_cipher", "none");
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"});
-    EXPECT_NE(find_problems(observed)[0].consequence.find(
-                  "writes whenever a TCP connection is down"),
+    EXPECT_NE(find_problems(observed)[0].cause.find("writes whenever a TCP connection is down"),
               std::string::npos);
     set_key(observed, "totem.secauth", "on");
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"})
@@ -223,7 +222,7 @@ TEST(Findings, ReportsSlowTokenTimeout) {
     (*observed.running_conf)["runtime.config.totem.token"] = "3650";
     (*observed.running_conf)["runtime.config.totem.consensus"] = "4380";
     EXPECT_EQ(finding_ids(observed), Ids{"slow-token"});
-    EXPECT_NE(find_problems(observed)[0].consequence.find("8.0 s"), std::string::npos);
+    EXPECT_NE(find_problems(observed)[0].cause.find("8.0 s"), std::string::npos);
 }
 
 TEST(Findings, ReportsCommonClusterNameWithQnetd) {

@@ -21,7 +21,7 @@ Printout format_as_json(const std::string& json) {
         reply.set_json(json);
         return reply;
     };
-    return run_command_line({"-o", "json", "node", "list"}, context);
+    return run_command_line({"-o", "json", "-g", "kv", "status"}, context);
 }
 
 TEST(JsonNesting, SixtyLevelsArePrinted) {

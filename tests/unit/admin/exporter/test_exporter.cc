@@ -5,7 +5,6 @@
 #include <nlohmann/json.hpp>
 
 #include "admin/diagnosis/number_format.h"
-#include "admin/exporter/diagnosis.h"
 #include "admin/exporter/metrics.h"
 #include "admin/exporter/page.h"
 
@@ -45,7 +44,9 @@ Json status_with(const char* changes) {
 }
 
 Sample make_sample(const Json& status, int64_t time_ms = 0) {
-    return {{{"kv", status::parse_status(status.dump())}}, "", time_ms};
+    diagnosis::Facts facts;
+    facts.groups = {status::parse_status(status.dump()).value()};
+    return {{{"kv", facts.groups[0]}}, "", time_ms, 0, make_overview(facts)};
 }
 std::string render_open_metrics(const Json& status) {
     return render_metrics(make_sample(status), "1.0", Format::open_metrics);
@@ -162,8 +163,7 @@ TEST(ExporterEscaping, StringsFromTheDaemonCannotInjectMarkupOrMetrics) {
     sample.groups[0].name = hostile_text;
     sample.groups.push_back({"other", {}, hostile_text});
     for (const std::string& page :
-         {render_single_sample(sample), render_single_sample(sample, "other"),
-          render_single_sample({{}, hostile_text})}) {
+         {render_single_sample(sample), render_single_sample(sample, "other")}) {
         EXPECT_HAS(page, "&lt;x&gt;&quot;x&#39;x&amp;x");
         for (const char* raw : {"<x", "\"x'", "'x", "&x"}) EXPECT_LACKS(page, raw);
     }
@@ -185,64 +185,15 @@ TEST(ExporterEscaping, ToleratesStatusFieldsOfUnexpectedTypes) {
     }
 }
 
-TEST(ExporterDiagnosis, HeadlineShowsTheMostSevereFinding) {
-    const struct {
-        const char* changes;
-        Severity level;
-        const char* headline;
-    } cases[] = {
-        {"{}", Severity::good, "Healthy"},
-        {R"({"/voters/2/present": false, "/voters/1/application": "behind"})", Severity::warning,
-         "Node 3 (gamma) is unreachable"},
-        {R"({"/voters/2/present": false, "/quarantined": ["old"]})", Severity::warning,
-         "Node 3 (gamma) is unreachable"},
-        {R"({"/voters/2/present": false,
-             "/observers": [{"node": 3, "present": true, "application": "behind"}]})",
-         Severity::busy, "Node 3 is catching up"},
-        {R"({"/observers": [{"node": 4, "present": true, "application": "healthy",
-                             "disk": "nearly full"}]})",
-         Severity::warning, "Node 4 is low on disk space"},
-        {R"({"/voters/1/application": "behind"})", Severity::busy, "Node 2 (beta) is catching up"},
-        {R"({"/voters/1/application": "hung"})", Severity::warning,
-         "Node 2 (beta) cannot accept writes: application hung"},
-        {R"({"/voters/1/disk": "nearly full"})", Severity::warning,
-         "Node 2 (beta) is low on disk space"},
-        {R"({"/voters/1/disk": "slow"})", Severity::warning, "Node 2 (beta) has a slow disk"},
-        {R"({"/bottleneck": {"node": 2}})", Severity::warning, "Node 2 (beta) is delaying writes"},
-        {R"({"/links/0/up": false})", Severity::warning, "No connection to node 2"},
-        {R"({"/dead_paths": [[2, 3]]})", Severity::warning,
-         "No network path between node 2 and node 3"},
-        {R"({"/arbiters": [{"address": "a", "reachable": false}]})", Severity::warning,
-         "Arbiter a is not responding"},
-        {R"({"/master": 2})", Severity::good, "Healthy, as seen from this node"},
-        {R"({"/tolerated_failures": 0, "/critical_nodes": [1]})", Severity::warning,
-         "The cluster has no redundancy"},
-        {R"({"/config_problem": "x"})", Severity::warning, "The configuration needs attention"},
-        {R"({"/can_write": false, "/voters/1/present": false})", Severity::bad,
-         "This node cannot write"},
-        {R"({"/can_write": false, "/voters/1/present": false, "/voters/2/present": false})",
-         Severity::bad, "No majority: this node cannot write"},
-    };
-    for (const auto& test_case : cases) {
-        const Finding headline =
-            diagnose(make_sample(status_with(test_case.changes)).groups[0]).headline;
-        EXPECT_EQ(headline.summary, test_case.headline) << test_case.changes;
-        EXPECT_EQ(headline.severity, test_case.level) << test_case.changes;
-    }
-}
-
-TEST(ExporterPage, ShowsWhyAConnectionIsDown) {
-    const Json status = status_with(R"({"/links/0/up": false, "/links/0/reason": "wrong key"})");
-    EXPECT_HAS(render_single_sample(make_sample(status)), "node 2 (wrong key)");
-}
-
-TEST(ExporterPage, ShowsCatchUpProgress) {
-    EXPECT_HAS(render_single_sample(make_sample(
-                   status_with(R"({"/voters/1/lag": 12345, "/voters/1/seconds_left": 7})"))),
-               "The node is 12,345 entries behind; about 7 s remaining.");
-    EXPECT_HAS(render_single_sample(make_sample(status_with(
-                   R"({"/voters/1/loading": {"bytes": 5242880, "estimated_bytes": 2147483648}})"))),
-               "5 MiB of about 2.0 GiB.");
+TEST(ExporterPage, ShowsTheSameFindingsAsTheMetrics) {
+    EXPECT_HAS(render_single_sample(make_sample(healthy_status())), "<h1>HEALTHY");
+    const Json status = status_with(
+        R"({"/links/0/up": false, "/links/0/reason": "wrong key", "/links/1/up": false})");
+    EXPECT_HAS(render_single_sample(make_sample(status)), "<h1>DEGRADED");
+    EXPECT_HAS(render_single_sample(make_sample(status)), "alpha and beta (wrong key)");
+    EXPECT_EQ(count_occurrences(render_open_metrics(status),
+                                R"(id="no-link",severity="warning"} 1)"),
+              1u);
 }
 
 TEST(ExporterPage, DrawsOnlyConnectionsWithAKnownState) {
@@ -257,15 +208,6 @@ TEST(ExporterPage, DrawsOnlyConnectionsWithAKnownState) {
     EXPECT_EQ(count_lines(R"({"/master": 2})"), (Counts{2, 1, 0}));
     EXPECT_EQ(count_lines(R"({"/master": null, "/links/1/up": false})"), (Counts{0, 1, 1}));
     EXPECT_EQ(count_lines(R"({"/dead_paths": [[2, 3]]})"), (Counts{2, 0, 1}));
-}
-
-TEST(ExporterPage, HealthyGroupDoesNotHideProblemsOfAnotherGroup) {
-    Sample sample = make_sample(healthy_status());
-    sample.groups.push_back(
-        {"jobs", status::parse_status(status_with(R"({"/can_write": false})").dump())});
-    EXPECT_LACKS(render_single_sample(sample), "<h1>Healthy");
-    EXPECT_HAS(render_single_sample(sample), "Group jobs: This node cannot write");
-    EXPECT_HAS(render_single_sample(sample, "jobs"), "<h1>This node cannot write");
 }
 
 TEST(ExporterHistory, ComputesRatesAndLatenciesFromCounterDifferences) {

@@ -11,11 +11,11 @@
 #include "common/settings/syntax.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
-#include "admin/assentctl/check/problem_finder.h"
-#include "admin/assentctl/check/section_values.h"
-#include "admin/assentctl/check/split_findings.h"
+#include "admin/check/problem_finder.h"
+#include "admin/check/section_values.h"
+#include "admin/check/split_findings.h"
 
-namespace assent::ctl {
+namespace assent::check {
 
 namespace {
 
@@ -30,9 +30,10 @@ void ProblemFinder::check_two_node() {
                             (facts_.file_conf && get_number(*facts_.file_conf, "quorum.two_node"));
     if (!configured || nodes_.size() <= 2) return;
     add("two-node", Severity::danger,
-        "after a split, every partition has quorum, even a single node",
-        fmt::format("quorum.two_node is 1, and there are {} nodes", nodes_.size()),
-        "remove two_node from corosync.conf on all nodes, then run: corosync-cfgtool -R");
+        fmt::format(
+            "corosync.conf sets two_node for {} nodes, so every partition has quorum after a split",
+            nodes_.size()),
+        "Remove two_node on all nodes, and run 'corosync-cfgtool -R'");
 }
 
 ClusterSetup ProblemFinder::current_setup() const {
@@ -62,11 +63,15 @@ void ProblemFinder::check_splits() {
                   [](const status::Status& group) { return group.group == kSettingsGroup; });
     for (Finding& finding : find_group_conflicts(setup, groups))
         findings_.push_back(std::move(finding));
-    if (!facts_.running_conf || !facts_.file_conf || has_tie_breaker_conflict()) return;
+    if (!facts_.running_conf || !facts_.file_conf || has_tie_breaker_conflict() ||
+        has_finding("device-conflict"))
+        return;
     for (Finding& finding :
          find_quorum_conflicts(pending_setup(*facts_.file_conf), facts_.pacemaker)) {
         if (has_finding(finding.id)) continue;
-        finding.cause = "once corosync has read the changed corosync.conf, " + finding.cause;
+        finding.cause += ", once corosync has read the changed corosync.conf on $NODES";
+        finding.nodes = {facts_.node};
+        finding.is_local = true;
         findings_.push_back(std::move(finding));
     }
 }
@@ -79,10 +84,9 @@ bool ProblemFinder::has_tie_breaker_conflict() const {
 void ProblemFinder::check_quorum_provider() {
     if (!get_value(conf_, "quorum.provider").empty()) return;
     add("no-quorum-provider", Severity::danger,
-        "after a split, every partition will act as if it were the whole cluster",
-        "corosync.conf does not set a quorum provider",
-        "add \"provider: corosync_votequorum\" to the quorum section on all nodes, and restart "
-        "corosync on each");
+        "corosync.conf has no quorum provider, so every partition has quorum after a split",
+        "Add \"provider: corosync_votequorum\" to the quorum section on all nodes, and restart "
+        "corosync");
 }
 
 // Reports that the device's votes are set explicitly without a matching expected_votes. After a
@@ -98,15 +102,11 @@ void ProblemFinder::check_device_votes() {
     if (get_number(conf_, "quorum.expected_votes") >= node_votes + device) return;
     const bool is_already_lowered = facts_.votes && facts_.votes->expected < node_votes + device;
     add("device-votes", Severity::danger,
-        is_already_lowered ? "two partitions can both get quorum after a split, because a reload "
-                             "while a node was down has lowered the quorum"
-                           : "reloading corosync while a node is down will lower the quorum, so "
-                             "two partitions can both get quorum",
-        fmt::format("quorum.device.votes is set to {} and the nodes have {} votes, but "
-                    "expected_votes is missing or too low",
-                    device, node_votes),
-        fmt::format("add \"expected_votes: {}\" to the quorum section on all nodes, then run: "
-                    "corosync-cfgtool -R",
+        fmt::format("expected_votes omits the quorum device's votes, so two partitions can both "
+                    "get quorum{}",
+                    is_already_lowered ? "" : " after a reload while a node is down"),
+        fmt::format("Add \"expected_votes: {}\" to the quorum section on all nodes, and run "
+                    "'corosync-cfgtool -R'",
                     node_votes + device));
 }
 
@@ -117,17 +117,21 @@ void ProblemFinder::check_device_conflicts() {
         return;
     const Section& file = *facts_.file_conf;
     const auto report = [this](const std::string& conflict, const std::string& change) {
-        add("device-conflict", Severity::outage, "corosync will fail to restart on this host",
-            "corosync.conf combines a quorum device with " + conflict,
-            change + " on all nodes, then run: corosync-cfgtool -R");
+        add_local("device-conflict", Severity::warning,
+                  "corosync cannot restart on $NODES, because corosync.conf combines a quorum "
+                  "device with " +
+                      conflict,
+                  change + ", and run 'corosync-cfgtool -R'");
     };
     if (get_number(file, "quorum.two_node"))
-        report("two_node",
-               "add \"two_node: 0\" as the last line of the quorum section (crmsh overwrites only "
-               "the first two_node line)");
+        report(
+            "two_node",
+            facts_.tools.has_crmsh
+                ? "Add \"two_node: 0\" as the last line of the quorum section, where crmsh keeps it"
+                : "Remove two_node from the quorum section");
     for (const std::string option : {"auto_tie_breaker", "last_man_standing", "allow_downscale"}) {
         if (get_number(file, "quorum." + option))
-            report(option, "remove " + option + " from the quorum section");
+            report(option, "Remove " + option + " from the quorum section");
     }
 
     constexpr uint64_t kMinNodeVotes = 2;
@@ -138,11 +142,11 @@ void ProblemFinder::check_device_conflicts() {
     const std::vector<Node> nodes = parse_nodelist(section_of(file, "nodelist")).nodes;
     if (!has_device_votes && sum_node_votes(nodes) != nodes.size())
         report("quorum_votes other than 1, but does not set the device's votes",
-               "set votes and expected_votes as described in assent.conf(5)");
+               "Set votes and expected_votes as described in assent.conf(5)");
     else if (expected > 0 && (!has_device_votes || is_too_low))
         report(fmt::format("\"expected_votes: {}\", which does not match the device's votes",
                            expected),
-               "remove expected_votes and the device's votes from the quorum section");
+               "Remove expected_votes and the device's votes from the quorum section");
 }
 
 // Reports hard-coded values for expected_votes and the device's votes. If every node has one vote,
@@ -157,20 +161,20 @@ void ProblemFinder::check_fixed_device_votes() {
     const uint32_t expected = get_number(conf_, "quorum.expected_votes");
     const uint32_t available = sum_node_votes(nodes_) + get_number(conf_, "quorum.device.votes");
     const char* const remedy =
-        "remove expected_votes and the device's votes from the quorum section on all nodes so that "
-        "corosync calculates them. Then run: corosync-cfgtool -R";
+        "Remove expected_votes and the device's votes from the quorum section on all nodes, and "
+        "run 'corosync-cfgtool -R'";
     if (expected > available) {
-        add("device-fixed-votes", Severity::outage,
-            "the cluster may lose quorum if a single node fails",
-            fmt::format("expected_votes is {}, but the nodes and the quorum device have {} votes",
+        add("device-fixed-votes", Severity::warning,
+            fmt::format("corosync may lose its quorum after one failure, because it expects {} "
+                        "votes, but only {} exist",
                         expected, available),
             remedy);
     } else if (available == 2 * nodes_.size() - 1 &&
                (facts_.tools.has_pcs || facts_.tools.has_crmsh)) {
         // Removing the values is safe only if they equal the ones that corosync would calculate.
         add("device-fixed-votes", Severity::advice,
-            "the quorum will be wrong after a node is added or removed",
-            "corosync.conf sets the votes of the quorum device, which pcs and crmsh do not adjust",
+            "corosync.conf sets the quorum device's votes, which pcs and crmsh do not adjust when "
+            "they add or remove a node",
             remedy);
     }
 }
@@ -179,24 +183,25 @@ void ProblemFinder::check_device_with_pcs() {
     const Section& conf = facts_.file_conf ? *facts_.file_conf : conf_;
     if (!facts_.tools.has_pcs || get_value(conf, "quorum.device.model") != "assent") return;
     const auto report = [this](const std::string& problem, const char* remedy) {
-        add("device-pcs", Severity::outage,
-            "'pcs cluster start' will fail on this host before it starts Pacemaker",
-            "pcs starts corosync-qdevice.service for every quorum device, and " + problem, remedy);
+        add_local("device-pcs", Severity::warning,
+                  "'pcs cluster start' fails on $NODES, because it starts "
+                  "corosync-qdevice.service, and " +
+                      problem,
+                  remedy);
     };
     switch (facts_.tools.qdevice_unit) {
         case QdeviceUnit::skipped: break;
         case QdeviceUnit::missing:
             report("that unit does not exist",
-                   "install the package corosync-qdevice on all nodes; its daemon does not run "
+                   "Install the package corosync-qdevice on all nodes; its daemon does not run "
                    "when the device model is 'assent'");
             break;
         case QdeviceUnit::masked:
-            report("that unit is masked", "run: systemctl unmask corosync-qdevice");
+            report("that unit is masked", "Run 'systemctl unmask corosync-qdevice'");
             break;
         case QdeviceUnit::unguarded:
             report("that unit fails when the device model is 'assent'",
-                   "reinstall assent to restore corosync-qdevice.service.d/assent.conf, then run: "
-                   "systemctl daemon-reload");
+                   "Reinstall assent to restore corosync-qdevice.service.d/assent.conf");
             break;
     }
 }
@@ -208,17 +213,12 @@ void ProblemFinder::check_silent_device() {
     if (model.empty() || model == "assent" || !facts_.votes || !facts_.votes->device_votes ||
         facts_.votes->is_device_voting)
         return;
-    add("device-silent", Severity::outage,
-        "the cluster tolerates fewer node failures than it should, because corosync's quorum "
-        "device is not voting on this host",
-        fmt::format("the nodes must reach a quorum of {} on their own, although that quorum "
-                    "assumes {} votes from the device",
-                    facts_.votes->quorum, facts_.votes->device_votes),
-        has_tie_breaker_conflict()
-            ? "replace the device with the configuration shown above, "
-              "because the device and assent can choose different sides of a split"
-            : "check 'corosync-qdevice-tool -s', then start whichever is "
-              "down: corosync-qdevice on this host, or the qnetd server");
+    add_local(
+        "device-silent", Severity::warning,
+        "corosync's quorum device is not voting on $NODES, so the cluster tolerates fewer failures",
+        has_tie_breaker_conflict() ? "See \"Replace qdevice or two_node\" in the runbook"
+                                   : "Start corosync-qdevice there, and check the qnetd server "
+                                     "with 'corosync-qdevice-tool -s'");
 }
 
 void ProblemFinder::check_expected_votes() {
@@ -230,12 +230,11 @@ void ProblemFinder::check_expected_votes() {
     const std::string model = get_value(conf_, "quorum.device.model");
     if (facts_.votes && has_excessive_quorum(conf_, *facts_.votes) &&
         (model.empty() ? facts_.votes->highest_expected_votes == node_votes : model == "assent")) {
-        return add("expected-votes", Severity::outage,
-                   "corosync may lose its quorum after a single failure",
+        return add("expected-votes", Severity::warning,
                    fmt::format("corosync requires {} votes, which is more than a majority, because "
                                "it has kept the quorum of an earlier nodelist",
                                facts_.votes->quorum),
-                   fmt::format("while all nodes are up, run: corosync-quorumtool -e {}",
+                   fmt::format("While all nodes are up, run 'corosync-quorumtool -e {}'",
                                *count_configured_votes(conf_, *facts_.votes)));
     }
     if (nodes_.empty() || !model.empty()) return;
@@ -246,17 +245,14 @@ void ProblemFinder::check_expected_votes() {
     if (expected == node_votes && configured) expected = configured;
     if (expected == node_votes) return;
     const bool is_too_low = expected < node_votes;
-    add("expected-votes", is_too_low ? Severity::danger : Severity::outage,
-        is_too_low ? "two partitions can both get quorum after a split"
-                   : "the cluster tolerates fewer node failures than its size suggests",
-        fmt::format(
-            "corosync expects {} votes, but the nodes in the nodelist have {}. If corosync.conf "
-            "differs between nodes, the expected votes will change with every reload",
-            expected, node_votes),
-        (configured
-             ? "remove expected_votes from corosync.conf, because the nodelist determines it; "
-             : "") +
-            std::string(kCopyAndReload));
+    add("expected-votes", is_too_low ? Severity::danger : Severity::warning,
+        fmt::format("corosync expects {} votes instead of the nodelist's {}, so {}", expected,
+                    node_votes,
+                    is_too_low ? "two partitions can both get quorum"
+                               : "it tolerates fewer failures"),
+        configured
+            ? "Remove expected_votes from corosync.conf on all nodes, and run 'corosync-cfgtool -R'"
+            : kCopyAndReload);
 }
 
 // Reports that a reload would cause a loss of quorum. A reload resets the expected votes to the
@@ -267,14 +263,11 @@ void ProblemFinder::check_last_man_standing() {
         facts_.votes->expected >= node_votes)
         return;
     if (facts_.votes->total > node_votes / 2) return;
-    add("reload-loses-quorum", Severity::outage,
-        "the remaining nodes will lose quorum at the next reload of corosync, until more nodes "
-        "return",
-        fmt::format("last_man_standing has lowered the expected votes from {} to {}, but a reload "
-                    "will restore the original value",
+    add("reload-loses-quorum", Severity::warning,
+        fmt::format("A reload of corosync would end the quorum, because it undoes "
+                    "last_man_standing's change from {} to {} expected votes",
                     node_votes, facts_.votes->expected),
-        fmt::format("avoid corosync-cfgtool -R. If you must reload, run this immediately "
-                    "afterwards: corosync-quorumtool -e {}",
+        fmt::format("If you must reload, run 'corosync-quorumtool -e {}' immediately afterwards",
                     facts_.votes->expected));
 }
 
@@ -283,15 +276,11 @@ void ProblemFinder::check_encryption() {
     const std::string transport = get_value(conf_, "totem.transport");
     const bool knet = transport.empty() || transport == "knet";
     add("no-crypto", Severity::danger,
-        "any host on the cluster network can read and forge corosync's traffic. This exposes the "
-        "TLS keys of assent's connections. Even if the setting tls specifies a key file, it also "
-        "exposes writes whenever a TCP connection is down",
-        knet ? "totem.crypto_cipher is none"
-             : "the transport " + escape_text(transport) + " does not encrypt",
-        std::string("run corosync-keygen, copy /etc/corosync/authkey to all nodes, set ") +
-            (knet ? "" : "transport: knet, ") +
-            "crypto_cipher: aes256 and crypto_hash: sha256 in the 'totem' section, and restart "
-            "corosync on all nodes");
+        "corosync does not encrypt its traffic, so any host on its network can read and forge "
+        "writes and assent's keys",
+        fmt::format("Give all nodes one key from corosync-keygen, set {}crypto_cipher: aes256 and "
+                    "crypto_hash: sha256, and restart corosync",
+                    knet ? "" : "transport: knet, "));
 }
 
 void ProblemFinder::check_token_timeout() {
@@ -299,13 +288,11 @@ void ProblemFinder::check_token_timeout() {
     const uint32_t detection_ms = token + get_number(conf_, "runtime.config.totem.consensus");
     if (detection_ms <= kMaxFailureDetectionMs) return;
     add("slow-token", Severity::advice,
-        fmt::format("corosync takes {:.1f} s to detect a dead host", detection_ms / 1000.0),
         fmt::format(
-            "corosync waits {} ms for its token and {} ms for consensus. assent does not wait "
-            "for corosync, but Pacemaker and other users of quorum do",
-            token, detection_ms - token),
-        "if all nodes are on one local network, set \"token: 1000\" and \"token_coefficient: 0\" "
-        "in the totem section on all nodes, then run: corosync-cfgtool -R");
+            "corosync takes {:.1f} s to detect a dead host, which delays Pacemaker, but not assent",
+            detection_ms / 1000.0),
+        "On a local network, set \"token: 1000\" and \"token_coefficient: 0\" on all nodes, and "
+        "run 'corosync-cfgtool -R'");
 }
 
 void ProblemFinder::check_qnetd_cluster_name() {
@@ -313,12 +300,10 @@ void ProblemFinder::check_qnetd_cluster_name() {
     if (get_value(conf_, "quorum.device.model") != "net" || !kCommonClusterNames.contains(name))
         return;
     add("qnetd-cluster-name", Severity::advice,
-        "another cluster with the same name on the same qnetd server would displace this cluster "
-        "and take its vote",
-        name.empty() ? "totem.cluster_name is not set"
-                     : fmt::format("totem.cluster_name is \"{}\", which is a common name", name),
-        "list the clusters on the qnetd host with 'corosync-qnetd-tool -l', and give each cluster "
-        "a unique name");
+        fmt::format("Another cluster with the common name \"{}\" would take this cluster's vote at "
+                    "the qnetd server",
+                    name),
+        "Set a unique totem.cluster_name");
 }
 
 // Reports a node that hosts at least half of the arbiters, because they fail together with it.
@@ -333,14 +318,13 @@ void ProblemFinder::check_arbiter_placement() {
         const std::vector<std::string> colocated =
             list_critical_arbiters(config.arbiters, addresses);
         if (colocated.empty()) continue;
-        add("arbiter-on-node", Severity::outage,
-            fmt::format("if node {} fails, at least half of the arbiters will fail with it, so the "
-                        "other nodes will be unable to continue",
-                        node.id ? std::to_string(node.id.value) : escape_text(addresses.front())),
-            "these arbiters run on a node of the cluster that they serve: " + join_list(colocated),
-            "move the arbiters to hosts outside this cluster with 'assentctl arbiter add "
-            "--replace'");
+        add("arbiter-on-node", Severity::warning,
+            fmt::format(
+                "The other nodes cannot continue without {}, because it also runs the arbiter {}",
+                node.id ? names_.describe(node.id.value) : addresses.front(), join_list(colocated)),
+            "Move the arbiter to a host outside this cluster; see \"Move or restore an arbiter\" "
+            "in the runbook");
     }
 }
 
-}  // namespace assent::ctl
+}  // namespace assent::check

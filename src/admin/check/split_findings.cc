@@ -1,28 +1,20 @@
-#include "admin/assentctl/check/split_findings.h"
+#include "admin/check/split_findings.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cctype>
 #include <optional>
 #include <pugixml.hpp>
 
-#include "admin/assentctl/check/section_values.h"
-#include "admin/assentctl/check/split_rules.h"
+#include "admin/check/section_values.h"
+#include "admin/check/split_rules.h"
 
-namespace assent::ctl {
+namespace assent::check {
 namespace {
 
 // The default of quorum.last_man_standing_window.
 constexpr uint64_t kLastManWindowMs = 10'000;
-const char* const kRunbookReference = "\"Replace qdevice or two_node\" in runbook.md";
-const char* const kOppositeSidesText =
-    "after a split, one side can get quorum while only the other side can write. If the writable "
-    "side is then fenced, the surviving nodes will be unable to write to the store or acquire "
-    "locks";
-const char* const kQuorumWithoutStoreText =
-    "after a split or a failure, the nodes that keep quorum and run the resources may be unable to "
-    "write to the store or acquire locks";
+const char* const kRunbookReference = "\"Replace qdevice or two_node\" in the runbook";
 
 bool is_enabled(const Section& keys, const std::string& key) {
     return find_number(keys, key).value_or(0) != 0;
@@ -116,8 +108,7 @@ std::string describe_quorum_source(const ClusterSetup& setup, const QuorumRules&
             if (device_model(setup) == "assent")
                 return "another quorum device, such as corosync-qdevice, is still registered and "
                        "can grant quorum";
-            return fmt::format("corosync-qdevice (model {}) can grant quorum",
-                               escape_text(device_model(setup)));
+            return fmt::format("corosync-qdevice (model {}) can grant quorum", device_model(setup));
         case QuorumSource::none:
         case QuorumSource::node_votes: break;
     }
@@ -138,17 +129,13 @@ std::string describe_missing_quorum(const ClusterSetup& setup, const QuorumRules
                                     const SplitRisk& risk) {
     const std::string side = describe_side(rules, risk);
     if (is_device_disabled(setup))
-        return side +
-               " has no quorum, because corosync has disabled the quorum device. The corosync log "
-               "reports the option that conflicts with the device";
+        return side + " has no quorum while a conflicting option disables the quorum device";
     if (rules.device == DeviceOwner::none)
         return side +
                " can write with the help of the arbiters, but no quorum device reports that to "
                "corosync";
     if (!rules.quorum_group.has_arbiters)
-        return side +
-               " needs the device's votes for quorum. The device votes only for a side that has a "
-               "master, but without arbiters, electing a master requires quorum";
+        return side + " needs the device's votes, which it cannot get without arbiters";
     return fmt::format(
         "{} can write, but does not reach the quorum of {} even with the device's {} votes", side,
         rules.max_expected_votes / 2 + 1, rules.device_votes);
@@ -159,13 +146,9 @@ std::string describe_migration(const ClusterSetup& setup, const QuorumRules& rul
                                is_device_disabled(setup) ||
                                is_enabled(setup.keys, "quorum.allow_downscale");
     return fmt::format(
-        "while all nodes are up, {}replace the 'quorum' section on every node with the one shown, "
-        "and run the command shown. Then {}. For the steps, see {}",
-        rules.device == DeviceOwner::foreign ? "stop corosync-qdevice on all of them and " : "",
-        needs_restart
-            ? "restart corosync on all nodes, because a reload does not remove the old options"
-            : "run 'corosync-cfgtool -R'",
-        kRunbookReference);
+        "Use the quorum section that 'assentctl check' prints, and {} corosync on all nodes; see "
+        "{}",
+        needs_restart ? "restart" : "reload", kRunbookReference);
 }
 
 std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
@@ -173,34 +156,28 @@ std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
     const QuorumRules rules = read_quorum_rules(setup);
     const SplitRisk risk = find_worst_split(rules, rules.quorum_group);
     const bool has_arbiters = rules.quorum_group.has_arbiters;
-    Finding finding{.severity = Severity::outage,
+    Finding finding{.severity = Severity::warning,
                     .remedy = describe_migration(setup, rules),
                     .configuration = make_safe_configuration(setup)};
     switch (risk.outcome) {
         case SplitOutcome::agreed: return std::nullopt;
         case SplitOutcome::opposite_sides:
             finding.id = "two-tie-breakers";
-            finding.consequence = kOppositeSidesText;
-            finding.cause = describe_quorate_side(setup, rules, risk) +
+            finding.cause = "After a split, " + describe_quorate_side(setup, rules, risk) +
                             (rules.quorum_group.arbiter_votes()
                                  ? ", while the arbiters can choose the other side"
                                  : ", while assent's majority is on the other side");
             break;
         case SplitOutcome::quorum_without_store:
             finding.id = "quorum-without-store";
-            finding.consequence = kQuorumWithoutStoreText;
-            finding.cause =
-                describe_quorate_side(setup, rules, risk) + ", which is not a majority for assent";
+            finding.cause = "After a failure, " + describe_quorate_side(setup, rules, risk) +
+                            ", which cannot write";
             if (risk.source == QuorumSource::last_man_standing && !has_arbiters) {
                 finding.remedy = fmt::format(
-                    "to make assent's voter set shrink before corosync's quorum does, run: "
-                    "assentctl config set remove_voter_after_ms={}. Then restart assentd on one "
-                    "node at a time",
+                    "Run 'assentctl config set remove_voter_after_ms={}', and restart assentd on "
+                    "one node at a time",
                     std::max<uint64_t>(last_man_window_ms(setup) / 2, 1));
                 finding.configuration.clear();
-            } else if (!has_arbiters && rules.quorum_group.voters.size() > 1) {
-                finding.cause +=
-                    ". Adding only an arbiter would create a second, independent tie-breaker";
             }
             break;
         case SplitOutcome::store_without_quorum:
@@ -212,32 +189,24 @@ std::optional<Finding> find_vote_conflict(const ClusterSetup& setup,
                 return std::nullopt;
             if (device_model(setup).empty()) finding.severity = Severity::advice;
             finding.id = "store-without-quorum";
-            finding.consequence =
-                "after a split or a failure, Pacemaker will stop the resources on the side that "
-                "has assent's majority";
-            finding.cause = describe_missing_quorum(setup, rules, risk);
+            finding.cause = "Pacemaker may stop its resources after a failure, because " +
+                            describe_missing_quorum(setup, rules, risk);
             break;
     }
     return finding;
-}
-
-bool is_cib_value(std::string_view text, std::initializer_list<std::string_view> candidates) {
-    return std::ranges::any_of(candidates, [text](std::string_view candidate) {
-        return std::ranges::equal(text, candidate,
-                                  [](unsigned char a, char b) { return std::tolower(a) == b; });
-    });
 }
 
 // The parts of a group's status that determine which side of a split can write to it.
 struct GroupState {
     std::string name;
     GroupRules rules;
+    status::Names names;
 };
 
 std::optional<GroupState> read_group_state(const status::Status& status,
                                            const GroupRules& configured) {
     if (status.group.empty() || status.voters.empty()) return std::nullopt;
-    GroupState group{status.group, configured};
+    GroupState group{status.group, configured, status.names};
     group.rules.voters.clear();
     for (const status::Member& voter : status.voters)
         group.rules.voters[NodeId(voter.node)] = voter.votes;
@@ -248,46 +217,41 @@ std::optional<GroupState> read_group_state(const status::Status& status,
     return group;
 }
 
-std::string describe_voters(const GroupRules& rules) {
-    std::string text;
-    for (const auto& [node, votes] : rules.voters) {
-        text += fmt::format("{}node {}", text.empty() ? "" : ", ", node.value);
-        if (votes != 1) text += fmt::format(" ({} votes)", votes);
-    }
-    return text + (rules.has_arbiters ? " and the arbiters" : " and no arbiters");
-}
-
-Finding make_votes_finding(const ClusterSetup& setup, const QuorumRules& rules,
-                           const GroupState& group, const SplitRisk& risk) {
-    const std::string name = escape_text(group.name);
-    return {.id = "group-votes-differ",
-            .severity = Severity::outage,
-            .consequence = kQuorumWithoutStoreText,
-            .cause = fmt::format("the voters of group {} are currently {}, but {}", name,
-                                 describe_voters(group.rules),
-                                 describe_quorate_side(setup, rules, risk)),
-            .remedy = fmt::format(
-                "start assentd and the group's application on all nodes. On the group's master, "
-                "'assentctl -g {} node list' shows what the voter change is waiting for",
-                name)};
+Finding make_votes_finding(const GroupState& group) {
+    std::vector<std::string> voters;
+    for (const auto& [node, votes] : group.rules.voters)
+        voters.push_back(group.names.describe(node.value) +
+                         (votes == 1 ? "" : fmt::format(" ({} votes)", votes)));
+    if (group.rules.has_arbiters) voters.emplace_back("the arbiters");
+    return {
+        .id = "group-votes-differ",
+        .severity = Severity::warning,
+        .cause =
+            "A side that has corosync's quorum may be unable to write to $GROUPS, whose votes "
+            "belong to " +
+            diagnosis::join_list(voters),
+        .remedy =
+            "Start assentd and the application on all nodes, and see '$CTL status' on the master",
+        .groups = {group.name}};
 }
 
 }  // namespace
 
-PacemakerPolicy parse_pacemaker_policy(std::string_view cib) {
+std::optional<PacemakerPolicy> parse_pacemaker_policy(std::string_view output) {
+    // crm_mon may print warnings before the document.
+    output.remove_prefix(std::min(output.find("<pacemaker-result"), output.size()));
     pugi::xml_document document;
-    if (!document.load_buffer(cib.data(), cib.size())) return {};
-    // A resource or a node can have an attribute with the name of a cluster property.
-    const auto find_property = [&document](const char* name) -> std::string_view {
-        const std::string path = fmt::format("//crm_config//nvpair[@name='{}']/@value", name);
-        return document.select_node(path.c_str()).attribute().value();
-    };
-    const auto is_off = [&](const char* name) {
-        return is_cib_value(find_property(name), {"false", "no", "n", "off", "0"});
-    };
-    return {.has_resources = bool(document.select_node("//resources//primitive")),
-            .fences_without_quorum = is_cib_value(find_property("no-quorum-policy"), {"ignore"}) &&
-                                     !is_off("stonith-enabled") && !is_off("fencing-enabled")};
+    document.load_buffer(output.data(), output.size());
+    const pugi::xml_node summary = document.child("pacemaker-result").child("summary");
+    const pugi::xml_node options = summary.child("cluster_options");
+    if (!options) return std::nullopt;
+    // Pacemaker 3 has renamed the option.
+    const bool fences = options.attribute("fencing-enabled")
+                            .as_bool(options.attribute("stonith-enabled").as_bool(true));
+    return PacemakerPolicy{
+        .has_resources = summary.child("resources_configured").attribute("number").as_uint() > 0,
+        .fences_without_quorum =
+            fences && options.attribute("no-quorum-policy").value() == std::string_view("ignore")};
 }
 
 std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
@@ -297,17 +261,13 @@ std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
     if (std::optional<Finding> finding = find_vote_conflict(setup, pacemaker))
         findings.push_back(std::move(*finding));
     if (pacemaker.fences_without_quorum) {
-        findings.push_back(
-            {.id = "fencing-ignores-quorum",
-             .severity = Severity::outage,
-             .consequence = "after a split, the side that cannot write can win the fencing race, "
-                            "leaving no node that can write to the store or acquire locks",
-             .cause = "Pacemaker's no-quorum-policy is ignore, so even a side without quorum "
-                      "fences other nodes",
-             .remedy = fmt::format("make sure that corosync is configured as shown (see {}). Then "
-                                   "run 'crm_attribute --name no-quorum-policy --update stop'",
-                                   kRunbookReference),
-             .configuration = make_safe_configuration(setup)});
+        findings.push_back({.id = "fencing-ignores-quorum",
+                            .severity = Severity::warning,
+                            .cause = "Pacemaker's no-quorum-policy is ignore, so the side of a "
+                                     "split that cannot write can fence the other side",
+                            .remedy = "Use the quorum section that 'assentctl check' prints, and "
+                                      "run 'crm_attribute --name no-quorum-policy --update stop'",
+                            .configuration = make_safe_configuration(setup)});
     }
     return findings;
 }
@@ -332,18 +292,18 @@ std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
     for (const GroupState& group : groups) {
         const SplitRisk risk = find_worst_split(rules, group.rules);
         if (risk.outcome >= SplitOutcome::quorum_without_store)
-            findings.push_back(make_votes_finding(setup, rules, group, risk));
+            findings.push_back(make_votes_finding(group));
     }
     return findings;
 }
 
-std::string make_safe_configuration(const ClusterSetup& setup, bool wants_arbiter) {
+std::string make_safe_configuration(const ClusterSetup& setup) {
     GroupRules rules = configured_group_rules(setup);
     const uint64_t node_votes = sum_of_votes(rules.voters);
     const bool can_tie = node_votes % 2 == 0;
     // If the total number of votes is odd, an arbiter helps only with 'arbiter_votes: last_man'.
-    rules.last_man = (rules.has_arbiters && rules.last_man) || (wants_arbiter && !can_tie);
-    rules.has_arbiters = rules.has_arbiters || wants_arbiter || can_tie;
+    rules.last_man = rules.has_arbiters && rules.last_man;
+    rules.has_arbiters = rules.has_arbiters || can_tie;
     const uint64_t arbiter_votes = rules.arbiter_votes();
 
     std::string text = "quorum {\n    provider: corosync_votequorum\n";
@@ -362,9 +322,7 @@ std::string make_safe_configuration(const ClusterSetup& setup, bool wants_arbite
     text += fmt::format("        timeout: {0}\n        sync_timeout: {0}\n    }}\n}}\n",
                         std::max<int64_t>(3 * setup.assent.master_timeout_ms, 3000));
     if (setup.assent.arbiters.empty()) text += "# Then run: assentctl arbiter add HOST TOKEN\n";
-    if (rules.last_man && !setup.assent.last_man_standing)
-        text += "# Then run: assentctl config set arbiter_votes=last_man\n";
     return text;
 }
 
-}  // namespace assent::ctl
+}  // namespace assent::check

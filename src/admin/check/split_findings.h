@@ -9,9 +9,9 @@
 
 #include "corosync/cluster.h"
 #include "common/settings/config.h"
-#include "admin/assentctl/check/findings.h"
+#include "admin/check/findings.h"
 
-namespace assent::ctl {
+namespace assent::check {
 
 // One version of corosync's configuration: either the running one or the one in corosync.conf.
 struct ClusterSetup {
@@ -24,8 +24,8 @@ struct ClusterSetup {
     bool has_crmsh = false;
 };
 
-// Extracts the settings that `check` needs from the XML text of Pacemaker's CIB.
-PacemakerPolicy parse_pacemaker_policy(std::string_view cib);
+// Extracts the effective options from the output of `crm_mon --output-as xml`, if it has them.
+std::optional<PacemakerPolicy> parse_pacemaker_policy(std::string_view output);
 
 // Returns the findings that follow from the configuration alone.
 std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
@@ -37,7 +37,7 @@ std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
                                           const std::vector<status::Status>& statuses);
 
 // Returns 'quorum' and 'assent' sections that make quorum always follow assent's majority. They
-// include an arbiter if the votes can tie, if `setup` has one, or if `wants_arbiter` is set.
-std::string make_safe_configuration(const ClusterSetup& setup, bool wants_arbiter = false);
+// include an arbiter if the votes can tie or if `setup` has one.
+std::string make_safe_configuration(const ClusterSetup& setup);
 
-}  // namespace assent::ctl
+}  // namespace assent::check

@@ -1,10 +1,10 @@
-#include "admin/assentctl/check/cluster_tools.h"
+#include "admin/check/cluster_tools.h"
 
 #include <initializer_list>
 #include <optional>
 #include <system_error>
 
-namespace assent::ctl {
+namespace assent::check {
 namespace {
 
 // Returns the path of `name` in the first of `directories` that contains it.
@@ -56,4 +56,4 @@ ClusterTools detect_cluster_tools(const std::filesystem::path& root) {
     return {has_program(root, "pcs"), has_program(root, "crm"), detect_qdevice_unit(root)};
 }
 
-}  // namespace assent::ctl
+}  // namespace assent::check

@@ -1,9 +1,9 @@
-#include "admin/assentctl/check/split_rules.h"
+#include "admin/check/split_rules.h"
 
 #include <compare>
 #include <set>
 
-namespace assent::ctl {
+namespace assent::check {
 namespace {
 
 // Bounds the search for nodelists with many distinct vote counts. The limit covers every split of
@@ -125,4 +125,4 @@ SplitRisk find_worst_split(const QuorumRules& quorum, const GroupRules& group) {
     return worst;
 }
 
-}  // namespace assent::ctl
+}  // namespace assent::check

@@ -1,18 +1,17 @@
-// Declares the class that implements find_problems(). Only the *findings.cc files include it.
+// Declares the class that implements check_host(). Only the *findings.cc files include it.
 #pragma once
 
-#include "admin/assentctl/check/findings.h"
-#include "admin/assentctl/check/split_findings.h"
+#include "admin/check/findings.h"
+#include "admin/check/split_findings.h"
 
-namespace assent::ctl {
+namespace assent::check {
 
 // The "slow-token" finding is reported if corosync takes longer than this to detect a dead host.
 constexpr uint32_t kMaxFailureDetectionMs = 3'000;
 constexpr const char* kCopyAndReload =
-    "copy one corosync.conf to all nodes, then run: corosync-cfgtool -R";
+    "Copy one corosync.conf to all nodes, and run 'corosync-cfgtool -R'";
 
-// Like diagnosis::join_list(), but escapes the result for a terminal.
-std::string join_list(const std::vector<std::string>& items);
+using diagnosis::join_list;
 
 uint32_t sum_node_votes(const std::vector<Node>& nodes);
 
@@ -20,23 +19,21 @@ uint32_t sum_node_votes(const std::vector<Node>& nodes);
 // returned as 0.
 std::vector<Node> list_all_nodes(const Section& keys);
 
-// Returns the effective configuration. It consists of corosync's keys, but the 'assent' section
-// comes from assent.conf if that file is in use.
-Section effective_conf(const Facts& facts);
-
 // Runs the checks in a fixed order, because later checks omit findings that earlier ones explain.
 // `facts` must outlive the object.
 class ProblemFinder {
   public:
-    explicit ProblemFinder(const Facts& facts)
-        : facts_(facts), conf_(effective_conf(facts)), nodes_(list_all_nodes(conf_)) {}
+    explicit ProblemFinder(const HostFacts& facts);
 
-    // Returns all findings, the most severe first. Call it only once.
-    std::vector<Finding> run();
+    // Call it only once.
+    pb::HostCheck run();
 
   private:
-    void add(const char* id, Severity severity, std::string consequence, std::string cause,
-             std::string remedy);
+    // Adds a finding that every host derives by itself.
+    void add(const char* id, Severity severity, std::string cause, std::string remedy,
+             status::Nodes nodes = {});
+    // Adds a finding that only this host can observe.
+    void add_local(const char* id, Severity severity, std::string cause, std::string remedy);
     bool has_finding(const std::string& id) const;
 
     // These functions are defined in quorum_findings.cc.
@@ -71,24 +68,19 @@ class ProblemFinder {
     void check_host_differences();
 
     // These functions are defined in host_findings.cc.
-    std::string name_node(uint32_t id) const;
-    void check_inspection(const std::string& host, const pb::HostInspection& found);
+    void check_corosync();
+    void check_inspection(uint32_t node, const pb::HostInspection& found);
+    void check_links(const std::map<uint32_t, pb::HostInspection>& inspections);
     void check_hosts();
-    void check_backups();
-
-    // These functions are defined in daemon_findings.cc.
-    void check_daemon();
-    void check_groups();
     void check_cpg_groups();
-    bool is_member(uint64_t node) const;
-    diagnosis::HostFacts describe_host() const;
 
-    const Facts& facts_;
+    const HostFacts& facts_;
     // The configuration of the running corosync, or the contents of the file if corosync is
     // unavailable.
     const Section conf_;
     const std::vector<Node> nodes_;
-    std::vector<Finding> findings_;
+    status::Names names_;
+    diagnosis::Findings findings_;
 };
 
-}  // namespace assent::ctl
+}  // namespace assent::check

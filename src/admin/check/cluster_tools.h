@@ -1,9 +1,9 @@
-// Detects the programs that manage corosync on this host, for `assentctl check`.
+// Detects the programs that manage corosync on this host.
 #pragma once
 
 #include <filesystem>
 
-namespace assent::ctl {
+namespace assent::check {
 
 // The state of corosync-qdevice.service, which pcs starts for every quorum device model.
 enum class QdeviceUnit {
@@ -24,4 +24,4 @@ struct ClusterTools {
 // tools manage the cluster's services through systemd.
 ClusterTools detect_cluster_tools(const std::filesystem::path& root);
 
-}  // namespace assent::ctl
+}  // namespace assent::check

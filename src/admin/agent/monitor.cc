@@ -1,0 +1,58 @@
+#include "admin/agent/monitor.h"
+
+#include <fmt/ranges.h>
+
+#include <set>
+#include <thread>
+
+#include "admin/diagnosis/overview.h"
+#include "admin/plans/system.h"
+#include "common/settings/agent_report.h"
+
+namespace assent::agent {
+
+// The set of keys is fixed, because cmap can keep a deleted key
+// (findings/trie-key-survives-removal.sh), which would then show a finding that has ended.
+static StatusKeys make_health_keys(diagnosis::Overview overview) {
+    constexpr size_t kMaxValueBytes = 16'000;
+    std::set<std::string> ids;
+    for (const diagnosis::Finding& finding : overview.findings)
+        ids.insert(fmt::format("{}:{}", to_string(finding.severity), finding.id));
+    while (to_json(overview.findings).size() > kMaxValueBytes) overview.findings.pop_back();
+    return {{"health.status", to_string(overview.state)},
+            {"health.summary", overview.summary},
+            {"health.findings", fmt::to_string(fmt::join(ids, " "))},
+            {"health.details", to_json(overview.findings)},
+            {"health.updated_ms", overview.time_ms}};
+}
+
+void Monitor::run() {
+    for (std::string last_error;; std::this_thread::sleep_for(admin::Seconds(2))) {
+        try {
+            publish_findings();
+        } catch (const Failure& failure) {
+            if (std::exchange(last_error, failure.what()) != failure.what())
+                admin::print_progress("Cannot check this host: " + last_error);
+        }
+    }
+}
+
+decltype(CorosyncInfo::dead_links) Monitor::get_dead_links() {
+    const std::lock_guard lock(mutex_);
+    return dead_links_;
+}
+
+void Monitor::publish_findings() {
+    check::HostFacts facts = checker_.collect_facts({}, admin::deadline_after(admin::Seconds(8)));
+    facts.check->set_agent_pid(uint32_t(::getpid()));
+    facts.expects_agents = true;
+    admin::write_file(
+        {.path = settings::kCheckPath, .contents = settings::seal_message(*facts.check)});
+    if (facts.running_conf)
+        write_status_keys_until(make_health_keys(make_overview(facts)),
+                                admin::deadline_after(admin::Seconds(2)));
+    const std::lock_guard lock(mutex_);
+    dead_links_ = facts.dead_links;
+}
+
+}  // namespace assent::agent

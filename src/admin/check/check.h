@@ -1,0 +1,42 @@
+// Collects the facts from which the findings are derived. All functions block until `deadline` at
+// most, and record errors in their results, so they also work while assentd or corosync is down.
+#pragma once
+
+#include <future>
+
+#include "admin/check/findings.h"
+#include "admin/plans/session.h"
+#include "common/base/file_watch.h"
+#include "common/settings/syntax.h"
+
+namespace assent::check {
+
+// Returns the reports of the session's assentd, which include the last checks of the agents.
+diagnosis::Facts fetch_reports(const admin::Session& session, admin::TimePoint deadline);
+
+// Checks this host, which requires access to corosync. The object keeps the results of slow queries
+// for a while, because the agent repeats the check every few seconds. It is not thread-safe.
+class HostChecker {
+  public:
+    std::string corosync_conf = kCorosyncConfPath;
+    std::string assent_conf = kAssentConfPath;
+
+    // Like fetch_reports(), but replaces the agent's check with a new one.
+    HostFacts collect_facts(const admin::Session& session, admin::TimePoint deadline);
+
+  private:
+    static constexpr char kCibPath[] = "/var/lib/pacemaker/cib/cib.xml";
+
+    void query_pacemaker(admin::TimePoint deadline, HostFacts& facts);
+    void resolve_addresses(admin::TimePoint deadline, HostFacts& facts);
+
+    FileWatch cib_watch_{kCibPath};
+    Result<PacemakerPolicy> pacemaker_ = PacemakerPolicy();
+    admin::TimePoint pacemaker_expiry_;
+    FileWatch hosts_watch_{"/etc/hosts"};
+    decltype(HostFacts::resolved_addresses) resolved_;
+    std::future<decltype(resolved_)> lookup_;
+    admin::TimePoint resolved_expiry_;
+};
+
+}  // namespace assent::check

@@ -1,0 +1,98 @@
+// Runs all checks of a host, and implements the helpers that they share.
+#include <fmt/format.h>
+
+#include <numeric>
+
+#include "admin/check/problem_finder.h"
+#include "admin/check/section_values.h"
+#include "common/settings/syntax.h"
+#include "corosync/cmap_adapter.h"
+
+namespace assent::check {
+
+uint32_t sum_node_votes(const std::vector<Node>& nodes) {
+    return std::accumulate(nodes.begin(), nodes.end(), 0u,
+                           [](uint32_t sum, const Node& n) { return sum + n.votes; });
+}
+
+std::vector<Node> list_all_nodes(const Section& keys) {
+    Cluster cluster = parse_nodelist(section_of(keys, "nodelist"), section_of(keys, "totem"));
+    cluster.nodes.insert(cluster.nodes.end(), cluster.unidentified.begin(),
+                         cluster.unidentified.end());
+    return std::move(cluster.nodes);
+}
+
+ProblemFinder::ProblemFinder(const HostFacts& facts)
+    : facts_(facts), conf_(facts.running_conf.value_or(facts.file_conf.value_or(Section()))),
+      nodes_(list_all_nodes(conf_)) {
+    for (const Node& node : nodes_) names_.nodes.push_back({node.id.value, node.name});
+}
+
+pb::HostCheck ProblemFinder::run() {
+    check_corosync();
+    if (!conf_.empty()) {
+        check_two_node();
+        check_quorum_provider();
+        check_device_conflicts();
+        if (facts_.cluster_settings) check_splits();
+        check_device_votes();
+        check_fixed_device_votes();
+        check_device_with_pcs();
+        check_silent_device();
+        check_expected_votes();
+        check_last_man_standing();
+        check_encryption();
+        check_token_timeout();
+        check_qnetd_cluster_name();
+        check_arbiter_placement();
+    }
+    check_corosync_conf();
+    check_name_resolution();
+    check_assent_conf();
+    if (facts_.running_conf) check_reloads(*facts_.running_conf);
+    if (facts_.running_conf && facts_.file_conf)
+        check_unapplied_changes(*facts_.file_conf, *facts_.running_conf);
+    check_host_differences();
+    check_cpg_groups();
+    check_hosts();
+    for (const auto& [source, reason] : facts_.unchecked_sources)
+        add_local("not-checked", Severity::warning,
+                  fmt::format("Cannot check {} on $NODES: {}", source, reason),
+                  "Remove that cause, and run 'assentctl check' there as root");
+
+    pb::HostCheck result;
+    for (const Finding& finding : findings_) *result.add_findings() = encode_finding(finding);
+    result.set_cluster_name(get_value(conf_, "totem.cluster_name"));
+    result.set_node(facts_.node);
+    result.set_has_backup_timer(facts_.has_backup_timer);
+    for (const Node& node : nodes_) {
+        if (!node.id) continue;
+        pb::HostCheck::Node& entry = *result.add_nodes();
+        entry.set_id(node.id.value);
+        entry.set_name(node.name);
+        entry.set_has_votes(node.votes != 0);
+        entry.set_is_in_ring(
+            get_value(conf_, fmt::format("runtime.members.{}.status", node.id.value)) == "joined");
+        entry.set_link_count(uint32_t(node.configured.size()));
+    }
+    return result;
+}
+
+void ProblemFinder::add(const char* id, Severity severity, std::string cause, std::string remedy,
+                        status::Nodes nodes) {
+    findings_.push_back({id, severity, std::move(cause), std::move(remedy), std::move(nodes)});
+}
+
+void ProblemFinder::add_local(const char* id, Severity severity, std::string cause,
+                              std::string remedy) {
+    add(id, severity, std::move(cause), std::move(remedy), {facts_.node});
+    findings_.back().is_local = true;
+}
+
+bool ProblemFinder::has_finding(const std::string& id) const {
+    return diagnosis::has_finding(findings_, id);
+}
+
+pb::HostCheck check_host(const HostFacts& facts) { return ProblemFinder(facts).run(); }
+
+}  // namespace assent::check

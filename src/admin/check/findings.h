@@ -1,0 +1,84 @@
+// Derives findings from the observed state of a host, its corosync and its configuration files. The
+// functions perform no I/O.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "corosync/cluster.h"
+#include "corosync/query.h"
+#include "admin/diagnosis/facts.h"
+#include "admin/diagnosis/finding.h"
+#include "admin/check/cluster_tools.h"
+#include "proto/host.pb.h"
+#include "proto/settings.pb.h"
+#include "common/status/status.h"
+
+namespace assent::check {
+
+// The settings in Pacemaker's CIB that decide what happens after a split.
+struct PacemakerPolicy {
+    bool has_resources = false;
+    bool fences_without_quorum = false;
+};
+
+// The input to the checks. A field is empty if the information could not be obtained.
+struct HostFacts : diagnosis::Facts {
+    // This host's node ID, or 0.
+    uint32_t node = 0;
+    // All keys of this host's corosync.conf.
+    std::optional<Section> file_conf;
+    // The error message if corosync.conf cannot be parsed.
+    std::string file_error;
+    // The keys in cmap: the configuration that corosync is running with, and its runtime state.
+    std::optional<Section> running_conf;
+    // True if corosync is not running.
+    bool corosync_missing = false;
+    // True if corosync did not respond before the deadline.
+    bool is_corosync_unresponsive = false;
+    // True if no address in the nodelist belongs to this host.
+    bool is_unlisted = false;
+    // The addresses of this node in corosync.conf that the host lacks.
+    std::vector<std::string> missing_addresses;
+    // True if this node's last known settings take it out of the nodelist.
+    bool is_leaving = false;
+    // See is_quorum_forced().
+    bool is_quorum_forced = false;
+    std::optional<VoteCounts> votes;
+    // The nodes of the running configuration, with the addresses that corosync is using.
+    std::vector<Node> running_nodes;
+    // See CorosyncInfo::dead_links.
+    std::vector<std::pair<uint32_t, uint32_t>> dead_links;
+    // The result of resolving each address in corosync.conf as corosync would resolve it now: a
+    // numeric address, or nothing if the lookup failed.
+    std::map<std::string, std::optional<std::string>> resolved_addresses;
+    // The groups on libcpg, and the members that groups with the same names have in assent.
+    CpgGroups libcpg_groups;
+    CpgGroups switched_groups;
+    ClusterTools tools;
+    PacemakerPolicy pacemaker;
+
+    // The settings in assent.conf.
+    Section assent_conf;
+    std::string assent_conf_path;
+    // The error message if assent.conf cannot be parsed.
+    std::string assent_conf_error;
+    // The cluster's settings, or nothing if this user cannot read them.
+    std::optional<Section> cluster_settings = Section();
+    // This host's own inspection.
+    std::optional<pb::HostInspection> inspection;
+    bool has_backup_timer = false;
+    // Each source of facts that could not be read, and the reason.
+    std::map<std::string, std::string> unchecked_sources;
+};
+
+using diagnosis::Finding;
+using diagnosis::Severity;
+
+// Runs all checks. The result has no `agent_pid`.
+pb::HostCheck check_host(const HostFacts& facts);
+
+}  // namespace assent::check

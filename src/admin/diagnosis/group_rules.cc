@@ -1,0 +1,481 @@
+// The rules for a group's data, members, arbiters and quorum.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "admin/diagnosis/number_format.h"
+#include "admin/diagnosis/rules.h"
+#include "common/settings/config.h"
+
+namespace assent::diagnosis {
+namespace {
+
+using enum Severity;
+using status::Health;
+using status::Status;
+using Member = status::ListedMember;
+using Words = std::vector<std::string>;
+
+// The number of ring changes per minute that indicates an unstable network. A normal cluster start
+// also causes a few changes.
+constexpr uint64_t kUnstableRingChanges = 6;
+
+// Runs the rules in a fixed order, because later rules omit findings that earlier ones explain.
+class GroupRules {
+  public:
+    GroupRules(const Status& status, const Facts& facts, const Findings& known)
+        : status_(status), facts_(facts), known_(known), names_(facts.collect_names()) {}
+
+    Findings run() && {
+        check_losses();
+        check_divergence();
+        check_quota("lease", status_.leases.value_or(Status::Leases()), "lease list");
+        check_quota("claim", status_.claims.value_or(Status::Claims()), "claim --list");
+        check_backlogs();
+        // Without its corosync or its addresses, this node considers everything else absent.
+        for (const Finding& finding : known_)
+            if (finding.is_local && finding.severity == outage) return std::move(found_);
+        check_arbiters();
+        check_network();
+        for (const Member& member : list_members(status_)) check_member(member);
+        check_non_voters();
+        if (status_.can_write)
+            check_fault_tolerance();
+        else
+            explain_refused_writes();
+        return std::move(found_);
+    }
+
+  private:
+    void add(Finding finding) {
+        finding.groups = {status_.group};
+        found_.push_back(std::move(finding));
+    }
+
+    bool is_known(std::string_view id, uint32_t node = 0) const {
+        return has_finding(known_, id, node) || has_finding(found_, id, node);
+    }
+
+    // Raises this group's findings with one of the IDs to `severity`. Returns whether there are any.
+    bool escalate(std::initializer_list<std::string_view> ids, Severity severity) {
+        const auto matches = [&](const Finding& finding) {
+            return std::ranges::count(ids, finding.id) > 0;
+        };
+        for (Finding& finding : found_)
+            if (matches(finding)) finding.severity = std::min(finding.severity, severity);
+        return std::ranges::any_of(found_, matches);
+    }
+
+    size_t count_nodes() const { return std::max(names_.nodes.size(), status_.voters.size()); }
+
+    // ---- Data
+
+    void check_losses() {
+        if (status_.lacks_confirmed_writes)
+            add({"confirmed-writes-missing", outage,
+                 "A disk was reverted or damaged, and no node that can be elected has all "
+                 "confirmed writes of $GROUPS",
+                 "Start every node that may have them, or see \"Lost writes\" in the runbook"});
+        for (const Status::Loss& loss : status_.losses)
+            add({"data-lost", danger,
+                 fmt::format("A disk was reverted or damaged, and $GROUPS continued without the "
+                             "confirmed writes up to index {} of epoch {}{}",
+                             loss.index, loss.epoch,
+                             loss.holder
+                                 ? ", of which " + names_.describe(loss.holder) + " has a copy"
+                                 : ""),
+                 "See \"Lost writes\" in the runbook"});
+    }
+
+    void check_divergence() {
+        const char* const remedy = "See \"A replica has diverged\" in the runbook";
+        if (status_.foreign_node)
+            add({"two-clusters",
+                 danger,
+                 "$NODES has an unrelated history of $GROUPS, and may accept writes independently",
+                 "Decide which data to keep, and see \"A disk is lost\" in the runbook",
+                 {status_.foreign_node}});
+        for (const status::Member& member : find_diverged_members(status_))
+            add({"diverged",
+                 danger,
+                 "The data of $GROUPS on $NODES differs from that of the majority",
+                 remedy,
+                 {member.node}});
+        if (status_.mismatch)
+            add({"replicas-differ", danger,
+                 fmt::format("The data of $GROUPS differs between $NODES at index {}, and no "
+                             "version has a majority",
+                             status_.mismatch->index),
+                 remedy, status_.mismatch->nodes});
+    }
+
+    void check_quota(const std::string& object, const auto& usage, const char* list_command) {
+        if (!usage.quota_bytes || usage.bytes < usage.quota_bytes / 5 * 4) return;
+        add({object + "-quota", warning,
+             fmt::format("The {}s of $GROUPS use {} of their quota of {}", object,
+                         format_size(usage.bytes), format_size(usage.quota_bytes)),
+             fmt::format("End the unused ones that '$CTL {}' shows", list_command)});
+    }
+
+    void check_backlogs() {
+        if (!status_.backlog) return;
+        for (const Status::LaggingSubscriber& item : status_.backlog->lagging)
+            add({"subscriber-backlog",
+                 item.has_gap ? danger : advice,
+                 fmt::format("The subscriber {} of $GROUPS on $NODES is {} behind, and {} messages "
+                             "beyond {}",
+                             item.name.empty() ? fmt::format("process {}", item.pid)
+                                               : "'" + item.name + "'",
+                             format_size(item.bytes), item.has_gap ? "has lost the" : "will lose",
+                             format_size(status_.backlog->limit_bytes)),
+                 "Start it, or see \"A subscriber is behind\" in the runbook",
+                 {item.node}});
+    }
+
+    // ---- The network
+
+    void check_network() {
+        // A node outside the view is reported as missing instead.
+        for (const status::Link& link : find_broken_links(status_))
+            report_broken_link(status_.node, link.node, link.reason);
+        for (const auto& [from, to] : status_.dead_paths) report_broken_link(from, to, "");
+        for (const status::Link& link : status_.links)
+            if (link.has_small_packets)
+                add({"path-mtu",
+                     advice,
+                     "The network drops packets of over 1,200 bytes on the path to $NODES",
+                     "Find the limit with 'ping -M do -s 1400', and lower the interface's MTU and "
+                     "corosync's netmtu",
+                     {link.node}});
+        if (status_.view.changes >= kUnstableRingChanges)
+            add({"ring-unstable", advice,
+                 fmt::format("corosync's membership has changed {} times in the last minute",
+                             status_.view.changes),
+                 "See in corosync's log which node keeps leaving"});
+    }
+
+    void report_broken_link(uint32_t from, uint32_t to, const std::string& reason) {
+        const status::Nodes ends{std::min(from, to), std::max(from, to)};
+        for (const Finding& finding : found_)
+            if (finding.id == "no-link" && finding.nodes == ends) return;
+        add({"no-link", warning,
+             fmt::format("assentd has no TCP connection between {}{}", describe_nodes(names_, ends),
+                         reason.empty() ? "" : " (" + reason + ")"),
+             "Check that its port (5407) is open in both directions", ends});
+    }
+
+    // ---- Arbiters
+
+    void check_arbiters() {
+        const std::vector<status::Arbiter>& arbiters = status_.arbiters;
+        const size_t usable_count = std::ranges::count_if(arbiters, &status::Arbiter::can_store);
+        for (const status::Arbiter& arbiter : arbiters)
+            check_arbiter(arbiter, 2 * usable_count > arbiters.size() ? advice : warning);
+        if (arbiters.empty() && count_nodes() == 2 && !status_.voters.empty() &&
+            !is_known("two-tie-breakers") && !is_known("quorum-without-store"))
+            add({"no-arbiters", advice,
+                 "The cluster has two nodes and no arbiter, so the loss of either stops all writes",
+                 "See \"Two nodes\" in the runbook"});
+    }
+
+    // `if_unusable` is the severity of an arbiter that cannot vote.
+    void check_arbiter(const status::Arbiter& arbiter, Severity if_unusable) {
+        const auto report = [&](const char* id, Severity severity, const std::string& predicate,
+                                std::string remedy) {
+            add({id, severity, fmt::format("The arbiter {} {}", arbiter.address, predicate),
+                 std::move(remedy)});
+        };
+        const char* const stop_clone =
+            "Disconnect the clone from the arbiter; see assent-arbiterd(8)";
+        if (!arbiter.refused_clones.empty())
+            report("cluster-cloned", warning,
+                   "refuses a clone of this cluster at " + arbiter.refused_clones, stop_clone);
+        if (!arbiter.duplicate_of.empty()) {
+            if (arbiter.address < arbiter.duplicate_of)
+                report("arbiter-duplicate", warning,
+                       fmt::format("is the same as {}, so the two count only once",
+                                   arbiter.duplicate_of),
+                       "Remove one address, or delete the state of a cloned arbiter; see "
+                       "assent-arbiterd(8)");
+        } else if (arbiter.refuses_this_node_as_clone) {
+            report("arbiter-refuses-clone", warning,
+                   "refuses this node as a clone of another cluster", stop_clone);
+        } else if (arbiter.rejects_key) {
+            report("arbiter-lacks-key", if_unusable,
+                   "is running, but rejects this cluster's key, probably because it has lost its "
+                   "state",
+                   "Add it again; see \"Two nodes\" in the runbook");
+        } else if (!arbiter.is_reachable) {
+            report("arbiter-missing", if_unusable,
+                   "is unreachable from " + names_.describe(status_.node),
+                   "Start assent-arbiterd there, and check that its port (5409) is open");
+        } else if (arbiter.has_retired_group) {
+            report(
+                "arbiter-retired", warning,
+                "no longer votes for $GROUPS, because of a restore or a recovery on another host",
+                "See \"Another host has replaced a group\" in the runbook");
+        } else if (!arbiter.problem.empty() && !is_known("arbiter-on-node")) {
+            report("arbiter-disk", if_unusable, "may be unable to store a vote: " + arbiter.problem,
+                   "Check the disk and its free space on that host");
+        }
+    }
+
+    // ---- Members
+
+    void check_member(const Member& member) {
+        using Kind = MemberCondition::Kind;
+        const status::Nodes self{member.node};
+        const Kind kind = classify_member(member).kind;
+        if (kind == Kind::unreachable || member.health == Health::silent)
+            return report_absence(member);
+        if (member.disk == status::DiskState::nearly_full)
+            add({"disk-full", warning, "The disk or a ledger's quota is nearly full on $NODES",
+                 "Free space in /var/lib/assent, or see \"A disk is full\" in the runbook", self});
+        else if (kind == Kind::unhealthy)
+            report_unhealthy_member(member);
+        else if (kind == Kind::catching_up ||
+                 (member.is_voter && status_.master && !status_.in_sync.empty() &&
+                  !status::has_node(status_.in_sync, member.node)))
+            add({"catching-up", advice,
+                 fmt::format("The copy of $GROUPS on $NODES is {}{}",
+                             member.loading ? "receiving a snapshot" : "catching up",
+                             member.seconds_left > 0u
+                                 ? ", and needs about " + format_age(*member.seconds_left)
+                                 : ""),
+                 "Keep the other nodes running, and follow the progress with '$CTL status'", self});
+        if (member.disk == status::DiskState::slow)
+            add({"disk-slow", advice,
+                 fmt::format("The disk of $NODES needs {} ms for a sync, which is much longer than "
+                             "on the other nodes",
+                             member.sync_us / 1000),
+                 "Check its load with 'iostat -x 1', and its health with smartctl", self});
+        else if (status_.bottleneck && status_.bottleneck->node == member.node)
+            add({"bottleneck", advice,
+                 "$NODES is delaying writes to $GROUPS: " + status_.bottleneck->reason,
+                 "See \"The cluster is slow\" in the runbook", self});
+        if (member.packet_loss_percent)
+            add({"packet-loss", advice,
+                 fmt::format(
+                     "{} % of the requests from $NODES to the arbiters need a retransmission",
+                     member.packet_loss_percent),
+                 "Check the cable, the switch port and the error counters of 'ip -s link'", self});
+    }
+
+    void report_absence(const Member& member) {
+        const uint32_t node = member.node;
+        const std::string name = names_.describe(node);
+        const uint64_t since_ms = facts_.find_loss_time_ms(node);
+        const std::string duration = since_ms && since_ms <= facts_.now_ms
+                                         ? " for " + format_age((facts_.now_ms - since_ms) / 1000)
+                                         : "";
+        const char* const verb = duration.empty() ? "is" : "has been";
+        Finding finding{member.is_voter ? "voter-missing" : "observer-missing",
+                        member.is_voter ? warning : advice};
+        finding.nodes = {node};
+        if (node == status_.node || node == status_.foreign_node || is_known("no-corosync", node) ||
+            is_known("corosync-hung", node))
+            return;
+        if (member.is_present) {
+            finding.cause = fmt::format("assentd on {} does not respond", name);
+            finding.remedy = "Check that host's load, and run 'assentctl status' there";
+        } else if (!facts_.find_host(node) && facts_.find_listed_node(node).is_in_ring()) {
+            finding.cause = fmt::format("assentd on {} {} stopped{}", name, verb, duration);
+            finding.remedy = "Run 'systemctl start assentd' there";
+        } else if (!facts_.find_host(node)) {
+            finding.cause = fmt::format("{} {} offline{}", name, verb, duration);
+            finding.remedy = "Start it, or see \"Replace a node\" in the runbook";
+        } else if (facts_.check && !facts_.find_listed_node(node).is_in_ring()) {
+            finding.cause =
+                fmt::format("corosync cannot reach {}, although that host is running", name);
+            finding.remedy = "Check corosync there, its UDP port (5405) and its authkey";
+        } else {
+            finding.cause =
+                fmt::format("assentd on {} is running, but has not joined $GROUPS", name);
+            finding.remedy = "Run 'assentctl status' there";
+        }
+        add(std::move(finding));
+    }
+
+    void report_unhealthy_member(const Member& member) {
+        const Health health = member.health;
+        if (health == Health::no_link)
+            return report_broken_link(member.node, status_.master ? status_.master : status_.node,
+                                      "");
+        if (health == Health::unknown || health == Health::diverged) return;
+        // Only the member's own status has the reason.
+        const Status* own = member.node == status_.node ? &status_ : nullptr;
+        for (const Status& other : facts_.peer_groups)
+            if (other.node == member.node && other.group == status_.group) own = &other;
+        if (own && own->application.awaits_import) return;
+        const bool has_reason =
+            own && own->application.state == health && !own->application.reason.empty();
+        // A client can cause rejections with invalid writes.
+        const bool is_serving = health == Health::rejecting || health == Health::slow;
+        add(quote_message({"member-unhealthy",
+                           is_serving || !member.is_voter ? advice : warning,
+                           is_serving ? "The copy of $GROUPS on $NODES is impaired"
+                                      : "$NODES cannot serve $GROUPS",
+                           health == Health::absent
+                               ? "Start the application there"
+                               : "Read the logs of the application and of assentd there",
+                           {member.node}},
+                          has_reason ? own->application.reason : classify_member(member).label));
+    }
+
+    // Reports nodes in the nodelist that are not voters, for example because they were offline for
+    // longer than remove_voter_after_ms or have not caught up.
+    void check_non_voters() {
+        if (status_.voters.empty()) return;
+        status::Nodes non_voters;
+        bool is_any_absent = false;
+        for (const auto& [node, name] : names_.nodes) {
+            if (std::ranges::count(status_.voters, node, &status::Member::node) ||
+                !facts_.find_listed_node(node).has_votes())
+                continue;
+            non_voters.push_back(node);
+            is_any_absent |= !facts_.find_host(node);
+        }
+        if (non_voters.empty()) return;
+        add({"non-voters",
+             2 * non_voters.size() >= count_nodes() || is_any_absent ? warning : advice,
+             "The voters of $GROUPS do not include $NODES, so fewer nodes confirm the writes",
+             is_any_absent ? "Start assentd there, or run 'assentctl cluster join' on a new host"
+                           : "Run '$CTL status' on the master to see what the change waits for",
+             non_voters});
+    }
+
+    // ---- The quorum
+
+    // Makes sure that a group that cannot survive another failure has at least a warning.
+    void check_fault_tolerance() {
+        if (status_.in_sync_for_all_groups == status::Nodes())
+            add({"groups-split", warning,
+                 "No node is in sync for all groups, so none could continue alone",
+                 "Start assentd and all applications on all nodes, and let them catch up"});
+        if (status_.tolerated_failures || status_.critical_nodes.empty() ||
+            count_nodes() < (status_.arbiters.empty() ? 3u : 2u))
+            return;
+        const auto is_arbiter_warning = [](const Finding& finding) {
+            return finding.id.starts_with("arbiter-") && finding.severity == warning;
+        };
+        for (const char* id : {"no-corosync", "corosync-hung", "device-silent", "arbiter-on-node"})
+            if (is_known(id)) return;
+        if (escalate({"voter-missing", "member-unhealthy", "disk-full", "no-link", "diverged",
+                      "non-voters"},
+                     warning) ||
+            std::ranges::any_of(found_, is_arbiter_warning) || escalate({"catching-up"}, warning))
+            return;
+        add({"no-fault-tolerance", warning,
+             status_.tolerance_reason.empty()
+                 ? "No write to $GROUPS can be confirmed without " +
+                       describe_nodes(names_, status_.critical_nodes)
+                 : "Another failure would stop writes to $GROUPS, because " +
+                       status_.tolerance_reason,
+             status_.tolerance_reason.empty()
+                 ? "Compare the votes and the progress of the nodes in '$CTL status'"
+                 : "Run 'assentctl status' on the other nodes"});
+    }
+
+    // Removes this group's findings with this ID, and returns their causes in one finding.
+    std::optional<Finding> take_findings(std::string_view id) {
+        std::optional<Finding> taken;
+        Words causes;
+        for (const Finding& finding : found_) {
+            if (finding.id != id) continue;
+            if (!taken) taken = Finding{.remedy = finding.remedy};
+            taken->nodes.push_back(finding.nodes.front());
+            causes.push_back(finding.cause);
+        }
+        std::erase_if(found_, [id](const Finding& finding) { return finding.id == id; });
+        if (taken) taken->cause = join_list(causes);
+        return taken;
+    }
+
+    // The finding absorbs those of the absent voters, so that the cause appears once.
+    void explain_refused_writes() {
+        const bool is_settings = status_.group == kSettingsGroup;
+        const Severity severity = is_settings ? warning : outage;
+        Finding finding{"no-writes", severity, "Writes to $GROUPS have stopped",
+                        "Wait a moment, and then see '$CTL status'"};
+        std::string detail, remedy;
+        switch (status_.cause) {
+            case ASSENT_CAUSE_AWAITING_VOTERS_AFTER_BOOT:
+            case ASSENT_CAUSE_VOTERS_BOOTING:
+            case ASSENT_CAUSE_ARBITERS_BOOTING:
+                detail = ", and a host that has just booted first waits for all nodes";
+                remedy = "Start $NODES, or wait until startup_wait_ms has passed";
+                break;
+            case ASSENT_CAUSE_IN_SYNC_NODES_MISSING:
+                detail = ", and no running node has the latest writes";
+                break;
+            case ASSENT_CAUSE_ARBITERS_UNREACHABLE:
+                detail = ", and too few arbiters can vote instead";
+                break;
+            case ASSENT_CAUSE_NOT_QUORATE:
+            case ASSENT_CAUSE_NO_MAJORITY:
+            case ASSENT_CAUSE_MAJORITY_UNRESPONSIVE: detail = ", which leaves no majority"; break;
+            case ASSENT_CAUSE_DISKS_FULL:
+            case ASSENT_CAUSE_MASTER_DISK_FULL:
+            case ASSENT_CAUSE_NO_MASTER_DISKS_FULL:
+                if (escalate({"disk-full"}, severity)) return;
+                break;
+            case ASSENT_CAUSE_NO_CONNECTION:
+                if (escalate({"no-link"}, severity)) return;
+                break;
+            case ASSENT_CAUSE_APPLICATIONS_UNAVAILABLE:
+            case ASSENT_CAUSE_MASTER_APPLICATION_UNAVAILABLE:
+                if (!has_rejecting_voter() && escalate({"member-unhealthy"}, severity)) return;
+                break;
+            default: break;
+        }
+        if (status_.lacks_confirmed_writes) return;
+        const bool is_outage_known = has_finding(known_, "no-writes");
+        const auto absent =
+            detail.empty() && !is_outage_known ? std::nullopt : take_findings("voter-missing");
+        if (is_settings && is_outage_known) return;
+        if (!absent || detail.empty()) return add(quote_message(finding, status_.reason));
+        const bool is_offline = std::ranges::any_of(absent->nodes, [this](uint32_t node) {
+            return !facts_.find_host(node) && !facts_.find_listed_node(node).is_in_ring();
+        });
+        finding.cause += ", because " + absent->cause + detail;
+        finding.remedy = !remedy.empty() ? remedy
+                         : is_offline    ? "Start or reconnect $NODES. Only if that is impossible, "
+                                           "see \"The majority is lost\" in the runbook"
+                                         : absent->remedy;
+        finding.nodes = absent->nodes;
+        add(std::move(finding));
+    }
+
+    // Such a voter can leave a write pending, which only assentd's reason explains.
+    bool has_rejecting_voter() const {
+        return std::ranges::count(status_.voters, Health::rejecting, &status::Member::health) > 0;
+    }
+
+    const Status& status_;
+    const Facts& facts_;
+    const Findings& known_;
+    const status::Names names_;
+    Findings found_;
+};
+
+}  // namespace
+
+Findings find_group_problems(const Status& status, const Facts& facts, const Findings& known) {
+    return GroupRules(status, facts, known).run();
+}
+
+MemberCondition classify_member(const status::Member& member) {
+    using Kind = MemberCondition::Kind;
+    const Health health = member.health;
+    const std::string name = to_string(health);
+    if (!member.is_present) return {Kind::unreachable, "unreachable"};
+    const bool is_reducing_lag = health == Health::healthy && member.seconds_left > 0u;
+    if (member.loading || health == Health::behind || health == Health::loading || is_reducing_lag)
+        return {Kind::catching_up, "catching up"};
+    if (health == Health::healthy) return {Kind::healthy, name};
+    if (health == Health::absent) return {Kind::unhealthy, "no application"};
+    if (health == Health::no_link) return {Kind::unhealthy, "no connection"};
+    return {Kind::unhealthy, health < Health::offline ? "application " + name : name};
+}
+
+}  // namespace assent::diagnosis

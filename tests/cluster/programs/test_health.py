@@ -1,0 +1,172 @@
+"""Tests that all six views of a node show the same findings, for each source of facts."""
+
+import json
+import pathlib
+import re
+import shutil
+from contextlib import contextmanager
+
+import pytest
+
+from assentcluster import Cluster, jobs, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.exporter import Exporter, fetch
+from assentcluster.installer import Installer, boot, power_off, replace_program
+from assentcluster.process import Process
+
+AS_EXPORTER = ["setpriv", "--clear-groups", "--reuid=assent-exporter", "--regid=nogroup"]
+CIB = """<cib validate-with="pacemaker-3.0" epoch="1" num_updates="0" admin_epoch="0">
+<configuration><crm_config>
+<cluster_property_set id="site">
+<nvpair id="overridden" name="no-quorum-policy" value="{}"/></cluster_property_set>
+<cluster_property_set id="cib-bootstrap-options">
+<nvpair id="effective" name="no-quorum-policy" value="{}"/></cluster_property_set>
+</crm_config><nodes/><resources/><constraints/></configuration></cib>"""
+
+
+def read_views(host):
+    """Returns the IDs of the findings that are worse than advice in each view."""
+
+    def select(findings):
+        return [finding["id"] for finding in findings if finding["severity"] != "advice"]
+
+    serious = "(?:outage|danger|warning)"
+    status = host.ctl("status", as_json=False, limit=30).out
+    check = host.ctl("check", limit=30)
+    cmap = host.run("corosync-cmapctl", "-g", "runtime.assent.health.findings", check=False)
+    code, health = fetch(host, "/health")
+    views = {
+        "status": re.findall(r"^  (?!Advice).*\[(\S+)\]$", status, re.M),
+        "check": select(check.json["findings"]),
+        "cmap": re.findall(rf"{serious}:(\S+)", cmap.stdout) if cmap.returncode == 0 else ["?"],
+        "page": re.findall(rf"<code>{serious}: (\S+?)</code>", fetch(host, "/")[1]),
+        "health": select(json.loads(health)["findings"]),
+        "metrics": re.findall(rf'id="(\S+)",severity="{serious}"', fetch(host, "/metrics")[1]),
+    }
+    assert check.rc == bool(views["check"]) and code == (503 if views["health"] else 200), views
+    if not host.corosync.alive:
+        del views["cmap"]
+    return views
+
+
+def wait_views(hosts, *ids):
+    """Waits until each view on `hosts` shows these findings once, and no others."""
+
+    def agree(host):
+        views = read_views(host)
+        if any(sorted(found) != sorted(ids) for found in views.values()):
+            raise ValueError(f"{views}\n{host.ctl('status', as_json=False).out}")
+        return True
+
+    for host in hosts:
+        wait_for(lambda host=host: agree(host), 60, f"node {host.node} to show {ids}", interval=0.5)
+        if ids:
+            print(host.ctl("status", as_json=False).out)
+
+
+@contextmanager
+def run_site():
+    """Yields two nodes with two links, two groups, an arbiter, and exporters without a grant."""
+    with Cluster(2, networks=2) as cluster, Arbiters(cluster, 1) as arbiters:
+        operator, (alpha, beta) = Installer(cluster), cluster
+        cluster.start()
+        jobs.adopt_cluster(operator)
+        operator.systemctl(arbiters[0], "start", "assent-arbiterd")
+        jobs.add_arbiter(operator, arbiters[0])
+        for host in cluster:
+            host.run("sh", "-c", "echo assent-exporter:x:54100:65534::/:/bin/false >>/etc/passwd")
+        with Exporter(alpha, before=AS_EXPORTER), Exporter(beta, before=AS_EXPORTER):
+            operator.ctl(alpha, "group add jobs")
+            wait_views(cluster)
+            assert 'group="jobs"' in fetch(beta, "/metrics")[1]
+            yield operator, arbiters[0], alpha, beta
+
+
+@pytest.mark.ci
+@pytest.mark.time_limit(240)
+def test_hazards_of_the_hosts_appear_in_all_views():
+    with run_site() as (operator, _, alpha, beta):
+        cluster = operator.cluster
+        cluster.switches[1].cut(2)
+        beta.write_secret("authkey", bytes(256))
+        alpha.write_conf(alpha.read_conf() + "totem {\n")
+        wait_views(cluster, "link-down", "authkeys-differ", "conf-broken")
+        unprivileged = beta.run(*AS_EXPORTER, beta.build.program("assentctl"), "status").stdout
+        assert "corosync.conf on node1 is invalid" in unprivileged
+
+
+@pytest.mark.time_limit(400)
+def test_stopped_services_appear_in_all_views():
+    with run_site() as (operator, arbiter, alpha, beta):
+        cluster = operator.cluster
+        beta.agent.kill()
+        wait_views(cluster, "agent-stopped")
+        beta.agent.start()
+
+        operator.systemctl(beta, "stop", "assentd")
+        wait_views([alpha], "voter-missing")
+        wait_views([beta], "no-assentd")
+        assert beta.ctl("status").rc == 69
+        operator.systemctl(beta, "start", "assentd")
+        wait_views(cluster)
+
+        operator.systemctl(beta, "stop", "corosync")
+        wait_views(cluster, "no-corosync")
+        assert re.search(r"^node2 +no corosync +(kv|jobs)", beta.ctl("status", as_json=False).out, re.M)
+        operator.systemctl(beta, "start", "corosync")
+        wait_views(cluster)
+
+        arbiter.daemon.stop()
+        wait_views(cluster, "arbiter-missing")
+        shutil.rmtree(arbiter.namespaces.path("/var/lib/assent-arbiter"))
+        arbiter.daemon.start()
+        wait_views(cluster, "arbiter-lacks-key")
+        jobs.add_arbiter(operator, arbiter)
+
+        operator.ctl(alpha, "group add rooms application=attached")
+        wait_views(cluster, "member-unhealthy")
+
+
+@pytest.mark.time_limit(300)
+def test_pacemaker_decides_which_option_applies():
+    with run_site() as (operator, _, alpha, _):
+        cib = pathlib.Path(alpha.namespaces.path("/var/lib/pacemaker/cib/cib.xml"))
+        cib.parent.mkdir(parents=True)
+        cib.write_text(CIB.format("stop", "ignore"), "utf-8")
+        wait_views([alpha], "fencing-ignores-quorum")
+        with replace_program(alpha, "crm_mon", "exit 1"):
+            cib.write_text(CIB.format("ignore", "stop"), "utf-8")
+            wait_views(operator.cluster, "not-checked")
+        wait_views(operator.cluster)
+
+
+@pytest.mark.time_limit(400)
+def test_status_follows_a_drain_a_failover_and_a_change_of_address():
+    with run_site() as (operator, _, alpha, beta):
+        log = pathlib.Path(alpha.directory, "log/watch.log")
+        argv = [alpha.build.program("assentctl"), "status", "--watch"]
+        watch = Process("status --watch", alpha.namespaces, argv, str(log))
+        watch.start()
+
+        def wait_shown(pattern):
+            wait_for(lambda: re.search(pattern, log.read_text("utf-8")), 60, pattern, interval=0.2)
+
+        beta.back_up()
+        operator.ctl(alpha, "node drain")
+        wait_shown("node1 +drained")
+        wait_shown("backup completed on node2")
+        operator.ctl(alpha, "node resume")
+        power_off(beta)
+        wait_shown(r"node2 has been offline for \d+ s")
+        wait_shown(r"node2 stopped responding; node1 became master after \d\.\d s")
+        wait_views([alpha], "voter-missing")
+        assert "backup completed on node2" in alpha.ctl("status", as_json=False).out
+        watch.kill()
+
+        operator.systemctl(beta, "start", "corosync")
+        boot(operator, beta)
+        wait_views([alpha, beta])
+        operator.systemctl(beta, "stop", "assentd", "corosync")
+        for device in ("eth0", "eth1"):
+            beta.run("ip", "address", "flush", device)
+        wait_views([beta], "address-missing")
