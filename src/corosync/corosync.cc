@@ -23,6 +23,7 @@ Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
     };
     events.on_device = [this](const DeviceSettings& settings,
                               std::shared_ptr<Votequorum> connection) {
+        is_device_disabled_ = !settings.is_assent_model;
         set_device(settings, std::move(connection));
     };
     events.on_release = [this] { release_handles(false); };

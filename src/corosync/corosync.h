@@ -71,6 +71,8 @@ class Corosync {
     // deadline. The vote is discarded when the connection is lost. Does nothing if assentd is not
     // the quorum device.
     void vote(RingId ring, DeviceVote vote);
+    // Returns whether corosync's configuration has been read, and lacks assent's quorum device.
+    bool is_device_disabled() const { return is_device_disabled_; }
 
   private:
     void set_device(const DeviceSettings& settings, std::shared_ptr<Votequorum> connection);
@@ -86,6 +88,7 @@ class Corosync {
     std::shared_ptr<QuorumDevice> device_;
     std::vector<std::shared_ptr<Cpg>> groups_;
     bool connected_ = false;
+    bool is_device_disabled_ = false;
 };
 
 }  // namespace assent

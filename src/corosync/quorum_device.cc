@@ -187,6 +187,7 @@ int QuorumDevice::step(int64_t now_us) {
     }
     if (state_.ring != current_.connection->ring()) accepted_vote_.reset();
     state_.ring = current_.connection->ring();
+    state_.nodes = current_.connection->ring_nodes();
     int error = CS_OK;
     const bool is_retry_due = now_us >= retry_at_us_;
     if (is_retry_due) retry_at_us_ = 0;

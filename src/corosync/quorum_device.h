@@ -39,6 +39,8 @@ enum class DeviceVote : uint8_t {
 struct DeviceState {
     // The ring that needs a vote. Empty while corosync is disconnected.
     RingId ring;
+    // The members of that ring.
+    std::vector<NodeId> nodes;
     // True if assentd is registered as this node's quorum device.
     bool registered = false;
     // A human-readable description of a problem and its solution, or empty if there is none.

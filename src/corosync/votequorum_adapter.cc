@@ -24,9 +24,10 @@ void on_expected_votes(votequorum_handle_t, uint64_t context, uint32_t) {
     adapter_from_context(context).set_changed();
 }
 
-void on_nodelist(votequorum_handle_t, uint64_t context, votequorum_ring_id_t ring, uint32_t,
-                 uint32_t*) {
-    adapter_from_context(context).set_ring({NodeId(ring.nodeid), ring.seq});
+void on_nodelist(votequorum_handle_t, uint64_t context, votequorum_ring_id_t ring, uint32_t count,
+                 uint32_t* nodes) {
+    adapter_from_context(context).set_ring({NodeId(ring.nodeid), ring.seq},
+                                           std::vector<NodeId>(nodes, nodes + count));
     adapter_from_context(context).set_between_rings(true);
 }
 

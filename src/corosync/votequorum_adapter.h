@@ -5,6 +5,8 @@
 
 #include <cstdint>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "common/types/ids.h"
 
@@ -60,7 +62,11 @@ class Votequorum {
     // Returns the ring that dispatch() most recently reported. corosync completes a ring change
     // when the quorum device has voted in the new ring.
     RingId ring() const { return ring_; }
-    void set_ring(RingId ring) { ring_ = ring; }
+    const std::vector<NodeId>& ring_nodes() const { return ring_nodes_; }
+    void set_ring(RingId ring, std::vector<NodeId> nodes) {
+        ring_ = ring;
+        ring_nodes_ = std::move(nodes);
+    }
 
     // Returns true once after each notification that may have changed the votes.
     bool take_change_flag();
@@ -77,6 +83,7 @@ class Votequorum {
     bool changed_ = false;
     bool between_rings_ = false;
     RingId ring_;
+    std::vector<NodeId> ring_nodes_;
 };
 
 }  // namespace assent

@@ -20,9 +20,6 @@ namespace {
 constexpr int64_t kPublishIntervalUs = 1'000'000;
 // The maximum time that shutdown waits for the master role to be handed over.
 constexpr int64_t kHandoverTimeoutUs = 2'000'000;
-// For this long after the request for a recovery, the quorum device votes even without a master,
-// because a recovered group needs corosync's quorum to elect its first one.
-constexpr int64_t kRecoveryVoteUs = 60'000'000;
 // For this long after startup, a missing connection to corosync is not reported as a problem.
 constexpr int64_t kStartupGraceUs = 5'000'000;
 constexpr char kRemovedMessage[] =
@@ -78,7 +75,8 @@ Daemon::Daemon(const DaemonOptions& options, Guard& guard)
     : options_(create_directories(options)), guard_(guard),
       keeper_(loop_, ledger::posix_env(), options, [this] { apply_settings(); }),
       groups_(loop_, ledger::posix_env(), options, make_group_hooks()),
-      clients_(loop_, options.run_dir + "/assentd.sock", keeper_, groups_, make_client_hooks()) {
+      clients_(loop_, options.run_dir + "/assentd.sock", keeper_, groups_, make_client_hooks()),
+      voter_(options.run_dir, std::bind_front(&Daemon::is_running, this)) {
     refuse_obsolete_section(options, keeper_.settings());
     apply_settings();
     // Register the hook now, so that clients get replies before corosync is connected.
@@ -95,10 +93,10 @@ Daemon::Daemon(const DaemonOptions& options, Guard& guard)
     callbacks.on_quorum = [this](bool quorate, RingId) {
         if (quorate != quorate_) ASSENT_NOTICE("corosync is {}quorate", quorate ? "" : "not ");
         quorate_ = quorate;
-        for (auto& [name, group] : groups_) (*group)->on_event(event::Quorum{quorate});
+        announce_quorum();
     };
     callbacks.on_device = [this](const DeviceState& state) {
-        if (!state.ring.sequence) no_master_since_us_ = 0;
+        if (!state.ring.sequence) voter_.forget_ring();
         quorum_device_ = state;
         update_device_vote();
     };
@@ -250,6 +248,7 @@ void Daemon::close_if_removed() {
     is_closed_ = true;
     cluster_problems_ = {kRemovedMessage};
     report_problems();
+    voter_.end_forced_quorum();
     groups_.close_all(kRemovedMessage);
 }
 
@@ -286,14 +285,14 @@ ClientService::Hooks Daemon::make_client_hooks() {
                 report_groups();
             },
             [this] {
-                recovery_end_us_ = raw_now_us() + kRecoveryVoteUs;
+                voter_.begin_recovery();
                 keeper_.prepare_recovery();
             }};
 }
 
 void Daemon::start_group(const std::string& name, HostedGroup& group) {
     group.start(*corosync_, ring_, clients_, *peers_, arbiters_->port(name));
-    group->on_event(event::Quorum{quorate_});
+    group->on_event(event::Quorum{is_quorate_for_groups_});
     if (const auto user = group.application_user()) clients_.server().trust(*user);
     register_flush_hook();
     if (!report_count_) return;
@@ -423,27 +422,24 @@ void Daemon::update_nodes_serving_all_groups() {
     for (auto& [name, group] : groups_) (*group)->set_nodes_serving_all_groups(common);
 }
 
-// Votes yes if this node is in contact with the quorum group's master in the current ring, or no
-// once it has been without a master for two master timeouts. corosync delays a new ring until the
-// vote is cast.
-//
-// Time spent without a master before the ring change counts too. Otherwise, a partition that had
-// already lost its master would keep quorum for two more timeouts, and would keep running
-// Pacemaker's resources while the other partition takes them over.
+// corosync delays a new ring until the vote is cast.
 void Daemon::update_device_vote() {
     HostedGroup* hosted = groups_.find(keeper_.config().quorum_group);
-    if ((!hosted && !report_count_ && !is_closed_) || !quorum_device_.ring.sequence) return;
-    // A group that is closed, for example because of damage, has no master.
-    const Replica* replica = hosted ? &(*hosted)->replica() : nullptr;
-    if (replica && replica->ring() == quorum_device_.ring && replica->has_established_master()) {
-        no_master_since_us_ = recovery_end_us_ = 0;
-        return corosync_->vote(quorum_device_.ring, DeviceVote::yes);
-    }
-    if (raw_now_us() < recovery_end_us_)
-        return corosync_->vote(quorum_device_.ring, DeviceVote::yes);
-    if (!no_master_since_us_) no_master_since_us_ = raw_now_us();
-    if (raw_now_us() - no_master_since_us_ >= 2 * keeper_.config().master_timeout_ms * 1000)
-        corosync_->vote(quorum_device_.ring, DeviceVote::no);
+    const bool is_starting = !hosted && !report_count_ && !is_closed_;
+    if ((is_starting && !voter_.is_forced()) || !quorum_device_.ring.sequence) return;
+    const DeviceVote vote = voter_.decide(quorum_device_, hosted ? &**hosted : nullptr,
+                                          keeper_.config().master_timeout_ms * 1000);
+    if (vote != DeviceVote::wait_for_events) corosync_->vote(quorum_device_.ring, vote);
+}
+
+void Daemon::announce_quorum() {
+    is_quorate_for_groups_ = voter_.filter_quorum(quorate_);
+    for (auto& [name, group] : groups_) (*group)->on_event(event::Quorum{is_quorate_for_groups_});
+}
+
+bool Daemon::is_running(NodeId node) const {
+    if (!peers_ || shutting_down_) return false;
+    return node == cluster_->local || std::ranges::count(peers_->sockets().connected_peers(), node);
 }
 
 // ---- Status and shutdown
@@ -513,6 +509,9 @@ void Daemon::report_groups() {
 
 void Daemon::run_periodic_tasks() {
     close_if_removed();
+    voter_.read_forced_quorum();
+    if (is_closed_ || corosync_->is_device_disabled()) voter_.end_forced_quorum();
+    if (voter_.filter_quorum(quorate_) != is_quorate_for_groups_) announce_quorum();
     announce_cpu_wait();
     report_groups();
     keeper_.save_copy();
@@ -541,6 +540,7 @@ void Daemon::run_periodic_tasks() {
     if (quorum_device_.registered || !quorum_device_.problem.empty()) {
         keys["device.cast"] = static_cast<uint8_t>(quorum_device_.has_voted_yes);
         keys["device.counted"] = static_cast<uint8_t>(quorum_device_.is_counted);
+        keys["device.forced"] = static_cast<uint8_t>(voter_.is_forced());
         keys["device.votes"] = quorum_device_.device_votes;
         keys["device.quorum"] = quorum_device_.quorum;
         keys["device.total_votes"] = quorum_device_.total_votes;

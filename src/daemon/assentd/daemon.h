@@ -12,6 +12,7 @@
 #include "corosync/corosync.h"
 #include "daemon/assentd/arbiter_connections.h"
 #include "daemon/assentd/client_service.h"
+#include "daemon/assentd/device_voter.h"
 #include "daemon/assentd/group_set.h"
 #include "daemon/assentd/guard.h"
 #include "daemon/assentd/host_reports.h"
@@ -53,6 +54,9 @@ class Daemon {
     void follow_quorum_group(HostedGroup& settings);
     void update_nodes_serving_all_groups();
     void update_device_vote();
+    void announce_quorum();
+    // Returns whether assentd on `node` is connected to this process, or is this process and stays.
+    bool is_running(NodeId node) const;
     // Returns the problems of the configuration, and logs the new ones.
     std::string report_problems();
     // Returns the message that explains to a client why the groups are not open yet.
@@ -98,12 +102,12 @@ class Daemon {
     uint64_t report_count_ = 0;
     CpuWaitProbe cpu_wait_probe_;
     Loop::HookId flush_hook_ = 0;
+    // corosync's quorum, and the value that the groups have received, which omits a forced quorum.
     bool quorate_ = false;
+    bool is_quorate_for_groups_ = false;
     // The state of corosync's quorum device, if assentd acts as that device.
     DeviceState quorum_device_;
-    // The time when this node started seeing the quorum group without a master, or 0 if it has one.
-    int64_t no_master_since_us_ = 0;
-    int64_t recovery_end_us_ = 0;
+    DeviceVoter voter_;
     const int64_t started_at_us_ = raw_now_us();
     const int command_line_log_level_ = log_level();
     // The agent has proof that this host was removed, so the groups stay closed (rule R27).

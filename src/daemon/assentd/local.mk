@@ -2,6 +2,7 @@ noinst_LIBRARIES += src/daemon/assentd/libassent_daemon.a
 daemon_sources = \
 	src/daemon/assentd/arbiter_connections.cc src/daemon/assentd/arbiter_connections.h \
 	src/daemon/assentd/daemon.cc src/daemon/assentd/daemon.h \
+	src/daemon/assentd/device_voter.cc src/daemon/assentd/device_voter.h \
 	src/daemon/assentd/client_service.cc src/daemon/assentd/client_service.h \
 	src/daemon/assentd/group_set.cc src/daemon/assentd/group_set.h \
 	src/daemon/assentd/peer_network.cc src/daemon/assentd/peer_network.h \

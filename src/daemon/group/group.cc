@@ -431,6 +431,7 @@ void Group::on_timer() {
         report_waiting_subscribers();
         if (skip_poll_) skip_poll_->tick();
         participant_.announce_successor(connections_);
+        participant_.grant_device_votes(connections_);
         restore_coordinator_.tick();
     }
     peer_snapshots_.send_due_acks();

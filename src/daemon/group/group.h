@@ -165,6 +165,7 @@ class Group : private Core, private HostListener {
     const std::string& arbiter_key() const {
         return config().cluster ? config().arbiter_key : participant_.record().arbiter_key();
     }
+    restore::Involvement restore_involvement() const { return participant_.involvement(); }
     ClusterId cluster() const override { return replica_->cluster(); }
 
   private:

@@ -56,8 +56,9 @@ bool wins_final_election(const Survey& survey, const Config& config, const Ledge
         if (found == survey.arbiter_records.end()) return false;
         const ArbiterRecord& record = found->second;
         // A vote for an absent node belongs to a restore on the other side of a partition.
-        const bool has_vote = record.is_retired() ? ledgers.contains(record.voted_for.node)
-                                                  : !survey.have_all_retired();
+        const bool has_vote = record.is_retired()
+                                  ? ledgers.contains(record.voted_for.node)
+                                  : survey.is_prediction || !survey.have_all_retired();
         return has_vote && would_grant_vote({Epoch(), {}, record.in_sync}, request);
     });
 }

@@ -25,6 +25,8 @@ struct Survey {
     // The reports of the nodes that have responded, including the coordinator.
     std::map<NodeId, pb::RestoreReport> reports{};
     std::map<std::pair<ClusterId, ArbiterId>, ArbiterRecord> arbiter_records{};
+    // Counts the final votes that the arbiters would grant, even after all nodes have retired.
+    bool is_prediction = false;
 
     bool has_retired(const pb::RestoreReport& report) const {
         return to_id(report.record().successor()) == successor;

@@ -28,6 +28,11 @@ pb::Reply make_risk_reply(const Assessment& assessment, bool is_refused) {
     return reply;
 }
 
+bool can_win_with_arbiters(Survey survey) {
+    survey.is_prediction = true;
+    return !(assess_restore(survey).summary.risks() & pb::RISK_ABSENT_NODES);
+}
+
 }  // namespace
 
 Coordinator::Coordinator(Participant& participant, Core& core, const Ports& ports,
@@ -66,7 +71,12 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
                          request.saved().index());
     if (const NodeId node = survey_nodes(connections))
         return make_reply(pb::BUSY, fmt::format("waiting for node {}", node));
-    pb::Reply reply = advance(request, assess_restore(attempt_->survey));
+    Assessment assessment = assess_restore(attempt_->survey);
+    assessment.summary.set_keeps_device_vote(
+        std::ranges::all_of(attempt_->survey.reports, [this](const auto& item) {
+            return item.second.keeps_device_vote() && participant_.is_in_ring(item.first);
+        }));
+    pb::Reply reply = advance(request, assessment);
     if (reply.code() != pb::BUSY && request.phase() != pb::RestoreRequest::STOP_WRITES)
         attempt_.reset();
     return reply;
@@ -95,6 +105,15 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
         if (!is_switch || is_refused) return make_risk_reply(assessment, is_refused);
     }
     if (!survey.have_all_retired()) return retire_next_node(request, assessment);
+    if (!(assessment.summary.risks() & pb::RISK_ABSENT_NODES)) {
+        participant_.record_final_election();
+    } else if (!(request.accepted_risks() & pb::RISK_ABSENT_NODES) &&
+               !can_win_with_arbiters(survey)) {
+        // Retiring the arbiters would only stop a master that continues behind a partition.
+        return survey_arbiters(assessment, false)
+                   ? make_risk_reply(assessment, true)
+                   : make_reply(pb::BUSY, "waiting for the arbiters");
+    }
     if (!survey_arbiters(assessment, true))
         return make_reply(pb::BUSY, "retiring the old data at the arbiters");
     if (is_refused) return make_risk_reply(assessment, true);

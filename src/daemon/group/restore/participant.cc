@@ -1,6 +1,7 @@
 #include "daemon/group/restore/participant.h"
 
 #include "common/base/log.h"
+#include "consensus/core/quorum.h"
 #include "proto/peer.pb.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/core/text.h"
@@ -53,6 +54,42 @@ void Participant::tick(size_t voting_nodes) {
     ports_.ledger.record_retirement(record_.SerializeAsString());
 }
 
+// ---- The quorum device
+
+bool Participant::is_only_possible_master() const {
+    if (!has_won_final_election_ || is_retiring()) return false;
+    return !replica_.cluster() ||
+           (replica_.cluster() == to_id(record_.successor()) &&
+            holds_for_all_voters(replica_.config(),
+                                 [this](const Voter& voter) { return voter.node == node(); }));
+}
+
+Involvement Participant::involvement() const {
+    Involvement result;
+    if (retirement_)
+        result.coordinator = retirement_->coordinator;
+    else if (stop_)
+        result.coordinator = stop_->coordinator;
+    else if (record_.is_pending() && !record_.coordinators().empty())
+        result.coordinator = NodeId(*record_.coordinators().rbegin());
+    result.awaits_successor = is_retiring() || (record_.is_pending() && !replica_.cluster());
+    if (is_only_possible_master())
+        result.granted_ring = replica_.ring();
+    else if (grant_expiry_us_ && ports_.clock.raw_us() < grant_expiry_us_)
+        result.granted_ring = granted_ring_;
+    return result;
+}
+
+void Participant::grant_device_votes(const std::vector<NodeId>& nodes) {
+    has_won_final_election_ =
+        is_only_possible_master() && (record_.is_pending() || !replica_.has_established_master());
+    if (!has_won_final_election_) return;
+    pb::RestoreMessage message;
+    message.mutable_device_grant()->set_ring_representative(replica_.ring().representative.value);
+    message.mutable_device_grant()->set_ring_sequence(replica_.ring().sequence);
+    for (NodeId node : nodes) send(node, message);
+}
+
 // ---- Reports
 
 // Returns the highest index that any master can have confirmed, provided that no other ledger is
@@ -102,6 +139,7 @@ pb::RestoreReport Participant::make_report() const {
     if (replica_.cluster()) *report.mutable_current() = summarize_ledger();
     *report.mutable_record() = record_;
     report.set_is_master(replica_.is_master());
+    report.set_keeps_device_vote(true);
     // The writes of the batch in which the stop began may not have reached the core yet.
     constexpr int64_t kSettlingUs = 50'000;
     const bool is_settled = stop_ && ports_.clock.raw_us() - stop_->start_us >= kSettlingUs;
@@ -135,6 +173,11 @@ void Participant::handle_message(NodeId from, const pb::RestoreMessage& message)
         send(from, response);
     } else if (message.has_announcement()) {
         handle_announcement(from, message.announcement());
+    } else if (message.has_device_grant()) {
+        constexpr int64_t kGrantUs = 500'000;
+        const pb::DeviceGrant& grant = message.device_grant();
+        granted_ring_ = {NodeId(grant.ring_representative()), grant.ring_sequence()};
+        grant_expiry_us_ = ports_.clock.raw_us() + kGrantUs;
     } else if (LedgerId(message.retire().ledger()) == replica_.view().state.ledger) {
         begin_retirement(from, message.retire());
     }
@@ -187,8 +230,11 @@ bool Participant::try_finish_retirement() {
         record.clear_last_ledger();
     }
     if (replica_.cluster()) *record.mutable_last_ledger() = summarize_ledger();
-    if (std::ranges::count(record.coordinators(), retirement_->coordinator.value) == 0)
-        record.add_coordinators(retirement_->coordinator.value);
+    auto& coordinators = *record.mutable_coordinators();
+    const uint32_t latest = retirement_->coordinator.value;
+    coordinators.erase(std::remove(coordinators.begin(), coordinators.end(), latest),
+                       coordinators.end());
+    coordinators.Add(latest);
     ClusterKeys& retired = *record.mutable_retired();
     add_clusters(retired, record.last_ledger().replaced());
     add_clusters(retired, succession.retired());

@@ -13,6 +13,16 @@
 
 namespace assent::restore {
 
+// The facts about a restore on which the quorum device's vote depends (rule R31).
+struct Involvement {
+    // The coordinator of the restore in which this node takes part, or 0.
+    NodeId coordinator;
+    // The node has left the old cluster, and has not joined the new one.
+    bool awaits_successor = false;
+    // The ring in which a coordinator currently stands in for the master, or empty.
+    RingId granted_ring;
+};
+
 class Participant {
   public:
     struct Options {
@@ -42,6 +52,8 @@ class Participant {
     // Returns no reason unless are_writes_stopped().
     Reason explain_stopped_writes() const;
     pb::RestoreReport make_report() const;
+    Involvement involvement() const;
+    bool is_in_ring(NodeId node) const { return replica_.is_in_ring(node); }
 
     // Sends `message` to another node's group. The message may be lost.
     void send(NodeId to, const pb::RestoreMessage& message) const;
@@ -49,6 +61,11 @@ class Participant {
     void handle_message(NodeId from, const pb::RestoreMessage& message);
     // Announces the latest restore to `nodes`, at most once per second.
     void announce_successor(const std::vector<NodeId>& nodes);
+    // Records that this node, as the coordinator, has proved that the old cluster has ended.
+    void record_final_election() { has_won_final_election_ = true; }
+    // Lets the quorum devices of `nodes` vote while this node stands in for the master. Must be
+    // called periodically.
+    void grant_device_votes(const std::vector<NodeId>& nodes);
     // Starts or extends a stop of writes, which `coordinator` has requested.
     void stop_writes(NodeId coordinator);
     // Resumes writes when that is due. `voting_nodes` counts the nodelist, or is 0 if unknown.
@@ -79,6 +96,7 @@ class Participant {
     bool lacks_voters() const {
         return record_.min_voters() > 1 && replica_.cluster() == to_id(record_.successor());
     }
+    bool is_only_possible_master() const;
     pb::LedgerSummary summarize_ledger() const;
     Index find_max_confirmed_index() const;
     bool is_in_lineage(const ClusterId& cluster) const;
@@ -95,6 +113,10 @@ class Participant {
     Index last_write_index_ = replica_.last().index;
     Epoch last_master_epoch_;
     int64_t next_announcement_us_ = 0;
+    bool has_won_final_election_ = false;
+    // The latest DeviceGrant from a coordinator.
+    RingId granted_ring_;
+    int64_t grant_expiry_us_ = 0;
 };
 
 }  // namespace assent::restore
