@@ -21,6 +21,7 @@ CommandFactory make_config_get, make_config_set, make_config_export, make_config
     make_arbiter_list;
 CommandFactory make_completion;
 CommandFactory make_debug_read, make_debug_write, make_debug_outcome;
+CommandFactory make_force_quorum;
 CommandFactory make_ledger_verify, make_ledger_dump;
 CommandFactory make_machine_log, make_machine_dump, make_machine_diff, make_machine_checkpoint,
     make_machine_keys, make_machine_hold, make_machine_upgrade, make_machine_clear;

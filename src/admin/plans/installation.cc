@@ -12,6 +12,7 @@
 #include "common/base/users.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "corosync/forced_quorum.h"
 
 namespace assent::admin {
 namespace {
@@ -365,7 +366,7 @@ void uninstall() {
     if (owns_corosync) command.emplace_back("corosync");
     run_systemctl(command);
     set_local_data_aside();
-    std::vector<std::string> paths{kAgentStatePath};
+    std::vector<std::string> paths{kAgentStatePath, kForcedQuorumPath};
     if (owns_corosync) paths.insert(paths.end(), {kAuthkeyPath, kCorosyncConfPath});
     paths.emplace_back(settings::kRemovalNoticePath);
     for (const std::string& path : paths)

@@ -35,6 +35,7 @@ host_admin_libs = src/admin/plans/libassent_host.a src/admin/plans/libassent_adm
 noinst_LIBRARIES += src/admin/plans/libassent_changes.a
 change_sources = \
 	src/admin/plans/client_keys.cc src/admin/plans/client_keys.h \
+	src/admin/plans/corosync_quorum.cc src/admin/plans/corosync_quorum.h \
 	src/admin/plans/installation.cc src/admin/plans/installation.h \
 	src/admin/plans/join.cc src/admin/plans/join.h \
 	src/admin/plans/recovery.cc src/admin/plans/recovery.h \

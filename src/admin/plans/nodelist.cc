@@ -101,10 +101,6 @@ size_t count_voters(const std::string& conf) {
         std::ranges::count(list_nodes(conf), pb::NodeIntent::MEMBER, &pb::NodeIntent::state));
 }
 
-bool has_quorum_device(const std::string& conf) {
-    return parse_corosync_conf(conf)["quorum.device.model"] == "assent";
-}
-
 // corosync derives the device's votes only if every node has one vote. While a node has none, the
 // file states the values that corosync would derive without that node.
 void set_device_votes(std::string& conf, bool should_state) {
@@ -208,6 +204,10 @@ std::string find_other_tie_breaker(const std::string& conf) {
         if (quorum[key] == "1") return fmt::format("{}: 1", key);
     const std::string& model = quorum["device.model"];
     return model.empty() || model == "assent" ? "" : "model: " + model;
+}
+
+bool has_quorum_device(const std::string& conf) {
+    return parse_corosync_conf(conf)["quorum.device.model"] == "assent";
 }
 
 bool needs_quorum_device(const std::string& conf, const DaemonConfig& config) {

@@ -31,6 +31,8 @@ bool is_example_conf(const std::string& conf);
 bool is_owned_by_assent(const std::string& conf);
 // Returns the setting with which corosync breaks ties independently of assent, or an empty string.
 std::string find_other_tie_breaker(const std::string& conf);
+// Returns whether the file configures assent's quorum device.
+bool has_quorum_device(const std::string& conf);
 // Returns whether the arbiters have votes, so that corosync needs assent's quorum device.
 bool needs_quorum_device(const std::string& conf, const DaemonConfig& config);
 

@@ -2,11 +2,14 @@
 
 #include <fmt/ranges.h>
 
+#include "admin/plans/corosync_quorum.h"
 #include "admin/plans/installation.h"
 #include "common/settings/document.h"
 
 namespace assent::admin {
 namespace {
+
+constexpr char kKeepClusterGuide[] = "'Remove assent and keep the cluster' in the runbook";
 
 bool is_working(const status::Member& member) {
     return member.is_present && member.health == status::Health::healthy;
@@ -174,7 +177,8 @@ void require_working_groups(const ClusterFacts& facts, const Nodelist& leaving, 
     }
 }
 
-RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::string>& names) {
+RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::string>& names,
+                         bool is_device_loaded) {
     RemovalPlan plan;
     const bool is_leaving = names.empty(), is_owned = is_owned_by_assent(facts.corosync_conf);
     if (!is_leaving) {
@@ -207,6 +211,22 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
         plan.consequences.push_back(
             fmt::format("This host will stop {}, also at boot. Its data will be renamed and kept.",
                         is_owned ? "assent and corosync" : "assent"));
+        if (is_owned && !has_left)
+            plan.consequences.push_back(
+                fmt::format("Pacemaker stops with corosync. To keep both, follow {} instead.",
+                            kKeepClusterGuide));
+        if (!is_owned && (is_device_loaded || has_quorum_device(facts.corosync_conf))) {
+            const std::string problem = fmt::format(
+                "corosync on this host still has assent's quorum device (model: assent), which "
+                "cannot vote without assentd, so the failure of another node would stop this "
+                "host's resources. Remove this node or that device with your cluster tool, and "
+                "reload corosync; see {}",
+                kKeepClusterGuide);
+            if (self)
+                plan.refuse(kQuorumDevice, problem);
+            else
+                plan.consequences.push_back("Warning: " + problem + ".");
+        }
     }
     if (!plan.leaving.empty()) {
         require_working_groups(facts, plan.leaving, true, plan);
@@ -249,7 +269,10 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
     const Fd lock = lock_installation(session);
     const auto collect = names.empty() ? collect_leave_facts : collect_facts;
     const ClusterFacts facts = collect(session);
-    const RemovalPlan plan = plan_removal(facts, names);
+    const auto make_plan = [&names](const ClusterFacts& current) {
+        return plan_removal(current, names, names.empty() && collect_quorum_facts().has_device);
+    };
+    const RemovalPlan plan = make_plan(facts);
     const bool is_owned = is_owned_by_assent(facts.corosync_conf);
     const auto change_state = [&](pb::NodeIntent::State to) {
         pb::IntentChange change;
@@ -276,8 +299,7 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
         change_state(is_owned ? pb::NodeIntent::REMOVED : pb::NodeIntent::DEMOTED);
     };
     try {
-        Outcome outcome =
-            plan.run(consent, execute, [&] { return plan_removal(collect(session), names); });
+        Outcome outcome = plan.run(consent, execute, [&] { return make_plan(collect(session)); });
         outcome.summary = names.empty() ? "This host has left the cluster."
                                         : fmt::format(
                                               "Removed {}. On a removed host that still works, "
@@ -288,6 +310,11 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
                 "\nAnother tool manages corosync.conf. Before you stop corosync on that "
                 "host, remove it with 'pcs cluster node remove', 'crm cluster remove' or "
                 "'pvecm delnode'.";
+        if (!is_owned && !names.empty() && has_quorum_device(facts.corosync_conf))
+            outcome.summary += fmt::format(
+                "\nThe quorum device cannot vote on a removed host. If that host is to stay in "
+                "corosync's cluster, see {}.",
+                kKeepClusterGuide);
         return outcome;
     } catch (const Failure& failure) {
         if (!renewer) throw;

@@ -15,6 +15,7 @@ inline constexpr Check kAgentMissing{"agent-missing", 69};
 inline constexpr Check kOwnNode{"own-node", 64};
 inline constexpr Check kLastNode{"last-node"};
 inline constexpr Check kStillMember{"still-member"};
+inline constexpr Check kQuorumDevice{"quorum-device"};
 inline constexpr Check kNoReservation{"no-reservation"};
 inline constexpr Check kUnsafeRestart{"unsafe-restart"};
 
@@ -29,8 +30,10 @@ struct RemovalPlan : TypedPlan<RemovalStep> {
 };
 
 // Plans to remove the nodes with these names, or this node if there are none. Throws Failure for a
-// name that the cluster has never had.
-RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::string>& names);
+// name that the cluster has never had. `is_device_loaded` states whether the running corosync has
+// assent's quorum device.
+RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::string>& names,
+                         bool is_device_loaded = false);
 Outcome remove_nodes(const Session& session, const Consent& consent,
                      const std::vector<std::string>& names);
 

@@ -191,6 +191,7 @@ pb::Request Restore::make_request(const RestoreTarget& target) const {
 }
 
 void Restore::collect_facts() {
+    facts_.group_needed_for_quorum = options_.group_needed_for_quorum;
     time_limit_.record_progress();
     if (session_.has_group) archive_.require_group(session_.group);
     const std::vector<std::string> groups = session_.list_groups(time_limit_.end);

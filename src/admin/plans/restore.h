@@ -18,6 +18,8 @@ struct RestoreOptions {
     std::function<void(const std::string& group)> add_group;
     // Receives each message about progress or a problem at once. The text is not escaped.
     std::function<void(const std::string&)> report;
+    // The group on which corosync's quorum currently depends, or empty.
+    std::string group_needed_for_quorum{};
 };
 
 struct RestoreResult : Outcome {

@@ -106,6 +106,13 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
                            "stays stopped until you restore another file",
                            target.trial.reason()));
     }
+    if (target.name == facts.group_needed_for_quorum && !target.assessment.keeps_device_vote()) {
+        refuse(checks::kQuorumPause,
+               "a node can lose corosync's quorum during the restore, because it runs assentd "
+               "0.11.0 or is outside this node's ring. Pacemaker would stop its resources, and SBD "
+               "or Proxmox's watchdog could reset it. First bring all nodes into the ring, or "
+               "upgrade assentd");
+    }
     // A node with a master receives the remaining writes once they have stopped.
     const bool can_save_all =
         target.has_state() &&
@@ -133,7 +140,7 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
 const std::vector<Check> kRestoreChecks{checks::kLoadUntested,  checks::kNewGroup,
                                         checks::kAbsentNodes,   checks::kOtherCluster,
                                         checks::kLastingLeases, checks::kUnknownLeases,
-                                        checks::kUnsavedData};
+                                        checks::kUnsavedData,   checks::kQuorumPause};
 
 bool RestoreTarget::has_state() const {
     using enum status::Health;

@@ -18,7 +18,7 @@ inline constexpr Check kLoadFailed{"load-failed", int(ExitCode::bad_data)};
 inline constexpr Check kLoadUntested{"load-untested"}, kNewGroup{"new-group"};
 inline constexpr Check kAbsentNodes{"absent-nodes"}, kOtherCluster{"other-cluster"};
 inline constexpr Check kLastingLeases{"lasting-leases"}, kUnknownLeases{"unknown-leases"};
-inline constexpr Check kUnsavedData{"unsaved-data"};
+inline constexpr Check kUnsavedData{"unsaved-data"}, kQuorumPause{"quorum-pause"};
 inline constexpr Check kNoData{"no-data", int(ExitCode::bad_configuration)};
 inline constexpr Check kAlreadyImported{"already-imported", 108};
 }  // namespace restore_check
@@ -59,6 +59,8 @@ struct RestoreFacts {
     bool is_directory_writable = true;
     bool can_add_groups = false;
     std::vector<RestoreTarget> targets{};
+    // See RestoreOptions.
+    std::string group_needed_for_quorum{};
 };
 
 Plan plan_restore(const RestoreFacts& facts);

@@ -52,6 +52,15 @@ void plan_groups(const ClusterFacts& facts, const DaemonConfig& next, SettingsPl
                     fmt::format("{} must remain the quorum group while the cluster has arbiters, "
                                 "because its ledger holds their key",
                                 current.quorum_group));
+    else if (next.quorum_group != current.quorum_group && has_quorum_device(facts.corosync_conf) &&
+             facts.hosts.size() < facts.nodes.size() &&
+             std::ranges::none_of(facts.groups, [&next](const status::Status& group) {
+                 return group.group == next.quorum_group && group.can_write;
+             }))
+        plan.refuse(kQuorumGroup,
+                    fmt::format("corosync could lose its quorum, because a node is offline and the "
+                                "new quorum group {} cannot write. Start all nodes first",
+                                next.quorum_group));
     Names pending(facts.document.new_groups().begin(), facts.document.new_groups().end());
     for (const GroupConfig& group : current.groups) {
         if (const GroupConfig* kept = next.find_group(group.name)) {
@@ -157,8 +166,7 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
     const bool needs_device = needs_quorum_device(facts.corosync_conf, next);
     if (is_owned_by_assent(facts.corosync_conf))
         apply_intents(facts.corosync_conf, plan.document, facts.node);
-    else if (needs_device !=
-             (parse_corosync_conf(facts.corosync_conf)["quorum.device.model"] == "assent"))
+    else if (needs_device != has_quorum_device(facts.corosync_conf))
         plan.advice +=
             needs_device
                 ? fmt::format(

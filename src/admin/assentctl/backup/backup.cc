@@ -2,6 +2,7 @@
 #include <fmt/ranges.h>
 #include <unistd.h>
 
+#include "admin/plans/corosync_quorum.h"
 #include "admin/plans/restore.h"
 #include "admin/plans/settings_change.h"
 #include "common/base/hex.h"
@@ -155,6 +156,7 @@ struct RestoreCommand : Command {
             options.directory = std::filesystem::absolute(file).parent_path();
         options.arbiter_key = decode_arbiter_key(archive.manifest);
         options.report = report_progress;
+        options.group_needed_for_quorum = admin::find_group_needed_for_quorum(context.session);
         const auto bootstrap_settings = [&] {
             admin::bootstrap_missing_settings(context.session, archive.manifest.files,
                                               options.consent.overrides(
@@ -202,6 +204,7 @@ struct ImportGroup : Command {
         require_single_address(context.session);
         context.select_group(name);
         context.session.has_group = true;
+        options.group_needed_for_quorum = admin::find_group_needed_for_quorum(context.session);
         const admin::RestoreResult result = admin::import_group(context.session, options);
         Output output = format_outcome(result);
         for (const auto& [group, reply] : result.groups) output.code = to_exit_code(reply.code());

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <poll.h>
 
+#include "admin/plans/corosync_quorum.h"
 #include "admin/plans/join.h"
 #include "admin/plans/recovery.h"
 #include "admin/plans/rekey.h"
@@ -124,8 +125,9 @@ struct RemoveNodes : ChangeCommand {
 
 struct LeaveCluster : ChangeCommand {
     void declare(Arguments& arguments) override {
-        arguments.add_consent(consent, {admin::kGroupUnavailable, admin::kOnlyCopy,
-                                        admin::kReserved, admin::kLastNode, admin::kStillMember});
+        arguments.add_consent(consent,
+                              {admin::kGroupUnavailable, admin::kOnlyCopy, admin::kReserved,
+                               admin::kLastNode, admin::kStillMember, admin::kQuorumDevice});
     }
     admin::Outcome change(Context& context) override {
         return remove_nodes(context.session, consent, {});
@@ -162,6 +164,19 @@ struct ResumeNode : ChangeCommand {
                 admin::end_drain(context.session)
                     ? "Keep this node running. Other nodes can now be drained."
                     : "This node was not drained."};
+    }
+};
+
+struct ForceQuorum : ChangeCommand {
+    bool should_end = false;
+
+    void declare(Arguments& arguments) override {
+        arguments.add_flag("--end", should_end, "stop forcing the quorum");
+        arguments.add_consent(consent, {admin::kNodeAlive});
+    }
+    admin::Outcome change(Context& context) override {
+        return should_end ? end_forced_quorum(context.session, consent)
+                          : force_quorum(context.session, consent);
     }
 };
 
@@ -202,6 +217,7 @@ std::unique_ptr<Command> make_cluster_leave() { return std::make_unique<LeaveClu
 std::unique_ptr<Command> make_cluster_rekey() { return std::make_unique<RekeyCluster>(); }
 std::unique_ptr<Command> make_node_drain() { return std::make_unique<DrainNode>(); }
 std::unique_ptr<Command> make_node_resume() { return std::make_unique<ResumeNode>(); }
+std::unique_ptr<Command> make_force_quorum() { return std::make_unique<ForceQuorum>(); }
 std::unique_ptr<Command> make_repair_recover() { return std::make_unique<RecoverCluster>(); }
 
 }  // namespace assent::ctl

@@ -60,6 +60,13 @@ TEST_F(PlanRestore, AddsOnlyAKeyValueGroupAndOnlyWithForce) {
     expect_refusal("unknown-group", "group add", false);
 }
 
+TEST_F(PlanRestore, RefusesToPauseAVoteThatCorosyncNeeds) {
+    facts_.group_needed_for_quorum = "jobs";
+    expect_refusal("quorum-pause", "Pacemaker");
+    target_.assessment.set_keeps_device_vote(true);
+    EXPECT_EQ(list_failed_checks(), "");
+}
+
 TEST_F(PlanRestore, RefusesAnotherKindOfApplication) {
     target_.backup_kind = ApplicationKind::kv;
     expect_refusal("other-application", "'kv' in the backup", false);
