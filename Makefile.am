@@ -276,6 +276,7 @@ include man/local.mk
 # ---- Files for the source tarball
 EXTRA_DIST += debian/assent-arbiter.install debian/assent-arbiter.postinst debian/assent.dirs \
 	debian/assent.docs debian/assent.install debian/assent.preinst debian/assent.postrm \
+	debian/assent.prerm \
 	debian/changelog debian/control debian/copyright debian/libassent-dev.install \
 	debian/libassent1.install debian/python3-assent.install debian/rules debian/source/format
 EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-overrides \
