@@ -33,7 +33,7 @@ ip link set lo up"""
 
 FORCE_RESTORE = (
     "--force=absent-nodes,other-cluster,lasting-leases,unknown-leases,unsaved-data,"
-    "load-untested,new-group"
+    "load-untested,new-group,quorum-pause"
 )
 
 
@@ -134,6 +134,7 @@ class Host:
         """Makes the next start of assentd look like the first one after a boot (rule R25)."""
         for path in pathlib.Path(self.namespaces.path("/run/assent")).glob("*.watermark"):
             path.unlink()
+        pathlib.Path(self.namespaces.path("/run/assent/forced-quorum")).unlink(missing_ok=True)
 
     def write_conf(self, text):
         with open(os.path.join(self.directory, "etc/corosync.conf"), "w") as conf:

@@ -1,5 +1,7 @@
 """Observes the votes, the quorum and the rings of corosync on the hosts of a cluster."""
 
+from contextlib import contextmanager
+
 from .wait import wait_for
 
 # Messages in corosync's log.
@@ -14,6 +16,16 @@ def quorum_changes(host):
     """Returns the quorum changes in the host's corosync log: True for gained and False for lost."""
     with open(host.corosync.log, errors="replace") as log:
         return [GAINED in line for line in log if GAINED in line or LOST in line]
+
+
+@contextmanager
+def expect_steady_quorum(*hosts):
+    """Checks that the hosts have corosync's quorum throughout the block."""
+    before = [quorum_changes(host) for host in hosts]
+    assert all(changes[-1] for changes in before), before
+    yield
+    after = [quorum_changes(host) for host in hosts]
+    assert after == before, f"the quorum has changed: {after}"
 
 
 def count_rings(host):

@@ -16,6 +16,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 
 from assentcluster import wait_for
+from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.etcd import (
     EVERYTHING,
     LONG_TIMEOUT,
@@ -28,8 +29,10 @@ from assentcluster.etcd import (
     logged,
     text,
 )
+from assentcluster.installer import lose_host
 from assentcluster.pacemaker import Pacemaker
 from assentcluster.process import Process
+from assentcluster.quorum import expect_steady_quorum
 
 # A lease with this TTL cannot expire during a test, so its removal has another cause.
 LONG_TTL_S = 3600
@@ -342,6 +345,21 @@ def test_leases_end_after_pacemaker_fences_host():
                 30,
                 "the lease of the fenced host to end",
             )
+
+
+@pytest.mark.time_limit(180)
+def test_survivor_keeps_corosyncs_quorum_during_restore_and_without_its_application():
+    with Pair(quorum=QUORUM_DEVICE) as pair:
+        survivor, lost = pair.cluster
+        Client(survivor).wait_ready()
+        assert survivor.ctl("wait", "redundant", timeout=60).rc == 0
+        lose_host(lost, survivor)
+        backup = survivor.back_up()
+        Client(survivor).wait_ready().hold("lock", 10)
+        with expect_steady_quorum(survivor):
+            survivor.restore(backup)
+            pair.servers[survivor.node].kill()
+            assert survivor.ctl("wait", "healthy", timeout=6).rc != 0
 
 
 @contextmanager

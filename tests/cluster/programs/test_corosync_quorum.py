@@ -1,0 +1,259 @@
+"""Tests corosync's quorum during a restore, under an override, and after assent's removal (R31)."""
+
+import pathlib
+import re
+from contextlib import contextmanager
+
+import pytest
+
+from assentcluster import Cluster, jobs, wait_for
+from assentcluster.arbiters import Arbiters
+from assentcluster.build import TOP
+from assentcluster.cluster import move_master
+from assentcluster.corosync_conf import QUORUM_DEVICE
+from assentcluster.installer import Installer, fresh_hosts, lose_host, power_off, set_up_pair
+from assentcluster.quorum import expect_steady_quorum, quorum_changes
+from assentcluster.shim import Shim
+
+pytestmark = pytest.mark.time_limit(240)
+
+# For each step of a restore, the text that announces it in the log of assentctl or of an assentd.
+STEPS = {
+    "stop": "stops writes",
+    "save": "the current data is saved",
+    "retire": "setting this node's data aside",
+    "wait": "until earlier leases",
+    "bootstrap": "bootstrapping the cluster from a snapshot",
+    "join": "Wait for the other nodes",
+}
+
+
+@contextmanager
+def start_site(size=2):
+    """Yields a cluster with the quorum device, its arbiter, and the disk of node 1."""
+    with Cluster(size, Arbiters.conf(1), quorum=QUORUM_DEVICE) as cluster:
+        with Arbiters(cluster, 1) as arbiters:
+            disk = Shim(cluster[1])
+            arbiters.start(cluster.start())
+            assert cluster[1].ctl("wait", "redundant", timeout=60).rc == 0
+            arbiters.wait_agreed()
+            yield cluster, arbiters[0], disk
+
+
+def wait_view(host, is_quorate, nodes):
+    view = (is_quorate, nodes)
+    wait_for(lambda: host.corosync_view() == view, 40, f"{view} on node {host.node}", interval=0.2)
+
+
+def back_up_with_lease(host):
+    """Returns a backup whose restore must wait for longer than a vote is valid."""
+    backup = host.back_up()
+    assert host.ctl("put", "--lease", "12", "leased", "value", timeout=20).rc == 0
+    return backup
+
+
+def start_restore_until(cluster, step):
+    """Returns the paused command of a restore on node 1."""
+    command = jobs.start_restore(cluster[1], back_up_with_lease(cluster[1]))
+    logs = [pathlib.Path(process.log) for process in (command, *(h.daemon for h in cluster))]
+    wait_for(lambda: any(STEPS[step] in log.read_text("utf-8") for log in logs), 60, step, 0.005)
+    command.pause()
+    return command
+
+
+@pytest.mark.parametrize("fault", ["none", "slow-disk", "lost-arbiter"])
+def test_survivor_keeps_quorum_during_restore(fault):
+    with start_site() as (cluster, arbiter, disk):
+        alpha, beta = cluster
+        lose_host(beta, alpha)
+        wait_view(alpha, True, [1])
+        backup = back_up_with_lease(alpha)
+        disk.sync_delay(0.3 if fault == "slow-disk" else 0)
+        options = []
+        if fault == "lost-arbiter":
+            arbiter.daemon.kill()
+            options = ["--force=absent-nodes"]
+        with expect_steady_quorum(alpha):
+            result = alpha.try_restore(backup, *options)
+            assert result.rc == 0, str(result)
+            assert alpha.put("k", "v", timeout=30).rc == 0
+
+
+def test_survivor_keeps_quorum_during_repairs():
+    with start_site() as (cluster, _, disk):
+        alpha, beta = cluster
+        lose_host(beta, alpha)
+        wait_view(alpha, True, [1])
+        backup = back_up_with_lease(alpha)
+        disk.sync_delay(0.3)
+        with expect_steady_quorum(alpha):
+            for arguments in (("replica", backup), ("new-history", "--yes")):
+                result = alpha.ctl("repair", *arguments, timeout=60)
+                assert result.rc == 0, str(result)
+                assert alpha.put("k", "v", timeout=30).rc == 0
+
+
+@pytest.mark.parametrize("master", [1, 2])
+@pytest.mark.parametrize("step", STEPS)
+def test_partition_during_restore_leaves_quorum_on_one_side(step, master):
+    with start_site() as (cluster, _, _):
+        move_master(cluster, master)
+        command = start_restore_until(cluster, step)
+        before = {host: len(quorum_changes(host)) for host in cluster}
+        cluster.switch.cut(1, peer=2)
+        command.resume()
+
+        def find_winners():
+            views = {host: host.corosync_view() for host in cluster}
+            winners = [host for host in cluster if views[host] == (True, [host.node])]
+            if len(winners) > 1:
+                pytest.fail("both sides have quorum")
+            return (
+                not command.alive and all(len(view[1]) == 1 for view in views.values()) and winners
+            )
+
+        [winner] = wait_for(find_winners, 90, "the command to end with one winner", interval=0.1)
+        wait_for(lambda: winner.status()["master"] == winner.node, 30, "the winner to be master")
+        assert (winner.node == 1) == (command.exit_code == 0), command.log_tail()
+        if winner.node == 2:
+            # Only a master whose arbiter the failed restore has left alone can end this lease.
+            wait_for(lambda: winner.ctl("get", "leased").rc == 105, 40, "the lease to end", 0.5)
+        loser = cluster[3 - winner.node]
+        assert quorum_changes(loser)[before[loser] :] == [False]
+        if step in ("wait", "bootstrap"):
+            assert winner.node == 1 and not quorum_changes(winner)[before[winner] :]
+
+
+def test_all_nodes_on_the_coordinators_side_keep_quorum_after_the_command_is_killed():
+    with start_site(4) as (cluster, _, _):
+        start_restore_until(cluster, "wait").kill()
+        with expect_steady_quorum(cluster[1], cluster[2]):
+            for node in (1, 2):
+                for peer in (3, 4):
+                    cluster.switch.cut(node, peer=peer)
+            for host in cluster:
+                wait_view(host, host.node < 3, [1, 2] if host.node < 3 else [3, 4])
+        with expect_steady_quorum(cluster[1]):
+            cluster.switch.cut(1, peer=2)
+            wait_view(cluster[2], False, [2])
+            wait_view(cluster[1], True, [1])
+
+
+def test_restore_that_would_take_the_quorum_from_another_ring_is_refused():
+    with start_site() as (cluster, _, _):
+        backup = cluster[1].back_up()
+        cluster.switch.cut(1, "corosync")
+        [loser] = wait_for(
+            lambda: [host for host in cluster if host.corosync_view() == (False, [host.node])],
+            30,
+            "a node to lose quorum",
+        )
+        result = loser.try_restore(backup)
+        assert result.rc == 107 and "quorum-pause" in result.out, str(result)
+
+
+def test_quorum_group_must_be_writable_while_corosync_needs_its_vote():
+    with Cluster(3, quorum=QUORUM_DEVICE) as cluster:
+        cluster.start()
+        operator = Installer(cluster)
+        operator.ctl(cluster[1], "config set groups=kv,jobs jobs.application=attached")
+        move_master(cluster, 1)
+        operator.systemctl(cluster[3], "stop", "assentd", "corosync")
+        wait_view(cluster[1], True, [1, 2])
+        for command in ("config set quorum_group=jobs", "group remove kv"):
+            assert "quorum-group" in operator.ctl(cluster[1], f"{command} --yes", 78)
+
+
+def is_forced(host):
+    return pathlib.Path(host.namespaces.path("/run/assent/forced-quorum")).exists()
+
+
+def test_forced_quorum_outlasts_restarts_until_it_is_ended():
+    with start_site() as (cluster, _, _):
+        alpha, beta = cluster
+        operator = Installer(cluster)
+        force, end = operator.steps("Force corosync's quorum", 2)
+        confirmed = {"force-quorum": "force-quorum --yes"}
+        force(beta)
+        assert not is_forced(beta)
+        lose_host(beta, alpha)
+        assert alpha.put("k", "latest").rc == 0
+        cluster.switch.cut(2, "corosync")
+        operator.systemctl(beta, "start", "assentd")
+        wait_view(beta, False, [2])
+        assert "node-alive" in operator.ctl(beta, "repair force-quorum --yes", 107)
+        power_off(alpha)
+        cluster.switch.heal()
+        assert "may fence" in operator.ctl(beta, "repair force-quorum", 64)
+        assert not is_forced(beta)
+
+        force(beta, words=confirmed)
+        with expect_steady_quorum(beta):
+            operator.systemctl(beta, "restart", "assentd")
+            wait_for(beta.status, 20, "assentd to restart")
+            assert beta.put("k", "stale").rc != 0 and not beta.status()["quorate"]
+        operator.systemctl(beta, "restart", "corosync")
+        wait_view(beta, True, [2])
+        end(beta, words=confirmed)
+        wait_view(beta, False, [2])
+
+        force(beta, words=confirmed)
+        with expect_steady_quorum(beta):
+            operator.systemctl(alpha, "start", "assentd")
+            wait_for(lambda: not is_forced(beta) and beta.status()["quorate"], 40, "normal quorum")
+            assert beta.get("k", timeout=30) == "latest"
+        cluster.switch.cut(2)
+        wait_view(beta, False, [2])
+
+
+def test_nodes_with_forced_quorum_lose_it_if_they_split_and_can_be_recovered():
+    with start_site(4) as (cluster, arbiter, _):
+        operator = Installer(cluster)
+        arbiter.daemon.kill()
+        power_off(cluster[3], cluster[4])
+        for node in (1, 2):
+            wait_view(cluster[node], False, [1, 2])
+            operator.ctl(cluster[node], "repair force-quorum --yes")
+        cluster.switch.cut(2)
+        for node in (1, 2):
+            wait_view(cluster[node], False, [node])
+        power_off(cluster[2])
+        operator.ctl(cluster[1], "repair force-quorum --yes")
+        with expect_steady_quorum(cluster[1]):
+            operator.ctl(cluster[1], "repair recover --yes")
+            wait_for(lambda: not is_forced(cluster[1]), 20, "the end of the override")
+
+
+def test_without_the_device_the_override_names_corosyncs_own_command():
+    with Cluster(2) as cluster:
+        cluster.start()
+        power_off(cluster[2])
+        wait_view(cluster[1], False, [1])
+        output = Installer(cluster).ctl(cluster[1], "repair force-quorum --yes", 78)
+        cluster[1].run(*re.search("'(corosync-quorumtool.*)'", output)[1].split())
+        wait_view(cluster[1], True, [1])
+
+
+def test_cluster_survives_a_failure_after_assent_is_removed():
+    def can_remove_package(host):
+        return not host.run("sh", f"{TOP}/debian/assent.prerm", "remove", check=False).returncode
+
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        disown, reload, leave = operator.steps("Remove assent and keep the cluster", 3)
+        assert "keep the cluster" in operator.ctl(beta, "cluster leave", 64)
+        with expect_steady_quorum(alpha, beta):
+            for host in (alpha, beta):
+                disown(host)
+            for host in (alpha, beta):
+                assert "quorum-device" in operator.ctl(host, "cluster leave --yes", 107)
+                host.write_conf(re.sub(r"device \{[^}]*\}", "two_node: 1", host.read_conf()))
+            assert "quorum-device" in operator.ctl(beta, "cluster leave --yes", 107)
+            assert not can_remove_package(beta)
+            reload(alpha)
+            for host in (beta, alpha):
+                leave(host)
+                assert can_remove_package(host) and not host.daemon.alive
+        with expect_steady_quorum(alpha):
+            power_off(beta)
+            wait_view(alpha, True, [1])
