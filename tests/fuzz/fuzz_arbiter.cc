@@ -29,6 +29,7 @@ void check_request(ArbiterRecord& record, WinnerSelector& selector, std::string_
                   reencoded->cluster == request->cluster);
     ASSENT_ASSERT(reencoded->group == request->group && reencoded->request == request->request);
     ASSENT_ASSERT(reencoded->probe_reply == request->probe_reply);
+    ASSENT_ASSERT(reencoded->summary == request->summary);
     ASSENT_ASSERT(reencoded->report == request->report &&
                   reencoded->is_overdue == request->is_overdue);
 

@@ -11,6 +11,7 @@ namespace assent::wire {
 namespace {
 
 constexpr size_t kMaxGroupNameBytes = 64;
+constexpr size_t kMaxNodeNameBytes = 64;
 constexpr size_t kMaxRefusalBytes = 1024;
 
 template <typename Members> std::vector<Member> members_of(const Members& from) {
@@ -41,6 +42,32 @@ EpochEnd epoch_end_of(const pb::EpochEnd& from) {
     for (const pb::EpochEnd::EpochEntry& entry : from.final_entries())
         end.final_entries.push_back({Epoch(entry.epoch()), entry.fencing_number(), entry.data()});
     return end;
+}
+
+void fill_node_summary(const NodeSummary& from, pb::NodeSummary* to) {
+    for (const auto& [node, name] : from.voters) {
+        if (size_t(to->voters_size()) == kMaxArbiterMembers) break;
+        pb::NodeSummary::Voter* voter = to->add_voters();
+        voter->set_node(node);
+        voter->set_name(name.substr(0, kMaxNodeNameBytes));
+    }
+    for (const std::string& group : from.unwritable_groups) {
+        if (size_t(to->unwritable_groups_size()) == kMaxReportedGroups) break;
+        to->add_unwritable_groups(group.substr(0, kMaxGroupNameBytes));
+    }
+}
+
+// An oversized summary is ignored, because it must not cost the node its connection.
+std::optional<NodeSummary> node_summary_of(const pb::NodeSummary& from) {
+    if (size_t(from.voters_size()) > kMaxArbiterMembers ||
+        size_t(from.unwritable_groups_size()) > kMaxReportedGroups)
+        return std::nullopt;
+    NodeSummary summary;
+    for (const pb::NodeSummary::Voter& voter : from.voters())
+        summary.voters[voter.node()] = voter.name().substr(0, kMaxNodeNameBytes);
+    for (const std::string& group : from.unwritable_groups())
+        summary.unwritable_groups.insert(group.substr(0, kMaxGroupNameBytes));
+    return summary;
 }
 
 const char* validate(const InSyncSet& set) {
@@ -115,6 +142,8 @@ std::string encode(const ArbiterRequestFrame& frame) {
     if (frame.report) {
         fill_node_report(*frame.report, encoded.mutable_report());
         encoded.mutable_report()->set_loss_percent(frame.loss_percent);
+        if (frame.summary)
+            fill_node_summary(*frame.summary, encoded.mutable_report()->mutable_summary());
     } else if (const auto* bid = std::get_if<ArbiterBid>(&frame.request)) {
         pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
         for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
@@ -209,6 +238,8 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
             return malformed_arbiter_message("the report has too many groups");
         frame.report = node_report_of(encoded.report());
         frame.loss_percent = std::min(encoded.report().loss_percent(), 100u);
+        if (encoded.report().has_summary())
+            frame.summary = node_summary_of(encoded.report().summary());
     }
     return frame;
 }

@@ -1,7 +1,9 @@
 // Encodes and decodes the requests to arbiters and their responses (proto/arbiter.proto).
 #pragma once
 
+#include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -24,6 +26,16 @@ constexpr size_t kMaxArbiterMembers = 64;
 constexpr size_t kMaxReportedGroups = 64;
 constexpr size_t kMaxArbiterFrameBytes = 8u << 10;
 
+// The facts that an arbiter needs only to show the state of a site. No vote depends on them.
+// encode() truncates lists and names that are too long.
+struct NodeSummary {
+    // The names of the voting nodes in corosync's nodelist, by node ID. A name may be empty.
+    std::map<uint32_t, std::string> voters;
+    // The groups that currently refuse writes through the node.
+    std::set<std::string> unwritable_groups;
+    bool operator==(const NodeSummary&) const = default;
+};
+
 struct ArbiterRequestFrame {
     uint64_t id = 0;
     // The group's cluster ID.
@@ -40,6 +52,8 @@ struct ArbiterRequestFrame {
     // With a report: the packet loss of the node (rule R26).
     uint32_t loss_percent = 0;
     ArbiterRequester requester{};
+    // With a report: the node's summary, unless it is unchanged on this connection.
+    std::optional<NodeSummary> summary{};
 };
 
 // An unsolicited message from the arbiter.

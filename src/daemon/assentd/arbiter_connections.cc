@@ -29,11 +29,11 @@ std::string arbiter_key_line(const std::string& key) {
 }
 
 ArbiterConnections::ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name,
-                                       MakeReportFn make_report, GetClusterFn get_cluster,
-                                       DeliverEventFn deliver_event)
+                                       MakeReportFn make_report, MakeSummaryFn make_summary,
+                                       GetClusterFn get_cluster, DeliverEventFn deliver_event)
     : loop_(loop), self_(self), cluster_name_(std::move(cluster_name)),
-      make_report_(std::move(make_report)), get_cluster_(std::move(get_cluster)),
-      deliver_event_(std::move(deliver_event)) {
+      make_report_(std::move(make_report)), make_summary_(std::move(make_summary)),
+      get_cluster_(std::move(get_cluster)), deliver_event_(std::move(deliver_event)) {
     send_reports_periodically();
 }
 
@@ -123,6 +123,7 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     arbiter.id = id;
     arbiter.pending_requests.clear();
     arbiter.report.reset();
+    arbiter.summary.reset();
     arbiter.retired.clear();
     arbiter.problem = id ? "it has not reported the state of its disk yet" : "";
     announce_to_groups(address);
@@ -204,7 +205,10 @@ void ArbiterConnections::send_report_if_due(const std::string& address) {
         loss_meter_.needs_exchange(address) && !arbiter.connection->has_pending_requests();
     if (!has_changed && !is_measuring && now_us - arbiter.report_sent_us < kNodeReportIntervalUs)
         return;
+    if (wire::NodeSummary summary = make_summary_(); summary != arbiter.summary)
+        frame.summary = std::move(summary);
     if (!arbiter.connection->send_request(frame)) return;
+    if (frame.summary) arbiter.summary = std::move(frame.summary);
     arbiter.report = std::move(frame.report);
     arbiter.reported_loss_percent = frame.loss_percent;
     arbiter.report_sent_us = now_us;

@@ -32,10 +32,13 @@ class ArbiterConnections {
     using DeliverEventFn = std::function<void(const std::string& group, Event)>;
     // Returns the current state of all open groups (rule R21).
     using MakeReportFn = std::function<NodeReport()>;
+    // Returns the facts from which the arbiters judge the state of the site.
+    using MakeSummaryFn = std::function<wire::NodeSummary()>;
     // Returns the cluster ID of the named group, or an empty ID if the group is closed.
     using GetClusterFn = std::function<ClusterId(const std::string& group)>;
     ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name, MakeReportFn make_report,
-                       GetClusterFn get_cluster, DeliverEventFn deliver_event);
+                       MakeSummaryFn make_summary, GetClusterFn get_cluster,
+                       DeliverEventFn deliver_event);
     ~ArbiterConnections();
     ArbiterConnections(const ArbiterConnections&) = delete;
     ArbiterConnections& operator=(const ArbiterConnections&) = delete;
@@ -66,6 +69,7 @@ class ArbiterConnections {
         std::map<uint64_t, PendingRequest> pending_requests;
         // The last report on this connection, and when it was sent.
         std::optional<NodeReport> report;
+        std::optional<wire::NodeSummary> summary;
         uint32_t reported_loss_percent = 0;
         int64_t report_sent_us = 0;
         // If not empty, the reason why the connected arbiter may be unable to store a record.
@@ -120,6 +124,7 @@ class ArbiterConnections {
     const uint64_t process_id_ = net::new_process_id();
     const std::string cluster_name_;
     const MakeReportFn make_report_;
+    const MakeSummaryFn make_summary_;
     const GetClusterFn get_cluster_;
     const DeliverEventFn deliver_event_;
     Loop::TimerId report_timer_ = 0;

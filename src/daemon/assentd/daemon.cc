@@ -230,6 +230,15 @@ void Daemon::open_groups() {
         for (const auto& [name, group] : groups_) report.push_back((*group)->replica().readiness());
         return report;
     };
+    const auto summarize = [this] {
+        wire::NodeSummary summary;
+        for (const Node& node : cluster_->nodes)
+            if (node.votes) summary.voters[node.id.value] = node.name;
+        for (const auto& [name, group] : groups_)
+            if (!(*group)->replica().availability().can_write)
+                summary.unwritable_groups.insert(name);
+        return summary;
+    };
     const auto get_cluster = [this](const std::string& group) {
         HostedGroup* hosted = groups_.find(group);
         return hosted ? (*hosted)->cluster() : ClusterId();
@@ -238,7 +247,8 @@ void Daemon::open_groups() {
         if (HostedGroup* hosted = groups_.find(group)) (*hosted)->on_event(std::move(event));
     };
     arbiters_ = std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
-                                                     report_readiness, get_cluster, deliver_event);
+                                                     report_readiness, summarize, get_cluster,
+                                                     deliver_event);
     groups_.open_all(cluster_->local, keeper_.settings());
     guard_.send_heartbeat();
 }
