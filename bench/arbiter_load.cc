@@ -3,9 +3,6 @@
 // same time. The results are printed as JSON.
 //
 // usage: arbiter-load SOCKET PORT PID CLUSTERS GROUPS ELECTIONS ROUNDS
-#include <sys/socket.h>
-#include <sys/un.h>
-
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
@@ -22,7 +19,7 @@
 #include "common/base/descriptors.h"
 #include "bench/generator/cpu.h"
 #include "arbiter/connection/arbiter_client.h"
-#include "proto/arbiterd.pb.h"
+#include "arbiter/connection/control_client.h"
 
 namespace assent {
 namespace {
@@ -46,22 +43,8 @@ struct BenchOptions {
 
 pb::ArbiterControlReply send_control_request(const std::string& path,
                                              const pb::ArbiterControl& request) {
-    sockaddr_un address{};
-    address.sun_family = AF_UNIX;
-    path.copy(address.sun_path, sizeof address.sun_path - 1);
-    const Fd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
-    const std::string frame =
-        net::frame_length(request.ByteSizeLong()) + request.SerializeAsString();
-    if (::connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
-        ::send(fd.get(), frame.data(), frame.size(), 0) != ssize_t(frame.size()))
-        throw Failure("cannot send a request to assent-arbiterd at " + path);
-    net::FrameReader reader(256u << 20);
-    std::string_view response;
-    pb::ArbiterControlReply reply;
-    while (!reader.next(response))
-        if (reader.read_from(fd.get(), 1u << 20) != net::FrameReader::ReadResult::open) break;
-    if (!reply.ParseFromArray(response.data(), int(response.size())) || reply.code() != 0)
-        throw Failure("assent-arbiterd rejected the request: " + reply.reason());
+    pb::ArbiterControlReply reply = arbiter::send_control_request(path, request);
+    if (reply.code() != 0) throw Failure("assent-arbiterd rejected the request: " + reply.reason());
     return reply;
 }
 

@@ -1,8 +1,5 @@
 // The entry point of assent-arbiterctl, which sends one request to the local assent-arbiterd.
 #include <fmt/format.h>
-#include <sys/socket.h>
-#include <sys/time.h>
-#include <sys/un.h>
 #include <sysexits.h>
 
 #include <CLI/CLI.hpp>
@@ -14,18 +11,14 @@
 #include <vector>
 
 #include "arbiter/arbiterctl/status_text.h"
+#include "arbiter/connection/control_client.h"
 #include "common/base/clock.h"
 #include "common/base/descriptors.h"
 #include "common/base/failure.h"
-#include "common/base/fd.h"
 #include "common/base/version.h"
-#include "common/net/frames.h"
 
 namespace assent::arbiterctl {
 namespace {
-
-constexpr size_t kMaxReplyBytes = 256u << 20;
-constexpr time_t kReplyTimeoutSeconds = 20;
 
 constexpr const char* kCommandsHelp =
     "Commands:\n"
@@ -103,63 +96,11 @@ pb::ArbiterControl build_request(const std::vector<std::string>& command) {
     return request;
 }
 
-Fd connect_to(const std::string& path) {
-    sockaddr_un address{};
-    address.sun_family = AF_UNIX;
-    if (path.size() >= sizeof address.sun_path)
-        throw Failure(fmt::format("the socket path '{}' is too long", path), EX_USAGE);
-    path.copy(address.sun_path, path.size());
-    Fd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
-    if (::connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
-        const bool forbidden = errno == EACCES;
-        throw Failure(
-            fmt::format("cannot reach assent-arbiterd at {}: {}; {}", path, std::strerror(errno),
-                        forbidden
-                            ? "only root and members of the 'assent-arbiter' group may connect"
-                            : "run 'systemctl status assent-arbiterd' to check that it is running"),
-            forbidden ? EX_NOPERM : EX_UNAVAILABLE);
-    }
-    const timeval timeout{kReplyTimeoutSeconds, 0};
-    ::setsockopt(fd.get(), SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
-    return fd;
-}
-
-pb::ArbiterControlReply send_request(const std::string& socket, const pb::ArbiterControl& request) {
-    const Fd fd = connect_to(socket);
-    const std::string frame =
-        net::frame_length(request.ByteSizeLong()) + request.SerializeAsString();
-    if (::send(fd.get(), frame.data(), frame.size(), MSG_NOSIGNAL) != ssize_t(frame.size()))
-        throw Failure(fmt::format("cannot send the request to assent-arbiterd: {}",
-                                  std::strerror(errno)),
-                      EX_UNAVAILABLE);
-    net::FrameReader reader(kMaxReplyBytes);
-    std::string_view reply_frame;
-    while (!reader.next(reply_frame)) {
-        char bytes[65'536];
-        const ssize_t n = ::recv(fd.get(), bytes, sizeof bytes, 0);
-        if (n < 0 && errno == EINTR) continue;
-        if (n <= 0)
-            throw Failure(
-                n == 0 ? "assent-arbiterd closed the connection without a reply; retry the command"
-                       : "timed out waiting for assent-arbiterd; its disk may be stalled or full. "
-                         "Check the assent-arbiterd log",
-                n == 0 ? EX_UNAVAILABLE : EX_TEMPFAIL);
-        reader.feed({bytes, size_t(n)});
-    }
-    pb::ArbiterControlReply reply;
-    if (!reply.ParseFromArray(reply_frame.data(), int(reply_frame.size())))
-        throw Failure(
-            "received a malformed reply from assent-arbiterd; check that it has the same version "
-            "as assent-arbiterctl",
-            EX_UNAVAILABLE);
-    return reply;
-}
-
 int run(int argc, char** argv) {
     const Arguments arguments = parse_arguments(argc, argv);
     pb::ArbiterControl request = build_request(arguments.command);
     request.set_force(arguments.is_forced);
-    const pb::ArbiterControlReply reply = send_request(arguments.socket, request);
+    const pb::ArbiterControlReply reply = arbiter::send_control_request(arguments.socket, request);
     if (reply.code() != 0) throw Failure(reply.reason(), int(reply.code()));
     std::string text;
     if (reply.has_status())

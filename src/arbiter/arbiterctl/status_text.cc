@@ -10,6 +10,7 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
+#include "arbiter/connection/site_text.h"
 #include "common/base/hex.h"
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "common/text/encoding.h"
@@ -27,15 +28,6 @@ constexpr size_t kShortIdDigits = 8;
 // Formats a count with a singular or plural noun, such as "2 clusters".
 std::string format_count(size_t n, const char* noun) {
     return fmt::format("{} {}{}", n, noun, n == 1 ? "" : "s");
-}
-
-std::string format_age(uint64_t contact_ms, int64_t now_ms) {
-    if (contact_ms == 0) return "never";
-    const int64_t seconds = std::max<int64_t>(now_ms - int64_t(contact_ms), 0) / 1000;
-    if (seconds < 120) return fmt::format("{} s ago", seconds);
-    if (seconds < 7200) return fmt::format("{} min ago", seconds / 60);
-    if (seconds < 172'800) return fmt::format("{} h ago", seconds / 3600);
-    return fmt::format("{} days ago", seconds / 86'400);
 }
 
 template <typename Nodes> std::string format_node_ids(const Nodes& nodes) {
@@ -118,7 +110,7 @@ std::string format_warnings(const pb::ArbiterClusterStatus& cluster) {
 }
 
 std::string format_summary(const pb::ArbiterStatus& status) {
-    size_t nodes = 0, disconnected_clusters = 0, groups = 0, groups_without_nodes = 0;
+    size_t nodes = 0, groups = 0, groups_without_nodes = 0;
     for (const auto& entry : status.clusters()) {
         nodes += addresses_by_node(entry).size();
         groups += size_t(
@@ -127,7 +119,6 @@ std::string format_summary(const pb::ArbiterStatus& status) {
                                                      [&entry](const auto& record) {
                                                          return lacks_in_sync_node(entry, record);
                                                      }));
-        disconnected_clusters += entry.nodes_size() == 0;
     }
     std::string text;
     if (!status.disk_problem().empty())
@@ -138,9 +129,12 @@ std::string format_summary(const pb::ArbiterStatus& status) {
                         format_count(size_t(status.clusters_size()), "cluster"),
                         format_count(groups, "group"),
                         format_count(nodes, "node") + (nodes == 1 ? " is" : " are"));
-    if (disconnected_clusters > 0)
-        text += fmt::format("No node is connected from {}.\n",
-                            format_count(disconnected_clusters, "cluster"));
+    std::map<pb::Site::State, size_t> site_counts;
+    for (const pb::Site& site : status.sites()) ++site_counts[site.state()];
+    std::vector<std::string> states;
+    for (const auto& [state, count] : site_counts)
+        states.push_back(fmt::format("{} {}", count, arbiter::name_state(state)));
+    if (!states.empty()) text += fmt::format("Clusters by state: {}.\n", fmt::join(states, ", "));
     if (groups == 0)
         return text +
                "If this arbiter stops now, no group is affected, because it has no records.\n";
@@ -171,17 +165,13 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
         return text +
                "\nTo add a cluster, run 'assentctl arbiter key' on one of its nodes and pipe the "
                "output to:\n    assent-arbiterctl add -\n";
-    std::vector<ctl::TableRow> clusters{{"cluster", "key", "connected", "last contact"}};
+    std::vector<ctl::TableRow> clusters{{"cluster", "key", "state", "last contact", "reason"}};
+    for (const pb::Site& site : status.sites())
+        clusters.push_back({site.name(), site.key(), arbiter::name_state(site.state()),
+                            arbiter::format_last_contact(site, now_ms), site.reason()});
     std::vector<ctl::TableRow> groups{
         {"group", "cluster", "in sync", "epoch", "if this arbiter stops"}};
     for (const auto& entry : status.clusters()) {
-        const std::string name =
-            entry.cluster().name().empty() ? "-" : escape_text(entry.cluster().name());
-        clusters.push_back({name, escape_text(entry.cluster().identity().substr(0, kShortIdDigits)),
-                            format_node_ids(entry.nodes()),
-                            entry.nodes_size() > 0
-                                ? "now"
-                                : format_age(entry.cluster().last_contact_ms(), now_ms)});
         for (const auto& record : entry.groups()) {
             const bool abandoned = is_abandoned(record);
             ctl::TableRow row{escape_text(record.name()), display_name(entry.cluster()),
@@ -203,6 +193,12 @@ std::string status_json(const pb::ArbiterStatus& status) {
               {"port", status.port()},
               {"syncs", status.syncs()}};
     json["problem"] = status.disk_problem().empty() ? Json() : Json(status.disk_problem());
+    json["sites"] = Json::array();
+    for (const pb::Site& site : status.sites())
+        json["sites"].push_back({{"name", site.name()},
+                                 {"key", site.key()},
+                                 {"state", arbiter::name_state(site.state())},
+                                 {"reason", site.reason()}});
     json["clusters"] = Json::array();
     for (const auto& entry : status.clusters()) {
         Json cluster{{"key", entry.cluster().identity()},

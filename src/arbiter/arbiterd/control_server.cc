@@ -4,8 +4,10 @@
 #include <fmt/format.h>
 #include <sysexits.h>
 
+#include <algorithm>
 #include <vector>
 
+#include "arbiter/arbiterd/site.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/version.h"
@@ -22,6 +24,9 @@ constexpr int64_t kSessionTimeoutUs = 30'000'000;
 constexpr size_t kIdentityDigits = 32;
 constexpr size_t kKeyBytes = 32;
 constexpr size_t kMinPrefixDigits = 4;
+constexpr size_t kSiteKeyDigits = 8;
+// The time that the nodes have to reconnect after a start, before they count as missing.
+constexpr int64_t kReconnectionUs = 10'000'000;
 
 pb::ArbiterControlReply make_error_reply(int code, const std::string& reason) {
     pb::ArbiterControlReply reply;
@@ -45,12 +50,14 @@ Result<net::TlsKey> parse_key_line(const std::string& line) {
 }
 
 ControlServer::ControlServer(Loop& loop, RecordStore& store, Server& server,
-                             const std::string& socket)
-    : loop_(loop), store_(store), server_(server), started_ms_(wall_now_ms()),
+                             const std::string& socket, Access access)
+    : loop_(loop), store_(store), server_(server), access_(access), started_ms_(wall_now_ms()),
+      started_us_(raw_now_us()),
       listener_(std::make_unique<net::Listener>(loop, socket, "assent-arbiter",
                                                 [this](Fd client, const net::Address&) {
                                                     accept(std::move(client));
                                                 })) {
+    if (access == Access::everyone) listener_->set_world_accessible(true);
     hook_ = loop_.on_batch_end([this] { send_durable_replies(); });
 }
 
@@ -84,8 +91,27 @@ void ControlServer::handle_frame(Id id, std::string_view frame) {
     if (session.has_request || !request.ParseFromArray(frame.data(), int(frame.size())))
         return close_session(id);
     session.has_request = true;
-    session.reply = execute_request(request).SerializeAsString();
+    if (access_ == Access::everyone) {
+        refresh_public_reply();
+        session.reply = public_reply_;
+        return;
+    }
+    session.reply =
+        std::make_shared<const std::string>(execute_request(request).SerializeAsString());
     session.batch = request.what_case() == pb::ArbiterControl::kStatus ? 0 : store_.latest_batch();
+}
+
+// The reply is reused for a multiple of the time that it took, so that unprivileged users cannot
+// keep the event loop busy with building it.
+void ControlServer::refresh_public_reply() {
+    constexpr int64_t kLifetimePerCost = 50;
+    if (raw_now_us() < public_reply_expiry_us_) return;
+    const int64_t cpu_before_us = thread_cpu_time_us();
+    pb::ArbiterControlReply reply;
+    fill_status(reply.mutable_status());
+    public_reply_ = std::make_shared<const std::string>(reply.SerializeAsString());
+    public_reply_expiry_us_ =
+        raw_now_us() + kLifetimePerCost * (thread_cpu_time_us() - cpu_before_us);
 }
 
 // Sends the replies whose changes have become durable. Runs at the end of every event loop
@@ -93,7 +119,7 @@ void ControlServer::handle_frame(Id id, std::string_view frame) {
 void ControlServer::send_durable_replies() {
     std::vector<std::shared_ptr<net::Stream>> replied;
     for (auto& [id, session] : sessions_) {
-        if (session.reply.empty() || session.batch > store_.durable_batch()) continue;
+        if (!session.reply || session.batch > store_.durable_batch()) continue;
         session.stream->push("", std::exchange(session.reply, {}));
         replied.push_back(session.stream);
     }
@@ -173,8 +199,33 @@ void ControlServer::fill_status(pb::ArbiterStatus* to) const {
     to->set_syncs(store_.syncs());
     const std::string error = store_.last_error();
     to->set_disk_problem(error.empty() ? store_.describe_disk_problem() : error);
+    fill_sites(to);
+    if (access_ == Access::everyone) return;
     for (const auto& [identity, cluster] : store_.clusters())
         fill_status(cluster, to->add_clusters());
+}
+
+void ControlServer::fill_sites(pb::ArbiterStatus* to) const {
+    const auto& clusters = store_.clusters();
+    const bool is_starting = raw_now_us() - started_us_ < kReconnectionUs;
+    for (auto entry = clusters.begin(); entry != clusters.end(); ++entry) {
+        const auto& [identity, cluster] = *entry;
+        const auto is_ambiguous = [&](const std::string& prefix) {
+            return (entry != clusters.begin() && std::prev(entry)->first.starts_with(prefix)) ||
+                   (std::next(entry) != clusters.end() &&
+                    std::next(entry)->first.starts_with(prefix));
+        };
+        std::string key = identity.substr(0, kSiteKeyDigits);
+        while (key != identity && is_ambiguous(key)) key += identity[key.size()];
+        *to->add_sites() = judge_site(cluster, {key, server_.nodes(cluster),
+                                                server_.refused_clone_addresses(cluster),
+                                                is_starting, wall_now_ms()});
+    }
+    std::stable_sort(to->mutable_sites()->pointer_begin(), to->mutable_sites()->pointer_end(),
+                     [](const pb::Site* a, const pb::Site* b) {
+                         return a->state() != b->state() ? a->state() < b->state()
+                                                         : a->name() < b->name();
+                     });
 }
 
 }  // namespace assent::arbiter

@@ -1,10 +1,12 @@
 noinst_LIBRARIES += src/arbiter/arbiterd/libassent_arbiter.a
 arbiter_sources = \
+	$(text_sources) \
 	src/arbiter/arbiterd/cluster_record.cc src/arbiter/arbiterd/cluster_record.h \
 	src/arbiter/arbiterd/control_server.cc src/arbiter/arbiterd/control_server.h \
 	src/arbiter/arbiterd/record_file.cc src/arbiter/arbiterd/record_file.h \
 	src/arbiter/arbiterd/server.cc src/arbiter/arbiterd/server.h \
 	src/arbiter/arbiterd/record_store.cc src/arbiter/arbiterd/record_store.h \
+	src/arbiter/arbiterd/site.cc src/arbiter/arbiterd/site.h \
 	src/arbiter/arbiterd/tokens.cc src/arbiter/arbiterd/tokens.h \
 	src/arbiter/arbiterd/writer.cc src/arbiter/arbiterd/writer.h
 nodist_src_arbiter_arbiterd_libassent_arbiter_a_SOURCES = \

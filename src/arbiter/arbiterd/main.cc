@@ -71,7 +71,7 @@ Arguments parse_arguments(int argc, char** argv) {
                    "directory for the records (/var/lib/assent-arbiter)")
         ->type_name("DIR");
     app.add_option("--run-dir", arguments.run_dir,
-                   "directory for the control socket (/run/assent-arbiter)")
+                   "directory for the Unix sockets (/run/assent-arbiter)")
         ->type_name("DIR");
     app.add_option("--listen", arguments.listen,
                    "numeric local address to listen on (default: all addresses)")
@@ -123,7 +123,10 @@ void serve(const Arguments& arguments) {
         throw Failure(fmt::format("invalid value for --listen: {}", address.error()), EX_USAGE);
     std::error_code error;
     for (const std::string& directory : {arguments.state_dir, arguments.run_dir}) {
-        std::filesystem::create_directories(directory, error);
+        // The umask would keep other users from the public socket.
+        if (std::filesystem::create_directories(directory, error) &&
+            directory != arguments.state_dir)
+            ::chmod(directory.c_str(), 0755);
         if (error)
             throw Failure(
                 fmt::format("cannot create the directory {}: {}", directory, error.message()));
@@ -146,6 +149,8 @@ void serve(const Arguments& arguments) {
                       exit_after_disk_failure);
     Server server(loop, store, *address, limits);
     const ControlServer control(loop, store, server, arguments.run_dir + "/assent-arbiterd.sock");
+    const ControlServer fleet(loop, store, server, arguments.run_dir + "/fleet.sock",
+                              ControlServer::Access::everyone);
     for (const int signal_number : {SIGTERM, SIGINT})
         loop.on_signal(signal_number, [&loop] { loop.stop(); });
     ASSENT_NOTICE("serving {} clusters on port {}", store.clusters().size(),

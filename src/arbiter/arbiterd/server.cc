@@ -47,6 +47,10 @@ struct Server::Connection {
     // Null until the connection is admitted.
     ClusterRecord* cluster = nullptr;
     pb::ArbiterHello hello;
+    // The node's latest report, the time of its arrival, and the latest summary.
+    std::optional<NodeReport> report;
+    int64_t report_received_us = 0;
+    std::optional<wire::NodeSummary> summary;
     // How long the pending probe has gone unanswered, or nullopt if no probe is pending.
     std::optional<int64_t> probe_age_us;
     // The number of requests whose response has not been queued on the stream.
@@ -78,11 +82,7 @@ Server::~Server() {
     loop_.cancel(tick_timer_);
     loop_.remove_hook(hook_);
     loop_.del_fd(store_.event_fd());
-    for (auto& [id, connection] : connections_) {
-        connection->stream->close();
-        if (connection->cluster)
-            store_.record_contact(*connection->cluster, connection->cluster->name);
-    }
+    for (auto& [id, connection] : connections_) connection->stream->close();
 }
 
 // ---- Connections
@@ -159,7 +159,6 @@ void Server::close_connection(Id id, const std::string& reason) {
     if (cluster_entry->second.empty()) cluster_connections_.erase(cluster_entry);
     if (!connection.hello.is_refused_as_clone())
         holdoffs_[connection.cluster].since_us = raw_now_us();
-    store_.record_contact(*connection.cluster, connection.cluster->name);
     ASSENT_INFO("node {} of cluster {} at {} disconnected: {}", connection.hello.node(),
                 connection.cluster->name, connection.remote_address, reason);
 }
@@ -181,8 +180,11 @@ std::vector<Server::Node> Server::nodes(const ClusterRecord& cluster) const {
     std::vector<Node> nodes;
     for (const Id id : connections_of(cluster)) {
         const Connection& connection = *connections_.at(id);
+        const bool has_contact =
+            raw_now_us() - connection.report_received_us < limits_.contact_timeout_us;
         nodes.push_back({connection.hello.node(), connection.remote_address,
-                         connection.hello.software(), connection.hello.arbiter_address()});
+                         connection.hello.software(), connection.hello.arbiter_address(),
+                         has_contact ? connection.report : std::nullopt, connection.summary});
     }
     return nodes;
 }
@@ -419,6 +421,7 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         connection.cluster->winner.record_report(NodeId(connection.hello.node()), *request->report,
                                                  raw_now_us(), request->loss_percent);
         store_.record_report(*connection.cluster, *request->report);
+        record_contact(connection, *request);
         result.response.id = request->id;
         result.response.disk_problem = store_.describe_disk_problem();
         const auto& groups = connection.cluster->groups;
@@ -436,6 +439,17 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         return send_response(id, wire::encode(result.response));
     connection.deferred.push_back({result.batch, wire::encode(result.response)});
     awaiting_disk_.insert(id);
+}
+
+void Server::record_contact(Connection& connection, const wire::ArbiterRequestFrame& request) {
+    connection.report = request.report;
+    connection.report_received_us = raw_now_us();
+    if (request.summary) connection.summary = request.summary;
+    ClusterRecord& cluster = *connection.cluster;
+    store_.record_contact(cluster, cluster.name);
+    if (cluster.last_reports_ms.size() > limits_.max_connections_per_cluster)
+        cluster.last_reports_ms.clear();
+    cluster.last_reports_ms[connection.hello.node()] = cluster.last_contact_ms;
 }
 
 void Server::send_response(Id id, const std::string& response) {

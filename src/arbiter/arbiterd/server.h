@@ -45,6 +45,8 @@ struct ServerLimits {
     int64_t clone_holdoff_us = 10'000'000;
     // A refused clone is reported for this long after its last attempt to connect.
     int64_t clone_report_duration_us = 10'000'000;
+    // A connected node is not in contact if its last report is this old, because it may hang.
+    int64_t contact_timeout_us = 5'000'000;
 };
 
 // Not thread-safe; use it only on the loop's thread.
@@ -56,6 +58,9 @@ class Server {
         std::string software;
         // This arbiter's address, as written in the node's configuration.
         std::string arbiter_address;
+        // The node's report, or nothing if it has sent none recently.
+        std::optional<NodeReport> report{};
+        std::optional<wire::NodeSummary> summary{};
     };
 
     // Throws Failure if it cannot listen on the address or TLS 1.3 is not available.
@@ -104,6 +109,7 @@ class Server {
     void expire_probes();
     void expire_refused_clones(int64_t now_us);
     void handle_request(Id id, Connection& connection, std::string_view frame);
+    void record_contact(Connection& connection, const wire::ArbiterRequestFrame& request);
     std::vector<Id> connections_of(const ClusterRecord& cluster) const;
     void send_response(Id id, const std::string& response);
     void refuse(Connection& connection, const std::string& reason, bool is_clone = false);

@@ -29,6 +29,10 @@ pb::ArbiterStatus status() {
     lone->set_name("jobs");
     lone->mutable_in_sync()->set_epoch(9);
     lone->mutable_in_sync()->add_members()->set_node(5);
+    pb::Site& site = *result.add_sites();
+    site.set_name("depot");
+    site.set_state(pb::Site::DARK);
+    site.set_last_contact_ms(uint64_t(kNow - 3 * 3600'000));
     return result;
 }
 
@@ -52,7 +56,7 @@ TEST(ArbiterStatus, SummaryStatesEffectOfStoppingArbiter) {
 
 TEST(ArbiterStatus, ReportsDisconnectedClustersAndInSyncNodes) {
     const std::string text = status_text(status(), kNow);
-    EXPECT_TRUE(contains(text, "No node is connected from 1 cluster")) << text;
+    EXPECT_TRUE(contains(text, "Clusters by state: 1 dark.")) << text;
     EXPECT_TRUE(contains(text, "3 h ago")) << text;
     EXPECT_TRUE(contains(text, "No in-sync node is connected for 1 group")) << text;
     EXPECT_TRUE(contains(text, "every other group continues.")) << text;

@@ -519,6 +519,25 @@ TEST_F(ArbiterControlTest, AddsAndRemovesClusterWithoutRestart) {
     EXPECT_EQ(store_->clusters().size(), 2u);
 }
 
+TEST_F(ArbiterControlTest, PublicSocketOnlyListsSitesWithUniqueKeyPrefixes) {
+    ASSERT_TRUE(store_->add({std::string(9, 'a') + std::string(23, '0'), key('a').secret}));
+    control_.reset();
+    control_ = std::make_unique<ControlServer>(loop_, *store_, *server_, directory_ + "/sock",
+                                               ControlServer::Access::everyone);
+    pb::ArbiterControl token;
+    token.set_token(true);
+    for (const pb::ArbiterControlReply& reply :
+         {call(token), remove("bbbb", true),
+          add(std::string(32, '1') + ":" + std::string(64, '5'))}) {
+        EXPECT_EQ(reply.token(), "");
+        EXPECT_EQ(reply.status().clusters_size(), 0);
+        std::string keys;
+        for (const pb::Site& site : reply.status().sites()) keys += site.key() + " ";
+        EXPECT_EQ(keys, "aaaaaaaaa0 aaaaaaaaaa bbbbbbbb ");
+    }
+    EXPECT_TRUE(store_->find(key('b').identity) && store_->clusters().size() == 3);
+}
+
 TEST_F(ArbiterControlTest, RejectsInvalidKeysAndPrefixes) {
     const std::string secret(64, '5');
     for (const std::string& line :
