@@ -25,6 +25,14 @@ const int64_t kProcessStartUs = wall_now_us();
 
 class MetricsPage {
   public:
+    explicit MetricsPage(std::string_view cluster) {
+        for (const char c : cluster) {
+            if (c == '\\' || c == '"') cluster_label_ += '\\';
+            cluster_label_ += c;
+        }
+        cluster_label_ = fmt::format("cluster=\"{}\"", cluster_label_);
+    }
+
     // Begins a metric, to which the following samples belong.
     void declare(const char* type, const char* name, const char* help) {
         name_ = name;
@@ -47,16 +55,17 @@ class MetricsPage {
         add_sample(labels, double(histogram.sum_us) / 1e6, "_sum");
         add_sample(labels, histogram.count, "_count");
     }
-    // Adds a metric with one sample.
+    // Adds a metric with one sample. The metrics that etcd defines keep exactly etcd's labels.
     void add(const char* type, const char* name, auto value, const char* help) {
         declare(type, name, help);
-        add_sample("", value);
+        add_sample(std::string_view(name).starts_with("assent_") ? cluster_label_ : "", value);
     }
 
     std::string text;
 
   private:
     const char* name_ = "";
+    std::string cluster_label_;
 };
 
 void add_store_metrics(MetricsPage& page, const Replica& replica, const CallStatistics& calls,
@@ -206,7 +215,7 @@ void add_process_metrics(MetricsPage& page) {
 
 std::string format_metrics(const Replica& replica, const LocalNode& node,
                            const CallStatistics& calls, const ServiceMetrics& metrics) {
-    MetricsPage page;
+    MetricsPage page(node.cluster().name);
     add_store_metrics(page, replica, calls, metrics);
     add_call_metrics(page, calls);
     add_node_metrics(page, node);

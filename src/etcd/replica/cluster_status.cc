@@ -19,6 +19,7 @@ ClusterStatus parse_cluster_status(std::string_view json) {
     const status::Status source = status::parse_status(json).value_or(status::Status());
     ClusterStatus out;
     out.node = source.node;
+    out.name = source.names.cluster;
     out.master = source.master;
     out.is_in_corosync = status::has_node(source.view.members, source.node);
     out.is_out_of_space = source.cause == ASSENT_CAUSE_DISKS_FULL;

@@ -39,6 +39,8 @@ struct ClusterStatus {
     uint32_t master = 0;
     // Whether `node` is a member of corosync.
     bool is_in_corosync = false;
+    // corosync's cluster name.
+    std::string name;
     // Whether so many disks are nearly full that only deletions and renewals are accepted.
     bool is_out_of_space = false;
     uint64_t confirmed_index = 0;

@@ -457,7 +457,8 @@ def test_other_daemons_serve_requests_while_assentd_is_down():
         lease = Client(host).wait_ready().hold("held", LONG_TTL_S)
         host.daemon.kill()
         wait_for(
-            lambda: "\nassent_etcd_serving 0" in Client(host).get_page("/metrics")[1],
+            lambda: '\nassent_etcd_serving{cluster="assent-test"} 0'
+            in Client(host).get_page("/metrics")[1],
             30,
             "the grace period for a restart of assentd to end",
         )
