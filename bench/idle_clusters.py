@@ -1,4 +1,4 @@
-"""The clusters of `idle`. Each context manager yields the Node that leads its cluster."""
+"""The clusters of `idle`. Most context managers yield the Node that leads their cluster."""
 
 import collections
 from contextlib import contextmanager
@@ -22,8 +22,11 @@ def describe_host(name, host, *applications):
 
 
 @contextmanager
-def start_groups(count):
-    """Starts two nodes and an arbiter with `count` stores, which all have the same master."""
+def start_site(count):
+    """Starts two nodes and an arbiter with `count` stores, which all have the same master.
+
+    Yields the cluster, the master and the arbiter.
+    """
     names = ["kv", *(f"g{number}" for number in range(1, count))]
     conf = f"{Arbiters.conf(1)}\ngroups: {' '.join(names)}\n"
     conf += "".join(f"{name} {{\napplication: kv\n}}\n" for name in names)
@@ -39,6 +42,13 @@ def start_groups(count):
                 return master.ctl("put", "key", "value", group=group).rc == 0
 
             wait_for(is_ready, 60, f"a write to group {name}")
+        yield cluster, master, arbiters[0]
+
+
+@contextmanager
+def start_groups(count):
+    """Starts the cluster of start_site()."""
+    with start_site(count) as (_, master, _):
         yield describe_host(f"{count} group{'s' if count > 1 else ''}", master)
 
 

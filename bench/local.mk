@@ -3,7 +3,8 @@ EXTRA_DIST += bench/arbiter bench/baseline.py bench/bench bench/cost bench/etcd-
 	bench/etcd-size bench/etcd_clusters.py bench/growth bench/idle bench/idle_clusters.py \
 	bench/large-store bench/loads.py bench/locks bench/machine bench/machine-watchers \
 	bench/machine_report.py bench/peers bench/plot.py bench/replication \
-	bench/replication_loads.py bench/report.py bench/rounds.py bench/systems.py bench/test_bench.py
+	bench/replication_loads.py bench/report.py bench/rounds.py bench/systems.py \
+	bench/test_bench.py bench/uplink
 bench_programs = bench/arbiter-load $(machine_bench_programs)
 script_tests += bench/test_bench.py
 if HAVE_PEERS
