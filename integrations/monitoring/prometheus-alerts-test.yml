@@ -3,152 +3,88 @@
 rule_files: [prometheus-alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: nodes that are down or cannot write
+  - name: each finding fires once per cluster, unless it is brief
     interval: 1m
     input_series:
-      - {series: 'up{job="assent",instance="a"}', values: 0x40}
-      - {series: 'up{job="other",instance="b"}', values: 0x40}
-      - {series: 'assent_up{instance="b"}', values: 0x40}
-      - {series: 'assent_up{instance="c"}', values: 1x40}
-      - {series: 'assent_group_up{instance="c",group="jobs"}', values: 0x40}
-      - {series: 'assent_group_up{instance="c",group="kv"}', values: 1x40}
-      - {series: 'assent_can_write{instance="c",group="kv"}', values: 0x40}
-      - {series: 'assent_can_write{instance="election",group="kv"}', values: 1x39 0}
-      - {series: 'assent_config_problem{instance="c",group="kv"}', values: 1x40}
-      - {series: 'assent_config_problem{instance="restarting",group="kv"}', values: 0x30 1x9}
+      - {series: 'assent_finding{cluster="shop",instance="shop1",id="no-writes",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{cluster="shop",instance="shop2",id="no-writes",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{cluster="mail",instance="mail1",id="no-writes",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{cluster="mail",instance="mail2",id="no-writes",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{job="other",cluster="shop",id="no-writes",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{cluster="wiki",id="no-writes",severity="outage"}', values: _x70 1}
+      - {series: 'assent_finding{cluster="shop",id="data-lost",severity="danger"}', values: 1x70}
+      - {series: 'assent_finding{cluster="shop",id="link-down",severity="warning"}', values: 1x70}
+      - {series: 'assent_finding{cluster="mail",id="link-down",severity="warning"}', values: _x67 1x3}
+      - {series: 'assent_finding{cluster="mail",id="no-backup",severity="advice"}', values: 1x70}
+      - {series: 'assent_finding{cluster="shop",id="no-backup",severity="advice"}', values: 1x68 stale}
     promql_expr_test:
-      - expr: &firing count without (alertstate, severity, job) (ALERTS{alertstate="firing"})
-        eval_time: 40m
+      - expr: &firing count without (alertstate) (ALERTS{alertstate="firing"})
+        eval_time: 70m
         exp_samples:
-          - {labels: '{alertname="AssentExporterDown",instance="a"}', value: 1}
-          - {labels: '{alertname="AssentDown",instance="b"}', value: 1}
-          - {labels: '{alertname="AssentGroupNotWatched",instance="c",group="jobs"}', value: 1}
-          - {labels: '{alertname="AssentCannotWrite",instance="c",group="kv"}', value: 1}
-          - {labels: '{alertname="AssentConfigProblem",instance="c",group="kv"}', value: 1}
+          - {labels: '{alertname="AssentOutage",cluster="shop",id="no-writes",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentOutage",cluster="mail",id="no-writes",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentOutage",job="other",cluster="shop",id="no-writes",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentDanger",cluster="shop",id="data-lost",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentWarning",cluster="shop",id="link-down",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentAdvice",cluster="mail",id="no-backup",severity="info"}', value: 1}
 
-  - name: confirmed writes that are lost, missing or damaged
+  - name: an unreachable exporter keeps its cluster
     interval: 1m
     input_series:
-      - {series: 'assent_unacknowledged_losses{instance="lost",group="kv"}', values: 1x2}
-      - {series: 'assent_lacks_confirmed_writes{instance="waiting",group="kv"}', values: 1x2}
-      - {series: 'assent_unacknowledged_losses{instance="accepted",group="kv"}', values: 1 1 0}
-      - {series: 'assent_lacks_confirmed_writes{instance="accepted",group="kv"}', values: 0x2}
-      - {series: 'assent_ledger_damaged{instance="damaged",group="kv"}', values: 1x2}
-      - {series: 'assent_ledger_damaged{instance="repaired",group="kv"}', values: 1 1 0}
+      - {series: 'up{job="assent",instance="shop1"}', values: 1x5 0x65}
+      - {series: 'assent_exporter_build_info{job="assent",instance="shop1",cluster="shop"}', values: 1x5 stale}
+      - {series: 'up{job="assent",instance="mail1"}', values: 1x70}
+      - {series: 'assent_exporter_build_info{job="assent",instance="mail1",cluster="mail"}', values: 1x70}
+      - {series: 'up{job="assent",instance="never"}', values: 0x70}
+      - {series: 'up{job="other",instance="mail1"}', values: 0x70}
     promql_expr_test:
       - expr: *firing
-        eval_time: 2m
+        eval_time: 70m
         exp_samples:
-          - {labels: '{alertname="AssentDataLost",instance="lost",group="kv"}', value: 1}
-          - {labels: '{alertname="AssentDataLost",instance="waiting",group="kv"}', value: 1}
-          - {labels: '{alertname="AssentLedgerDamaged",instance="damaged"}', value: 1}
+          - {labels: '{alertname="AssentExporterDown",job="assent",instance="shop1",cluster="shop",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentExporterDown",job="assent",instance="never",severity="warning"}', value: 1}
 
-  - name: only the master reports a lost node, and a single-node cluster raises no alert
+  - name: clusters with equal nodes and groups do not affect each other
     interval: 1m
     input_series:
-      - {series: 'assent_is_master{instance="master",group="kv"}', values: 1x20}
-      - {series: 'assent_can_write{instance="master",group="kv"}', values: 1x20}
-      - {series: 'assent_survivable_losses{instance="master",group="kv"}', values: 0x20}
-      - {series: 'assent_is_master{instance="follower",group="kv"}', values: 0x20}
-      - {series: 'assent_can_write{instance="follower",group="kv"}', values: 1x20}
-      - {series: 'assent_survivable_losses{instance="follower",group="kv"}', values: 0x20}
-      - {series: 'assent_is_master{instance="alone",group="kv"}', values: 1x20}
-      - {series: 'assent_can_write{instance="alone",group="kv"}', values: 1x20}
-      - {series: 'assent_survivable_losses{instance="alone",group="kv"}', values: 0x20}
-      - {series: 'assent_member_votes{instance="master",group="kv",node="1"}', values: 1x20}
-      - {series: 'assent_member_votes{instance="master",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_member_votes{instance="follower",group="kv",node="1"}', values: 1x20}
-      - {series: 'assent_member_votes{instance="follower",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_member_votes{instance="alone",group="kv",node="1"}', values: 1x20}
-      - {series: 'assent_member_present{instance="master",group="kv",node="3"}', values: 0x20}
-      - {series: 'assent_member_present{instance="follower",group="kv",node="3"}', values: 0x20}
-      - {series: 'assent_member_healthy{instance="master",group="kv",node="3"}', values: 0x20}
-      - {series: 'assent_connection_up{instance="master",group="kv",node="3"}', values: 0x20}
-      - {series: 'assent_member_in_sync{instance="master",group="kv",node="3"}', values: 0x20}
+      - {series: 'assent_write_duration_seconds_bucket{cluster="shop",instance="1",group="kv",le="0.262144"}', values: 0+9x70}
+      - {series: 'assent_write_duration_seconds_bucket{cluster="shop",instance="1",group="kv",le="1.048576"}', values: 0+10x70}
+      - {series: 'assent_write_duration_seconds_bucket{cluster="shop",instance="1",group="kv",le="+Inf"}', values: 0+10x70}
+      - {series: 'assent_write_duration_seconds_bucket{cluster="mail",instance="1",group="kv",le="0.262144"}', values: 0+999x70}
+      - {series: 'assent_write_duration_seconds_bucket{cluster="mail",instance="1",group="kv",le="1.048576"}', values: 0+1000x70}
+      - {series: 'assent_write_duration_seconds_bucket{cluster="mail",instance="1",group="kv",le="+Inf"}', values: 0+1000x70}
+      - {series: 'assent_master_changes_total{cluster="shop",instance="1",group="kv"}', values: 1x60 2 3 4x7}
+      - {series: 'assent_master_changes_total{cluster="shop",instance="2",group="kv"}', values: 1x60 2 3 4x7}
+      - {series: 'assent_master_changes_total{cluster="mail",instance="1",group="kv"}', values: 0+1x70}
+      - {series: 'assent_master_changes_total{cluster="mail",instance="2",group="kv"}', values: 0+1x70}
     promql_expr_test:
       - expr: *firing
-        eval_time: 20m
+        eval_time: 70m
         exp_samples:
-          - {labels: '{alertname="AssentNodeLost",instance="master",group="kv",node="3"}', value: 1}
-          - {labels: '{alertname="AssentNoRedundancy",instance="master",group="kv"}', value: 1}
-    alert_rule_test:
-      - {alertname: AssentNodeLost, eval_time: 1m, exp_alerts: []}
-      - alertname: AssentNodeLost
-        eval_time: 2m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: master, group: kv, node: "3"}
-            exp_annotations:
-              summary: "Group kv: node 3 is lost"
-              description: "Check that the host is up and that corosync and assentd are running."
+          - {labels: '{alertname="AssentWritesSlow",cluster="shop",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentFrequentElections",cluster="mail",severity="warning"}', value: 1}
 
-  - name: node 2 is present but unhealthy, and node 3 is healthy
+  - name: sites with equal names and several arbiters
     interval: 1m
     input_series:
-      - {series: 'assent_is_master{instance="a",group="kv"}', values: 1x20}
-      - {series: 'assent_member_present{instance="a",group="kv",node="2"}', values: 1x20}
-      - {series: 'assent_member_present{instance="a",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_member_votes{instance="a",group="kv",node="2"}', values: 1x20}
-      - {series: 'assent_member_votes{instance="a",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_member_healthy{instance="a",group="kv",node="2"}', values: 0x20}
-      - {series: 'assent_member_healthy{instance="a",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_member_is_bottleneck{instance="a",group="kv",node="2"}', values: 1x20}
-      - {series: 'assent_member_is_bottleneck{instance="a",group="kv",node="3"}', values: 0x20}
-      - {series: 'assent_member_disk_full{instance="a",group="kv",node="2"}', values: 1x20}
-      - {series: 'assent_member_disk_full{instance="a",group="kv",node="3"}', values: 0x20}
-      - {series: 'assent_member_in_sync{instance="a",group="kv",node="2"}', values: 0x20}
-      - {series: 'assent_member_in_sync{instance="a",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_connection_up{instance="a",group="kv",node="2"}', values: 0x20}
-      - {series: 'assent_connection_up{instance="a",group="kv",node="3"}', values: 1x20}
-      - {series: 'assent_arbiter_reachable{instance="a",group="kv",address="x"}', values: 0x20}
-      - {series: 'assent_arbiter_reachable{instance="a",group="kv",address="y"}', values: 1x20}
-      - {series: 'assent_arbiter_can_store{instance="a",group="kv",address="x"}', values: 0x20}
-      - {series: 'assent_arbiter_can_store{instance="a",group="kv",address="y"}', values: 0x20}
-      - {series: 'assent_nodes_in_sync_for_all_groups{instance="a",group="kv"}', values: 0x20}
-      - {series: 'assent_nodes_in_sync_for_all_groups{instance="b",group="kv"}', values: 1x20}
+      - {series: 'assent_fleet_can_store{instance="a"}', values: 1x70}
+      - {series: 'assent_fleet_can_store{instance="b"}', values: 1x69 0}
+      - {series: 'assent_fleet_can_store{instance="c"}', values: 0x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="1",state="dark"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="1",state="blocked"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="2",state="dark"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="2",state="healthy"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="3",state="one-node"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="3",state="one-node"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="4",state="healthy"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="4",state="unknown"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="5",state="new"}', values: 1x70}
     promql_expr_test:
       - expr: *firing
-        eval_time: 20m
+        eval_time: 70m
         exp_samples:
-          - {labels: '{alertname="AssentNodeUnhealthy",instance="a",group="kv",node="2"}', value: 1}
-          - {labels: '{alertname="AssentNodeHoldsUpWrites",instance="a",group="kv",node="2"}', value: 1}
-          - {labels: '{alertname="AssentDiskNearlyFull",instance="a",group="kv",node="2"}', value: 1}
-          - {labels: '{alertname="AssentNodeNotInSync",instance="a",group="kv",node="2"}', value: 1}
-          - {labels: '{alertname="AssentConnectionDown",instance="a",group="kv",node="2"}', value: 1}
-          - {labels: '{alertname="AssentArbiterUnreachable",instance="a",group="kv",address="x"}', value: 1}
-          - {labels: '{alertname="AssentArbiterCannotStore",instance="a",group="kv",address="y"}', value: 1}
-          - {labels: '{alertname="AssentGroupsSplit",instance="a"}', value: 1}
-
-  - name: thresholds
-    interval: 1m
-    input_series:
-      - {series: 'assent_write_duration_seconds_bucket{instance="over",group="kv",le="0.262144"}', values: 0+900x20}
-      - {series: 'assent_write_duration_seconds_bucket{instance="over",group="kv",le="1.048576"}', values: 0+1000x20}
-      - {series: 'assent_write_duration_seconds_bucket{instance="over",group="kv",le="+Inf"}', values: 0+1000x20}
-      - {series: 'assent_write_duration_seconds_bucket{instance="under",group="kv",le="0.262144"}', values: 0+999x20}
-      - {series: 'assent_write_duration_seconds_bucket{instance="under",group="kv",le="1.048576"}', values: 0+1000x20}
-      - {series: 'assent_write_duration_seconds_bucket{instance="under",group="kv",le="+Inf"}', values: 0+1000x20}
-      - {series: 'assent_master_changes_total{instance="over",group="kv"}', values: 0+1x20}
-      - {series: 'assent_master_changes_total{instance="under",group="kv"}', values: 1x10 2 3 4x7}
-      - {series: 'assent_ledger_size_bytes{instance="over",group="kv"}', values: 81x20}
-      - {series: 'assent_ledger_quota_bytes{instance="over",group="kv"}', values: 100x20}
-      - {series: 'assent_ledger_size_bytes{instance="under",group="kv"}', values: 79x20}
-      - {series: 'assent_ledger_quota_bytes{instance="under",group="kv"}', values: 100x20}
-    promql_expr_test:
-      - expr: *firing
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{alertname="AssentWritesSlow",instance="over",group="kv"}', value: 1}
-          - {labels: '{alertname="AssentFrequentElections",instance="over",group="kv"}', value: 1}
-          - {labels: '{alertname="AssentLedgerNearQuota",instance="over",group="kv"}', value: 1}
-
-  - name: one recent backup per group is enough
-    interval: 5m
-    input_series:
-      - {series: 'assent_last_backup_timestamp_seconds{instance="a",group="old"}', values: 60x340}
-      - {series: 'assent_last_backup_timestamp_seconds{instance="a",group="new"}', values: 0x340}
-      - {series: 'assent_last_backup_timestamp_seconds{instance="b",group="new"}', values: 86400x340}
-    promql_expr_test:
-      - expr: *firing
-        eval_time: 28h
-        exp_samples:
-          - {labels: '{alertname="AssentBackupTooOld",group="old"}', value: 1}
+          - {labels: '{alertname="AssentArbiterDown",instance="c",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentSiteDown",cluster="shop",site="1",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentSiteDegraded",cluster="shop",site="2",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentSiteDegraded",cluster="shop",site="3",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentSiteDegraded",cluster="shop",site="5",severity="warning"}', value: 1}
