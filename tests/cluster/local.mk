@@ -12,6 +12,11 @@ noinst_PROGRAMS += tests/cluster/assent-test-claims
 tests_cluster_assent_test_claims_SOURCES = tests/cluster/claims.cc
 tests_cluster_assent_test_claims_LDADD = src/client/libassent/libassent.la
 
+noinst_PROGRAMS += tests/cluster/assent-test-sites
+tests_cluster_assent_test_sites_SOURCES = tests/cluster/sites.cc
+tests_cluster_assent_test_sites_LDADD = src/arbiter/connection/libassent_arbiter_connection.a \
+	$(arbiter_libs)
+
 # The tools of the nemesis: network faults, disk and clock faults, and a ledger dump.
 noinst_PROGRAMS += tests/cluster/assent-test-switch
 tests_cluster_assent_test_switch_SOURCES = tests/cluster/switch/main.cc \

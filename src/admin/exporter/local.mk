@@ -3,6 +3,7 @@ noinst_LIBRARIES += src/admin/exporter/libassent_exporter.a
 exporter_sources = \
 	src/admin/exporter/charts.cc src/admin/exporter/charts.h \
 	src/admin/exporter/cluster_diagram.cc src/admin/exporter/cluster_diagram.h \
+	src/admin/exporter/fleet_page.cc src/admin/exporter/fleet_page.h \
 	src/admin/exporter/history.cc src/admin/exporter/history.h \
 	src/admin/exporter/html.h \
 	src/admin/exporter/metrics.cc src/admin/exporter/metrics.h \
@@ -14,6 +15,7 @@ EXTRA_src_admin_exporter_libassent_exporter_a_SOURCES = $(exporter_sources)
 
 sbin_PROGRAMS += src/admin/exporter/assent-exporter
 exporter_program_sources = \
+	src/admin/exporter/fleet_site.cc src/admin/exporter/fleet_site.h \
 	src/admin/exporter/main.cc \
 	src/admin/exporter/poller.cc src/admin/exporter/poller.h
 nodist_src_admin_exporter_assent_exporter_SOURCES = src/admin/exporter/page_files.cc \
@@ -22,6 +24,7 @@ EXTRA_src_admin_exporter_assent_exporter_SOURCES = $(exporter_program_sources)
 src_admin_exporter_assent_exporter_LDADD = src/admin/exporter/libassent_exporter.a \
 	$(settings_library) \
 	src/admin/diagnosis/libassent_diagnosis.a $(status_library) src/common/http/libassent_http.a \
+	src/arbiter/connection/libassent_arbiter_connection.a \
 	src/client/libassent/libassent_client.la src/common/net/libassent_channel.la \
 	src/common/base/libassent_base.a $(proto_libs) \
 	$(MICROHTTPD_LIBS) $(QB_LIBS) $(GNUTLS_LIBS)

@@ -15,6 +15,7 @@
 #include "common/base/service_manager.h"
 #include "common/base/version.h"
 #include "common/http/server.h"
+#include "admin/exporter/fleet_site.h"
 #include "admin/exporter/metrics.h"
 #include "admin/exporter/page.h"
 #include "admin/exporter/poller.h"
@@ -32,6 +33,8 @@ struct Arguments {
     std::string listen = "127.0.0.1";
     uint16_t port = 5410;
     std::string socket = "/run/assent/assentd.sock";
+    std::string arbiter_socket = "/run/assent-arbiter/fleet.sock";
+    std::string role = "auto";
 };
 
 uint16_t parse_port(const std::string& text) {
@@ -48,7 +51,7 @@ uint16_t parse_port(const std::string& text) {
 Arguments parse_arguments(int argc, char** argv) {
     Arguments arguments;
     std::string port = std::to_string(arguments.port);
-    CLI::App app("Serves Prometheus metrics and a status page for the local assentd.",
+    CLI::App app("Serves Prometheus metrics and a status page for a node or an arbiter.",
                  "assent-exporter");
     app.option_defaults()->take_last();
     app.set_help_flag("-h,--help", "print this help");
@@ -62,6 +65,12 @@ Arguments parse_arguments(int argc, char** argv) {
     app.add_option("-s,--socket", arguments.socket,
                    "the path of assentd's socket (/run/assent/assentd.sock)")
         ->type_name("PATH");
+    app.add_option("--arbiter-socket", arguments.arbiter_socket,
+                   "the path of the arbiter's public socket (/run/assent-arbiter/fleet.sock)")
+        ->type_name("PATH");
+    app.add_option("--role", arguments.role, "the daemons to monitor on this host (auto)")
+        ->check(CLI::IsMember({"auto", "node", "arbiter", "both"}))
+        ->type_name("ROLE");
     try {
         app.parse(argc, argv);
     } catch (const CLI::Success& request) {
@@ -101,8 +110,11 @@ std::string summarize_sample(const Sample& sample) {
 // Thread-safe.
 class StatusSite {
   public:
+    explicit StatusSite(const FleetSite& fleet) : fleet_(fleet) {}
+
     void update(Sample sample) {
         const std::lock_guard lock(mutex_);
+        if (!sample.overview.cluster.empty()) cluster_name_ = sample.overview.cluster;
         history_.add(sample);
         sample_ = std::move(sample);
     }
@@ -110,25 +122,33 @@ class StatusSite {
     http::Response handle_request(const http::Request& request) {
         if (request.path == "/page.css") return {200, "text/css; charset=utf-8", kPageCss};
         if (request.path == "/page.js") return {200, "text/javascript; charset=utf-8", kPageJs};
+        if (auto response = fleet_.handle_request(request)) return std::move(*response);
         const std::lock_guard lock(mutex_);
         if (request.path == "/")
             return {200, "text/html; charset=utf-8",
-                    render_page(sample_, history_, request.find_parameter("group").value_or(""))};
+                    render_page(sample_, history_, request.find_parameter("group").value_or(""),
+                                fleet_.latest() != nullptr)};
         if (request.path == "/health")
             return {sample_.overview.state == diagnosis::State::healthy ? 200u : 503u,
                     "application/json", to_json(sample_.overview) + "\n"};
         if (request.path != "/metrics")
             return {404, kPlainText, "Not found: try /, /health or /metrics.\n"};
+        const auto fleet = fleet_.latest();
+        const MetricsInput input{software_version(), cluster_name_,
+                                 fleet_.is_node() ? &sample_ : nullptr, fleet.get()};
         if (request.find_header("accept").value_or("").find("application/openmetrics-text") ==
             std::string::npos)
             return {200, "text/plain; version=0.0.4; charset=utf-8",
-                    render_metrics(sample_, software_version(), Format::prometheus)};
+                    render_metrics(input, Format::prometheus)};
         return {200, "application/openmetrics-text; version=1.0.0; charset=utf-8",
-                render_metrics(sample_, software_version(), Format::open_metrics)};
+                render_metrics(input, Format::open_metrics)};
     }
 
   private:
+    const FleetSite& fleet_;
     std::mutex mutex_;
+    // The last known name, which also labels the metrics while assentd is down.
+    std::string cluster_name_;
     Sample sample_;
     History history_;
 };
@@ -168,9 +188,11 @@ void serve(const Arguments& arguments) {
     ::signal(SIGPIPE, SIG_IGN);
 
     Poller poller(arguments.socket);
-    StatusSite site;
+    FleetSite fleet(arguments.role, arguments.socket, arguments.arbiter_socket);
+    StatusSite site(fleet);
     // Poll before listening, because otherwise the first scrape after a restart would report that
     // assentd is down.
+    fleet.poll();
     site.update(poller.poll());
     http::Server server(make_server_options(arguments, site));
     log_line(fmt::format("version {} is listening on {} port {}", software_version(),
@@ -179,8 +201,10 @@ void serve(const Arguments& arguments) {
     std::string logged_summary;
     for (const timespec poll_interval{1, 0};
          ::sigtimedwait(&stop_signals, nullptr, &poll_interval) < 0;) {
+        fleet.poll();
         Sample sample = poller.poll();
-        if (const std::string summary = summarize_sample(sample); summary != logged_summary)
+        if (const std::string summary = summarize_sample(sample);
+            fleet.is_node() && summary != logged_summary)
             log_line(logged_summary = summary);
         site.update(std::move(sample));
         server.close_expired_connections();

@@ -5,6 +5,8 @@
 
 #include <functional>
 
+#include "arbiter/connection/site_text.h"
+
 namespace assent::exporter {
 namespace {
 
@@ -41,8 +43,10 @@ Number select_number(const auto& value, const auto&... steps) {
 // follow its declaration directly, so call declare() and then add the values for all groups.
 class MetricsWriter {
   public:
-    MetricsWriter(const Sample& sample, Format format) : format_(format) {
-        for (const GroupSample& group : sample.groups) {
+    MetricsWriter(const MetricsInput& input, Format format) : format_(format) {
+        if (!input.node) return;
+        cluster_label_ = format_label("cluster", input.cluster);
+        for (const GroupSample& group : input.node->groups) {
             if (group.status)
                 groups_.push_back({format_label("group", group.name), *group.status,
                                    list_members(*group.status)});
@@ -71,11 +75,15 @@ class MetricsWriter {
     // misleading.
     void add_value(Number value, const std::string& labels = "", const char* suffix = "") {
         if (!value) return;
-        const std::string all_labels =
-            common_labels_ + (common_labels_.empty() || labels.empty() ? "" : ",") + labels;
+        std::string all_labels = cluster_label_;
+        for (const std::string& part : {common_labels_, labels})
+            all_labels += (all_labels.empty() || part.empty() ? "" : ",") + part;
         text_ += fmt::format("{}{}{} {}\n", name_, suffix,
                              all_labels.empty() ? "" : "{" + all_labels + "}", *value);
     }
+
+    // Stops labelling the values with the local node's cluster.
+    void clear_cluster_label() { cluster_label_.clear(); }
 
     // Calls visit(status) for each group. Any values that `visit` adds get a "group" label.
     void for_each_group(const auto& visit) {
@@ -128,14 +136,13 @@ class MetricsWriter {
     std::vector<Group> groups_;
     // The name of the metric that was declared last.
     std::string name_;
+    std::string cluster_label_;
     // The labels that are added to every value during for_each_group() and for_each_member().
     std::string common_labels_;
     std::string text_;
 };
 
-void write_daemon_metrics(MetricsWriter& out, const Sample& sample, const std::string& version) {
-    out.declare("exporter_build_info", "Version of assent-exporter.");
-    out.add_value(1, format_label("version", version));
+void write_daemon_metrics(MetricsWriter& out, const Sample& sample) {
     out.declare("up", "1 if assentd responds to the exporter.");
     out.add_value(!sample.groups.empty());
     out.declare("finding", "1 for each current finding of 'assentctl check'.");
@@ -433,11 +440,31 @@ void write_network_metrics(MetricsWriter& out) {
         "1 if the arbiter is eligible to vote and has recorded the latest in-sync set.");
 }
 
-}  // namespace
+void write_fleet_metrics(MetricsWriter& out, const FleetSample& fleet) {
+    out.clear_cluster_label();
+    out.declare("fleet_up", "1 if assent-arbiterd responds to the exporter.");
+    out.add_value(fleet.error.empty());
+    out.declare("fleet_can_store", "1 if assent-arbiterd responds and its disk works.");
+    out.add_value(fleet.error.empty() && fleet.status.disk_problem().empty());
+    const auto label_site = [](const pb::Site& site) {
+        return format_label("cluster", site.name()) + "," + format_label("site", site.key());
+    };
+    out.declare("site_state", "1 for the current state of the site.");
+    for (const pb::Site& site : fleet.status.sites())
+        out.add_value(1, label_site(site) + "," +
+                             format_label("state", arbiter::name_state(site.state())));
+    out.declare("site_last_contact_timestamp_seconds", "Unix time of the site's last report.");
+    for (const pb::Site& site : fleet.status.sites())
+        if (site.last_contact_ms())
+            out.add_value(double(site.last_contact_ms()) / 1000, label_site(site));
+    out.declare("site_version_info", "The versions of the site's nodes that are in contact.");
+    for (const pb::Site& site : fleet.status.sites())
+        for (const std::string& version : site.versions())
+            out.add_value(1, label_site(site) + "," + format_label("version", version));
+}
 
-std::string render_metrics(const Sample& sample, const std::string& version, Format format) {
-    MetricsWriter out(sample, format);
-    write_daemon_metrics(out, sample, version);
+void write_node_metrics(MetricsWriter& out, const Sample& sample) {
+    write_daemon_metrics(out, sample);
     write_availability_metrics(out);
     write_request_and_ledger_metrics(out);
     write_lease_metrics(out);
@@ -445,6 +472,16 @@ std::string render_metrics(const Sample& sample, const std::string& version, For
     write_network_metrics(out);
     write_replication_metrics(out);
     write_machine_metrics(out);
+}
+
+}  // namespace
+
+std::string render_metrics(const MetricsInput& input, Format format) {
+    MetricsWriter out(input, format);
+    out.declare("exporter_build_info", "Version of assent-exporter.");
+    out.add_value(1, format_label("version", input.version));
+    if (input.node) write_node_metrics(out, *input.node);
+    if (input.fleet) write_fleet_metrics(out, *input.fleet);
     return out.finish();
 }
 

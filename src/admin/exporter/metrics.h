@@ -4,6 +4,7 @@
 
 #include <string>
 
+#include "admin/exporter/fleet_page.h"
 #include "admin/exporter/sample.h"
 
 namespace assent::exporter {
@@ -13,8 +14,17 @@ enum class Format : uint8_t {
     prometheus,    // Prometheus text format 0.0.4
 };
 
-// Returns all metrics for `sample`. Every metric is declared even if it currently has no value.
-// `version` is the version of the exporter.
-std::string render_metrics(const Sample& sample, const std::string& version, Format format);
+struct MetricsInput {
+    // The version of the exporter.
+    std::string version;
+    // The value of the label "cluster" for the local node.
+    std::string cluster;
+    // The latest samples. Each is null if the host does not have that role.
+    const Sample* node = nullptr;
+    const FleetSample* fleet = nullptr;
+};
+
+// Returns the metrics of the host's roles. A metric is declared even if it currently has no value.
+std::string render_metrics(const MetricsInput& input, Format format);
 
 }  // namespace assent::exporter

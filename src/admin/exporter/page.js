@@ -11,6 +11,15 @@ function isUserInteracting() {
     return !getSelection().isCollapsed || document.querySelector("main a:focus-visible") !== null;
 }
 
+// Keeps the sections that have not changed, so that tooltips and search results remain visible.
+function updateSections(main, newMain) {
+    const sections = [...newMain.children];
+    if (sections.length !== main.children.length) return main.replaceChildren(...sections);
+    sections.forEach((section, i) => {
+        if (!section.isEqualNode(main.children[i])) main.children[i].replaceWith(section);
+    });
+}
+
 async function refresh() {
     let isStale = false;
     try {
@@ -19,8 +28,7 @@ async function refresh() {
         const page = new DOMParser().parseFromString(await response.text(), "text/html");
         // The title contains the headline. A new headline is shown even if the user is interacting.
         if (!isUserInteracting() || page.title !== document.title) {
-            const content = page.querySelector("main").childNodes;
-            document.querySelector("main").replaceChildren(...content);
+            updateSections(document.querySelector("main"), page.querySelector("main"));
             document.title = page.title;
         }
     } catch {

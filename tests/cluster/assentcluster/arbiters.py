@@ -24,7 +24,9 @@ class Arbiter:
         self.node = number
         self.address = address(number)
         self.build = build
-        os.makedirs(os.path.join(directory, "lib"))
+        self.directory = directory
+        for name in ("lib", "log"):
+            os.makedirs(os.path.join(directory, name))
         self.state_directory = os.path.join(directory, "lib/assent-arbiter")
         self.namespaces = Namespaces(SETUP_SCRIPT.format(directory=directory), private_mounts=True)
         switch.plug(number, self.namespaces.pid)

@@ -44,7 +44,7 @@ class Process:
             raise RuntimeError(f"{self.name} is already running")
         env = dict(os.environ, **(self.env or {}))
         with open(self.log, "ab") as log:
-            log.write(f"---- {time.strftime('%H:%M:%S')} start: {' '.join(self.argv)}\n".encode())
+            log.write(os.fsencode(f"---- {time.strftime('%T')} start: {' '.join(self.argv)}\n"))
             log.flush()
             self._running = subprocess.Popen(
                 self._namespaces.command(self.argv),

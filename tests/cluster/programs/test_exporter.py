@@ -18,7 +18,7 @@ from assentcluster import Cluster, Load, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.browser import Browser
 from assentcluster.build import TOP
-from assentcluster.process import Process
+from assentcluster.process import Process, ProcessGroup
 from assentcluster.shim import Shim
 
 PORT, PROMETHEUS_PORT = 5410, 9090
@@ -49,9 +49,9 @@ def fetch(host, path, port=PORT, method="GET"):
 
 
 def metrics(host):
-    """Returns the exporter's samples as a dict from 'name{labels}' to value."""
+    """Returns the exporter's samples as a dict from 'name{labels}' to value, without `cluster`."""
     lines = [
-        line.rsplit(" ", 1)
+        re.sub(r'{cluster="[^"]*"}|(?<={)cluster="[^"]*",', "", line).rsplit(" ", 1)
         for line in fetch(host, "/metrics")[1].splitlines()
         if not line.startswith("#")
     ]
@@ -294,7 +294,10 @@ def dashboard_queries():
     dashboard = json.loads(read_source_file("integrations/monitoring/grafana-dashboard.json"))
     queries = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
     return [
-        q.replace("$job", "assent").replace("$group", "kv").replace("$__rate_interval", "1m")
+        q.replace("$job", "assent")
+        .replace("$cluster", "assent-test")
+        .replace("$group", "kv")
+        .replace("$__rate_interval", "1m")
         for q in queries
     ]
 
@@ -366,6 +369,8 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
         cluster, 1
     ) as arbiters, Exporter(cluster[1], options=LISTEN_ON_ALL), Exporter(
         cluster[2], options=LISTEN_ON_ALL
+    ), Exporter(
+        arbiters[0], options=[*LISTEN_ON_ALL, "--role=arbiter"]
     ):
 
         def query(expression):
@@ -380,7 +385,8 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
                 lambda: query(expression), 20, f"Prometheus to find {expression}", interval=0.1
             )
 
-        prometheus = start_prometheus(cluster[1], [f"{host.address}:{PORT}" for host in cluster])
+        targets = [f"{host.address}:{PORT}" for host in (*cluster, *arbiters)]
+        prometheus = start_prometheus(cluster[1], targets)
         master = cluster.start()
         arbiters.start(master)
         arbiters.wait_agreed()
@@ -392,16 +398,134 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
         )
         for expression in dashboard_queries():
             wait_for_samples(expression)
-        exposition = fetch(master, "/metrics")[1]
-        promtool("check", "metrics", input=exposition)
-        check_metric_names(exposition)
+        expositions = [fetch(host, "/metrics")[1] for host in (master, *arbiters)]
+        for exposition in expositions:
+            promtool("check", "metrics", input=exposition)
+        check_metric_names("".join(expositions))
 
-        wait_for_samples('ALERTS{alertname="AssentBackupTooOld"}')
-        master.back_up()
-        wait_for(lambda: not query("ALERTS"), 10, "no alert to be pending")
+        site_alerts = 'ALERTS{alertname=~"Assent(Site|Arbiter).*"}'
+        wait_for(lambda: not query(site_alerts), 20, "no alert of the fleet to be pending")
         [follower] = cluster.others(master.node)
         follower.daemon.kill()
-        wait_for_samples(f'ALERTS{{alertname="AssentNodeLost",node="{follower.node}"}}')
-        wait_for_samples(f'ALERTS{{alertname="AssentDown",instance="{follower.address}:{PORT}"}}')
-        wait_for_samples('ALERTS{alertname="AssentNoRedundancy"}')
+        wait_for_samples('assent_up{cluster="assent-test"} == 0')
+        wait_for_samples('ALERTS{alertname="AssentSiteDegraded",cluster="assent-test"}')
+        unlabelled = query('{__name__=~"assent_.*",cluster=""}')
+        assert {sample["metric"]["instance"] for sample in unlabelled} == {targets[-1]}
+        wait_for_samples('count(ALERTS{cluster="assent-test",id="voter-missing"}) == 1')
         prometheus.kill()
+
+
+# ---- The fleet
+
+AS_NOBODY = ["setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup"]
+
+
+def wait_for_sites(arbiter, states, reason=""):
+    """Waits until the metrics and assent-arbiterctl list the same sites, with `states` in this
+    order, and until the page and assent-arbiterctl show `reason`.
+    """
+
+    def is_shown():
+        pattern = r'^assent_site_state{.*,site="(\w+)",state="(.*)"} 1'
+        exported = re.findall(pattern, fetch(arbiter, "/metrics")[1], re.M)
+        sites = arbiter.status()["sites"]
+        if [site["state"] for site in sites] != states or reason not in str(sites):
+            raise ValueError([site for site in sites if site["state"] != "healthy"])
+        listed = [(site["key"], site["state"]) for site in sites]
+        return exported == listed and reason in fetch(arbiter, "/")[1]
+
+    wait_for(is_shown, 40, f"the states {set(states)} and '{reason}'", interval=0.3)
+
+
+def start_arbiter(arbiter):
+    arbiter.daemon.start()
+    wait_for(lambda: arbiter.ctl("status", check=False).returncode == 0, 10, "the arbiter to start")
+
+
+@pytest.mark.time_limit(180)
+def test_fleet_follows_a_real_site():
+    """An unprivileged exporter shows a restore, and failures of the nodes and the arbiter."""
+    conf = Arbiters.conf(1, "last_man")
+    with Cluster(assent=conf) as cluster, Arbiters(cluster, 1) as (arbiter,):
+        start_arbiter(arbiter)
+        with Exporter(arbiter, before=AS_NOBODY):
+            assert "no sites yet" in fetch(arbiter, "/")[1]
+            assert "assent_up" not in metrics(arbiter) and fetch(arbiter, "/health")[0] == 200
+            arbiter.add(cluster.start().ctl("arbiter", "key", as_json=False).out)
+            wait_for_sites(arbiter, ["healthy"])
+            backup = os.path.join(cluster.directory, "backup")
+            cluster[1].save_snapshot(backup)
+            cluster[1].restore(backup)
+            wait_for(lambda: len(arbiter.status()["clusters"][0]["groups"]) == 3, 20, "a record")
+            wait_for_sites(arbiter, ["healthy"])
+            cluster[3].daemon.kill()
+            wait_for_sites(arbiter, ["degraded"], "node3 was last in contact")
+            arbiter.daemon.pause()
+            wait_for(lambda: metrics(arbiter)["assent_fleet_up"] == 0, 15, "the hang to be shown")
+            arbiter.daemon.kill()
+        os.unlink(arbiter.namespaces.path("/run/assent-arbiter/fleet.sock"))
+        with Exporter(arbiter, before=AS_NOBODY):
+            assert "The arbiter is not responding" in fetch(arbiter, "/")[1]
+            assert fetch(arbiter, "/health")[0] == 503
+            assert not any("site" in name for name in metrics(arbiter))
+            start_arbiter(arbiter)
+            wait_for_sites(arbiter, ["degraded"], "node3 is not in contact.")
+            cluster[2].daemon.kill()
+            wait_for_sites(arbiter, ["one-node"], "The site depends on node1.")
+            cluster[1].daemon.pause()
+            wait_for_sites(arbiter, ["dark"], "stopped reporting")
+            cluster[1].daemon.kill()
+            cluster[3].daemon.start()
+            wait_for_sites(arbiter, ["blocked"], "Writes to group kv are refused.")
+
+
+def test_node_that_is_also_an_arbiter_serves_both_pages():
+    with Cluster(size=1) as cluster, Exporter(cluster.start()), ProcessGroup() as programs:
+        host = cluster[1]
+        assert fetch(host, "/fleet")[0] == 404
+        programs.start(host, "assent-arbiterd", "-f")
+        wait_for(lambda: metrics(host).get("assent_fleet_up"), 15, "the arbiter to be found")
+        programs.start(host, "assent-test-sites", "mail:ss")
+        wait_for(lambda: "The site is healthy" in fetch(host, "/fleet")[1], 15, "the site")
+        assert "node1" in fetch(host, "/")[1]
+        exposition = fetch(host, "/metrics")[1]
+        promtool("check", "metrics", input=exposition)
+        assert 'assent_up{cluster="assent-test"} 1' in exposition
+        assert 'assent_site_state{cluster="mail",' in exposition
+
+
+@pytest.mark.time_limit(180)
+def test_fleet_page_shows_200_sites_with_the_worst_first():
+    """tests/cluster/sites.cc explains the letters that describe a site's nodes."""
+    towns = "bergen cork delft ghent graz leeds lund lyon porto turin".split()
+    sites = {
+        "dark": ["tromso-03:ss", "vigo-01:sss"],
+        "blocked": ["basel-02:aa", "riga-07:bx"],
+        "one-node": ["arles-04:s-", "brno-11:as", "kiel-02:o-", "shop:sb", "split-05:sx"],
+        "degraded": ["depot-north:ss-", "depot-south:ssbss"],
+        "new": ["unused:--"],
+        "healthy": ["shop:ss", "aarhus-01:oo", 'z<i>"\\\n\udcff:ss']
+        + [f"{towns[n % 10]}-{n // 10 + 1:02}:ss" for n in range(185)],
+    }
+    states = [state for state, names in sites.items() for _ in names]
+    with Cluster(size=1) as cluster, Arbiters(cluster, 1) as (arbiter,):
+        start_arbiter(arbiter)
+        with Exporter(arbiter), Browser(arbiter) as browser, ProcessGroup() as programs:
+            failing = programs.start(arbiter, "assent-test-sites", *sites.pop("dark"))
+            wait_for_sites(arbiter, ["healthy"] * 2)
+            failing.kill()
+            programs.start(arbiter, "assent-test-sites", *sum(sites.values(), []))
+            wait_for_sites(arbiter, states)
+            promtool("check", "metrics", input=fetch(arbiter, "/metrics")[1])
+
+            browser.open(f"http://127.0.0.1:{PORT}/")
+            check_page(browser, "fleet", ("h1", "12 of 200 sites need"), ("tbody th", "z<i>"))
+            keys = [site["key"] for site in arbiter.status()["sites"]]
+            assert browser.text("tbody th small").split() == keys
+            browser.open(f"http://127.0.0.1:{PORT}/fleet?state=one-node")
+            assert browser.text("tbody th small").split() == keys[4:9]
+            arbiter.daemon.stop()
+            check_page(browser, "fleet-stopped", ("h1", "The arbiter is not responding"))
+            assert not browser.text("tbody tr") and browser.errors == []
+            start_arbiter(arbiter)
+            wait_for_sites(arbiter, states, "No node has connected since the arbiter started.")

@@ -48,8 +48,11 @@ Sample make_sample(const Json& status, int64_t time_ms = 0) {
     facts.groups = {status::parse_status(status.dump()).value()};
     return {{{"kv", facts.groups[0]}}, "", time_ms, 0, make_overview(facts)};
 }
+std::string render_node_metrics(const Sample& sample, Format format) {
+    return render_metrics({"1.0", "c", &sample}, format);
+}
 std::string render_open_metrics(const Json& status) {
-    return render_metrics(make_sample(status), "1.0", Format::open_metrics);
+    return render_node_metrics(make_sample(status), Format::open_metrics);
 }
 
 std::string render_single_sample(const Sample& sample, const std::string& group = "") {
@@ -72,18 +75,18 @@ size_t count_occurrences(const std::string& text, const std::string& part) {
 
 TEST(ExporterMetrics, HistogramsAreCumulativeAndInSeconds) {
     EXPECT_HAS(render_open_metrics(healthy_status()), R"(
-assent_write_duration_seconds_bucket{group="kv",le="0.000512"} 7
-assent_write_duration_seconds_bucket{group="kv",le="0.001024"} 9
-assent_write_duration_seconds_bucket{group="kv",le="+Inf"} 10
-assent_write_duration_seconds_count{group="kv"} 10
-assent_write_duration_seconds_sum{group="kv"} 0.005
+assent_write_duration_seconds_bucket{cluster="c",group="kv",le="0.000512"} 7
+assent_write_duration_seconds_bucket{cluster="c",group="kv",le="0.001024"} 9
+assent_write_duration_seconds_bucket{cluster="c",group="kv",le="+Inf"} 10
+assent_write_duration_seconds_count{cluster="c",group="kv"} 10
+assent_write_duration_seconds_sum{cluster="c",group="kv"} 0.005
 )");
 }
 
 TEST(ExporterMetrics, CounterAndInfoDeclarationsDependOnTheFormat) {
     const std::string open_metrics = render_open_metrics(healthy_status()),
                       prometheus =
-                          render_metrics(make_sample(healthy_status()), "1.0", Format::prometheus);
+                          render_node_metrics(make_sample(healthy_status()), Format::prometheus);
     EXPECT_HAS(open_metrics, "# TYPE assent_writes counter\n");
     EXPECT_HAS(open_metrics, "# TYPE assent_node info\n");
     EXPECT_HAS(open_metrics, "# UNIT assent_ledger_size_bytes bytes\n");
@@ -91,7 +94,8 @@ TEST(ExporterMetrics, CounterAndInfoDeclarationsDependOnTheFormat) {
     EXPECT_HAS(prometheus, "# TYPE assent_writes_total counter\n");
     EXPECT_HAS(prometheus, "# TYPE assent_node_info gauge\n");
     for (const std::string& text : {open_metrics, prometheus})
-        EXPECT_HAS(text, "\nassent_writes_total{group=\"kv\",outcome=\"confirmed\"} 1000\n");
+        EXPECT_HAS(
+            text, "\nassent_writes_total{cluster=\"c\",group=\"kv\",outcome=\"confirmed\"} 1000\n");
 }
 
 TEST(ExporterMetrics, ReportsReplicationModeOnlyIfTheDaemonDoes) {
@@ -99,16 +103,17 @@ TEST(ExporterMetrics, ReportsReplicationModeOnlyIfTheDaemonDoes) {
     const std::string text = render_open_metrics(status_with(
         R"({"/replication": {"mode": "cpg", "proposals": {"cpg": 7},
         "fallbacks": {"silent": 2}}})"));
-    EXPECT_HAS(text, R"(assent_replication_info{group="kv",mode="cpg"} 1)");
-    EXPECT_HAS(text, R"(assent_replication_proposals_total{group="kv",path="cpg"} 7)");
-    EXPECT_HAS(text, R"(assent_replication_fallbacks_total{group="kv",reason="silent"} 2)");
+    EXPECT_HAS(text, R"(assent_replication_info{cluster="c",group="kv",mode="cpg"} 1)");
+    EXPECT_HAS(text, R"(assent_replication_proposals_total{cluster="c",group="kv",path="cpg"} 7)");
+    EXPECT_HAS(text,
+               R"(assent_replication_fallbacks_total{cluster="c",group="kv",reason="silent"} 2)");
 }
 
 TEST(ExporterMetrics, ReportsOverdueCheckpoint) {
     EXPECT_HAS(render_open_metrics(healthy_status()),
-               "\nassent_checkpoint_overdue{group=\"kv\"} 0\n");
+               "\nassent_checkpoint_overdue{cluster=\"c\",group=\"kv\"} 0\n");
     EXPECT_HAS(render_open_metrics(status_with(R"({"/application/checkpoint_overdue": true})")),
-               "\nassent_checkpoint_overdue{group=\"kv\"} 1\n");
+               "\nassent_checkpoint_overdue{cluster=\"c\",group=\"kv\"} 1\n");
 }
 
 TEST(ExporterMetrics, OmitsUnknownValues) {
@@ -116,12 +121,12 @@ TEST(ExporterMetrics, OmitsUnknownValues) {
         render_open_metrics(status_with(R"({"/voters/1/lag": null, "/voters/2/present": false})"));
     EXPECT_EQ(count_occurrences(text, "\nassent_member_lag_entries{"), 1u);
     EXPECT_HAS(text,
-               "\nassent_member_disk_seconds{group=\"kv\",node=\"2\",percentile=\"99\"} 0.0015\n");
+               "\nassent_member_disk_seconds{cluster=\"c\",group=\"kv\",node=\"2\",percentile="
+               "\"99\"} 0.0015\n");
     EXPECT_LACKS(text, "\nassent_member_ack_seconds");
     EXPECT_LACKS(text, "\nassent_member_in_sync");
-    const std::string down =
-        render_metrics({{}, "daemon unreachable"}, "1.0", Format::open_metrics);
-    EXPECT_HAS(down, "\nassent_up 0\n");
+    const std::string down = render_node_metrics({{}, "daemon unreachable"}, Format::open_metrics);
+    EXPECT_HAS(down, "\nassent_up{cluster=\"c\"} 0\n");
     EXPECT_EQ(count_occurrences(down, "\nassent_"), 2u);
 }
 
@@ -131,10 +136,10 @@ TEST(ExporterMetrics, NodeWithReplacedDiskIsReportedOnce) {
         render_open_metrics(status_with(R"({"/voters/2/present": false, "/in_sync": [1, 2],
         "/observers": [{"node": 3, "votes": 1, "present": true, "application": "behind"}]})"));
     EXPECT_EQ(count_occurrences(text, "\nassent_member_present{"), 3u);
-    EXPECT_HAS(text, "\nassent_member_present{group=\"kv\",node=\"3\"} 1\n");
-    EXPECT_HAS(text, "\nassent_member_votes{group=\"kv\",node=\"3\"} 0\n");
-    EXPECT_HAS(text, "\nassent_member_in_sync{group=\"kv\",node=\"2\"} 1\n");
-    EXPECT_HAS(text, "\nassent_member_in_sync{group=\"kv\",node=\"3\"} 0\n");
+    EXPECT_HAS(text, "\nassent_member_present{cluster=\"c\",group=\"kv\",node=\"3\"} 1\n");
+    EXPECT_HAS(text, "\nassent_member_votes{cluster=\"c\",group=\"kv\",node=\"3\"} 0\n");
+    EXPECT_HAS(text, "\nassent_member_in_sync{cluster=\"c\",group=\"kv\",node=\"2\"} 1\n");
+    EXPECT_HAS(text, "\nassent_member_in_sync{cluster=\"c\",group=\"kv\",node=\"3\"} 0\n");
 }
 
 // Returns a status with many different problems, so that the page displays each string of the
@@ -167,7 +172,7 @@ TEST(ExporterEscaping, StringsFromTheDaemonCannotInjectMarkupOrMetrics) {
         EXPECT_HAS(page, "&lt;x&gt;&quot;x&#39;x&amp;x");
         for (const char* raw : {"<x", "\"x'", "'x", "&x"}) EXPECT_LACKS(page, raw);
     }
-    const std::string text = render_metrics(sample, "1.0", Format::open_metrics);
+    const std::string text = render_node_metrics(sample, Format::open_metrics);
     EXPECT_HAS(text, R"(name="<x>\"x'x&x\\\nx")");
     EXPECT_LACKS(text, "\nx");
 }
@@ -181,7 +186,7 @@ TEST(ExporterEscaping, ToleratesStatusFieldsOfUnexpectedTypes) {
         history.add(make_sample(healthy_status(), 0));
         history.add(make_sample(status, 1000));
         EXPECT_HAS(render_page(make_sample(status), history, ""), "</html>");
-        EXPECT_HAS(render_open_metrics(status), "\nassent_up 1\n");
+        EXPECT_HAS(render_open_metrics(status), "\nassent_up{cluster=\"c\"} 1\n");
     }
 }
 

@@ -1,0 +1,175 @@
+#include "admin/exporter/fleet_page.h"
+
+#include <fmt/chrono.h>
+
+#include <algorithm>
+
+#include "admin/exporter/html.h"
+#include "arbiter/connection/site_text.h"
+
+namespace assent::exporter {
+namespace {
+
+using arbiter::name_state;
+
+// A browser cannot refresh many more rows once per second.
+constexpr int kMaxShownSites = 1000;
+
+struct SiteStyle {
+    pb::Site::State state;
+    const char* css_class;
+    const char* label;
+    // The meaning of the state, and the remedy.
+    const char* help;
+};
+
+constexpr SiteStyle kSiteStyles[] = {
+    {pb::Site::DARK, "bad", "Dark",
+     "The site is off or cut off, and may still work locally. Check its power and uplink."},
+    {pb::Site::BLOCKED, "bad", "Blocked",
+     "No node in contact can serve a group. Run 'assentctl status' at the site."},
+    {pb::Site::ONE_NODE, "warning", "One node",
+     "Another failure may stop the site. Bring its other nodes back."},
+    {pb::Site::DEGRADED, "busy", "Degraded",
+     "A node or the setup needs attention. Run 'assentctl status' at the site."},
+    {pb::Site::UNKNOWN, "quiet", "Unknown", "The state appears within a few seconds."},
+    {pb::Site::NEW, "quiet", "New",
+     "The arbiter does not protect the site yet. Check that its nodes can connect."},
+    {pb::Site::HEALTHY, "good", "Healthy", "All known nodes are in contact, in sync and ready."}};
+
+struct FleetHeadline {
+    const char* css_class;
+    std::string title, details;
+};
+
+int count_sites(const FleetSample& fleet, pb::Site::State state) {
+    const auto& sites = fleet.status.sites();
+    return int(std::count_if(sites.begin(), sites.end(),
+                             [state](const pb::Site& site) { return site.state() == state; }));
+}
+
+FleetHeadline make_fleet_headline(const FleetSample& fleet) {
+    if (!fleet.error.empty())
+        return {"bad", "The arbiter is not responding",
+                "The state of the sites is unknown, and they may not survive the loss of a node. "
+                "Cause: " +
+                    fleet.error + "."};
+    if (!fleet.status.disk_problem().empty())
+        return {"bad", "The arbiter cannot store votes",
+                "The sites may not survive the loss of a node. Check the disk: " +
+                    fleet.status.disk_problem() + "."};
+    const int total = fleet.status.sites_size(), unknown = count_sites(fleet, pb::Site::UNKNOWN);
+    if (!total)
+        return {"quiet", "The arbiter has no sites yet",
+                "Run 'assent-arbiterctl token' here, and then 'assentctl arbiter add' at a site."};
+    if (unknown) return {"quiet", "The arbiter has just started", "The sites are reconnecting."};
+    const int affected = total - count_sites(fleet, pb::Site::HEALTHY);
+    if (!affected)
+        return {"good",
+                total == 1 ? "The site is healthy" : fmt::format("All {} sites are healthy", total),
+                ""};
+    const bool is_isolated = total > 1 && count_sites(fleet, pb::Site::DARK) == total;
+    return {fleet.status.sites(0).state() <= pb::Site::BLOCKED ? "bad" : "warning",
+            total == 1 ? "The site needs attention"
+                       : fmt::format("{} of {} sites need{} attention", affected, total,
+                                     affected == 1 ? "s" : ""),
+            is_isolated ? "All sites are dark, so check the arbiter's own network first." : ""};
+}
+
+Html render_site_row(const pb::Site& site, int64_t now_ms) {
+    Html nodes, versions;
+    for (const pb::Site::Node& node : site.nodes())
+        nodes += html(R"(<span class="chip {}">{}</span> )",
+                      node.is_serving()    ? "good"
+                      : node.has_contact() ? "warning"
+                                           : "bad",
+                      node.name());
+    for (const std::string& version : site.versions())
+        versions += html(R"(<small title="{}">{}</small>)", version,
+                         version.substr(0, version.find_first_of("~+")));
+    return html(R"(<tr id="site-{0}"><th scope="row">{1} <small>{0}</small></th>)"
+                "<td>{2}</td><td>{3}</td><td>{4}</td><td>{5}</td></tr>",
+                site.key(), site.name() == site.key() ? "unnamed" : site.name(), nodes,
+                site.reason(), versions, arbiter::format_last_contact(site, now_ms));
+}
+
+// Renders the first `limit` sites that have the state of `style`.
+Html render_site_table(const FleetSample& fleet, const SiteStyle& style, int limit) {
+    Html rows;
+    int count = 0;
+    for (const pb::Site& site : fleet.status.sites())
+        if (site.state() == style.state && ++count <= limit)
+            rows += render_site_row(site, fleet.wall_ms);
+    return html(
+        R"(<section class="card sites {}"><header><h2 class="dot">{} <span>{}</span></h2>)"
+        "<p>{}</p></header><table><thead><tr><th>Site</th><th>Nodes</th><th>Reason</th>"
+        "<th>Version</th><th>Last contact</th></tr></thead><tbody>{}</tbody></table>{}</section>",
+        style.css_class, style.label, count, style.help, rows,
+        count > limit
+            ? html("<small>'assent-arbiterctl status' lists {} more.</small>", count - limit)
+            : Html());
+}
+
+// Renders one square for each of the first `limit` sites that have the state of `style`.
+Html render_site_squares(const FleetSample& fleet, const SiteStyle& style, int limit) {
+    Html squares;
+    for (const pb::Site& site : fleet.status.sites())
+        if (site.state() == style.state && limit-- > 0)
+            squares +=
+                html(R"(<a class="{}" href="fleet#site-{}" title="{}: {}" tabindex="-1"></a>)",
+                     style.css_class, site.key(), site.name(), style.label);
+    return squares;
+}
+
+}  // namespace
+
+std::string render_fleet_page(const FleetSample& fleet, const std::string& state, bool is_node) {
+    Html tabs, squares, tables;
+    int remaining = kMaxShownSites;
+    for (const SiteStyle& style : kSiteStyles) {
+        const int count = count_sites(fleet, style.state);
+        const bool is_selected = state == name_state(style.state);
+        if (!count && !is_selected) continue;
+        tabs +=
+            html(R"(<a class="dot {}" href="fleet?state={}" aria-current="{}">{} <b>{}</b></a>)",
+                 style.css_class, name_state(style.state), is_selected ? "page" : "false",
+                 style.label, count);
+        squares += render_site_squares(fleet, style, remaining);
+        if (is_selected || state.empty())
+            tables += render_site_table(fleet, style, is_selected ? kMaxShownSites : remaining);
+        remaining -= std::min(count, remaining);
+    }
+    const Html sites =
+        fleet.status.sites().empty()
+            ? Html()
+            : html(R"(<nav aria-label="States">)"
+                   R"(<a href="fleet" aria-current="{}">All <b>{}</b></a>{}</nav>{})",
+                   state.empty() ? "page" : "false", fleet.status.sites_size(), tabs, tables);
+    const Html about = !fleet.error.empty()
+                           ? Html()
+                           : html("assent-arbiterd {} · started {} · ", fleet.status.software(),
+                                  arbiter::format_age(fleet.status.started_ms(), fleet.wall_ms));
+    const FleetHeadline headline = make_fleet_headline(fleet);
+    return html(R"(<!DOCTYPE html>
+<html lang="en"><head><meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>{0} · assent</title><link rel="icon" href="data:,"><link rel="stylesheet" href="page.css">
+<script src="page.js" defer></script>
+<noscript><meta http-equiv="refresh" content="5"></noscript></head>
+<body>
+<p id="stale" role="alert" hidden>assent-exporter is not responding. This page is out of date.</p>
+<main><header class="top"><span class="brand">assent</span>
+<nav>{1}<a href="fleet" aria-current="page">Fleet</a></nav>
+<p>seen from the arbiter at {2} UTC</p></header>
+<section class="card headline fleet {3}"><h1>{0}</h1><p>{4}</p>
+<div class="squares" aria-hidden="true">{5}</div></section>
+{6}
+<footer>{7}<a href="metrics">metrics</a></footer></main></body></html>
+)",
+                headline.title, is_node ? html(R"(<a href=".">This node</a>)") : Html(),
+                fmt::format("{:%T}", fmt::gmtime(std::time_t(fleet.wall_ms / 1000))),
+                headline.css_class, headline.details, squares, sites, about)
+        .markup;
+}
+
+}  // namespace assent::exporter

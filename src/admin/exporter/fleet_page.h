@@ -1,0 +1,22 @@
+// Renders the page that shows all sites of an arbiter.
+#pragma once
+
+#include <string>
+
+#include "proto/arbiterd.pb.h"
+
+namespace assent::exporter {
+
+// The result of polling assent-arbiterd once.
+struct FleetSample {
+    pb::ArbiterStatus status;
+    // If not empty, the reason why `status` is empty.
+    std::string error;
+    int64_t wall_ms = 0;  // Unix time
+};
+
+// Returns the complete page. If `state` names a state, the table has only the sites in that state.
+// `is_node` adds a link to the page of the local node.
+std::string render_fleet_page(const FleetSample& fleet, const std::string& state, bool is_node);
+
+}  // namespace assent::exporter
