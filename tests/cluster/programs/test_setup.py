@@ -88,6 +88,7 @@ def test_mistaken_commands_leave_a_fresh_host_unchanged():
             ("create --address 192.0.2.1", 64, "not an address of this host"),
             ("create --keep /missing", 64, "existing file"),
             ("create --from /missing", 65, "/missing"),
+            ("create --dry-run", 0, f"({alpha.address}), which creates /etc/corosync/corosync"),
             ("token", 78, "was not set up"),
             (f"join {token}", 65, "not a join token"),
             (f"join {token}@{alpha.address}", 64, "has issued the token"),
@@ -191,6 +192,28 @@ def test_arbiter_on_a_node_does_not_count():
 
 
 @pytest.mark.ci
+def test_applied_file_removes_no_arbiter_group_or_right_of_a_key():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(alpha, "group add jobs application=subscribers read=games")
+        operator.ctl(alpha, "key add web --write kv --read jobs --gateway")
+        operator.ctl(alpha, "config set client_port=5408 admins=games,key:web lease_ms=400 --yes")
+        expected = alpha.ctl("config", "get").json["settings"]
+
+        def apply(text, code=0):
+            text = f"assent {{\n{text}\n}}\n"
+            result = beta.ctl("config", "apply", "--yes", "-", input=text, timeout=30)
+            assert result.rc == code, str(result)
+            return beta.ctl("config", "get").json
+
+        del expected["lease_ms"]
+        first = apply("admins: nobody")
+        assert first["settings"] == {**expected, "admins": "key:web,nobody"}
+        assert apply("admins: nobody") == apply("admins: nobody\ngroups: kv") == first
+        assert apply("arbiters: 192.0.2.1", 78) == first
+        assert apply("groups: more")["settings"]["groups"] == "kv,jobs,more"
+
+
 def test_tokens_expire_and_admit_only_one_user():
     with fresh_hosts(3) as (operator, arbiter, alpha, beta, other):
         operator.ctl(alpha, "cluster create")
@@ -297,6 +320,10 @@ def test_corosync_conf_of_another_tool_is_never_written():
         conf, pids = alpha.read_conf(), [alpha.corosync.pid, beta.corosync.pid]
         operator.ctl(alpha, "cluster create")
         assert not alpha.status()["cluster_id"]
+        wait_for(lambda: "cluster join" in alpha.status()["reason"], 30, "the advice to join")
+        for command in ("put color red", "group add jobs"):
+            text = operator.ctl(alpha, command, 106)
+            assert "cluster join" in text and "repair" not in text and "restore" not in text, text
         operator.join(beta)
         assert beta.put("color", "green").rc == 0
         operator.ctl(beta, "group add jobs")

@@ -69,7 +69,7 @@ TEST_F(CtlCommands, DryRunDoesNotAcceptLoss) {
     daemon.queue_reply(pb::DONE, "the settings have no loss");
     const Printout output = run({"repair", "accept-loss", "--dry-run", "--yes"});
     EXPECT_EQ(output.code, ExitCode::done);
-    EXPECT_TRUE(output.out.ends_with("Group kv: index 7 is lost\n")) << output.out;
+    EXPECT_TRUE(output.out.ends_with("In group kv: index 7 is lost\n")) << output.out;
     ASSERT_EQ(daemon.requests.size(), 2u);
     for (const pb::Request& request : daemon.requests)
         EXPECT_FALSE(request.accept_loss().is_confirmed());
@@ -335,7 +335,7 @@ TEST_F(CtlCommands, ConfirmedWriteWithDiscardedResultReportsUnknown) {
 TEST_F(CtlCommands, MoveMaster) {
     daemon.queue_reply(pb::DONE);
     EXPECT_EQ(run({"master", "move", "3"}).out, "done: mastership handed over to node 3\n");
-    EXPECT_EQ(daemon.requests.back().move_master().node(), 3u);
+    EXPECT_EQ(daemon.requests.front().move_master().node(), 3u);
     daemon.queue_reply(pb::OTHER_ERROR, "that node cannot take it");
     EXPECT_EQ(run({"master", "move"}).code, ExitCode::error);
 }

@@ -41,6 +41,7 @@ TEST_F(CtlWait, HealthyGroupMeetsAllConditions) {
 }
 
 TEST_F(CtlWait, TimeoutNamesTheObstacle) {
+    expect_obstacle({"gone", "unlisted"}, "is still a member");
     expect_obstacle({"gone", "3"}, "group kv: node 3 is still a member");
     expect_obstacle({"version", "3"}, "the version is 2");
     status.voter_changes = {{4, "becomes a voter", "it is catching up"}};
@@ -83,7 +84,7 @@ TEST_F(CtlWait, MistakesEndTheWaitAtOnce) {
         EXPECT_EQ(int(daemon.run({"-g", "kv", "-t", "5", "wait", "writable"}).code), code);
     }
     for (const auto& words : std::vector<std::vector<std::string>>{
-             {"wait", "gone"}, {"wait", "gone", "beta"}, {"wait", "voter", "2"}, {"wait", "good"}})
+             {"wait", "gone"}, {"wait", "gone", "0"}, {"wait", "voter", "2"}, {"wait", "good"}})
         EXPECT_EQ(FakeDaemon().run(words).code, ExitCode::usage);
 }
 
