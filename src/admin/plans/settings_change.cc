@@ -327,7 +327,8 @@ void wait_for_arbiters(const Session& session, const DaemonConfig& config,
             Names used;
             for (const status::Arbiter& arbiter : state.arbiters) {
                 used.push_back(arbiter.address);
-                if (!arbiter.duplicate_of.empty())
+                // An arbiter briefly has two addresses while one of them replaces the other.
+                if (subtract({arbiter.address, arbiter.duplicate_of}, config.arbiters).empty())
                     fail(fmt::format("{} is the same arbiter as {}", arbiter.address,
                                      arbiter.duplicate_of));
                 if (arbiter.address == added && !(arbiter.is_reachable && arbiter.is_up_to_date))
