@@ -180,8 +180,11 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::no_majority:
             return fmt::format("no majority of the voters is present: {}{}",
                                describe_problems(reason),
-                               reason.details.empty() ? advise_about_voters(reason)
-                                                      : describe_details(reason));
+                               reason.details.empty()
+                                   ? advise_about_voters(reason)
+                                   : describe_details(reason) +
+                                         ". If a removed node is permanently lost, run "
+                                         "'assentctl repair recover --dry-run'");
         case ReasonCode::unlisted_voters:
             return fmt::format(
                 "; voters that are no longer in corosync's nodelist: {}. {}",

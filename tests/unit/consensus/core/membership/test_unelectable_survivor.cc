@@ -31,7 +31,7 @@ TEST_F(UnelectableSurvivorTest, RolledBackNodeCanBeRecovered) {
     make_sole_survivor(bench);
     bench.run_with_arbiters(5'000'000, record);
     ASSERT_FALSE(bench.replica().is_master());
-    EXPECT_NE(describe(bench.availability().reason).find("Start or reconnect node 1"),
+    EXPECT_NE(describe(bench.availability().reason).find("assentctl repair recover --dry-run"),
               std::string::npos)
         << describe(bench.availability().reason);
     const Response plan = recover(bench, false);
