@@ -81,7 +81,7 @@ def test_empty_disks_are_bootstrapped_only_on_request():
         for host in cluster:
             wait_for(
                 lambda host=host: host.status()["reason"].endswith(
-                    "run 'assentctl repair bootstrap'"
+                    "or restore a backup"
                 ),
                 20,
                 "both nodes to be ready for a bootstrap",

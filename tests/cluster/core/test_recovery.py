@@ -244,4 +244,4 @@ def test_end_wait_reports_no_success_for_a_closed_group():
         host = cluster.start()
         with host.block_settings():
             result = host.ctl("repair", "end-wait", "--yes", as_json=False, limit=40)
-            assert result.rc == 75 and "_settings" in result.err, str(result)
+            assert result.rc == 75 and "the settings group" in result.err, str(result)

@@ -91,7 +91,7 @@ def test_node_that_missed_the_reload_reports_its_removal():
         cluster.switch.cut(3)
         cluster.wait_corosync([1, 2])
         wait_for(
-            lambda: "recover" in cluster[3].status()["reason"],
+            lambda: "no majority" in cluster[3].status()["reason"],
             20,
             "node 3 to report that it has no majority",
             interval=0.2,

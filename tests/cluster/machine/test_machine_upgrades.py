@@ -59,7 +59,7 @@ def test_trial_rollback_and_migration():
         tenants.deploy(3, "Release1", crashes=True)
         create(client, "d")
         wait_names(tenants, "abcd")
-        tenants.run_ctl(3, "machine", "diff", 2, 3)
+        tenants.run_ctl(3, "machine", "diff", "node2", 3)
         assert dump(tenants, 2)["state"]["notes"] == "abcd", "the replay restores the dropped field"
         assert tenants.run_ctl(1, "machine", "upgrade").json["version"] == 1
 
