@@ -16,6 +16,7 @@
 #include "common/base/files.h"
 #include "common/settings/document.h"
 #include "corosync/addresses.h"
+#include "corosync/forced_quorum.h"
 
 namespace assent::check {
 namespace {
@@ -262,7 +263,7 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
     if (is_installed) {
         query_pacemaker(half(), facts);
         facts.tools = detect_cluster_tools("/");
-        facts.is_quorum_forced = exists("/run/assent/forced-quorum");
+        facts.is_quorum_forced = is_quorum_forced();
         facts.has_backup_timer = admin::is_unit_enabled("assent-backup.timer", "timers");
         if (pb::SettingsFile copy;
             settings::read_sealed_file(admin::kSettingsCopyPath, copy) && copy.has_settings())

@@ -3,6 +3,8 @@
 
 #include <fmt/format.h>
 
+#include <set>
+
 #include <functional>
 
 #include "arbiter/connection/site_text.h"

@@ -122,6 +122,12 @@ class Host:
     def unix_socket(self):
         return self.namespaces.path("/run/assent/assentd.sock")
 
+    def start_monitor(self):
+        """Starts the agent of a host that was configured by hand, as assentd.service does."""
+        argv, log = [self.build.program("assent-agent")], f"{self.directory}/log/agent.log"
+        self.agent = Process(f"assent-agent of node {self.node}", self.namespaces, argv, log)
+        self.agent.start()
+
     def permit_bootstrap(self, is_permitted=True):
         """Sets whether the next assentd bootstraps its empty groups without a command."""
         path = pathlib.Path(self.state_directory, "bootstrap.once")

@@ -80,9 +80,7 @@ def test_empty_disks_are_bootstrapped_only_on_request():
             host.daemon.start()
         for host in cluster:
             wait_for(
-                lambda host=host: host.status()["reason"].endswith(
-                    "or restore a backup"
-                ),
+                lambda host=host: host.status()["reason"].endswith("or restore a backup"),
                 20,
                 "both nodes to be ready for a bootstrap",
             )

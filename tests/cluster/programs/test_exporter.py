@@ -4,7 +4,6 @@ ASSENT_SCREENSHOTS=DIRECTORY saves screenshots of each state of the page in thre
 dark and phone.
 """
 
-import http.client
 import json
 import os
 import re
@@ -18,10 +17,11 @@ from assentcluster import Cluster, Load, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.browser import Browser
 from assentcluster.build import TOP
+from assentcluster.exporter import PORT, Exporter, connect, fetch, metrics
 from assentcluster.process import Process, ProcessGroup
 from assentcluster.shim import Shim
 
-PORT, PROMETHEUS_PORT = 5410, 9090
+PROMETHEUS_PORT = 9090
 LISTEN_ON_ALL = ["--listen", "0.0.0.0"]
 RULES = os.path.join(TOP, "integrations/monitoring/prometheus-alerts.yml")
 PHONE_WIDTH, DESKTOP_WIDTH = 360, 1120
@@ -30,56 +30,6 @@ PHONE_WIDTH, DESKTOP_WIDTH = 360, 1120
 def read_source_file(path):
     with open(os.path.join(TOP, path), encoding="utf-8") as file:
         return file.read()
-
-
-def connect(host, port=PORT, address="127.0.0.1"):
-    sock = host.namespaces.socket()
-    sock.settimeout(5)
-    sock.connect((address, port))
-    return sock
-
-
-def fetch(host, path, port=PORT, method="GET"):
-    """Sends an HTTP request to the host's loopback address, and returns (status, body)."""
-    connection = http.client.HTTPConnection("localhost")
-    with connect(host, port) as connection.sock:
-        connection.request(method, path)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-
-
-def metrics(host):
-    """Returns the exporter's samples as a dict from 'name{labels}' to value, without `cluster`."""
-    lines = [
-        re.sub(r'{cluster="[^"]*"}|(?<={)cluster="[^"]*",', "", line).rsplit(" ", 1)
-        for line in fetch(host, "/metrics")[1].splitlines()
-        if not line.startswith("#")
-    ]
-    return {name: float(value) for name, value in lines}
-
-
-class Exporter(Process):
-    """Runs assent-exporter on a host. Nest its `with` in that of the cluster.
-    `before` is a command prefix, such as setpriv with its options.
-    """
-
-    def __init__(self, host, before=(), options=()):
-        super().__init__(
-            f"assent-exporter of node {host.node}",
-            host.namespaces,
-            [*before, host.build.program("assent-exporter"), *options],
-            os.path.join(host.directory, "log/exporter.log"),
-        )
-        self.host = host
-
-    def __enter__(self):
-        self.start()
-        wait_for(lambda: metrics(self.host), 10, f"{self.name} to respond")
-        return self
-
-    def __exit__(self, failed, *_):
-        code = self.stop()
-        assert failed or code == 0, f"{self.name}: exit {code}: {''.join(self.log_tail())}"
 
 
 def check_page(browser, state, *expected):
@@ -116,6 +66,8 @@ def test_page_shows_each_cluster_state():
         disks = {host: Shim(host) for host in cluster}
         master = cluster.start()
         lost, other = cluster.others(master.node)
+        for host in cluster:
+            host.start_monitor()
         with Exporter(master, options=LISTEN_ON_ALL) as exporter:
             with Load(cluster, clients=4, rate=50, nodes=[master.node]):
                 wait_for(
@@ -130,7 +82,7 @@ def test_page_shows_each_cluster_state():
                 check_page(
                     browser,
                     "well",
-                    ("h1", "Healthy"),
+                    ("h1", "HEALTHY"),
                     (".node.master .name", f"node{master.node}"),
                     (".pill.replicating", " ms"),
                 )
@@ -147,9 +99,9 @@ def test_page_shows_each_cluster_state():
                 check_page(
                     browser,
                     "lost",
-                    (".headline", f"(node{lost.node}) is unreachable"),
-                    (".headline", "Writes are still being confirmed"),
-                    (".headline", "cannot tolerate another failure"),
+                    (".headline", f"assentd on node{lost.node} has been stopped"),
+                    (".headline", "Writes work, but another failure would stop them"),
+                    (".overview", "2 of 3"),
                     (".node.bad .name", f"node{lost.node}"),
                 )
 
@@ -159,8 +111,7 @@ def test_page_shows_each_cluster_state():
                 check_page(
                     browser,
                     "catching-up",
-                    (".headline", f"(node{lost.node}) is catching up"),
-                    (".headline", "entries behind"),
+                    (".headline", f"node{lost.node} is catching up"),
                     (".node.busy .name", f"node{lost.node}"),
                 )
 
@@ -169,17 +120,17 @@ def test_page_shows_each_cluster_state():
             check_page(
                 browser,
                 "no-majority",
-                ("h1", "No majority"),
-                (".headline li", f"(node{other.node}) is unreachable"),
+                ("h1", "OUTAGE"),
+                (".headline li", f"assentd on node{other.node}"),
             )
 
             master.daemon.kill()
             check_page(
                 browser,
                 "no-daemon",
-                ("h1", "No status"),
-                (".headline", "check that assentd is running"),
-                ("h2", "Writes per second"),
+                ("h1", "OUTAGE"),
+                (".headline", "assentd is not running"),
+                (".charts", "Writes per second"),
             )
             assert browser.errors == []
             browser.evaluate(f"void fetch('http://{other.address}/').catch(() => 0)")
@@ -233,11 +184,11 @@ def test_exporter_reports_errors_and_limits_clients():
         ):
             slow = connect(host)
             slow.send(b"GET /")
-            wait_reported(0, "check that assentd is running")
+            wait_reported(0, "assentd is not running")
             cluster.start()
             wait_reported(0, "lacks the permission &#39;status&#39;")
             host.change_settings("kv.status=nobody")
-            wait_reported(1, "Group other: No status")
+            wait_reported(1, "may not see the status of group other")
             assert [
                 metrics(host)[f'assent_group_up{{group="{name}"}}'] for name in ("kv", "other")
             ] == [1, 0]
@@ -257,12 +208,12 @@ def test_exporter_reports_errors_and_limits_clients():
             ), refused
 
             host.daemon.pause()
-            wait_reported(0, "it is hung")
+            wait_reported(0, "does not respond")
             assert not any(
                 "group=" in name for name in metrics(host)
             ), "stale group metrics are still exported"
             host.daemon.resume()
-            wait_reported(1, "Writes are being confirmed")
+            wait_reported(1, "Writes work")
 
             assert [fetch(host, "/../etc/passwd")[0], fetch(host, "/", method="POST")[0]] == [
                 404,
@@ -287,7 +238,7 @@ def test_exporter_reports_errors_and_limits_clients():
             wait_for(
                 lambda: is_closed(slow), 20, "the unfinished request to time out", interval=0.2
             )
-            wait_reported(1, "Writes are being confirmed")
+            wait_reported(1, "Writes work")
 
 
 def dashboard_queries():

@@ -112,7 +112,9 @@ def test_stopped_services_appear_in_all_views():
 
         operator.systemctl(beta, "stop", "corosync")
         wait_views(cluster, "no-corosync")
-        assert re.search(r"^node2 +no corosync +(kv|jobs)", beta.ctl("status", as_json=False).out, re.M)
+        assert re.search(
+            r"^node2 +no corosync +(kv|jobs)", beta.ctl("status", as_json=False).out, re.M
+        )
         operator.systemctl(beta, "start", "corosync")
         wait_views(cluster)
 

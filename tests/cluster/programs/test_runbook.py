@@ -204,10 +204,7 @@ def wait_reported_slow(hosts, slow, cause):
     """Waits until all `hosts` report that `slow` delays writes."""
 
     def reported_reason():
-        reports = [
-            host.show_group().json["bottleneck"]
-            for host in hosts
-        ]
+        reports = [host.show_group().json["bottleneck"] for host in hosts]
         if not all(
             report and report["node"] == slow.node and cause in report["reason"]
             for report in reports
@@ -270,10 +267,7 @@ def test_slow_disk_is_reported_when_it_delays_writes():
         with Load(cluster, clients=3, rate=5, nodes=[master.node]):
 
             def are_latencies_shown():
-                reports = [
-                    host.show_group().json
-                    for host in cluster
-                ]
+                reports = [host.show_group().json for host in cluster]
                 assert not any(report["bottleneck"] for report in reports), reports
                 return all(
                     find_voter(report, slow)["disk_us"]["p50"]

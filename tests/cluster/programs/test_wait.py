@@ -39,4 +39,6 @@ def test_cluster_is_not_redundant_while_its_settings_are_not():
             host.daemon.start()
         assert cluster[1].ctl("wait", "redundant", group="kv", timeout=40).rc == 0
         result = cluster[1].ctl("wait", "redundant", timeout=2)
-        assert result.rc == 124 and "the settings group" in result.json["error"]["message"], str(result)
+        assert result.rc == 124 and "the settings group" in result.json["error"]["message"], str(
+            result
+        )

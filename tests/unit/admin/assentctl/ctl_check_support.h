@@ -69,6 +69,7 @@ inline TestFacts healthy_cluster(uint32_t nodes = 3) {
     for (uint32_t i = 1; i <= nodes; i++) {
         status::Member& voter = observed.status.voters.emplace_back();
         voter.node = i;
+        voter.votes = 1;
         voter.is_present = true;
         *observed.reports.add_hosts() = make_host(i);
     }

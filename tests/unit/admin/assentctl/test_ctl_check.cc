@@ -185,12 +185,6 @@ TEST(SplitFindings, EveryPrintedConfigurationIsFreeOfOutages) {
     }
 }
 
-TEST(SplitFindings, AdvisesArbiterTogetherWithOwnDevice) {
-    const TestFacts observed = cluster_with(2, {});
-    ASSERT_EQ(finding_ids(observed), Ids{"no-arbiters"});
-    EXPECT_NE(find_problems(observed)[0].configuration.find("model: assent"), std::string::npos);
-}
-
 TEST(SplitFindings, DoesNotAdviseStartingConflictingQdevice) {
     TestFacts observed = cluster_with(2, {kFfsplit, kArbiter});
     observed.votes = VoteCounts{

@@ -207,8 +207,7 @@ TEST(Findings, ReportsMissingEncryption) {
     TestFacts observed = healthy_cluster();
     set_key(observed, "totem.crypto_cipher", "none");
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"});
-    EXPECT_NE(find_problems(observed)[0].cause.find("writes whenever a TCP connection is down"),
-              std::string::npos);
+    EXPECT_NE(find_problems(observed)[0].cause.find("writes and assent's keys"), std::string::npos);
     set_key(observed, "totem.secauth", "on");
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"})
         << "an explicit cipher setting takes precedence";
