@@ -57,10 +57,13 @@ void ProblemFinder::check_splits() {
     const ClusterSetup setup = current_setup();
     for (Finding& finding : find_quorum_conflicts(setup, facts_.pacemaker))
         findings_.push_back(std::move(finding));
-    // The settings have no application, and their master follows that of the quorum group.
+    // The settings have no application, and their master follows that of the quorum group. A group
+    // without applications cannot change its voters, and has its own finding.
     std::vector<status::Status> groups = facts_.groups;
-    std::erase_if(groups,
-                  [](const status::Status& group) { return group.group == kSettingsGroup; });
+    std::erase_if(groups, [](const status::Status& group) {
+        return group.group == kSettingsGroup ||
+               group.cause == ASSENT_CAUSE_APPLICATIONS_UNAVAILABLE;
+    });
     for (Finding& finding : find_group_conflicts(setup, groups))
         findings_.push_back(std::move(finding));
     if (!facts_.running_conf || !facts_.file_conf || has_tie_breaker_conflict() ||

@@ -146,14 +146,16 @@ void add_events(const Facts& facts, const status::Names& names, Overview& overvi
                                     (contact.is_up() ? " returned" : " stopped responding")});
     for (const Failover& failover : list_failovers(facts)) {
         const std::string text =
-            fmt::format("{} {}{} after {:.1f} s", names.describe(failover.master),
+            fmt::format("{} {}{}{}", names.describe(failover.master),
                         failover.master == failover.previous_master
                             ? "was available again as master"
                             : "became master",
                         failover.groups.size() == overview.groups.size()
                             ? ""
                             : " of " + join_list(failover.groups),
-                        double(failover.pause_ms) / 1000);
+                        failover.pause_ms < 50
+                            ? ""
+                            : fmt::format(" after {:.1f} s", double(failover.pause_ms) / 1000));
         const auto loss = std::find_if(contacts.begin(), contacts.end(), [&](const auto& contact) {
             return !contact.is_up() && contact.node() == failover.previous_master &&
                    is_simultaneous(contact.time_ms(), failover.time_ms - failover.pause_ms);

@@ -46,12 +46,13 @@ pb::HostInspection inspect_host(const Section& settings,
             // Other findings report invalid configuration files.
         }
     };
-    try_to([&] {
-        uint32_t digest = 0;
-        if (const std::string secret = read_node_secret(); !secret.empty())
-            std::memcpy(&digest, net::digest_secret(secret).data(), sizeof digest);
-        result.set_authkey_digest(digest);
-    });
+    // An invalid configuration file must not hide a changed key at the default path.
+    std::string secret;
+    try_to([&] { secret = read_conf_text(kAuthkeyPath); });
+    try_to([&] { secret = read_node_secret(); });
+    uint32_t digest = 0;
+    if (!secret.empty()) std::memcpy(&digest, net::digest_secret(secret).data(), sizeof digest);
+    result.set_authkey_digest(digest);
     try_to([&] {
         for (const std::string& path : settings::list_files(read_assent_conf(kAssentConfPath),
                                                             settings::Type::certificate_file)) {

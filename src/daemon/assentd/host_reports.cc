@@ -118,8 +118,9 @@ void HostReports::on_connections(const std::vector<NodeId>& up) {
 void HostReports::record_contact(NodeId node, bool is_up) {
     constexpr int kMaxContactsPerNode = 4;
     using Contact = pb::Hosts::Contact;
-    if (!report_times_ms_.contains(node)) return;
-    if (std::ranges::count(contacts_, node.value, &Contact::node) == kMaxContactsPerNode)
+    const auto count = std::ranges::count(contacts_, node.value, &Contact::node);
+    if (is_up ? count == 0 : !report_times_ms_.contains(node)) return;
+    if (count == kMaxContactsPerNode)
         contacts_.erase(std::ranges::find(contacts_, node.value, &Contact::node));
     if (is_up) report_times_ms_[node] = uint64_t(wall_now_ms());
     Contact& contact = contacts_.emplace_back();

@@ -11,7 +11,8 @@ namespace assent::ctl {
 namespace {
 
 std::string nested_json(size_t depth) {
-    return R"({"schema":1,"more":)" + std::string(depth, '[') + std::string(depth, ']') + "}";
+    return R"({"schema":1,"can_write":true,"more":)" + std::string(depth, '[') +
+           std::string(depth, ']') + "}";
 }
 
 Printout format_as_json(const std::string& json) {
