@@ -281,8 +281,15 @@ class GroupRules {
         } else if (!facts_.find_host(node) && facts_.find_listed_node(node).is_in_ring()) {
             finding.cause = fmt::format("assentd on {} {} stopped{}", name, verb, duration);
             finding.remedy = "Run 'systemctl start assentd' there";
+        } else if (!facts_.find_host(node) && is_seen_by_arbiter(status_, node)) {
+            finding.cause =
+                fmt::format("{} {} cut off from this node{}, although it reaches the arbiter", name,
+                            verb, duration);
+            finding.remedy = "Repair the network between the nodes";
         } else if (!facts_.find_host(node)) {
-            finding.cause = fmt::format("{} {} offline{}", name, verb, duration);
+            // A node that cannot write may be the one that is cut off.
+            finding.cause = fmt::format("{} {} {}{}", name, verb,
+                                        status_.can_write ? "offline" : "unreachable", duration);
             finding.remedy = "Start it, or see \"Replace a node\" in the runbook";
         } else if (facts_.check && !facts_.find_listed_node(node).is_in_ring()) {
             finding.cause =
@@ -395,7 +402,8 @@ class GroupRules {
     void explain_refused_writes() {
         const bool is_settings = status_.group == kSettingsGroup;
         const Severity severity = is_settings ? warning : outage;
-        Finding finding{"no-writes", severity, "Writes to $GROUPS have stopped",
+        Finding finding{"no-writes", severity,
+                        names_.describe(status_.node) + " cannot write to $GROUPS",
                         "Wait a moment, and then see '$CTL status'"};
         std::string detail, remedy;
         switch (status_.cause) {
@@ -406,10 +414,10 @@ class GroupRules {
                 remedy = "Start $NODES, or wait until startup_wait_ms has passed";
                 break;
             case ASSENT_CAUSE_IN_SYNC_NODES_MISSING:
-                detail = ", and no running node has the latest writes";
+                detail = ", and no reachable node has the latest writes";
                 break;
             case ASSENT_CAUSE_ARBITERS_UNREACHABLE:
-                detail = ", and too few arbiters can vote instead";
+                detail = ", and no majority of the arbiters responds";
                 break;
             case ASSENT_CAUSE_NOT_QUORATE:
             case ASSENT_CAUSE_NO_MAJORITY:
@@ -435,13 +443,15 @@ class GroupRules {
         if (is_settings && is_outage_known) return;
         if (!absent || detail.empty()) return add(quote_message(finding, status_.reason));
         const bool is_offline = std::ranges::any_of(absent->nodes, [this](uint32_t node) {
-            return !facts_.find_host(node) && !facts_.find_listed_node(node).is_in_ring();
+            return !facts_.find_host(node) && !facts_.find_listed_node(node).is_in_ring() &&
+                   !is_seen_by_arbiter(status_, node);
         });
         finding.cause += ", because " + absent->cause + detail;
         finding.remedy = !remedy.empty() ? remedy
-                         : is_offline    ? "Start or reconnect $NODES. Only if that is impossible, "
-                                           "see \"The majority is lost\" in the runbook"
-                                         : absent->remedy;
+                         : is_offline
+                             ? "Check this host's network, and start $NODES. Only after a "
+                               "permanent loss, see \"The majority is lost\" in the runbook"
+                             : absent->remedy;
         finding.nodes = absent->nodes;
         add(std::move(finding));
     }

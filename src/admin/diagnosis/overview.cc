@@ -24,7 +24,11 @@ std::string describe_node_state(uint32_t node, const Facts& facts, const Finding
         return status::has_node(group.view.members, node);
     });
     if (!host && is_in_view) return "no connection";
-    if (!host) return facts.find_listed_node(node).is_in_ring() ? "no assentd" : "offline";
+    if (!host && facts.find_listed_node(node).is_in_ring()) return "no assentd";
+    const auto shows_loss = [node](const status::Status& group) {
+        return group.can_write && !is_seen_by_arbiter(group, node);
+    };
+    if (!host) return std::ranges::any_of(facts.groups, shows_loss) ? "offline" : "unreachable";
     if (!is_in_view && !has_finding(findings, "no-corosync", facts.find_own_id()))
         return "not joined";
     return host->is_drained() ? "drained" : "online";

@@ -43,11 +43,10 @@ Plan plan_forced_quorum(const QuorumFacts& facts) {
     return plan;
 }
 
-void refuse_running_nodes(const Nodelist& nodes, Plan& plan) {
-    const auto port = uint32_t(settings::Values(read_assent_conf(kAssentConfPath)).number("port"));
+void refuse_running_nodes(const Session& session, const Nodelist& nodes, Plan& plan) {
     for (const pb::NodeIntent& node : nodes) {
-        if (accepts_connections(node, port))
-            plan.refuse(kNodeAlive, fmt::format("assentd on {} still accepts connections. Start "
+        if (is_node_alive(session, node))
+            plan.refuse(kNodeAlive, fmt::format("assentd on {} is still running. Start "
                                                 "corosync there, repair the network, or switch "
                                                 "that host off",
                                                 describe_node(node)));
@@ -72,6 +71,7 @@ QuorumFacts collect_quorum_facts() {
             continue;
         }
         pb::NodeIntent& absent = facts.absent.emplace_back();
+        absent.set_id(node.id.value);
         absent.set_name(node.name);
         for (const auto& [link, address] : node.configured) absent.add_addresses(address);
         if (node.configured.empty()) absent.add_addresses(node.name);
@@ -92,14 +92,15 @@ std::string find_group_needed_for_quorum(const Session& session) try {
 Outcome force_quorum(const Session& session, const Consent& consent) {
     const Fd lock = lock_installation(session);
     QuorumFacts facts;
-    const auto make_plan = [&facts] {
+    const auto make_plan = [&] {
         Plan plan = plan_forced_quorum(facts = collect_quorum_facts());
-        if (!plan.steps.empty()) refuse_running_nodes(facts.absent, plan);
+        if (!plan.steps.empty()) refuse_running_nodes(session, facts.absent, plan);
         return plan;
     };
     const Plan plan = make_plan();
     if (plan.steps.empty())
-        return {plan, false, "Nothing was changed, because corosync has quorum on this node."};
+        return {plan, !consent.is_dry_run,
+                "Nothing was changed, because corosync has quorum on this node."};
     // This request fails unless assentd, which must cast the vote, is running.
     if (plan.refusals.empty()) read_local_settings(session);
     if (!approve_plan(plan, consent)) return {plan, false, ""};
@@ -125,7 +126,8 @@ Outcome force_quorum(const Session& session, const Consent& consent) {
 
 Outcome end_forced_quorum(const Session& session, const Consent& consent) {
     const Fd lock = lock_installation(session);
-    if (!is_quorum_forced()) return {{}, false, "corosync's quorum is not forced on this node."};
+    if (!is_quorum_forced())
+        return {{}, !consent.is_dry_run, "corosync's quorum is not forced on this node."};
     const Plan plan{{},
                     {"Withdrawing the forced vote"},
                     {"This node will lose corosync's quorum. Pacemaker then stops its resources, "

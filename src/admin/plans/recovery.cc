@@ -59,9 +59,8 @@ RecoveryFacts collect_recovery_facts(const Session& session) {
                               call_node(session, cluster, node, group, request)};
         }
     }
-    const auto port = uint32_t(settings::Values(cluster.host_settings).number("port"));
     for (const pb::NodeIntent& node : cluster.nodes)
-        if (!cluster.hosts.contains(node.id()) && accepts_connections(node, port))
+        if (!cluster.hosts.contains(node.id()) && is_node_alive(session, node))
             facts.responsive_nodes.push_back(node.id());
     return facts;
 }
@@ -258,11 +257,10 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
         lost.push_back(describe_node(node));
     }
     for (const uint32_t node : facts.responsive_nodes)
-        plan.refuse(kNodeAlive,
-                    fmt::format("assentd on {} still accepts connections, so it may continue "
-                                "with its own copy of the data. Repair the network, or "
-                                "switch that host off",
-                                cluster.describe(node)));
+        plan.refuse(kNodeAlive, fmt::format("assentd on {} is still running, so it may continue "
+                                            "with its own copy of the data. Repair the network, or "
+                                            "switch that host off",
+                                            cluster.describe(node)));
     if (!lost.empty() && !is_owned_by_assent(cluster.corosync_conf))
         plan.advice += fmt::format(
             "\nRemove {} from corosync.conf with your cluster tool, because "
@@ -368,6 +366,15 @@ Outcome recover_cluster(const Session& session, const Consent& consent,
             : "The cluster has been recovered. Add nodes with 'assentctl cluster join'." +
                   plan.advice;
     return outcome;
+}
+
+bool is_node_alive(const Session& session, const pb::NodeIntent& node) {
+    const auto port = uint32_t(settings::Values(read_assent_conf(kAssentConfPath)).number("port"));
+    if (accepts_connections(node, port)) return true;
+    for (const TimePoint deadline = deadline_after(Seconds(4));
+         is_seen_by_arbiter(read_group_status(session, kSettingsGroup), node.id());)
+        if (!pause_before_retry(deadline)) return true;
+    return false;
 }
 
 }  // namespace assent::admin

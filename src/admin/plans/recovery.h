@@ -8,6 +8,10 @@ namespace assent::admin {
 inline constexpr Check kCannotRecover{"cannot-recover", 106};
 inline constexpr Check kNodeAlive{"node-alive"};
 
+// Returns whether assentd on an absent node accepts connections or reports to an arbiter. Waits a
+// few seconds for the last report of a node that was just switched off to expire.
+bool is_node_alive(const Session& session, const pb::NodeIntent& node);
+
 struct RecoveryFacts {
     ClusterFacts cluster;
     struct Replica {

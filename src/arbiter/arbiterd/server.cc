@@ -424,6 +424,13 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         record_contact(connection, *request);
         result.response.id = request->id;
         result.response.disk_problem = store_.describe_disk_problem();
+        for (const Id other_id : connections_of(*connection.cluster)) {
+            const Connection& other = *connections_.at(other_id);
+            if (other.report &&
+                connection.report_received_us - other.report_received_us < kNodeReportLifetimeUs &&
+                result.response.running_nodes.size() < wire::kMaxArbiterMembers)
+                result.response.running_nodes.push_back(other.hello.node());
+        }
         const auto& groups = connection.cluster->groups;
         for (const GroupReadiness& reported : *request->report) {
             if (groups.contains(reported.cluster) &&

@@ -20,6 +20,12 @@ std::vector<ListedMember> list_members(const Membership& membership) {
 
 bool has_node(const Nodes& nodes, uint32_t node) { return std::ranges::count(nodes, node) > 0; }
 
+bool is_seen_by_arbiter(const Membership& membership, uint32_t node) {
+    return std::ranges::any_of(membership.arbiters, [node](const Arbiter& arbiter) {
+        return has_node(arbiter.running_nodes, node);
+    });
+}
+
 std::vector<Link> find_broken_links(const Status& status) {
     std::vector<Link> links;
     for (const Link& link : status.links) {

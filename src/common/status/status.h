@@ -101,6 +101,8 @@ struct Arbiter {
     bool refuses_this_node_as_clone = false, has_retired_group = false;
     // The arbiter accepts connections, but ends them during the handshake.
     bool rejects_key = false;
+    // The nodes that the arbiter has heard from in the last few seconds.
+    Nodes running_nodes;
     std::string problem, refused_clones, duplicate_of;
 };
 
@@ -316,6 +318,8 @@ struct ListedMember : Member {
 // the result contains only the entry that is present, which describes the new ledger.
 std::vector<ListedMember> list_members(const Membership& membership);
 bool has_node(const Nodes& nodes, uint32_t node);
+// Returns whether an arbiter is in contact with the node.
+bool is_seen_by_arbiter(const Membership& membership, uint32_t node);
 // Returns the peer connections that are down although the peer is a corosync member.
 std::vector<Link> find_broken_links(const Status& status);
 // Returns the members whose store differs from that of the majority.

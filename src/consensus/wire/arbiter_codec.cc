@@ -173,6 +173,7 @@ std::string encode(const ArbiterResponseFrame& frame) {
     encoded.set_granted(frame.granted);
     encoded.set_refused(frame.refused);
     encoded.set_disk_problem(frame.disk_problem.substr(0, kMaxRefusalBytes));
+    encoded.mutable_running_nodes()->Add(frame.running_nodes.begin(), frame.running_nodes.end());
     for (const ClusterId& cluster : frame.retired) {
         pb::ArbiterResponseFrame::Group& group = *encoded.add_retired();
         group.set_cluster_high(cluster.high);
@@ -267,6 +268,9 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
         return malformed_arbiter_message("the list of retired groups is too long");
     for (const pb::ArbiterResponseFrame::Group& group : encoded.retired())
         frame.retired.push_back({group.cluster_high(), group.cluster_low()});
+    if (size_t(encoded.running_nodes_size()) > kMaxArbiterMembers)
+        return malformed_arbiter_message("the list of running nodes is too long");
+    frame.running_nodes.assign(encoded.running_nodes().begin(), encoded.running_nodes().end());
     if (encoded.has_notice()) {
         if (encoded.notice().refused_clones().size() > kMaxRefusalBytes)
             return malformed_arbiter_message("the list of rejected cluster clones is too long");

@@ -79,6 +79,8 @@ struct ArbiterResponseFrame {
     bool is_waiting = false;
     // In the response to a report: the reported groups whose records are retired.
     std::vector<ClusterId> retired{};
+    // In the response to a report: the nodes whose reports are current.
+    std::vector<uint32_t> running_nodes{};
 };
 
 void fill(const Member& from, pb::Member* to);

@@ -125,6 +125,7 @@ void ArbiterConnections::on_connection_changed(const std::string& address, Arbit
     arbiter.report.reset();
     arbiter.summary.reset();
     arbiter.retired.clear();
+    arbiter.running_nodes.clear();
     arbiter.problem = id ? "it has not reported the state of its disk yet" : "";
     announce_to_groups(address);
     // Whether a group is ready depends on the connections, so the other arbiters are affected too.
@@ -218,6 +219,7 @@ void ArbiterConnections::handle_report_response(const std::string& address,
                                                 const wire::ArbiterResponseFrame& response) {
     Arbiter& arbiter = arbiters_.at(address);
     const std::string& problem = response.disk_problem;
+    arbiter.running_nodes = response.running_nodes;
     if (arbiter.problem == problem && arbiter.retired == response.retired) return;
     arbiter.retired = response.retired;
     if (std::exchange(arbiter.problem, problem) != problem && !problem.empty()) {
@@ -247,6 +249,7 @@ void ArbiterConnections::fill_status(const std::string& group, status::Arbiter& 
     const net::ArbiterClient& client = *found->second.connection;
     out.refuses_this_node_as_clone = client.is_refused_as_clone();
     out.is_up_to_date &= !out.refuses_this_node_as_clone;
+    out.running_nodes = found->second.running_nodes;
     out.rejects_key = client.is_key_rejected();
     out.refused_clones = client.refused_clones();
     out.has_retired_group = has_retired(found->second, group);

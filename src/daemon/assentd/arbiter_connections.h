@@ -76,6 +76,7 @@ class ArbiterConnections {
         std::string problem;
         // The groups of the last report for which the arbiter no longer votes.
         std::vector<ClusterId> retired;
+        status::Nodes running_nodes;
     };
     class Port : public ports::Arbiters {
       public:

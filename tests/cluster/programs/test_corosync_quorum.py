@@ -206,6 +206,19 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
         wait_view(beta, False, [2])
 
 
+def test_node_that_reaches_only_the_arbiter_is_not_taken_for_lost():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.cluster.switch.cut(1, peer=2)
+        [loser] = wait_for(
+            lambda: [host for host in (alpha, beta) if not host.corosync_view()[0]], 40, "a loser"
+        )
+        wait_view(loser, False, [loser.node])
+        assert "although it reaches the arbiter" in loser.ctl("status", as_json=False).out
+        for command in ("force-quorum", "recover"):
+            assert "node-alive" in operator.ctl(loser, f"repair {command} --yes", 107)
+
+
 def test_nodes_with_forced_quorum_lose_it_if_they_split_and_can_be_recovered():
     with start_site(4) as (cluster, arbiter, _):
         operator = Installer(cluster)
