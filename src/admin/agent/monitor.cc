@@ -8,6 +8,7 @@
 #include "admin/diagnosis/overview.h"
 #include "admin/plans/system.h"
 #include "common/settings/agent_report.h"
+#include "corosync/forced_quorum.h"
 
 namespace assent::agent {
 
@@ -44,6 +45,12 @@ decltype(CorosyncInfo::dead_links) Monitor::get_dead_links() {
 
 void Monitor::publish_findings() {
     check::HostFacts facts = checker_.collect_facts({}, admin::deadline_after(admin::Seconds(8)));
+    // Normal quorum ends a forced one (rule R31), even if assentd is not running at that time.
+    if (const auto& votes = facts.votes;
+        facts.is_quorum_forced && votes && !votes->is_device_voting &&
+        votes->total >= votes->quorum && ::unlink(kForcedQuorumPath) != 0 && errno != ENOENT)
+        admin::print_progress(
+            fmt::format("Cannot delete {}: {}", kForcedQuorumPath, std::strerror(errno)));
     facts.check->set_agent_pid(uint32_t(::getpid()));
     facts.expects_agents = true;
     admin::write_file(

@@ -257,13 +257,14 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
     HostFacts facts;
     read_corosync_conf(corosync_conf, facts);
     read_host_settings(assent_conf, facts);
+    // The votes must not predate the override, because the agent ends it on their evidence.
+    facts.is_quorum_forced = is_installed && is_quorum_forced();
     read_corosync(half(), facts);
     resolve_addresses(half(), facts);
     facts.cluster_settings.reset();
     if (is_installed) {
         query_pacemaker(half(), facts);
         facts.tools = detect_cluster_tools("/");
-        facts.is_quorum_forced = is_quorum_forced();
         facts.has_backup_timer = admin::is_unit_enabled("assent-backup.timer", "timers");
         if (pb::SettingsFile copy;
             settings::read_sealed_file(admin::kSettingsCopyPath, copy) && copy.has_settings())

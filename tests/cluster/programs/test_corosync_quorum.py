@@ -219,6 +219,20 @@ def test_node_that_reaches_only_the_arbiter_is_not_taken_for_lost():
             assert "node-alive" in operator.ctl(loser, f"repair {command} --yes", 107)
 
 
+def test_forced_quorum_ends_if_normal_quorum_returns_while_assentd_is_stopped():
+    with start_site() as (cluster, arbiter, _):
+        operator, (alpha, beta) = Installer(cluster), cluster
+        beta.start_monitor()
+        arbiter.daemon.kill()
+        power_off(alpha)
+        wait_view(beta, False, [2])
+        operator.ctl(beta, "repair force-quorum --yes")
+        assert "quorum-forced" in beta.ctl("check").out
+        operator.systemctl(beta, "stop", "assentd")
+        operator.systemctl(alpha, "start", "corosync")
+        wait_for(lambda: "quorum-forced" not in beta.ctl("check").out, 40, "the override to end")
+
+
 def test_nodes_with_forced_quorum_lose_it_if_they_split_and_can_be_recovered():
     with start_site(4) as (cluster, arbiter, _):
         operator = Installer(cluster)
