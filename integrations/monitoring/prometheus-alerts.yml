@@ -9,7 +9,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }} has an outage: {{ $labels.id }}"
+          summary: "A node of {{ $labels.cluster }} serves no clients: {{ $labels.id }}"
           description: &status "Run 'assentctl status' on its nodes to see the cause and remedy."
       - alert: AssentDanger
         expr: count by (job, cluster, id) (assent_finding{severity="danger"})

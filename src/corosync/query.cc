@@ -31,6 +31,7 @@ CorosyncInfo query_corosync() {
         info.keys.clear();
         return info;
     }
+    cmap.read(std::string(kStatusPrefix) + "device.problem", info.device_problem);
     Cfg cfg;
     Cluster cluster;
     if (cfg.open() == CS_OK && cmap.read_cluster(cluster) == CS_OK &&

@@ -23,6 +23,8 @@ struct CorosyncInfo {
     // The cmap keys of the configuration, and the runtime keys that corosync derives from it.
     Section keys;
     std::optional<VoteCounts> votes;
+    // DeviceState::problem, as assentd has published it.
+    std::string device_problem;
     // The nodes with the addresses that corosync uses. Empty if they could not be read.
     std::vector<Node> nodes;
     // The node ID and the link number for each LinkEnds::dead.

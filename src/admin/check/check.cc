@@ -130,6 +130,7 @@ void read_corosync(TimePoint deadline, HostFacts& facts) {
     }
     facts.running_conf = std::move(info->keys);
     facts.votes = info->votes;
+    facts.device_problem = info->device_problem;
     facts.running_nodes = std::move(info->nodes);
     facts.dead_links = info->dead_links;
     if (auto groups = query_cpg_groups_until(deadline))

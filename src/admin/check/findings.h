@@ -48,6 +48,8 @@ struct HostFacts : diagnosis::Facts {
     // See is_quorum_forced().
     bool is_quorum_forced = false;
     std::optional<VoteCounts> votes;
+    // See CorosyncInfo::device_problem.
+    std::string device_problem;
     // The nodes of the running configuration, with the addresses that corosync is using.
     std::vector<Node> running_nodes;
     // See CorosyncInfo::dead_links.

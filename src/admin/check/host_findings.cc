@@ -31,6 +31,11 @@ void ProblemFinder::check_corosync() {
         add_local("corosync-hung", Severity::warning, "corosync on $NODES does not respond",
                   "If that lasts longer than the formation of a ring, run 'systemctl restart "
                   "corosync' there");
+    if (facts_.pacemaker.has_resources && facts_.votes &&
+        facts_.votes->total < facts_.votes->quorum)
+        add_local("no-quorum", Severity::warning,
+                  "corosync has no quorum on $NODES, so Pacemaker starts no resources there",
+                  "Start the other nodes, or see \"Force corosync's quorum\" in the runbook");
     if (facts_.is_quorum_forced)
         add_local("quorum-forced", Severity::danger,
                   "corosync's quorum is forced on $NODES, which may therefore run resources and "
@@ -104,7 +109,10 @@ void ProblemFinder::check_links(const std::map<uint32_t, pb::HostInspection>& in
         add("link-down", Severity::warning,
             fmt::format("corosync's link {} is down {} $NODES", link,
                         common.size() == 1 ? "on" : "between"),
-            "Check the cables, addresses and UDP port of that link", common.empty() ? all : common);
+            fmt::format(
+                "Check the cables and the firewall for the addresses ring{}_addr in corosync.conf",
+                link),
+            common.empty() ? all : common);
     }
 }
 
@@ -139,8 +147,8 @@ void ProblemFinder::check_hosts() {
                         "reload splits the cluster",
                         diagnosis::describe_nodes(names_, nodes_by_key.begin()->second),
                         diagnosis::describe_nodes(names_, nodes_by_key.rbegin()->second)),
-            "Start all agents, and if the finding remains, copy the unchanged "
-            "/etc/corosync/authkey to the other nodes");
+            "Unless 'cluster rekey' is unfinished, copy the older /etc/corosync/authkey to the "
+            "other nodes");
 }
 
 void ProblemFinder::check_cpg_groups() {

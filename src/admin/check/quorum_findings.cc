@@ -209,9 +209,14 @@ void ProblemFinder::check_device_with_pcs() {
     }
 }
 
-// Reports a third-party quorum device that is not voting. assentd's own device is not checked here,
-// because assentd reports its state.
 void ProblemFinder::check_silent_device() {
+    if (!facts_.device_problem.empty() && !has_finding("device-votes") &&
+        !has_finding("device-conflict") && !has_finding("store-without-quorum") &&
+        !has_tie_breaker_conflict()) {
+        add_local("device-silent", Severity::warning, "The quorum device on $NODES has a problem",
+                  "Read the logs of assentd and corosync there");
+        findings_.back() = diagnosis::quote_message(findings_.back(), facts_.device_problem);
+    }
     const std::string model = get_value(conf_, "quorum.device.model");
     if (model.empty() || model == "assent" || !facts_.votes || !facts_.votes->device_votes ||
         facts_.votes->is_device_voting)

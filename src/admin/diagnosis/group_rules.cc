@@ -156,6 +156,8 @@ class GroupRules {
 
     void report_broken_link(uint32_t from, uint32_t to, const std::string& reason) {
         const status::Nodes ends{std::min(from, to), std::max(from, to)};
+        for (const status::Member& voter : status_.voters)
+            if (voter.health == Health::silent && status::has_node(ends, voter.node)) return;
         for (const Finding& finding : found_)
             if (finding.id == "no-link" && finding.nodes == ends) return;
         add({"no-link", warning,
@@ -208,7 +210,7 @@ class GroupRules {
         } else if (!arbiter.is_reachable) {
             report("arbiter-missing", if_unusable,
                    "is unreachable from " + names_.describe(status_.node),
-                   "Start assent-arbiterd there, and check that its port (5409) is open");
+                   "Start assent-arbiterd on its host, and check that its port (5409) is open");
         } else if (arbiter.has_retired_group) {
             report(
                 "arbiter-retired", warning,
@@ -332,6 +334,14 @@ class GroupRules {
     // Reports nodes in the nodelist that are not voters, for example because they were offline for
     // longer than remove_voter_after_ms or have not caught up.
     void check_non_voters() {
+        // An interrupted restore leaves a group without voters.
+        if (status_.voters.empty() && status_.is_restoring) {
+            for (Member member; const auto& entry : names_.nodes) {
+                member.node = entry.node;
+                member.is_voter = true;
+                if (!facts_.find_host(entry.node)) report_absence(member);
+            }
+        }
         if (status_.voters.empty()) return;
         status::Nodes non_voters;
         bool is_any_absent = false;

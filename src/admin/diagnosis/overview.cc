@@ -45,6 +45,9 @@ void add_nodes(const Facts& facts, const status::Names& names, Overview& overvie
         row.is_healthy = row.state == "online";
         if (const auto entry = facts.find_listed_node(node); entry.is_in_ring())
             row.links_up = row.links = entry.link_count();
+        // A node that is alone and cannot write may have lost its own links.
+        if (facts.reports.hosts_size() == 1 && has_finding(overview.findings, "no-writes"))
+            row.links_up = row.links = 0;
         for (const Finding& finding : overview.findings)
             if (finding.id == "link-down" && status::has_node(finding.nodes, node) && row.links_up)
                 --row.links_up;
@@ -77,12 +80,15 @@ void add_groups(const Facts& facts, const status::Names& names, Overview& overvi
         add_arbiters(group, overview);
         if (group.group == kSettingsGroup) continue;
         const auto is_copy = [](const status::Member& voter) {
-            return classify_member(voter).kind == MemberCondition::Kind::healthy &&
+            // Without a TCP connection, a voter receives the writes over CPG.
+            return (classify_member(voter).kind == MemberCondition::Kind::healthy ||
+                    voter.health == status::Health::no_link) &&
                    voter.disk != status::DiskState::nearly_full;
         };
         overview.groups.push_back(
             {group.group, group.master ? names.name(group.master) : "", group.can_write,
-             uint32_t(std::ranges::count_if(group.voters, is_copy)), uint32_t(group.voters.size()),
+             group.master ? uint32_t(std::ranges::count_if(group.voters, is_copy)) : 0,
+             group.master ? uint32_t(group.voters.size()) : 0,
              facts.find_last_backup(group).last_backup_ms});
     }
     for (const auto& [name, error] : facts.group_errors)
@@ -162,6 +168,7 @@ void add_events(const Facts& facts, const status::Names& names, Overview& overvi
                             : fmt::format(" after {:.1f} s", double(failover.pause_ms) / 1000));
         const auto loss = std::find_if(contacts.begin(), contacts.end(), [&](const auto& contact) {
             return !contact.is_up() && contact.node() == failover.previous_master &&
+                   contact.node() != failover.master &&
                    is_simultaneous(contact.time_ms(), failover.time_ms - failover.pause_ms);
         });
         if (loss == contacts.end())

@@ -28,7 +28,8 @@ struct Overview {
         // The master's name, or empty.
         std::string master{};
         bool can_write = false;
-        // The number of voters that are healthy and up to date, and of all voters.
+        // The number of voters that are healthy and up to date, and of all voters. Both are 0
+        // without a master, because nothing is then known to be up to date.
         uint32_t copies = 0, voters = 0;
         uint64_t last_backup_ms = 0;
     };

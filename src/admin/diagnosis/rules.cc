@@ -154,7 +154,7 @@ void check_replica(const status::Status& status, Findings& findings) {
     if (!status.config_problem.empty() && !status.foreign_node && !has("settings-rejected") &&
         !has("conf-broken") && !has("assent-conf-broken") && !has("no-status"))
         add(quote_message({"settings-rejected", warning,
-                           "assentd on $NODES cannot apply its configuration",
+                           "The configuration of assentd on $NODES needs attention",
                            "See \"Change a setting\" in the runbook"},
                           status.config_problem));
     if (!status.quarantined.empty())

@@ -59,12 +59,10 @@ std::string format_headline(const Overview& overview, bool use_color) {
 }
 
 std::string format_findings(const diagnosis::Findings& findings) {
+    constexpr const char* kLabels[] = {"", "Danger: ", "", "Advice: "};
     std::string text = findings.empty() ? "" : "\n";
     for (const Finding& finding : findings)
-        text += format_paragraph(fmt::format("  {}{} {} [{}]",
-                                             finding.severity == diagnosis::Severity::advice
-                                                 ? "Advice: "
-                                                 : "",
+        text += format_paragraph(fmt::format("  {}{} {} [{}]", kLabels[size_t(finding.severity)],
                                              finding.cause, finding.remedy, finding.id),
                                  "    ");
     return text;
@@ -108,8 +106,7 @@ struct ShowStatus : Command {
     check::HostChecker checker;
 
     void declare(Arguments& arguments) override {
-        arguments.add_flag("-w,--watch", should_watch,
-                           "update the output every second until interrupted");
+        arguments.add_flag("-w,--watch", should_watch, "show each change until interrupted");
         add_conf_options(arguments, checker);
     }
     const char* advise(ExitCode code) const override {

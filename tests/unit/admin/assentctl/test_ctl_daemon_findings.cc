@@ -85,6 +85,22 @@ TEST(Findings, KeepsTheBackupOfALostNode) {
     EXPECT_EQ(find_problems(observed).at(1).severity, Severity::warning);
 }
 
+TEST(Findings, ReportsQuorumThatPacemakerLacksAndFailedDevice) {
+    TestFacts observed = healthy_cluster();
+    observed.votes->total = 1;
+    observed.pacemaker.has_resources = true;
+    observed.device_problem = "its vote is not counted. Reload corosync";
+    EXPECT_EQ(finding_ids(observed), (Ids{"no-quorum", "device-silent"}));
+}
+
+TEST(Findings, DoesNotBlameTheFirewallForAHungDaemon) {
+    TestFacts observed = healthy_cluster();
+    observed.status.view.members = {1, 2, 3};
+    observed.status.links = {make_link(3, false)};
+    observed.status.voters[2].health = status::Health::silent;
+    EXPECT_EQ(finding_ids(observed), Ids{"voter-missing"});
+}
+
 TEST(Findings, ReportsStoppedDaemons) {
     TestFacts down;
     down.file_conf = conf(3);
