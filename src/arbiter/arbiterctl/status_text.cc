@@ -30,10 +30,20 @@ std::string format_count(size_t n, const char* noun) {
     return fmt::format("{} {}{}", n, noun, n == 1 ? "" : "s");
 }
 
-template <typename Nodes> std::string format_node_ids(const Nodes& nodes) {
-    std::set<uint32_t> ids;
-    for (const auto& n : nodes) ids.insert(n.node());
-    return ids.empty() ? "-" : fmt::format("{}", fmt::join(ids, " "));
+// Returns the names of a group's in-sync nodes. The arbiter knows only the IDs of a dark site.
+std::string name_in_sync_nodes(const pb::ArbiterStatus& status,
+                               const pb::ArbiterClusterStatus& cluster,
+                               const pb::ArbiterGroup& group) {
+    std::map<uint32_t, std::string> names;
+    for (const auto& member : group.in_sync().members())
+        names[member.node()] = fmt::format("node {}", member.node());
+    for (const pb::Site& site : status.sites())
+        for (const pb::Site::Node& node : site.nodes())
+            if (cluster.cluster().identity().starts_with(site.key()) && names.contains(node.id()))
+                names[node.id()] = node.name();
+    std::string text;
+    for (const auto& [node, name] : names) text += (text.empty() ? "" : ", ") + name;
+    return text.empty() ? "-" : text;
 }
 
 // Returns whether a forced recovery has replaced the group that this record belongs to.
@@ -55,18 +65,17 @@ bool lacks_in_sync_node(const pb::ArbiterClusterStatus& cluster, const pb::Arbit
 // Describes what happens to the group if this arbiter stops. The description is conditional,
 // because the arbiter does not know how many other arbiters the group has.
 std::string describe_effect_of_stop(const pb::ArbiterClusterStatus& cluster,
-                                    const pb::ArbiterGroup& group) {
+                                    const pb::ArbiterGroup& group, const std::string& in_sync) {
     const auto& set = group.in_sync();
     if (is_abandoned(group)) return "no effect: the group was abandoned and bootstrapped again";
     if (lacks_in_sync_node(cluster, group))
-        return fmt::format("no effect: in-sync {} {} {} not connected to this arbiter",
-                           set.members_size() == 1 ? "node" : "nodes",
-                           format_node_ids(set.members()), set.members_size() == 1 ? "is" : "are");
+        return fmt::format("no effect: in-sync {} {} not connected to this arbiter", in_sync,
+                           set.members_size() == 1 ? "is" : "are");
     if (set.epoch() == 0) return "continues; no in-sync set is recorded yet";
     if (set.members_size() == 1)
         return fmt::format(
-            "continues on node {}; restarting that node will require a majority of the arbiters",
-            set.members(0).node());
+            "continues on {}; restarting that node will require a majority of the arbiters",
+            in_sync);
     return "continues; surviving a further node failure may require a majority of the arbiters";
 }
 
@@ -174,10 +183,11 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
     for (const auto& entry : status.clusters()) {
         for (const auto& record : entry.groups()) {
             const bool abandoned = is_abandoned(record);
+            const std::string in_sync = name_in_sync_nodes(status, entry, record);
             ctl::TableRow row{escape_text(record.name()), display_name(entry.cluster()),
-                              abandoned ? "-" : format_node_ids(record.in_sync().members()),
+                              abandoned ? "-" : in_sync,
                               abandoned ? "-" : std::to_string(record.in_sync().epoch()),
-                              describe_effect_of_stop(entry, record)};
+                              describe_effect_of_stop(entry, record, in_sync)};
             // Each restore of a group leaves one abandoned record.
             if (!abandoned || !std::ranges::count(groups, row)) groups.push_back(std::move(row));
         }
@@ -230,7 +240,8 @@ std::string status_json(const pb::ArbiterStatus& status) {
             for (const auto& m : record.in_sync().members())
                 group["in_sync"].push_back(
                     {{"node", m.node()}, {"ledger_id", format_hex(m.ledger())}});
-            group["effect_of_stop"] = describe_effect_of_stop(entry, record);
+            group["effect_of_stop"] =
+                describe_effect_of_stop(entry, record, name_in_sync_nodes(status, entry, record));
             cluster["groups"].push_back(group);
         }
         json["clusters"].push_back(cluster);

@@ -162,6 +162,7 @@ class SiteJudge {
         std::map<Standing, GroupNames> groups;
         for (const auto& [id, group] : groups_) groups[find_standing(node, id)].insert(group->name);
         pb::Site::Node& row = *site_.add_nodes();
+        row.set_id(node);
         row.set_name(ctl::escape_text(name));
         row.set_has_contact(contacts_.contains(node));
         row.set_is_serving(groups.size() == 1 && groups.contains(Standing::serving));
