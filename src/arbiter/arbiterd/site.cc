@@ -167,6 +167,12 @@ class SiteJudge {
         row.set_has_contact(contacts_.contains(node));
         row.set_is_serving(groups.size() == 1 && groups.contains(Standing::serving));
         if (!row.has_contact()) return report_absence(node, name);
+        GroupNames refused =
+            contacts_.at(node)->summary.value_or(wire::NodeSummary()).unwritable_groups;
+        std::erase_if(refused, [this](const std::string& group) { return is_unwritable(group); });
+        if (row.is_serving() && !refused.empty())
+            report(pb::Site::DEGRADED,
+                   fmt::format("{} refuses writes to {}.", name, name_groups(refused)));
         if (groups.contains(Standing::not_ready))
             report(pb::Site::DEGRADED,
                    fmt::format("{} is not ready{}.", name, qualify(groups[Standing::not_ready])));

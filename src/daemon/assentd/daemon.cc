@@ -237,6 +237,8 @@ void Daemon::open_groups() {
         for (const auto& [name, group] : groups_)
             if (!(*group)->replica().availability().can_write)
                 summary.unwritable_groups.insert(name);
+        for (const GroupConfig& group : keeper_.config().groups)
+            if (!groups_.find(group.name)) summary.unwritable_groups.insert(group.name);
         return summary;
     };
     const auto get_cluster = [this](const std::string& group) {

@@ -172,3 +172,14 @@ def test_status_follows_a_drain_a_failover_and_a_change_of_address():
         for device in ("eth0", "eth1"):
             beta.run("ip", "address", "flush", device)
         wait_views([beta], "address-missing")
+
+
+@pytest.mark.time_limit(240)
+def test_site_whose_group_cannot_be_opened_is_not_healthy():
+    with run_site() as (operator, arbiter, *hosts):
+        for host in hosts:
+            operator.systemctl(host, "stop", "assentd")
+            host.run("sh", "-c", "rm -r /var/lib/assent/jobs && touch /var/lib/assent/jobs")
+            operator.systemctl(host, "start", "assentd")
+        text = "Writes to group jobs are refused"
+        wait_for(lambda: text in arbiter.ctl("status").stdout, 30, text, interval=0.3)

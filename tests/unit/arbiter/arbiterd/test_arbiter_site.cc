@@ -50,7 +50,7 @@ TEST_F(ArbiterSite, NodeWithReplacedDiskIsNotInSync) {
 
 TEST_F(ArbiterSite, IsBlockedOnlyIfAllNodesRefuseWrites) {
     nodes_[0].summary->unwritable_groups = {"_settings", "kv"};
-    EXPECT_FALSE(judge().starts_with("blocked"));
+    EXPECT_EQ(judge(), "degraded: alpha refuses writes to group kv.");
     nodes_[1].summary = nodes_[0].summary;
     EXPECT_EQ(judge(), "blocked: Writes to group kv are refused.");
 }
