@@ -70,7 +70,7 @@ template <typename Value>
 static std::optional<Value> run_query_until(auto query,
                                             std::chrono::steady_clock::time_point deadline) {
     // A program that polls a hung corosync must not accumulate blocked threads.
-    constexpr int kMaxBlockedQueries = 16;
+    constexpr int kMaxBlockedQueries = 8;
     static std::atomic<int> running = 0;
     if (running >= kMaxBlockedQueries) return std::nullopt;
     ++running;

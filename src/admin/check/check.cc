@@ -16,6 +16,7 @@
 #include "common/base/files.h"
 #include "common/settings/document.h"
 #include "corosync/addresses.h"
+#include "corosync/cmap_adapter.h"
 #include "corosync/forced_quorum.h"
 
 namespace assent::check {
@@ -105,6 +106,11 @@ void read_corosync_conf(const std::string& path, HostFacts& facts) try {
         facts.file_error = "the file does not exist";
     else
         facts.file_conf = parse_corosync_conf(**text);
+    Section totem = section_of(facts.file_conf.value_or(Section()), "totem");
+    const std::string key_file = totem.try_emplace("keyfile", admin::kAuthkeyPath).first->second;
+    if (is_encryption_enabled(totem) && !totem.contains("key") && !exists(key_file.c_str()) &&
+        errno == ENOENT)
+        facts.missing_key_file = key_file;
 } catch (const Failure& failure) {
     facts.file_error = failure.what();
 }
@@ -282,6 +288,9 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
     if (is_installed)
         facts.inspection =
             admin::inspect_host(facts.cluster_settings.value_or(Section()), facts.dead_links);
+    facts.is_unused = is_installed && facts.daemon_error && !exists(admin::kSettingsCopyPath) &&
+                      list_all_nodes(facts.file_conf.value_or(Section())).size() <= 1 &&
+                      facts.daemon_error->code() == pb::NOT_REACHABLE;
     identify_host(facts);
     facts.check = check_host(facts);
     return facts;

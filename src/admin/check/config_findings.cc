@@ -38,6 +38,11 @@ void ProblemFinder::check_corosync_conf() {
                   "corosync.conf on $NODES is invalid, so corosync cannot restart: " +
                       facts_.file_error,
                   "Correct the file, and test it with 'corosync -t'");
+    if (!facts_.missing_key_file.empty())
+        add_local("authkey-missing", Severity::warning,
+                  fmt::format("corosync cannot start on $NODES, because {} does not exist",
+                              facts_.missing_key_file),
+                  "Copy that file from another node");
     if (facts_.file_conf && !section_of(*facts_.file_conf, "assent").empty())
         add_local("obsolete-section", Severity::advice,
                   "assentd ignores the 'assent' section of corosync.conf on $NODES",

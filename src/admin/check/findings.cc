@@ -29,6 +29,14 @@ ProblemFinder::ProblemFinder(const HostFacts& facts)
 }
 
 pb::HostCheck ProblemFinder::run() {
+    pb::HostCheck result;
+    if (facts_.is_unused) {
+        *result.add_findings() = diagnosis::encode_finding(
+            {"no-cluster", Severity::outage, "This host is not a node of an assent cluster",
+             "Run 'assentctl cluster create' or 'assentctl cluster join', or 'assent-arbiterctl "
+             "status' on an arbiter"});
+        return result;
+    }
     check_corosync();
     if (!conf_.empty()) {
         check_two_node();
@@ -60,7 +68,6 @@ pb::HostCheck ProblemFinder::run() {
                   fmt::format("Cannot check {} on $NODES: {}", source, reason),
                   "Remove that cause, and run 'assentctl check' there as root");
 
-    pb::HostCheck result;
     for (const Finding& finding : findings_) *result.add_findings() = encode_finding(finding);
     result.set_cluster_name(get_value(conf_, "totem.cluster_name"));
     result.set_node(facts_.node);

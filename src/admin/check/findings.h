@@ -33,6 +33,10 @@ struct HostFacts : diagnosis::Facts {
     std::optional<Section> file_conf;
     // The error message if corosync.conf cannot be parsed.
     std::string file_error;
+    // The key file that corosync.conf requires, if that file does not exist.
+    std::string missing_key_file;
+    // True if the host has no other nodes, no settings of a cluster, and no running assentd.
+    bool is_unused = false;
     // The keys in cmap: the configuration that corosync is running with, and its runtime state.
     std::optional<Section> running_conf;
     // True if corosync is not running.

@@ -163,7 +163,7 @@ class GroupRules {
         add({"no-link", warning,
              fmt::format("assentd has no TCP connection between {}{}", describe_nodes(names_, ends),
                          reason.empty() ? "" : " (" + reason + ")"),
-             "Check that its port (5407) is open in both directions", ends});
+             "Check that its port (5407) is open, and that it responds at both ends", ends});
     }
 
     // ---- Arbiters
@@ -230,6 +230,7 @@ class GroupRules {
         const Kind kind = classify_member(member).kind;
         if (kind == Kind::unreachable || member.health == Health::silent)
             return report_absence(member);
+        if (is_known("disk-hung", member.node)) return;
         if (member.disk == status::DiskState::nearly_full)
             add({"disk-full", warning, "The disk or a ledger's quota is nearly full on $NODES",
                  "Free space in /var/lib/assent, or see \"A disk is full\" in the runbook", self});
@@ -245,13 +246,15 @@ class GroupRules {
                                  ? ", and needs about " + format_age(*member.seconds_left)
                                  : ""),
                  "Keep the other nodes running, and follow the progress with '$CTL status'", self});
+        const bool is_bottleneck = status_.bottleneck && status_.bottleneck->node == member.node;
         if (member.disk == status::DiskState::slow)
             add({"disk-slow", advice,
                  fmt::format("The disk of $NODES needs {} ms for a sync, which is much longer than "
-                             "on the other nodes",
-                             member.sync_us / 1000),
+                             "on the other nodes{}",
+                             member.sync_us / 1000,
+                             is_bottleneck ? ", so $NODES is delaying writes" : ""),
                  "Check its load with 'iostat -x 1', and its health with smartctl", self});
-        else if (status_.bottleneck && status_.bottleneck->node == member.node)
+        else if (is_bottleneck)
             add({"bottleneck", advice,
                  "$NODES is delaying writes to $GROUPS: " + status_.bottleneck->reason,
                  "See \"The cluster is slow\" in the runbook", self});
@@ -261,6 +264,13 @@ class GroupRules {
                      "{} % of the requests from $NODES to the arbiters need a retransmission",
                      member.packet_loss_percent),
                  "Check the cable, the switch port and the error counters of 'ip -s link'", self});
+    }
+
+    bool was_drained(uint32_t node) const {
+        const auto& lost = facts_.reports.lost_hosts();
+        return std::any_of(lost.begin(), lost.end(), [node](const pb::Host& host) {
+            return host.node() == node && host.is_drained();
+        });
     }
 
     void report_absence(const Member& member) {
@@ -292,11 +302,12 @@ class GroupRules {
             // A node that cannot write may be the one that is cut off.
             finding.cause = fmt::format("{} {} {}{}", name, verb,
                                         status_.can_write ? "offline" : "unreachable", duration);
-            finding.remedy = "Start it, or see \"Replace a node\" in the runbook";
+            finding.remedy = was_drained(node)
+                                 ? "It was drained, so start it when its maintenance is finished"
+                                 : "Start it, or see \"Replace a node\" in the runbook";
         } else if (facts_.check && !facts_.find_listed_node(node).is_in_ring()) {
-            finding.cause =
-                fmt::format("corosync cannot reach {}, although that host is running", name);
-            finding.remedy = "Check corosync there, its UDP port (5405) and its authkey";
+            finding.cause = fmt::format("corosync cannot reach the running host {}", name);
+            finding.remedy = "Check corosync's UDP port (5405) and its authkey at both ends";
         } else {
             finding.cause =
                 fmt::format("assentd on {} is running, but has not joined $GROUPS", name);
@@ -375,7 +386,8 @@ class GroupRules {
         const auto is_arbiter_warning = [](const Finding& finding) {
             return finding.id.starts_with("arbiter-") && finding.severity == warning;
         };
-        for (const char* id : {"no-corosync", "corosync-hung", "device-silent", "arbiter-on-node"})
+        for (const char* id :
+             {"no-corosync", "corosync-hung", "disk-hung", "device-silent", "arbiter-on-node"})
             if (is_known(id)) return;
         if (escalate({"voter-missing", "member-unhealthy", "disk-full", "no-link", "diverged",
                       "non-voters"},
@@ -429,7 +441,7 @@ class GroupRules {
             case ASSENT_CAUSE_ARBITERS_UNREACHABLE:
                 detail = ", and no majority of the arbiters responds";
                 break;
-            case ASSENT_CAUSE_NOT_QUORATE:
+            case ASSENT_CAUSE_NOT_QUORATE: detail = ", which leaves corosync without quorum"; break;
             case ASSENT_CAUSE_NO_MAJORITY:
             case ASSENT_CAUSE_MAJORITY_UNRESPONSIVE: detail = ", which leaves no majority"; break;
             case ASSENT_CAUSE_DISKS_FULL:
@@ -447,6 +459,12 @@ class GroupRules {
             default: break;
         }
         if (status_.lacks_confirmed_writes) return;
+        // The absence of the other nodes is then only a symptom.
+        if (is_known("corosync-hung", status_.node)) {
+            take_findings("voter-missing");
+            return add({"no-writes", severity, finding.cause + " without corosync",
+                        "Restart corosync if it remains unresponsive"});
+        }
         const bool is_outage_known = has_finding(known_, "no-writes");
         const auto absent =
             detail.empty() && !is_outage_known ? std::nullopt : take_findings("voter-missing");

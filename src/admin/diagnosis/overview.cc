@@ -110,10 +110,13 @@ std::string summarize(const Facts& facts, const Overview& overview) {
     for (const status::Status& group : facts.groups)
         if (group.group != kSettingsGroup)
             tolerated = std::min(tolerated, group.tolerated_failures);
+    const char* const subject = facts.group_errors.size() > facts.group_errors.count(kSettingsGroup)
+                                    ? "Writes to your groups"
+                                    : "Writes";
     if (tolerated == 0)
-        return fmt::format("Writes work, but {} failure would stop them.",
+        return fmt::format("{} work, but {} failure would stop them.", subject,
                            overview.state == State::healthy ? "one" : "another");
-    return fmt::format("Writes work, and would survive the loss of any {}.",
+    return fmt::format("{} work, and would survive the loss of any {}.", subject,
                        tolerated == 1 ? "one node" : fmt::format("{} nodes", tolerated));
 }
 

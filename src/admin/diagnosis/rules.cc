@@ -46,6 +46,13 @@ void check_daemon(const Facts& facts, Findings& findings) {
                                 "Ask for the permission 'status'; see assent.conf(5)",
                                 {},
                                 {group}});
+        else if (!facts.groups.empty() && !facts.groups[0].ledger_damage.empty() &&
+                 facts.groups[0].config_problem.empty())
+            findings.push_back(
+                quote_message({"ledger-damaged", group == kSettingsGroup ? danger : outage,
+                               "A ledger on $NODES is damaged",
+                               "See \"A ledger is damaged\" in the runbook", self},
+                              facts.groups[0].ledger_damage));
         else
             findings.push_back(quote_message({"no-status",
                                               group == kSettingsGroup ? warning : outage,
@@ -70,7 +77,9 @@ void check_daemon(const Facts& facts, Findings& findings) {
     else if (!has_finding(findings, "no-corosync"))
         findings.push_back(
             quote_message({"no-status", error.code() == pb::NOT_PERMITTED ? warning : outage,
-                           "assentd on $NODES reports no status", read_log, self},
+                           "assentd on $NODES reports no status",
+                           error.code() == pb::NOT_PERMITTED ? "Run the command as root" : read_log,
+                           self},
                           error.reason()));
 }
 
@@ -91,8 +100,8 @@ void check_agents(const Facts& facts, Findings& findings) {
             findings.push_back(
                 {"agent-stopped",
                  warning,
-                 "assent-agent is not running on $NODES, so problems there may go unnoticed",
-                 "Run 'systemctl enable --now assent-agent' there",
+                 "assent-agent is stopped or hung on $NODES, so problems there may go unnoticed",
+                 "Run 'systemctl restart assent-agent' there",
                  {host.node()}});
         else if (is_own && !facts.check)
             findings.push_back({"not-checked",
@@ -155,8 +164,11 @@ void check_replica(const status::Status& status, Findings& findings) {
         !has("conf-broken") && !has("assent-conf-broken") && !has("no-status"))
         add(quote_message({"settings-rejected", warning,
                            "The configuration of assentd on $NODES needs attention",
-                           "See \"Change a setting\" in the runbook"},
+                           "Follow that advice, or read the log of assentd there"},
                           status.config_problem));
+    if (status.is_disk_stalled)
+        add({"disk-hung", warning, "The disk of $NODES is not completing its writes",
+             "Check the kernel's log and the disk there"});
     if (!status.quarantined.empty())
         add({"data-quarantined", advice,
              "$NODES found damaged or conflicting data of $GROUPS, and quarantined it in " +

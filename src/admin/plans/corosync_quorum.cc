@@ -24,12 +24,12 @@ Plan plan_forced_quorum(const QuorumFacts& facts) {
         plan.refuse(kNotMember,
                     "this host is not a member of the cluster. Run the command on a node");
     else if (!facts.has_device || votes < facts.votes.quorum)
-        plan.refuse(
-            kNoDevice,
-            fmt::format("{}. If the other nodes are off, run 'corosync-quorumtool -e {}' {}",
-                        facts.has_device ? "the quorum device has too few votes"
-                                         : "assentd is not corosync's quorum device",
-                        votes, facts.has_device ? "first" : "instead"));
+        plan.refuse(kNoDevice,
+                    fmt::format("{}. If the other nodes are off, and this node may fence them, run "
+                                "'corosync-quorumtool -e {}' {}",
+                                facts.has_device ? "the quorum device has too few votes"
+                                                 : "assentd is not corosync's quorum device",
+                                votes, facts.has_device ? "first" : "instead"));
     std::vector<std::string> names;
     for (const pb::NodeIntent& node : facts.absent) names.push_back(describe_node(node));
     plan.steps = {fmt::format("Forcing corosync's quorum without {}", fmt::join(names, ", "))};

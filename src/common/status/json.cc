@@ -225,7 +225,7 @@ void visit(auto& field, Status& value) {
     field("in_sync_for_all_groups", value.in_sync_for_all_groups)("view", value.view);
     field("dead_paths", value.dead_paths)("index", value.index);
     field("foreign_node", value.foreign_node, kNullIfEmpty)("config_problem", value.config_problem);
-    field("ledger_damage", value.ledger_damage);
+    field("ledger_damage", value.ledger_damage)("disk_stalled", value.is_disk_stalled);
     field("lacks_confirmed_writes", value.lacks_confirmed_writes)("losses", value.losses);
     field("quarantined", value.quarantined)("replaced_data", value.replaced_data);
     field("mismatch", value.mismatch)("links", value.links)("replication", value.replication);

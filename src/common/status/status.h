@@ -181,7 +181,7 @@ struct Status : Membership {
     Nodes critical_nodes;
     std::string tolerance_reason;
     std::optional<Nodes> in_sync_for_all_groups;
-    bool is_restoring = false, lacks_confirmed_writes = false;
+    bool is_restoring = false, lacks_confirmed_writes = false, is_disk_stalled = false;
     // The Unix time of the last backup from this node, or 0.
     uint64_t last_backup_ms = 0;
     std::string config_problem, ledger_damage;

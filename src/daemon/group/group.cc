@@ -885,8 +885,8 @@ void Group::add_status_if_changed(pb::GroupReport& report, int64_t now_us) {
     StatusKeys summary = make_status_keys(current);
     // The other nodes derive findings from these fields.
     summary["facts"] =
-        fmt::format("{} {} {} {} {} {}", current.last_backup_ms, current.config_problem,
-                    current.ledger_damage, current.quarantined.size(),
+        fmt::format("{} {} {} {} {} {} {}", current.is_disk_stalled, current.last_backup_ms,
+                    current.config_problem, current.ledger_damage, current.quarantined.size(),
                     current.application.faults.size(), current.application.is_checkpoint_overdue);
     if (summary == reported_summary_ && now_us < repeat_status_us_) return;
     reported_summary_ = std::move(summary);

@@ -203,7 +203,7 @@ class Operator:
             self._start(host, unit)
 
     def _control_agent(self, host, verb):
-        if host.agent and verb in ("stop", "disable"):
+        if host.agent and verb in ("stop", "disable", "restart"):
             host.agent.kill()
         if verb == "disable":
             host.agent = None
@@ -215,7 +215,7 @@ class Operator:
                 os.path.join(host.directory, "log/agent.log"),
                 env={"PATH": host.build.search_path()},
             )
-        if host.agent and verb in ("start", "enable") and not host.agent.alive:
+        if host.agent and verb in ("start", "enable", "restart") and not host.agent.alive:
             host.agent.start()
             wait_for(
                 lambda: host.run("ss", "-Hltn", "sport = 5406").stdout,

@@ -213,7 +213,7 @@ def test_exporter_reports_errors_and_limits_clients():
                 "group=" in name for name in metrics(host)
             ), "stale group metrics are still exported"
             host.daemon.resume()
-            wait_reported(1, "Writes work")
+            wait_reported(1, "Writes to your groups work")
 
             assert [fetch(host, "/../etc/passwd")[0], fetch(host, "/", method="POST")[0]] == [
                 404,
@@ -238,7 +238,7 @@ def test_exporter_reports_errors_and_limits_clients():
             wait_for(
                 lambda: is_closed(slow), 20, "the unfinished request to time out", interval=0.2
             )
-            wait_reported(1, "Writes work")
+            wait_reported(1, "Writes to your groups work")
 
 
 def dashboard_queries():

@@ -10,9 +10,11 @@ import pytest
 
 from assentcluster import Cluster, jobs, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.diagnostics import wait_outage_risks
 from assentcluster.exporter import Exporter, fetch
 from assentcluster.installer import Installer, boot, power_off, replace_program
 from assentcluster.process import Process
+from assentcluster.shim import Shim
 
 AS_EXPORTER = ["setpriv", "--clear-groups", "--reuid=assent-exporter", "--regid=nogroup"]
 CIB = """<cib validate-with="pacemaker-3.0" epoch="1" num_updates="0" admin_epoch="0">
@@ -183,3 +185,17 @@ def test_site_whose_group_cannot_be_opened_is_not_healthy():
             operator.systemctl(host, "start", "assentd")
         text = "Writes to group jobs are refused"
         wait_for(lambda: text in arbiter.ctl("status").stdout, 30, text, interval=0.3)
+
+
+@pytest.mark.time_limit(240)
+def test_new_host_missing_key_and_hung_disk_are_named():
+    with Cluster(3) as cluster:
+        disk = Shim(cluster[3])
+        cluster.start()
+        cluster[2].run("rm", "/etc/corosync/authkey")
+        wait_outage_risks(cluster[2], "authkey-missing")
+        disk.sync_delay(60)
+        cluster[1].put("k", "v")
+        assert wait_outage_risks(cluster[1], "disk-hung")["disk-hung"]["nodes"] == [3]
+        jobs.reinstall_host(Installer(cluster), cluster[2])
+        wait_outage_risks(cluster[2], "no-cluster")

@@ -398,9 +398,9 @@ def test_support_report_is_complete_and_has_no_secrets():
 
         files = wait_for(complete_report, 30, "a report with the status of all nodes", interval=1)
         for name, part in {
-            "kv.members.txt": "node2",
+            "status.txt": "node2",
             "kv.ledger.txt": "entries",
-            "kv.check.txt": "corosync",
+            "check.txt": "Writes work",
             "syslog.txt": "ours",
             "corosync-cmap.txt": "totem.key: (redacted)",
             "corosync-quorum.txt": "Quorate",
