@@ -289,6 +289,7 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
         facts.inspection =
             admin::inspect_host(facts.cluster_settings.value_or(Section()), facts.dead_links);
     facts.is_unused = is_installed && facts.daemon_error && !exists(admin::kSettingsCopyPath) &&
+                      !exists(admin::kAgentStatePath) &&
                       list_all_nodes(facts.file_conf.value_or(Section())).size() <= 1 &&
                       facts.daemon_error->code() == pb::NOT_REACHABLE;
     identify_host(facts);

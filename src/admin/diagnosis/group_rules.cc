@@ -36,6 +36,7 @@ class GroupRules {
         for (const Finding& finding : known_)
             if (finding.is_local && finding.severity == outage) return std::move(found_);
         check_arbiters();
+        if (status_.group == kSettingsGroup && is_known("no-writes")) return std::move(found_);
         check_network();
         for (const Member& member : list_members(status_)) check_member(member);
         check_non_voters();
@@ -468,7 +469,6 @@ class GroupRules {
         const bool is_outage_known = has_finding(known_, "no-writes");
         const auto absent =
             detail.empty() && !is_outage_known ? std::nullopt : take_findings("voter-missing");
-        if (is_settings && is_outage_known) return;
         if (!absent || detail.empty()) return add(quote_message(finding, status_.reason));
         const bool is_offline = std::ranges::any_of(absent->nodes, [this](uint32_t node) {
             return !facts_.find_host(node) && !facts_.find_listed_node(node).is_in_ring() &&
