@@ -392,7 +392,7 @@ def recover_and_boot_lost_hosts(deployment, host):
     deployment.start(host)
     for other in others:
         deployment.wait_reported(other, "host-removed")
-        deployment.wait_reported(other, "no-status")
+        deployment.wait(lambda other=other: other.status() is None, "the groups to close")
         with suppress(OSError):
             deployment.create_impatient_client().put(other, "refused", "value")
             raise AssertionError(f"the removed node {other.node} has confirmed a write")
