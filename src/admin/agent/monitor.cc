@@ -53,6 +53,14 @@ void Monitor::publish_findings() {
             fmt::format("Cannot delete {}: {}", kForcedQuorumPath, std::strerror(errno)));
     facts.check->set_agent_pid(uint32_t(::getpid()));
     facts.expects_agents = true;
+    // The other nodes show a finding until the next check, so they receive only lasting warnings.
+    const std::set<std::string> previous = std::exchange(finding_ids_, {});
+    for (pb::HostCheck::Finding& finding : *facts.check->mutable_findings()) {
+        finding_ids_.insert(finding.id());
+        if (finding.severity() == uint32_t(diagnosis::Severity::warning) &&
+            !previous.contains(finding.id()))
+            finding.set_is_local(false);
+    }
     admin::write_file(
         {.path = settings::kCheckPath, .contents = settings::seal_message(*facts.check)});
     if (facts.running_conf)

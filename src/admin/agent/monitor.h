@@ -2,6 +2,7 @@
 #pragma once
 
 #include <mutex>
+#include <set>
 
 #include "admin/check/check.h"
 
@@ -19,6 +20,8 @@ class Monitor {
     void publish_findings();
 
     check::HostChecker checker_;
+    // The IDs of the findings in the previous check.
+    std::set<std::string> finding_ids_;
     std::mutex mutex_;
     decltype(CorosyncInfo::dead_links) dead_links_;
 };

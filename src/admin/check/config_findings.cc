@@ -167,10 +167,13 @@ void ProblemFinder::check_unapplied_changes(const Section& file, const Section& 
     }
     const std::vector<std::string> differing_settings = list_unloaded_keys(file, running);
     if (differing_settings.empty()) return;
-    add_local("not-reloaded", Severity::warning,
-              "corosync.conf on $NODES has changes that corosync has not loaded: " +
-                  join_list(differing_settings),
-              fmt::format("{}, or restart corosync if the finding remains", kCopyAndReload));
+    // Other hosts do not repeat this finding, because every change of the nodelist causes it briefly,
+    // and because they report a file that differs from theirs.
+    add("not-reloaded", Severity::warning,
+        "corosync.conf on $NODES has changes that corosync has not loaded: " +
+            join_list(differing_settings),
+        fmt::format("{}, or restart corosync if the finding remains", kCopyAndReload),
+        {facts_.node});
 }
 
 void ProblemFinder::check_host_differences() {
