@@ -243,7 +243,7 @@ def test_master_with_slow_disk_is_replaced():
             "the status to name the slow disk",
         )
         output = master.ctl("check").out
-        assert "disk-slow" in output and f"on node {slow.node} (" in output, output
+        assert "disk-slow" in output and f"disk of node{slow.node} needs" in output, output
         print(f"# a write takes {result.seconds:.2f} s on the new master")
 
 
