@@ -156,9 +156,12 @@ TEST_F(FailedCommand, ArbiterThatDoesNotCountIsRemovedAgain) {
     group.arbiters.emplace_back().address = "third";
     group.arbiters.back().is_reachable = true;
     EXPECT_FAILURE(add_arbiter(), "does not count yet");
-    group.arbiters.back().duplicate_of = "alias";
+    Section values = get_values();
+    EXPECT_FALSE(values.contains("arbiters"));
+    values["arbiters"] = group.arbiters.back().duplicate_of = "alias";
+    settings::set_values(cluster_.document, values);
     EXPECT_FAILURE(add_arbiter(), "is the same arbiter as alias");
-    EXPECT_FALSE(get_values().contains("arbiters"));
+    EXPECT_EQ(get_values(), values);
     // A group whose application is stopped does not prevent the change.
     group.can_write = false;
     group.application.kind = status::ApplicationKind::attached;

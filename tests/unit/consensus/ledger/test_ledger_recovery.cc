@@ -54,7 +54,7 @@ class LedgerRecovery : public ::testing::Test {
         EXPECT_NE(text.find("What to do"), std::string::npos) << text;
         // Moving aside a ledger that other nodes need loses writes, so the message must state the
         // precondition before the instruction.
-        EXPECT_LT(text.find("If the cluster accepts writes"), text.find(" move ")) << text;
+        EXPECT_LT(text.find("If the group accepts writes"), text.find(" move ")) << text;
         EXPECT_NE(text.find(" move "), std::string::npos) << text;
         EXPECT_LT(text.size(), 480u) << "the message must fit into one log line";
     }

@@ -126,6 +126,8 @@ TEST(Status, JsonHasDocumentedFields) {
                                                     "config_problem",
                                                     "critical_nodes",
                                                     "dead_paths",
+                                                    "disk_stalled",
+                                                    "elections",
                                                     "epoch",
                                                     "fencing_number",
                                                     "foreign_node",
