@@ -4,7 +4,8 @@ assentdetaildir = $(assentincludedir)/detail
 assentdetail_HEADERS = include/assent/detail/handle.hpp
 if WITH_MACHINE
 assentinclude_HEADERS += include/assent/machine.hpp include/assent/testing.hpp
-assentdetail_HEADERS += include/assent/detail/client.hpp include/assent/detail/description.hpp \
+assentdetail_HEADERS += include/assent/detail/carry.hpp \
+	include/assent/detail/client.hpp include/assent/detail/description.hpp \
 	include/assent/detail/encoding.hpp include/assent/detail/methods.hpp \
 	include/assent/detail/names.hpp include/assent/detail/schema.hpp \
 	include/assent/detail/replica.hpp include/assent/detail/test_clock.hpp \

@@ -5,6 +5,7 @@ EXTRA_DIST += bindings/python/assent/__init__.py
 if WITH_MACHINE
 assentmachinedir = $(assentpackagedir)/machine
 dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
+	bindings/python/assent/machine/_carry.py \
 	bindings/python/assent/machine/_client.py \
 	bindings/python/assent/machine/_codec.py \
 	bindings/python/assent/machine/_context.py \
@@ -17,7 +18,6 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 	bindings/python/assent/machine/_native.py \
 	bindings/python/assent/machine/_perturb.py \
 	bindings/python/assent/machine/_replica.py \
-	bindings/python/assent/machine/_reset.py \
 	bindings/python/assent/machine/_types.py \
 	bindings/python/assent/machine/_test_task.py \
 	bindings/python/assent/machine/_watch.py \

@@ -24,7 +24,7 @@ import unittest
 import uuid
 from collections import defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from ipaddress import IPv4Address
@@ -263,9 +263,10 @@ class Bank:
 
 @dataclass
 class NewBank(Bank):
+    VERSION, PREVIOUS = 2, Bank
     frozen: set[str] = field(default_factory=set)
 
-    @command(since=2)
+    @command
     def freeze(self, name: str) -> None:
         self.frozen.add(name)
 
@@ -368,9 +369,11 @@ class CallTest(unittest.TestCase):
     def test_new_command_waits_for_the_upgrade_of_all_replicas(self) -> None:
         for replica in (1, 2, 3):
             self.bank.call(Bank.deposit, "ann")
-            with self.assertRaises(am.Invalid if replica == 1 else am.Unsupported):
+            with self.assertRaises(am.Invalid):
                 self.bank.call("freeze", "ann")
             self.bank.restart(replica, machine=NewBank)
+        self.assertRaises(am.Unsupported, self.bank.call, NewBank.freeze, "ann")
+        self.bank.upgrade()
         self.bank.call("freeze", "ann")
         self.assertEqual(self.bank.state, NewBank({"ann": 3}, [], {"ann"}))
         with self.assertRaisesRegex(am.Fatal, "version") as raised:
@@ -680,14 +683,14 @@ class Sample:
 
 
 @dataclass
-class EagerBank(Bank):
-    VERSION = 2
-    deposits: int = 0
-
+class EditedBank(Bank):
     @command
     def deposit(self, name: str, amount: int = 1) -> int:
-        self.deposits += 1
         return super().deposit(name, amount * (2 if name == "vip" else 1))
+
+
+class EagerBank(EditedBank):
+    VERSION, PREVIOUS = 2, EditedBank
 
 
 class KitTest(unittest.TestCase):
@@ -735,19 +738,13 @@ class KitTest(unittest.TestCase):
     def test_versions_that_behave_differently_are_named(self) -> None:
         bank = TestCluster(Bank)
         bank.restart(1, machine=EagerBank)
-        with self.assertRaisesRegex(Divergence, r"(?s)balances\['vip'\].*context.version"):
+        with self.assertRaisesRegex(Divergence, r"(?s)balances\['vip'\].*was edited"):
             bank.call(Bank.deposit, "vip")
-
-    def test_new_field_that_changes_during_an_upgrade_is_named(self) -> None:
-        bank = TestCluster(Bank)
-        bank.restart(1, machine=EagerBank)
-        with self.assertRaisesRegex(Divergence, "(?s)self.deposits.*context.version"):
-            bank.call(Bank.deposit, "ann")
 
     def test_history_that_a_new_version_cannot_repeat_is_named(self) -> None:
         bank = TestCluster(Bank)
         bank.call(Bank.deposit, "vip")
-        with self.assertRaisesRegex(Divergence, "^command 1, deposit.*was 1, but is 2 when Eager"):
+        with self.assertRaisesRegex(Divergence, "^command 1, deposit.*was 1, but is 2 when Edited"):
             bank.restart(1, machine=EagerBank)
 
     def test_correct_program_raises_no_alarm(self) -> None:
@@ -787,37 +784,42 @@ class Fleet1:
 
 @dataclass
 class Vm2:
-    cpus: int = field(metadata=am.was("cores"))
+    cpus: int = 1
     gpus: int = 0
 
 
 @dataclass
 class ForgetfulFleet:
-    VERSION = 2
-    machines: list[Vm2] = field(default_factory=list, metadata=am.was("vms"))
-    quota: int = 4
+    VERSION, PREVIOUS = 2, Fleet1
+    DISCARDS = ["notes"]
+    vms: list[Vm2] = field(default_factory=list)
+    quota: int = 2
 
-    @command
-    def create(self, vm: Vm2, notifies: bool = True) -> Vm2:
-        self.machines.append(vm)
-        return vm
+    @query
+    def count(self) -> int:
+        return self.cpus
+
+    @am.on_load
+    def build_index(self) -> None:
+        self.cpus = sum(vm.cpus for vm in self.vms)
 
 
-@dataclass
 class Fleet2(ForgetfulFleet):
-    DROPPED = ("notes",)
+    DISCARDS = ["notes", "Vm1.cores"]
 
-    @am.on_upgrade(2)
-    def migrate(self) -> None:
-        self.quota += len(self.machines) + 1
+    @am.on_create
+    def prepare(self, context: Context) -> None:
+        self.quota += 10
+
+    @am.on_upgrade
+    def migrate(self, old: Fleet1) -> None:
+        self.quota += 100 // len(self.vms)
+        for vm, old_vm in zip(self.vms, old.vms):
+            vm.cpus = old_vm.cores
 
 
-@dataclass
-class PickyFleet(Fleet2):
-    @am.on_upgrade(2)
-    def migrate(self) -> None:
-        self.quota = 100
-        self.quota //= len(self.machines)
+class Fleet3(Fleet2):
+    VERSION, PREVIOUS = 3, Fleet2
 
 
 @dataclass(frozen=True)
@@ -829,7 +831,6 @@ class Task1:
 @dataclass(frozen=True)
 class Task2:
     ASSENT_NAME = "Task1"
-    DROPPED = ("is_paused",)
     name: str
     owner: str = "root"
 
@@ -845,7 +846,8 @@ class Plan1:
 
 @dataclass
 class Plan2:
-    VERSION = 2
+    VERSION, PREVIOUS = 2, Plan1
+    DISCARDS = ["Task1.is_paused"]
     tasks: dict[str, list[tuple[int, Task2 | str | None]]] = field(default_factory=dict)
     log: list[str] = field(default_factory=list)
 
@@ -858,10 +860,6 @@ class Plan2:
 class Indexed:
     names: list[str] = field(default_factory=list)
 
-    @am.on_upgrade(2)
-    def migrate(self) -> None:
-        self.names.append("migrated")
-
     @command
     def add(self, name: str) -> None:
         self.names.append(name)
@@ -872,44 +870,58 @@ class Indexed:
         self.names.sort()
 
 
+def carry(old_hint: Any, value: Any, new_hint: Any, *discards: str) -> Any:
+    """Returns the value of a field after a switch that changes its type hint."""
+    old = make_dataclass("Old", [("item", old_hint, field(default_factory=lambda: value))])
+    declarations = {"VERSION": 2, "PREVIOUS": old, "DISCARDS": discards}
+    new = make_dataclass("New", [("item", new_hint | None, None)], namespace=declarations)
+    cluster: TestCluster[Any] = TestCluster(old)
+    cluster.upgrade(new)
+    return cluster.state.item
+
+
 class SwitchTest(unittest.TestCase):
     def test_failed_migration_keeps_the_old_version_and_its_state(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Fleet1)
-        with self.assertRaisesRegex(am.Failed, "ZeroDivisionError"):
-            cluster.restart(machine=PickyFleet)
-        self.assertEqual(cluster.state.quota, 4)
+        self.assertRaisesRegex(am.Failed, "ZeroDivisionError", cluster.upgrade, Fleet2)
+        self.assertEqual(cluster.state, Fleet1())
         cluster.call("create", Vm1(1))
-        cluster.retry_upgrade()
-        self.assertEqual(cluster.state.quota, 100)
+        cluster.upgrade()
+        self.assertEqual(cluster.state.quota, 104)
 
     def test_old_client_never_receives_the_default_of_a_dropped_field(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Plan1)
-        for replica in (1, None):
-            cluster.restart(replica, machine=Plan2)
-            self.assertEqual(cluster.call(Plan2.get), Task2("purge"))
-            with self.assertRaisesRegex(am.NoResult, "dropped Task1.is_paused|is missing"):
-                cluster.add_client(version=1).call(Plan1.get)
+        cluster.upgrade(Plan2)
+        self.assertEqual(cluster.call(Plan2.get), Task2("purge"))
+        self.assertRaisesRegex(am.CallError, "is_paused|is missing", cluster.call, Plan1.get)
 
-    def test_switch_finds_a_changed_new_field_in_nested_records(self) -> None:
-        from assent.machine._definition import Definition
-        from assent.machine._reset import reset_new_fields
+    def test_values_receive_the_classes_of_the_new_version(self) -> None:
+        carried = carry(
+            dict[Access1, list[tuple[int, Task1 | str | None]]],
+            {Access1.WRITE: [(1, Task1("x")), (2, None), (3, "text")]},
+            dict[Access2, deque[tuple[int, Task2 | str | None]]],
+            "Task1.is_paused",
+        )
+        self.assertEqual(carried, {Access2.WRITE: deque([(1, Task2("x")), (2, None), (3, "text")])})
+        self.assertIsNone(carry(int, 1, str, "item"))
 
-        state = Plan2({"a": [(1, Task2("x")), (2, None), (3, "text")]})
-        arguments = Definition(Plan2).state, state, Definition(Plan1).encode_schema()
-        reset_new_fields(*arguments)
-        state.tasks["a"].append((4, Task2("y", "early")))
-        self.assertRaisesRegex(Exception, "Task2.owner", reset_new_fields, *arguments)
+    def test_value_that_would_be_lost_or_misread_is_refused(self) -> None:
+        for change in (
+            (int, 1, str),
+            (Access2, Access2.RUN, Access1),
+            (list[int | None], [], list[int]),
+        ):
+            self.assertRaisesRegex(am.Fatal, "'item' has another type", carry, *change)
+        with self.assertRaisesRegex(am.Fatal, "constant default for Vm1.cores"):
+            carry(Vm2, Vm2(), Vm1, "Vm2.cpus", "Vm2.gpus")
+        with self.assertRaisesRegex(am.Failed, "would lose elements"):
+            carry(set[Task1], {Task1("a"), Task1("a", True)}, set[Task2], "Task1.is_paused")
 
-    def test_load_handler_follows_a_migration_and_must_not_change_a_field(self) -> None:
+    def test_load_handler_must_not_change_a_field(self) -> None:
         cluster = TestCluster(Indexed)
-        self.assertEqual(cluster.state.count, 1)
+        cluster.call(Indexed.add, "first")
         with self.assertRaisesRegex(am.Fatal, "has changed a field"):
             cluster.call(Indexed.add, "another")
-
-
-@dataclass
-class StingyFleet(Fleet2):
-    quota: int = 2
 
 
 @dataclass
@@ -950,9 +962,7 @@ class VmWithDefault:
 
 
 @dataclass
-class Calls2(Calls1):
-    VERSION = 2
-
+class EditedCalls(Calls1):
     @command
     def grant(self, access: Access2) -> None:  # type: ignore[override]
         pass
@@ -966,6 +976,10 @@ class Calls2(Calls1):
         pass
 
 
+class Calls2(EditedCalls):
+    VERSION, PREVIOUS = 2, Calls1
+
+
 @dataclass
 class OtherBuild(Calls2):
     extra: int = 0
@@ -974,7 +988,7 @@ class OtherBuild(Calls2):
 class UpgradeTest(unittest.TestCase):
     def test_calls_that_the_old_version_cannot_decode_are_unsupported(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Calls1)
-        cluster.restart(1, machine=Calls2)
+        cluster.restart(1, machine=EditedCalls)
         for call, part in (
             (("grant", Access2.RUN | Access2.READ), "a new flag"),
             (("label", {"str": "text"}), "another type in place of int"),
@@ -982,42 +996,48 @@ class UpgradeTest(unittest.TestCase):
         ):
             self.assertRaisesRegex(am.Unsupported, part, cluster.call, *call)
 
-    def test_timer_that_the_new_version_cannot_run_is_refused_at_the_start(self) -> None:
+    def test_timer_that_the_new_version_cannot_run_aborts_the_switch(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Calls1)
         cluster.call(Calls1.remind)
-        with self.assertRaisesRegex(am.Fatal, "cannot run a saved timer"):
-            cluster.restart(1, machine=Calls2)
+        self.assertRaisesRegex(am.Failed, "cannot run the pending timer", cluster.upgrade, Calls2)
+        cluster.advance(5)
+        cluster.upgrade()
 
     def test_switch_waits_until_all_replicas_run_the_same_build(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Calls1)
         for replica, machine in enumerate((Calls2, Calls2, OtherBuild), 1):
             cluster.restart(replica, machine=machine)
-        self.assertRaises(am.Unsupported, cluster.call, "create", {})
-        cluster.restart(machine=OtherBuild)
+        self.assertRaisesRegex(am.Failed, "same build", cluster.upgrade)
+        cluster.upgrade(OtherBuild)
         cluster.call("create", {})
 
     def setUp(self) -> None:
         self.fleet: TestCluster[Any] = TestCluster(Fleet1)
         self.fleet.call(Fleet1.create, Vm1(1))
 
-    def test_fields_survive_a_rollback_and_the_migration_runs_once(self) -> None:
-        self.fleet.restart(1, machine=Fleet2)
+    def test_previous_class_runs_until_the_switch_and_each_migration_runs_once(self) -> None:
+        self.fleet.restart(machine=Fleet2)
         self.fleet.call(Fleet1.create, Vm1(2))
-        self.assertRaisesRegex(am.Unsupported, "'cpus'", self.fleet.call, Fleet2.create, Vm2(3))
+        self.assertEqual(self.fleet.call(Fleet2.count), 2)
         self.fleet.restart(1, machine=Fleet1)
         self.assertEqual(self.fleet.state, Fleet1([Vm1(1), Vm1(2)], ".."))
-        self.fleet.restart(machine=Fleet2)
-        self.fleet.restart()
-        self.assertEqual(self.fleet.call(Fleet2.create, Vm2(3, 1)), Vm2(3, 1))
-        self.assertRaisesRegex(am.NoResult, "renamed", self.fleet.call, Fleet1.create, Vm1(4))
-        self.assertEqual(self.fleet.state, Fleet2([Vm2(1), Vm2(2), Vm2(3, 1), Vm2(4)], 7))
-        self.assertEqual(TestCluster(Fleet2).state.quota, 5)
+        self.fleet.upgrade(Fleet3)
+        self.assertEqual(self.fleet.call(Fleet2.count), 3)
+        self.assertEqual(self.fleet.state, Fleet3([Vm2(1), Vm2(2)], 54))
+
+    def test_only_a_new_group_runs_the_creation_handler(self) -> None:
+        cluster = TestCluster(Fleet3)
+        cluster.restart()
+        self.assertEqual(cluster.state, Fleet3([], 12))
 
     def test_mistakes_are_named(self) -> None:
+        unmarked = {"VERSION": 2, "PREVIOUS": Fleet1, "migrate": lambda self, old: None}
         for machine, error, pattern in (
-            (ForgetfulFleet, am.Fatal, "lacks the saved field ForgetfulFleet.notes"),
-            (UnversionedFleet, am.Fatal, "Raise the version of the application to 2"),
-            (StingyFleet, Divergence, "self.quota is 4 in the old version, but 2 in the new"),
+            (ForgetfulFleet, am.Fatal, "'Vm1.cores' would be lost"),
+            (UnversionedFleet, am.Fatal, "extra is new.*new class with version 2"),
+            (type("Alone", (Fleet2,), {"VERSION": 3}), am.Fatal, "needs version 1"),
+            (type("Same", (Fleet1,), {"PREVIOUS": Fleet1}), TypeError, "must be at least 2"),
+            (type("Unmarked", (Fleet1,), unmarked), TypeError, "@on_upgrade"),
         ):
             with self.assertRaisesRegex(error, pattern):
                 self.fleet.restart(1, machine=machine)

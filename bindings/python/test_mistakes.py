@@ -25,7 +25,7 @@ import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
 from assent.machine import Context, _native, command, query  # noqa: E402
 from assent.machine._codec import Mismatch, Tolerance, Use, Writer, make_codec, parse  # noqa: E402
 from assent.machine._defaults import is_constant  # noqa: E402
-from assent.machine.testing import Divergence, TestCluster, _Replica  # noqa: E402
+from assent.machine.testing import Divergence, TestCluster  # noqa: E402
 
 
 @dataclass
@@ -99,7 +99,7 @@ class Cron:
 
 
 def extend_cron(*fields: Any) -> Any:
-    return make_dataclass("Cron", fields, bases=(Cron,), namespace={"VERSION": 2})
+    return make_dataclass("Cron", fields, bases=(Cron,), namespace={"VERSION": 2, "PREVIOUS": Cron})
 
 
 class DefaultsTest(unittest.TestCase):
@@ -147,21 +147,7 @@ class DefaultsTest(unittest.TestCase):
 
     def test_new_field_with_varying_default_is_refused(self) -> None:
         newer = extend_cron(("salt", UUID, field(default_factory=uuid4)))
-        with self.assertRaisesRegex(am.Fatal, "'salt' of Cron .* no constant default"):
-            TestCluster(Cron).restart(machine=newer)
-
-    def test_switch_fails_if_a_new_default_differs(self) -> None:
-        def import_in(process: int) -> Any:
-            job: Any = make_dataclass("Job", [("pid", int, process)], bases=(Job,))
-            return extend_cron(("jobs", list[job], field(default_factory=list)))
-
-        cluster = TestCluster(Cron)
-        replica, other = (_Replica(import_in(n), n, (), cluster.now) for n in (1, 2))
-        replica.load(cluster._replicas[0].save(), cluster.now)
-        step = cluster._make_step(0, 2)
-        step.version, step.announced = 2, other.handle
-        with self.assertRaisesRegex(am.Error, r"new field Cron.jobs\[\].pid differs"):
-            raise am.Failed(replica.step(step).message)
+        self.assertRaisesRegex(Divergence, "self.salt", TestCluster(Cron).upgrade, newer)
 
 
 def save(hint: Any, value: Any) -> bytes:

@@ -145,8 +145,6 @@ typedef struct {
     /** The name that clients use: 1 to 64 bytes, and unique within the type. */
     const char* name;
     assent_method_kind_t kind;
-    /** The version of the application that introduced the command; 0 means 1. */
-    uint32_t since;
     /** The parameters and the result for a human reader, such as "(str, int) -> str", or NULL. */
     const char* signature;
     /** A combination of the values of assent_method_flag. */
@@ -170,8 +168,6 @@ typedef struct {
 typedef struct {
     /** The size of this structure in the library. New fields are added only at the end. */
     uint32_t size;
-    /** The version to which the group has switched. It never decreases. */
-    uint32_t version;
     /**
      * The master's wall-clock time since 1970. It stands still while the master's clock is up to a
      * minute behind an earlier value, and follows a larger correction backwards. In a query, it is
@@ -213,11 +209,15 @@ typedef enum {
 typedef struct assent_output assent_output_t;
 
 /**
- * The methods and callbacks of a state machine. The callbacks for one object never run at the same
- * time, and must not call the functions for replicas or clients. A callback that returns a status
- * other than ASSENT_CALL_OK explains it with assent_output_error_set().
+ * The methods and callbacks of one version's class. The object holds an instance of one class at a
+ * time: initially the newest, and then the class whose 'create', 'upgrade' or 'load' ran last. Except
+ * for 'validate', the other callbacks run only for that class.
+ *
+ * The callbacks for one object never run at the same time, and must not call the functions for
+ * replicas or clients. A callback that returns a status other than ASSENT_CALL_OK explains it with
+ * assent_output_error_set().
  */
-typedef struct {
+typedef struct assent_machine_type {
     /** Must be sizeof(assent_machine_type_t). */
     uint32_t size;
     /** The version of the application; 0 means 1. */
@@ -246,12 +246,18 @@ typedef struct {
     assent_call_status_t (*handle_event)(void* object, assent_event_t event,
                                          const assent_context_t* context, assent_output_t* output);
     /**
-     * Migrates the state when the group switches from 'previous_version' to context->version, or is
-     * NULL. A new group starts at version 1. A replica calls this twice in child processes before
+     * Prepares the state before the first write of a new group. An instance of another class is
+     * first replaced with a new one. Any status other than OK stops the replica.
+     */
+    assent_call_status_t (*create)(void* object, const assent_context_t* context,
+                                   assent_output_t* output);
+    /**
+     * Replaces the instance of the class 'previous' with one of this class, which receives all
+     * fields that the schema does not discard. A replica calls this twice in child processes before
      * it changes its own state, and any status other than OK aborts the switch.
      */
-    assent_call_status_t (*upgrade)(void* object, uint32_t previous_version,
-                                    const assent_context_t* context, assent_output_t* output);
+    assent_call_status_t (*upgrade)(void* object, const assent_context_t* context,
+                                    assent_output_t* output);
     /**
      * Writes the whole state to 'output', in pieces of any size. Equal states must produce equal
      * bytes, because replicas compare their digests. A replica calls this in a child process.
@@ -259,9 +265,8 @@ typedef struct {
      */
     assent_call_status_t (*save)(void* object, assent_output_t* output);
     /**
-     * Replaces the whole state with bytes that 'save' produced, possibly in another version of the
-     * application. The runtime has renamed and removed the fields that the schema declares as such,
-     * so an unknown field is an error. After a failure, the object is not used again.
+     * Replaces the instance with one of this class, from bytes that 'save' produced. An unknown
+     * field is an error. After a failure, the object is not used again.
      */
     assent_call_status_t (*load)(void* object, const void* data, size_t length,
                                  assent_output_t* output);
@@ -273,15 +278,12 @@ typedef struct {
      * abandon a callback and return an arbitrary value, as Python's ctypes does.
      */
     assent_call_status_t* status;
-    /** The highest version for which 'upgrade' changes the state, or 0 if there is none. */
-    uint32_t newest_upgrade;
-    /**
-     * Gives each field that the encoded older 'schema' lacks its default value, before 'upgrade'.
-     * It returns FAILED if that would lose another value.
-     * If this is NULL or returns UNSUPPORTED, the runtime saves and loads the state instead.
-     */
-    assent_call_status_t (*reset_new_fields)(void* object, const void* schema, size_t length,
-                                             assent_output_t* output);
+    /** The class of an earlier version, or NULL. */
+    const struct assent_machine_type* previous;
+    /** 1 if 'create' runs a handler of the author, and otherwise 0. */
+    uint32_t has_create_handler;
+    /** The same for 'upgrade'. */
+    uint32_t has_upgrade_handler;
 } assent_machine_type_t;
 
 /**
@@ -413,15 +415,17 @@ typedef struct {
     void (*log)(void* object, int priority, const char* message);
     /**
      * Called with a new fencing number when this replica is master and has caught up, and with 0
-     * when that ends. Each number is higher than all earlier ones in the group. The callback must
-     * not block. Another node may become master before the call with 0, so pass the number to every
+     * when that ends or the version changes. Each number is higher than all earlier ones in the
+     * group. The callback must not block.
+     *
+     * Another node may become master before the call with 0, so pass the number to every
      * resource that the master's work changes.
      */
     void (*mastership)(void* object, uint64_t fencing_number);
     /**
      * Called when the state may be used: after the replay at startup, and again after a snapshot
-     * has replaced the state. Only assent_replica_dispatch() calls this callback and the next one.
-     * Both may read the state and use clients, but they delay the replica.
+     * or a switch has replaced the state. Only assent_replica_dispatch() calls this callback and
+     * the next one. Both may read the state and use clients, but they delay the replica.
      */
     void (*ready)(void* object);
     /** Called after one or more writes have been applied to a state that is ready. */
@@ -438,7 +442,7 @@ typedef struct {
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_BUSY Another process uses the directory.
- * @retval CS_ERR_NOT_SUPPORTED The checkpoint needs a newer version of the application, or this
+ * @retval CS_ERR_NOT_SUPPORTED The checkpoint needs another version of the application, or this
  *   program would lose or misread a part of it.
  * @retval CS_ERR_LIBRARY The directory is unusable or belongs to another group, or the application
  *   cannot load the checkpoint.
@@ -740,15 +744,13 @@ typedef struct {
     const assent_call_t* call;
     /** The principal of the caller, or NULL. */
     const char* principal;
-    /**
-     * NULL, or a machine whose version and schema the step announces, as the join of its replica
-     * would. The group switches to a newer version in the first step after its announcement in
-     * which 'version' is high enough. If the migration fails, so does the step, and the machine
-     * keeps its version and its state until the next announcement.
-     */
+    /** NULL, or a machine whose newest class the step announces, as its replica's join would. */
     const assent_machine_t* announced;
-    /** With 'announced', 1 holds back the switch, and 0 permits it. */
-    uint32_t holds_upgrade;
+    /**
+     * 1 switches to 'version', which must have been announced. If the migration fails, so does the
+     * step, and the machine keeps its version and its state.
+     */
+    uint32_t upgrades;
 } assent_step_t;
 
 /** The position of a machine. */
@@ -830,7 +832,7 @@ cs_error_t assent_machine_load(assent_machine_t* machine, const void* data, size
  *
  * `path` is a backup, a snapshot file or a replica's checkpoint. `group` selects the group in a
  * backup, and may be NULL if there is only one. To read any file other than a checkpoint, the
- * function runs assentctl(8), which must be in the PATH. A hold of the upgrade is ignored.
+ * function runs assentctl(8), which must be in the PATH.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_SUPPORTED The state needs another version of the application.

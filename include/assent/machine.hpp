@@ -20,8 +20,10 @@
 //     int64_t sum = assent::Client<Counter>("counter").call(&Counter::add, 5);
 //
 // A command runs on every replica, so its effect must depend only on the fields, the arguments and
-// the Context. `<assent/testing.hpp>` checks this. The class must be default-constructible, and may
-// declare `static constexpr uint32_t version`, which is 1 otherwise.
+// the Context. `<assent/testing.hpp>` checks this. The class must be default-constructible.
+//
+// Each later version is a class of its own, which declares `static constexpr uint32_t version` and
+// `using Previous = ...`. Only the class of the group's version runs; see Methods::on_upgrade().
 //
 // `<assent/errors.hpp>` lists the exceptions, and doc/reference/cpp-state-machine.md is the manual.
 #ifndef ASSENT_MACHINE_HPP
@@ -32,6 +34,7 @@
 #endif
 
 #include <assent/acks.hpp>
+#include <assent/detail/carry.hpp>
 #include <assent/detail/description.hpp>
 #include <assent/errors.hpp>
 
@@ -44,8 +47,7 @@
 
 // ASSENT_FIELDS(...) lists the data members that make up the value of a class: the state of a state
 // machine, or a struct that is used in a field, an argument or a result. Write it inside the class.
-// The names are stored in checkpoints, so a later version must declare the fields that it renames
-// or drops; see Methods::field().
+// The names are stored in checkpoints, so changing the list needs a new version.
 #ifdef ASSENT_DOXYGEN
 #define ASSENT_FIELDS(...)
 #endif
@@ -139,8 +141,6 @@ class Context {
     bool is_sender_member() const { return read_caller(ASSENT_SAME_CLIENT).is_sender_member != 0; }
     // Returns the current members, sorted by ID.
     std::vector<Member> members() const;
-    // Returns the version of the application to which the group has switched.
-    uint32_t version() const { return values_.version; }
     // Returns the index of the write in the ledger. Several commands may share one write.
     uint64_t index() const { return values_.index; }
     // Returns a number that differs for each call. It is not suitable for secrets.
@@ -199,8 +199,6 @@ template <detail::Method M> class MethodSettings {
     template <typename... Names> MethodSettings parameters(const Names&... names);
     // Describes the method in the OpenAPI document of assent-gateway(8).
     MethodSettings doc(std::string text);
-    // Makes calls fail with Unsupported until the group has switched to at least `version`.
-    MethodSettings since(uint32_t version);
     // Hides the command from clients, so that only timers can call it.
     MethodSettings internal();
     // Lets the command run while other commands are refused because the ledgers' disks are nearly
@@ -209,25 +207,6 @@ template <detail::Method M> class MethodSettings {
 
   private:
     detail::MethodEntry& entry_;
-};
-
-// The settings of one field, as returned by Methods::field().
-class FieldSettings {
-  public:
-    // @private
-    FieldSettings(detail::FormerNames& former_names, const void* type, std::string_view name)
-        : former_names_(former_names), type_(type), name_(name) {}
-
-    // Declares that an earlier version saved this field under `former_name`.
-    FieldSettings was(std::string former_name) {
-        former_names_.names.push_back({type_, std::move(former_name), std::string(name_)});
-        return *this;
-    }
-
-  private:
-    detail::FormerNames& former_names_;
-    const void* type_;
-    std::string_view name_;
 };
 
 // The settings of one refusal, as returned by Methods::add_refusal().
@@ -260,6 +239,10 @@ template <typename T> class Methods {
     // on one replica. Any other method is a command, which runs on all replicas.
     template <detail::Method M> MethodSettings<M> add(std::string name, M method);
 
+    // Registers everything that the base class Base does, except for its upgrade handler and its
+    // discards. Call this function first. A later method or handler replaces the inherited one.
+    template <typename Base> void inherit();
+
     // Makes C++ clients throw R, a class derived from Refused, for refusals with the name that R
     // has. R must be constructible from nothing or from a string. Only the name and the message
     // reach the client.
@@ -285,27 +268,29 @@ template <typename T> class Methods {
     template <detail::Method M> void on_node_left(M handler) { on(ASSENT_NODE_LEFT, handler); }
 
     // Registers a method that runs after the fields have been loaded from a checkpoint. Use it to
-    // rebuild members that are derived from the fields, such as an index. It also runs after a
-    // migration. If it changes a field, the replica refuses to start.
+    // rebuild members that are derived from the fields, such as an index. It also runs during a
+    // migration. It must not change a field.
     void on_load(void (T::*handler)());
 
-    // Selects a renamed field, as in `field(&Vm::cpus).was("cores")`. A replica refuses to start if
-    // it would lose a saved field of T or of any struct in T. Keep the declaration for as long as
-    // you keep older backups.
-    template <typename F, typename S> FieldSettings field(F S::*member);
-    // Declares that a field of S was removed, as in `dropped<Vm>("notes")`. See field().
-    template <typename S = T> void dropped(std::string name);
+    // Registers a method that prepares a new group, for example by setting a periodic timer. It runs
+    // once on all replicas, before any command or query.
+    void on_create(void (T::*handler)(Context&));
 
-    // Registers a method with the parameters () or (Context&) that migrates the state. It runs once
-    // on all replicas, between two commands, when the group switches to `version` or past it. A new
-    // group runs it too, on the initial state. The replicas first try the method in child
-    // processes. If it fails there, the group keeps its version and its state.
-    template <detail::Method M> void on_upgrade(uint32_t version, M handler);
+    // Registers a method with the parameters (const Previous&) or (Context&, const Previous&) that
+    // completes the state when the group switches to T. The object has already received the fields
+    // that are not discarded. The replicas first try the method in child processes. If it fails
+    // there, the group keeps its version and its state.
+    template <detail::Method M> void on_upgrade(M handler);
+    // Declares that a field of Previous is not carried over, as in `discard("notes")`, or for a
+    // struct within it, `discard("Job.notes")`. A replica refuses to start if any other field would
+    // be lost or has another type.
+    void discard(std::string field) { description_.discards.push_back(std::move(field)); }
 
   private:
     template <typename M> void on(assent_event_t event, M handler);
 
     detail::Description& description_;
+    std::set<assent_event_t> handled_events_;
 };
 
 // ---- Calling a state machine

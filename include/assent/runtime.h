@@ -303,7 +303,7 @@ typedef struct {
     uint32_t size;
     /** The version whose behaviour is in effect, or 0 if the application has no versions. */
     uint32_t active_version;
-    /** 1 if an operator has held back the switch to a newer version. */
+    /** 1 if a newer version waits for the operator to switch to it. */
     uint32_t is_upgrade_held;
     /** The version to which the group is switching, or 0. */
     uint32_t pending_version;

@@ -32,7 +32,7 @@ class Divergence : public std::logic_error {
         kUnorderedIteration,
         kMissingField,
         kChangeBeforeRefusal,
-        // The old and the new version of the application behave differently.
+        // Two programs' classes for the same version behave differently.
         kVersion,
         // A command changed the result of a query without notifying one of the query's topics.
         kMissingNotify,
@@ -110,9 +110,8 @@ template <typename T> class TestClient {
 // "user:test". The time starts on 1 January 2020 and changes only in advance(). The context's seeds
 // are the same in every run.
 //
-// If Old is given, the cluster is in a rolling upgrade: one replica runs the earlier version Old
-// until finish_upgrade(), and each version must load the other's checkpoints. The constructor
-// throws Divergence if T would lose a field of Old or has another initial state.
+// If Old is given, the group has that earlier version until upgrade(), and one replica runs the
+// program of Old. The constructor throws Fatal if T does not fit the data of Old.
 template <typename T, typename Old = void>
 class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T> {
   public:
@@ -132,7 +131,7 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
 
     // Replaces the state and the time with those in a backup, a snapshot file or a replica's
     // checkpoint. `group` selects one of several groups in a backup. If the backup is from an
-    // earlier version, the upgrade handlers run now, or in finish_upgrade() if Old is given. Only a
+    // earlier version, the class of that version runs until upgrade(). Only a
     // checkpoint can be read without assentctl in the PATH. Throws Fatal if the file is unreadable.
     void load_backup(const std::string& path, const std::string& group = "") {
         this->replicas.load_backup(path, group);
@@ -176,16 +175,15 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     // Restarts all replicas from their checkpoints.
     void restart() { this->replicas.restart_all(); }
 
-    // Upgrades the replica that runs Old, and switches to T's version, which runs the upgrade
-    // handlers and enables the new commands. If a handler fails, this function throws Failed, and
-    // the cluster keeps the old version and its state.
-    void finish_upgrade() {
-        static_assert(!std::is_void_v<Old>, "this cluster has only one version");
-        this->replicas.finish_upgrade();
-    }
+    // Switches to T's version, like "assentctl machine upgrade". If the migration fails, this
+    // function throws Failed, and the cluster keeps the old version and its state.
+    void upgrade() { this->replicas.upgrade(); }
 
-    // Returns the object of one replica. The reference is valid until restart().
-    const T& state() const { return *static_cast<const T*>(this->replicas.object()); }
+    // Returns the object of one replica, whose class must be V. The reference is valid until
+    // restart(), upgrade() or load_backup().
+    template <typename V = T> const V& state() const {
+        return this->replicas.instance().template object_as<V>();
+    }
 
   private:
     detail::TestTask task_{this->replicas};

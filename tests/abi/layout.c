@@ -224,14 +224,12 @@ static void machines(void) {
     FIELD(assent_result_t, cause);
     SIZE(assent_method_t);
     FIELD(assent_method_t, kind);
-    FIELD(assent_method_t, since);
     FIELD(assent_method_t, signature);
     FIELD(assent_method_t, flags);
     SIZE(assent_member_t);
     FIELD(assent_member_t, node);
     FIELD(assent_member_t, is_replica);
     SIZE(assent_context_t);
-    FIELD(assent_context_t, version);
     FIELD(assent_context_t, time_us);
     FIELD(assent_context_t, index);
     FIELD(assent_context_t, seed);
@@ -252,11 +250,13 @@ static void machines(void) {
     FIELD(assent_machine_type_t, validate);
     FIELD(assent_machine_type_t, execute);
     FIELD(assent_machine_type_t, handle_event);
+    FIELD(assent_machine_type_t, create);
     FIELD(assent_machine_type_t, upgrade);
     FIELD(assent_machine_type_t, save);
     FIELD(assent_machine_type_t, load);
     FIELD(assent_machine_type_t, fork);
     FIELD(assent_machine_type_t, status);
+    FIELD(assent_machine_type_t, previous);
     SIZE(assent_replica_options_t);
     FIELD(assent_replica_options_t, flags);
     FIELD(assent_replica_options_t, group);

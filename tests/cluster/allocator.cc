@@ -25,6 +25,7 @@ using Json = nlohmann::json;
 // Version 2 of the allocator adds a command and a field.
 struct Pool2 : Pool {
     static constexpr uint32_t version = 2;
+    using Previous = Pool;
     uint64_t revocations = 0;
     ASSENT_FIELDS(leases, used, revocations)
 
@@ -34,10 +35,8 @@ struct Pool2 : Pool {
     }
 
     static void describe(assent::Methods<Pool2>& methods) {
-        methods.add("allocate", &Pool::allocate);
-        methods.add("release", &Pool::release);
-        methods.add("list", &Pool::list);
-        methods.add("revoke", &Pool2::revoke).since(2);
+        methods.inherit<Pool>();
+        methods.add("revoke", &Pool2::revoke);
     }
 };
 

@@ -89,7 +89,7 @@ struct Journal {
         append(event + " " + client + "node " + to_string(member.node));
     }
 
-    template <typename T> static void describe(assent::Methods<T>& methods) {
+    static void describe(assent::Methods<Journal>& methods) {
         methods.add("append", &Journal::append).validate([](const std::string& line) {
             if (line == "forbidden") throw std::invalid_argument("this line is forbidden");
         });
@@ -114,14 +114,15 @@ struct Journal {
 
 struct Journal2 : Journal {
     static constexpr uint32_t version = 2;
+    using Previous = Journal;
     uint64_t counter = 0;
     ASSENT_FIELDS(lines, stamps, counter)
 
     uint64_t count() { return ++counter; }
 
     static void describe(assent::Methods<Journal2>& methods) {
-        Journal::describe(methods);
-        methods.add("count", &Journal2::count).since(2);
+        methods.inherit<Journal>();
+        methods.add("count", &Journal2::count);
     }
 };
 

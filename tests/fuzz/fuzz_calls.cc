@@ -32,8 +32,7 @@ void convert_values(const schema::Schema& types, const schema::Schema& older, st
     }
     schema::compare_types(older.state(), types.state(), "");
     schema::find_unknown_part(bytes, types.state());
-    const std::string converted = schema::convert_to_newer(bytes, types.state());
-    detail::Reader(schema::convert_to_older(converted, types.state(), older.state())).skip();
+    schema::add_defaults(bytes, types.state());
 }
 
 void convert_time(const calls::TimeFormat& format, std::string_view text) {

@@ -51,15 +51,14 @@ struct Inventory {
         methods.add("put", &Inventory::put);
         methods.add("erase", &Inventory::erase);
         methods.add("get", &Inventory::get);
-        methods.field(&Item::tags).was("labels");
-        methods.dropped<Item>("notes");
         methods.on_client_left(&Inventory::record_departure);
     }
 };
 
 struct Copy {
-    assent::detail::InstanceOf<Inventory> instance;
-    StateMachine machine{instance.type(), static_cast<assent::detail::Instance*>(&instance),
+    std::unique_ptr<assent::detail::Instance> instance =
+        assent::detail::Instance::make<Inventory>();
+    StateMachine machine{instance->type(), instance.get(),
                          [](std::string_view, const assent::pb::MachineResult&) {}};
 };
 

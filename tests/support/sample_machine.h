@@ -32,8 +32,7 @@ struct Spec {
 // Returns a schema with the methods create(spec), find(name, limit, phase) and count().
 inline std::string encode_schema() {
     using detail::SchemaBuilder, detail::SchemaNode;
-    const detail::FormerNames former_names{{{&detail::type_key<Disk>, "store", "pool"}}};
-    SchemaBuilder builder(former_names);
+    SchemaBuilder builder;
     const size_t spec = builder.add_type<Spec>(builder);
     const auto make_method = [spec](const char* name, const std::vector<SchemaNode>& parameters) {
         return SchemaNode()

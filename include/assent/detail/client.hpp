@@ -402,7 +402,6 @@ Result<R>::Result(const assent_result_t& result, const detail::Description* desc
     } else if constexpr (!std::is_void_v<R>) {
         try {
             detail::Reader reader({static_cast<const char*>(result.data), result.length});
-            reader.former_names = description ? &description->former_names : nullptr;
             reader.is_from_newer_version = result.flags & ASSENT_RESULT_FROM_NEWER_VERSION;
             detail::decode(reader, value_);
             reader.require_end();

@@ -60,6 +60,8 @@ struct Signature<R (C::*)(Parameters...) const noexcept(kNoexcept)>
 
 template <typename M>
 concept Method = std::is_member_function_pointer_v<M>;
+template <typename T>
+concept HasPrevious = Struct<typename T::Previous>;
 template <typename M, typename T>
 concept MethodOf = Method<M> && std::is_base_of_v<typename Signature<M>::Class, T>;
 template <typename M> using ResultOf = typename Signature<M>::Result;
@@ -164,15 +166,15 @@ struct MethodEntry {
     std::string signature;
     std::string doc;
     assent_method_kind_t kind = ASSENT_METHOD_COMMAND;
-    uint32_t since = 1;
     uint32_t flags = 0;
     std::vector<Parameter> parameters;
     SchemaBuilder::AddType add_result_type = nullptr;
-    // The pointer to the member function.
-    std::any pointer;
+    // The pointers to the member function, and to the inherited ones that it replaces.
+    std::vector<std::any> pointers;
+    bool is_inherited = false;
     // Both functions throw MalformedArguments, or the exception of the author's code.
     std::function<void(const std::string& name, std::string_view arguments)> validate;
-    std::function<void(const std::string& name, void* object, std::string_view arguments,
+    std::function<void(void* object, const std::string& name, std::string_view arguments,
                        Context& context, Writer& result)>
         execute;
 };
@@ -185,7 +187,8 @@ struct Description {
     };
 
     uint32_t version = 1;
-    uint32_t oldest_version = 0;
+    const Description* previous = nullptr;
+    std::vector<std::string> discards;
     std::vector<std::unique_ptr<MethodEntry>> methods;
     std::list<Refusal> refusals;
     // Indexed by type_key.
@@ -193,21 +196,22 @@ struct Description {
     // Indexed by assent_event_t.
     std::array<std::function<void(void* object, Context&, const Member&)>, 5> event_handlers;
     std::function<void(void* object)> load_handler;
-    // Indexed by the version that the handler introduces.
-    std::map<uint32_t, std::function<void(void* object, Context&)>> upgrade_handlers;
-    FormerNames former_names;
+    std::function<void(void* object, Context&)> create_handler;
+    std::function<void(void* object, Context&, const void* old)> upgrade_handler;
 
     // Returns null if the method is not registered.
     template <Method M> const MethodEntry* find(M method) const {
         for (const auto& entry : methods) {
-            const M* candidate = std::any_cast<M>(&entry->pointer);
-            if (candidate && *candidate == method) return entry.get();
+            for (const std::any& pointer : entry->pointers) {
+                const M* candidate = std::any_cast<M>(&pointer);
+                if (candidate && *candidate == method) return entry.get();
+            }
         }
         return nullptr;
     }
 
     std::string encode_schema(SchemaBuilder::AddType add_state_type) const {
-        SchemaBuilder builder(former_names);
+        SchemaBuilder builder;
         const size_t state = add_state_type(builder);
         std::vector<SchemaNode> nodes;
         for (const auto& entry : methods) {
@@ -224,7 +228,7 @@ struct Description {
         for (const auto& [type, text] : type_docs) builder.set_doc(type, text);
         std::vector<SchemaNode> refusal_nodes;
         for (const Refusal& refusal : refusals) refusal_nodes.push_back(refusal.node);
-        return builder.finish(state, nodes, oldest_version, refusal_nodes);
+        return builder.finish(state, nodes, discards, refusal_nodes);
     }
 };
 

@@ -56,24 +56,6 @@ inline constexpr bool kIsA<Template<Arguments...>, Template> = true;
 // The address of this variable identifies a type.
 template <typename T> inline char type_key = 0;
 
-// A name that a field of a struct had in an earlier version.
-struct FormerName {
-    const void* type;
-    std::string name;
-    // Empty if the field was dropped.
-    std::string current;
-};
-
-struct FormerNames {
-    std::vector<FormerName> names;
-
-    const FormerName* find(const void* type, std::string_view name) const {
-        for (const FormerName& former : names)
-            if (former.type == type && former.name == name) return &former;
-        return nullptr;
-    }
-};
-
 template <typename T>
 concept Converted = requires(const T& value) {
     Converter<T>::encode(value);
@@ -459,16 +441,14 @@ template <Struct T> void decode_struct(Reader& reader, T& value) {
     std::string_view unknown_name;
     for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
         const std::string_view name = reader.read_string();
-        const FormerName* former =
-            reader.former_names ? reader.former_names->find(&type_key<T>, name) : nullptr;
         try {
-            const size_t i = detail::decode_field(reader, value, former ? former->current : name);
+            const size_t i = detail::decode_field(reader, value, name);
             if (i != is_given.size()) {
                 if (!std::exchange(is_given[i], true)) ++known_count;
                 continue;
             }
             if (reader.rejects_unknown_fields) throw EncodingError("the struct has no such field");
-            if (!former) unknown_name = name;
+            unknown_name = name;
             reader.skip();
         } catch (const EncodingError& error) {
             error.throw_within("field '" + std::string(name.substr(0, 64)) + "'");

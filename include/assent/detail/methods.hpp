@@ -44,6 +44,8 @@ uint64_t to_microseconds(std::chrono::duration<Rep, Period> delay) {
     return static_cast<uint64_t>(std::chrono::ceil<std::chrono::microseconds>(delay).count());
 }
 
+template <typename T> const Description& description_of();
+
 inline void check_timer_result(cs_error_t error) {
     if (error == CS_ERR_NO_MEMORY) throw std::bad_alloc();
     if (error != CS_OK) throw std::invalid_argument(assent_error_detail());
@@ -144,11 +146,6 @@ template <detail::Method M> MethodSettings<M> MethodSettings<M>::doc(std::string
     return *this;
 }
 
-template <detail::Method M> MethodSettings<M> MethodSettings<M>::since(uint32_t version) {
-    entry_.since = version;
-    return *this;
-}
-
 template <detail::Method M> MethodSettings<M> MethodSettings<M>::internal() {
     static_assert(!detail::Signature<M>::kIsQuery, "a const method cannot be internal");
     entry_.kind = ASSENT_METHOD_INTERNAL;
@@ -173,15 +170,20 @@ MethodSettings<M> Methods<T>::add(std::string name, M method) {
         "a const method is a query and cannot set timers. Take a const assent::Context&.");
 
     auto& entry = *description_.methods.emplace_back(std::make_unique<detail::MethodEntry>());
+    std::erase_if(description_.methods, [&](const auto& other) {
+        const bool is_replaced = other->is_inherited && other->name == name;
+        if (is_replaced) entry.pointers = other->pointers;
+        return is_replaced;
+    });
     entry.name = std::move(name);
     entry.signature = '(' + detail::name_types(static_cast<Arguments*>(nullptr)) + ") -> " +
                       detail::name_type<R>();
     entry.kind = Signature::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
     entry.parameters = detail::list_parameters(static_cast<Arguments*>(nullptr));
     entry.add_result_type = &detail::SchemaBuilder::add_type<R>;
-    entry.pointer = method;
+    entry.pointers.emplace_back(method);
     entry.validate = &detail::decode_arguments<Arguments>;
-    entry.execute = [method](const std::string& method_name, void* object, std::string_view bytes,
+    entry.execute = [method](void* object, const std::string& method_name, std::string_view bytes,
                              Context& context, detail::Writer& result) {
         const auto call = [method, object, &context](auto&&... arguments) -> decltype(auto) {
             T& self = *static_cast<T*>(object);
@@ -237,7 +239,7 @@ template <typename T> RefusalSettings Methods<T>::add_refusal(std::string name) 
 template <typename T> template <typename M> void Methods<T>::on(assent_event_t event, M handler) {
     static_assert(std::is_same_v<detail::ArgumentsOf<M>, std::tuple<Member>>,
                   "an event handler takes (assent::Member) or (assent::Context&, assent::Member)");
-    if (description_.event_handlers[event])
+    if (!handled_events_.insert(event).second)
         throw std::logic_error("describe() registers two handlers for the same event");
     description_.event_handlers[event] = [handler](void* object, [[maybe_unused]] Context& context,
                                                    const Member& member) {
@@ -253,49 +255,53 @@ template <typename T> void Methods<T>::on_load(void (T::*handler)()) {
     description_.load_handler = [handler](void* object) { (static_cast<T*>(object)->*handler)(); };
 }
 
-template <typename T>
-template <typename F, typename S>
-FieldSettings Methods<T>::field(F S::*member) {
-    // The pointer to an inherited member has the type of the base class.
-    using Owner = std::conditional_t<std::is_base_of_v<S, T>, T, S>;
-    static_assert(detail::Struct<Owner>, "the member belongs to a class without ASSENT_FIELDS");
-    const auto sample = std::make_unique<Owner>();
-    const void* const address = std::addressof((*sample).*member);
-    size_t position = 0;
-    const bool is_listed = std::apply(
-        [address, &position](const auto&... fields) {
-            return ((std::addressof(fields) == address || (++position, false)) || ...);
-        },
-        detail::Fields::tie(*sample));
-    if (!is_listed) throw std::logic_error("the member passed to field() is not in ASSENT_FIELDS");
-    return {description_.former_names, &detail::type_key<Owner>,
-            detail::kFieldNames<Owner>[position]};
+template <typename T> void Methods<T>::on_create(void (T::*handler)(Context&)) {
+    description_.create_handler = [handler](void* object, Context& context) {
+        (static_cast<T*>(object)->*handler)(context);
+    };
 }
 
-template <typename T> template <typename S> void Methods<T>::dropped(std::string name) {
-    static_assert(detail::Struct<S>, "dropped() takes a class with ASSENT_FIELDS");
-    description_.former_names.names.push_back({&detail::type_key<S>, std::move(name), ""});
-}
-
-template <typename T>
-template <detail::Method M>
-void Methods<T>::on_upgrade(uint32_t version, M handler) {
-    static_assert(std::tuple_size_v<detail::ArgumentsOf<M>> == 0,
-                  "an upgrade handler takes () or (assent::Context&)");
-    if (version < 2 || version > description_.version)
-        throw std::logic_error(
-            "on_upgrade() takes a version from 2 to that of the class. Declare "
-            "or raise `static constexpr uint32_t version`");
-    if (description_.upgrade_handlers.contains(version))
-        throw std::logic_error("describe() registers two upgrade handlers for the same version");
-    description_.upgrade_handlers[version] = [handler](void* object,
-                                                       [[maybe_unused]] Context& context) {
+template <typename T> template <detail::Method M> void Methods<T>::on_upgrade(M handler) {
+    using Old = typename T::Previous;
+    static_assert(
+        std::is_same_v<detail::ArgumentsOf<M>, std::tuple<Old>>,
+        "an upgrade handler takes (const Previous&) or (assent::Context&, const Previous&)");
+    description_.upgrade_handler = [handler](void* object, [[maybe_unused]] Context& context,
+                                             const void* old) {
         if constexpr (detail::Signature<M>::kTakesContext) {
-            (static_cast<T*>(object)->*handler)(context);
+            (static_cast<T*>(object)->*handler)(context, *static_cast<const Old*>(old));
         } else {
-            (static_cast<T*>(object)->*handler)();
+            (static_cast<T*>(object)->*handler)(*static_cast<const Old*>(old));
         }
     };
+}
+
+template <typename T> template <typename Base> void Methods<T>::inherit() {
+    static_assert(std::is_base_of_v<Base, T> && !std::is_same_v<Base, T>,
+                  "inherit() takes a base class");
+    const detail::Description& base = detail::description_of<Base>();
+    const auto adopt = [](auto& own, const auto& inherited) {
+        if (own || !inherited) return;
+        own = [inherited](void* object, auto&&... rest) {
+            inherited(static_cast<Base*>(static_cast<T*>(object)), rest...);
+        };
+    };
+    for (const auto& source : base.methods) {
+        auto& entry =
+            *description_.methods.emplace_back(std::make_unique<detail::MethodEntry>(*source));
+        entry.is_inherited = true;
+        adopt(entry.execute = nullptr, source->execute);
+    }
+    for (size_t event = 0; event < base.event_handlers.size(); ++event)
+        adopt(description_.event_handlers[event], base.event_handlers[event]);
+    adopt(description_.load_handler, base.load_handler);
+    adopt(description_.create_handler, base.create_handler);
+    description_.refusals.insert(description_.refusals.end(), base.refusals.begin(),
+                                 base.refusals.end());
+    for (const auto& [type, text] : base.type_docs)
+        description_.type_docs.emplace(type == &detail::type_key<Base> ? &detail::type_key<T>
+                                                                       : type,
+                                       text);
 }
 
 namespace detail {
@@ -309,8 +315,7 @@ template <typename T> const Description& description_of() {
         // A data member that happens to be called `version` is not the version of the application.
         if constexpr (requires { requires std::is_pointer_v<decltype(&T::version)>; })
             collected.version = T::version;
-        if constexpr (requires { requires std::is_pointer_v<decltype(&T::oldest_version)>; })
-            collected.oldest_version = T::oldest_version;
+        if constexpr (HasPrevious<T>) collected.previous = &description_of<typename T::Previous>();
         Methods<T> methods(collected);
         T::describe(methods);
         return collected;
@@ -335,56 +340,115 @@ inline const char* current_exception_message() noexcept {
     }
 }
 
-// An object of the author's class, with the callbacks through which the runtime uses it. The
-// `object` argument of the callbacks is a pointer to the Instance.
+// An object of the class of the group's version, with the callbacks through which the runtime uses
+// it. The `object` argument of the callbacks is a pointer to the Instance.
 class Instance {
+    friend class TestMachine;
+
   public:
-    // Both arguments must outlive the instance.
-    Instance(const Description& description, const std::string& schema)
-        : description_(description) {
-        for (const auto& entry : description.methods)
-            methods_.push_back({entry->name.c_str(), entry->kind, entry->since,
-                                entry->signature.c_str(),
-                                entry->flags | ASSENT_METHOD_SHARE_WATCHES});
-        type_.size = sizeof type_;
-        type_.version = description.version;
-        type_.methods = methods_.data();
-        type_.method_count = methods_.size();
-        type_.schema = schema.data();
-        type_.schema_length = schema.size();
-        type_.validate = &on_validate;
-        type_.execute = &on_execute;
-        type_.handle_event = &on_event;
-        type_.upgrade = &on_upgrade;
-        if (!description.upgrade_handlers.empty())
-            type_.newest_upgrade = description.upgrade_handlers.rbegin()->first;
-        type_.save = &on_save;
-        type_.load = &on_load;
+    // Returns an instance for the newest class T and its previous classes.
+    template <typename T> static std::unique_ptr<Instance> make() {
+        auto instance = std::make_unique<Instance>();
+        instance->add_class<T>();
+        instance->reset<T>();
+        return instance;
     }
-    Instance(const Instance&) = delete;
-    virtual ~Instance() = default;
 
-    const assent_machine_type_t& type() const { return type_; }
-
-    virtual void* object() = 0;
-    virtual void save(Writer& writer) = 0;
-    // Replaces the object with a new one that has the fields in `bytes`.
-    virtual void load(std::string_view bytes) = 0;
+    // Returns the type of the newest class.
+    const assent_machine_type_t& type() const { return classes_.back().type; }
+    const Description& description() const { return *description_; }
+    void* object() const { return object_.get(); }
+    // Throws std::logic_error unless the group has the version of T.
+    template <typename T> T& object_as() const {
+        if (description_ == &description_of<T>()) return *static_cast<T*>(object());
+        throw std::logic_error("the state has the class of version " +
+                               std::to_string(description_->version) +
+                               ". Name that class, as in state<Previous>()");
+    }
 
     std::string encode_fields() {
         Writer writer;
-        save(writer);
+        save_(writer, object());
         return std::move(writer.buffer());
     }
 
     // The Server that owns this instance, if any.
     Server* server = nullptr;
+    // Only the test kit sets this log.
     TopicLog* topic_log = nullptr;
 
-  protected:
-    const Description& description_;
-
   private:
+    struct Class {
+        std::vector<assent_method_t> methods;
+        assent_machine_type_t type{};
+    };
+
+    template <typename T> const assent_machine_type_t* add_class() {
+        static_assert(Struct<T>,
+                      "a state machine must list its data members with ASSENT_FIELDS(...)");
+        static_assert(
+            std::is_default_constructible_v<T>,
+            "a state machine must be default-constructible, because all replicas must start "
+            "from the same state. Pass settings to it in a command.");
+        const Description& description = description_of<T>();
+        Class added;
+        assent_machine_type_t& type = added.type;
+        if constexpr (HasPrevious<T>) {
+            type.previous = add_class<typename T::Previous>();
+            type.upgrade = &on_upgrade<T>;
+        }
+        for (const auto& entry : description.methods)
+            added.methods.push_back({entry->name.c_str(), entry->kind, entry->signature.c_str(),
+                                     entry->flags | ASSENT_METHOD_SHARE_WATCHES});
+        type.size = sizeof type;
+        type.version = description.version;
+        type.methods = added.methods.data();
+        type.method_count = added.methods.size();
+        type.schema = schema_of<T>().data();
+        type.schema_length = schema_of<T>().size();
+        type.validate = &on_validate<T>;
+        type.execute = &on_execute;
+        type.handle_event = &on_event;
+        type.create = &on_create<T>;
+        type.save = &on_save;
+        type.load = &on_load<T>;
+        type.has_create_handler = description.create_handler != nullptr;
+        type.has_upgrade_handler = description.upgrade_handler != nullptr;
+        return &classes_.emplace_back(std::move(added)).type;
+    }
+
+    // Replaces the object with one of the class T in its initial state.
+    template <typename T> T& reset() {
+        object_ = std::make_shared<T>();
+        description_ = &description_of<T>();
+        save_ = [](Writer& writer, const void* saved) {
+            detail::encode(writer, *static_cast<const T*>(saved));
+        };
+        return *static_cast<T*>(object());
+    }
+
+    void run_load_handler() {
+        if (!description_->load_handler) return;
+        const std::string before = topic_log ? encode_fields() : "";
+        description_->load_handler(object());
+        if (topic_log && encode_fields() != before)
+            throw std::logic_error("the handler for on_load() has changed a field");
+    }
+
+    template <typename T> void migrate(const assent_context_t& values) {
+        const auto old = std::static_pointer_cast<typename T::Previous>(object_);
+        Carrier(description_of<T>().discards).carry_fields(*old, reset<T>(), "");
+        run_load_handler();
+        if (!description_->upgrade_handler) return;
+        Context context(values, *description_, topic_log);
+        description_->upgrade_handler(object(), context, old.get());
+        // The derived members must equal those of a replica that restarts now.
+        const auto migrated = std::static_pointer_cast<T>(object_);
+        auto fields = Fields::tie(*migrated);
+        Fields::tie(reset<T>()).swap(fields);
+        run_load_handler();
+    }
+
     // Runs `work` and converts its exception to a status. `failure` is the status for an exception
     // that has no special meaning. Work that cannot change the state survives a lack of memory,
     // because one client could otherwise stop every replica with an absurd argument.
@@ -412,9 +476,10 @@ class Instance {
         }
     }
 
-    static assent_call_status_t on_validate(void* self, size_t method, const void* arguments,
+    template <typename T>
+    static assent_call_status_t on_validate(void*, size_t method, const void* arguments,
                                             size_t length, assent_output_t* output) {
-        const MethodEntry& entry = *static_cast<Instance*>(self)->description_.methods[method];
+        const MethodEntry& entry = *description_of<T>().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
         return guard(output, ASSENT_CALL_REJECTED, false,
                      [&entry, bytes] { entry.validate(entry.name, bytes); });
@@ -424,13 +489,13 @@ class Instance {
                                            size_t length, const assent_context_t* values,
                                            assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
-        const MethodEntry& entry = *instance.description_.methods[method];
+        const MethodEntry& entry = *instance.description().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
         const auto work = [&instance, &entry, bytes, values, output] {
-            Context context(*values, instance.description_, instance.topic_log);
+            Context context(*values, instance.description(), instance.topic_log);
             Writer result(output);
             result.rejects_unknown_enumerators = true;
-            entry.execute(entry.name, instance.object(), bytes, context, result);
+            entry.execute(instance.object(), entry.name, bytes, context, result);
             result.flush();
         };
         return guard(output, ASSENT_CALL_FAILED, entry.kind != ASSENT_METHOD_QUERY, work);
@@ -439,77 +504,65 @@ class Instance {
     static assent_call_status_t on_event(void* self, assent_event_t event,
                                          const assent_context_t* values, assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
-        const auto& handlers = instance.description_.event_handlers;
+        const auto& handlers = instance.description().event_handlers;
         if (static_cast<size_t>(event) >= handlers.size() || !handlers[event])
             return ASSENT_CALL_OK;
         return guard(output, ASSENT_CALL_FAILED, true, [&instance, &handlers, event, values] {
-            Context context(*values, instance.description_, instance.topic_log);
+            Context context(*values, instance.description(), instance.topic_log);
             const bool is_replica = event == ASSENT_NODE_JOINED || event == ASSENT_NODE_LEFT;
             handlers[event](instance.object(), context,
                             {values->sender, values->sender_node, is_replica});
         });
     }
 
-    static assent_call_status_t on_upgrade(void* self, uint32_t previous_version,
-                                           const assent_context_t* values,
-                                           assent_output_t* output) {
+    template <typename T>
+    static assent_call_status_t on_create(void* self, const assent_context_t* values,
+                                          assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
-        return guard(output, ASSENT_CALL_FAILED, true, [&instance, previous_version, values] {
-            Context context(*values, instance.description_, instance.topic_log);
-            for (const auto& [version, handler] : instance.description_.upgrade_handlers) {
-                if (version <= previous_version || version > values->version) continue;
-                handler(instance.object(), context);
-                // The derived members must equal those of a replica that restarts now.
-                if (instance.description_.load_handler) instance.load(instance.encode_fields());
-            }
+        return guard(output, ASSENT_CALL_FAILED, true, [&instance, values] {
+            const Description& description = description_of<T>();
+            if (instance.description_ != &description) instance.reset<T>();
+            Context context(*values, description, instance.topic_log);
+            if (description.create_handler) description.create_handler(instance.object(), context);
         });
     }
 
+    template <typename T>
+    static assent_call_status_t on_upgrade(void* self, const assent_context_t* values,
+                                           assent_output_t* output) {
+        return guard(output, ASSENT_CALL_FAILED, true,
+                     [self, values] { static_cast<Instance*>(self)->migrate<T>(*values); });
+    }
+
     static assent_call_status_t on_save(void* self, assent_output_t* output) {
-        return guard(output, ASSENT_CALL_FAILED, false, [self, output] {
+        Instance& instance = *static_cast<Instance*>(self);
+        return guard(output, ASSENT_CALL_FAILED, false, [&instance, output] {
             Writer writer(output);
-            static_cast<Instance*>(self)->save(writer);
+            instance.save_(writer, instance.object());
             writer.flush();
         });
     }
 
+    template <typename T>
     static assent_call_status_t on_load(void* self, const void* data, size_t length,
                                         assent_output_t* output) {
-        return guard(output, ASSENT_CALL_FAILED, true, [self, data, length] {
-            static_cast<Instance*>(self)->load({static_cast<const char*>(data), length});
+        Instance& instance = *static_cast<Instance*>(self);
+        return guard(output, ASSENT_CALL_FAILED, true, [&instance, data, length] {
+            Reader reader({static_cast<const char*>(data), length});
+            reader.rejects_unknown_fields = true;
+            // The old object is destroyed first, so that two large states never exist at once.
+            detail::decode(reader, instance.reset<T>());
+            reader.require_end();
+            instance.run_load_handler();
         });
     }
 
-    std::vector<assent_method_t> methods_;
-    assent_machine_type_t type_{};
-};
-
-template <typename T> class InstanceOf final : public Instance {
-    static_assert(Struct<T>, "a state machine must list its data members with ASSENT_FIELDS(...)");
-    static_assert(std::is_default_constructible_v<T>,
-                  "a state machine must be default-constructible, because all replicas must start "
-                  "from the same state. Pass settings to it in a command.");
-
-  public:
-    InstanceOf() : Instance(description_of<T>(), schema_of<T>()) { object_.emplace(); }
-
-    void* object() override { return &*object_; }
-    void save(Writer& writer) override { detail::encode(writer, *object_); }
-    void load(std::string_view bytes) override {
-        Reader reader(bytes);
-        reader.rejects_unknown_fields = true;
-        // The old object is destroyed first, so that two large states never exist at once.
-        detail::decode(reader, object_.emplace());
-        reader.require_end();
-        if (!description_.load_handler) return;
-        const size_t digest = std::hash<std::string>()(encode_fields());
-        description_.load_handler(object());
-        if (std::hash<std::string>()(encode_fields()) != digest)
-            throw std::logic_error("the handler for on_load() has changed a field");
-    }
-
-  private:
-    std::optional<T> object_;
+    // Oldest first.
+    std::list<Class> classes_;
+    // These three members belong to the class of the group's version.
+    const Description* description_ = nullptr;
+    std::shared_ptr<void> object_;
+    void (*save_)(Writer&, const void* object) = nullptr;
 };
 
 }  // namespace detail

@@ -127,7 +127,7 @@ class Server {
     }
 
     assent_replica_t* handle() const { return handle_; }
-    void* object() const { return instance_->object(); }
+    const Instance& instance() const { return *instance_; }
 
     bool dispatch(int timeout_ms) {
         const cs_error_t error = assent_replica_dispatch(handle_, timeout_ms);
@@ -255,8 +255,7 @@ template <typename T> bool Mastership<T>::wait_for(std::chrono::milliseconds dur
 
 template <typename T>
 Replica<T>::Replica(ReplicaOptions options)
-    : server_(std::make_unique<detail::Server>(std::move(options),
-                                               std::make_unique<detail::InstanceOf<T>>())) {}
+    : server_(std::make_unique<detail::Server>(std::move(options), detail::Instance::make<T>())) {}
 
 // The task ends before `server_` is destroyed, because the task uses this object.
 template <typename T> Replica<T>::~Replica() { server_->end_task(); }
@@ -295,7 +294,7 @@ template <typename T> void Replica<T>::on_change(std::function<void(const T&)> h
 }
 
 template <typename T> const T& Replica<T>::state() const {
-    return *static_cast<const T*>(server_->object());
+    return server_->instance().template object_as<T>();
 }
 
 template <typename T> assent_replica_t* Replica<T>::handle() const { return server_->handle(); }

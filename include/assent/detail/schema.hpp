@@ -46,8 +46,6 @@ class SchemaBuilder {
     // Adds a type to a schema, and returns its position there.
     using AddType = size_t (*)(SchemaBuilder&);
 
-    explicit SchemaBuilder(const FormerNames& former_names) : former_names_(former_names) {}
-
     template <typename T> static size_t add_type(SchemaBuilder& builder) {
         const auto [position, is_new] =
             builder.positions_.try_emplace(&type_key<T>, builder.types_.size());
@@ -69,7 +67,7 @@ class SchemaBuilder {
     }
 
     std::string finish(size_t state, const std::vector<SchemaNode>& methods,
-                       uint32_t oldest_version = 0,
+                       const std::vector<std::string>& discards = {},
                        const std::vector<SchemaNode>& refusals = {}) const {
         Writer writer;
         writer.begin_map(5);
@@ -77,8 +75,8 @@ class SchemaBuilder {
         writer.buffer() += SchemaNode::encode_nodes(types_);
         writer.write_string("state");
         writer.write_unsigned(state);
-        writer.write_string("oldest_version");
-        writer.write_unsigned(oldest_version);
+        writer.write_string("discards");
+        detail::encode(writer, discards);
         writer.write_string("methods");
         writer.buffer() += SchemaNode::encode_nodes(methods);
         writer.write_string("refusals");
@@ -97,15 +95,7 @@ class SchemaBuilder {
         return make_node(kind).set("items", add_types(static_cast<std::tuple<Types...>*>(nullptr)));
     }
 
-    std::vector<std::string> list_former_names(const void* type, std::string_view current) const {
-        std::vector<std::string> names;
-        for (const FormerName& former : former_names_.names)
-            if (former.type == type && former.current == current) names.push_back(former.name);
-        return names;
-    }
-
-    SchemaNode describe_struct(const void* type, std::string_view name,
-                               const std::string_view* field_names,
+    SchemaNode describe_struct(std::string_view name, const std::string_view* field_names,
                                const std::vector<size_t>& field_types,
                                const std::vector<std::string>& defaults) const {
         constexpr size_t kMaxDefaultBytes = 4096;
@@ -116,13 +106,8 @@ class SchemaBuilder {
             if (!defaults[i].empty() && defaults[i].size() <= kMaxDefaultBytes)
                 fields.back().set("default",
                                   std::vector<uint8_t>(defaults[i].begin(), defaults[i].end()));
-            if (const auto names = list_former_names(type, field_names[i]); !names.empty())
-                fields.back().set("was", names);
         }
-        SchemaNode node = make_node("struct").set_text("name", name).set_nodes("fields", fields);
-        if (const auto names = list_former_names(type, ""); !names.empty())
-            node.set("dropped", names);
-        return node;
+        return make_node("struct").set_text("name", name).set_nodes("fields", fields);
     }
 
     template <typename E> SchemaNode describe_enum() {
@@ -156,7 +141,7 @@ class SchemaBuilder {
             return node;
         } else if constexpr (Struct<T>) {
             using Tied = decltype(Fields::tie(std::declval<T&>()));
-            return describe_struct(&type_key<T>, name_class<T>(), kFieldNames<T>.data(),
+            return describe_struct(name_class<T>(), kFieldNames<T>.data(),
                                    add_types(static_cast<Tied*>(nullptr)), defaults_of<T>());
         } else if constexpr (Integer<T>) {
             return make_node("int")
@@ -191,7 +176,6 @@ class SchemaBuilder {
         }
     }
 
-    const FormerNames& former_names_;
     std::vector<SchemaNode> types_;
     std::map<const void*, size_t> positions_;
 };

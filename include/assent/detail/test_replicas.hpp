@@ -13,18 +13,32 @@ namespace assent::detail {
 struct TestedType {
     const Description& (*description)();
     std::unique_ptr<Instance> (*make_instance)();
-    bool (*reorder_containers)(void* object, bool is_descending);
-    std::string (*copy_unlisted_bytes)(const void* object);
+    bool (*reorder_containers)(const Instance&, bool is_descending);
+    std::string (*copy_unlisted_bytes)(const Instance&);
 };
+
+// Calls `visit` with the object, whose class is T or one of its previous classes.
+template <typename T, typename Visit> auto visit_object(const Instance& instance, Visit visit) {
+    if constexpr (HasPrevious<T>) {
+        if (&instance.description() != &description_of<T>())
+            return visit_object<typename T::Previous>(instance, visit);
+    }
+    return visit(instance.object_as<T>());
+}
 
 template <typename T>
 inline constexpr TestedType kTestedType = {
-    &description_of<T>,
-    []() -> std::unique_ptr<Instance> { return std::make_unique<InstanceOf<T>>(); },
-    [](void* object, bool is_descending) {
-        return detail::reorder_containers(*static_cast<T*>(object), is_descending);
+    &description_of<T>, &Instance::make<T>,
+    [](const Instance& instance, bool is_descending) {
+        return visit_object<T>(instance, [is_descending](auto& object) {
+            return detail::reorder_containers(object, is_descending);
+        });
     },
-    [](const void* object) { return detail::copy_unlisted_bytes(*static_cast<const T*>(object)); }};
+    [](const Instance& instance) {
+        return visit_object<T>(instance, [](const auto& object) {
+            return detail::copy_unlisted_bytes(object);
+        });
+    }};
 
 // A copy of an assent_result_t that owns its data.
 struct StepResult {
@@ -66,10 +80,11 @@ class TestMachine {
   public:
     explicit TestMachine(const TestedType& type) : instance_(type.make_instance()) {
         instance_->topic_log = &topics;
-        assent_machine_type_t callbacks = instance_->type();
-        callbacks.execute = &observe<&assent_machine_type_t::execute>;
-        callbacks.handle_event = &observe<&assent_machine_type_t::handle_event>;
-        check(assent_machine_create(&callbacks, instance_.get(), &handle_));
+        for (Instance::Class& each : instance_->classes_) {
+            each.type.execute = &observe<&Instance::on_execute>;
+            each.type.handle_event = &observe<&Instance::on_event>;
+        }
+        check(assent_machine_create(&instance_->type(), instance_.get(), &handle_));
     }
     TestMachine(const TestMachine&) = delete;
     ~TestMachine() { assent_machine_destroy(handle_); }
@@ -125,7 +140,7 @@ class TestMachine {
     }
     std::string encode_fields() const { return instance_->encode_fields(); }
     assent_machine_t* handle() const { return handle_; }
-    void* object() const { return instance_->object(); }
+    const Instance& instance() const { return *instance_; }
 
     // The topics that the last step has notified, or on which it depends.
     TopicLog topics;
@@ -138,11 +153,10 @@ class TestMachine {
     // Each method is checked separately, because one step can run several timers or handlers.
     template <auto kCallback, typename... Arguments>
     static assent_call_status_t observe(void* instance, Arguments... arguments) {
-        const auto callback = static_cast<Instance*>(instance)->type().*kCallback;
         if (!observer_ || observer_->change || observer_->machine.instance_.get() != instance)
-            return callback(instance, arguments...);
+            return kCallback(instance, arguments...);
         const auto before = observer_->machine.capture();
-        const assent_call_status_t status = callback(instance, arguments...);
+        const assent_call_status_t status = kCallback(instance, arguments...);
         if (status != ASSENT_CALL_REFUSED && status != ASSENT_CALL_FAILED) return status;
         if (const auto after = observer_->machine.capture(); before && after && before != after)
             observer_->change = {status, before->second, after->second};
@@ -184,7 +198,7 @@ class TestReplicas {
     std::function<void()> after_write;
 
     uint64_t time_us() const { return time_us_; }
-    void* object() const { return machines_[kReference]->object(); }
+    const Instance& instance() const { return machines_[kReference]->instance(); }
     // The IDs of clients differ from those of replicas, which are the IDs of their nodes.
     uint64_t make_client_id() { return random_() | uint64_t{1} << 32; }
 
@@ -240,22 +254,17 @@ class TestReplicas {
         index_ = position.index;
         if (position.time_us) time_us_ = position.time_us;
         if (old_machine_) old_machine_ = source.restart_as(*old_type_);
-        for (auto& machine : machines_) machine = upgrade_machine(source);
+        for (auto& machine : machines_) machine = source.restart_as(type_);
         announce_versions();
         repeat_watches(nullptr, ASSENT_RESULT_RESTORED);
         if (after_write) after_write();
     }
 
-    // check_versions() has already shown that the upgraded replica would equal the others.
-    void finish_upgrade() {
+    void upgrade() {
         old_machine_.reset();
-        const uint32_t version = type_.description().version;
-        if (version == old_type_->description().version) return;
-        is_switching_ = true;
         assent_step_t step = make_step(0, 0);
-        // The announcement permits another attempt after a migration has failed.
-        step.announced = machines_[kReference]->handle();
-        throw_if_failed(run_write(step, "the switch to version " + std::to_string(version)));
+        step.upgrades = 1;
+        throw_if_failed(run_write(step, "the switch to version " + std::to_string(step.version)));
     }
 
   private:
@@ -300,7 +309,7 @@ class TestReplicas {
         if (old_machine_) {
             step.announced = old_machine_->handle();
             old_machine_->run(step);
-            for (auto& machine : machines_) report_refusal([&] { machine->run(step); });
+            for (auto& machine : machines_) machine->run(step);
         }
         step.announced = machines_[kReference]->handle();
         if (old_machine_) old_machine_->run(step);
@@ -308,21 +317,6 @@ class TestReplicas {
         compare_replicas(results);
         if (old_machine_) compare_versions();
         throw_if_failed(results[kReference]);
-    }
-
-    // Runs `work`, in which a replica of the new version may refuse the data of the old one.
-    template <typename Work> void report_refusal(const Work& work) try {
-        work();
-    } catch (const Fatal& error) {
-        divergence_.emplace(Divergence::kVersion,
-                            std::string("the upgrade would fail: ") + error.what() + '.');
-        throw *divergence_;
-    }
-
-    std::unique_ptr<TestMachine> upgrade_machine(const TestMachine& old) {
-        std::unique_ptr<TestMachine> upgraded;
-        report_refusal([&] { upgraded = old.restart_as(type_); });
-        return upgraded;
     }
 
     void throw_if_failed(const StepResult& result) const {
@@ -337,7 +331,7 @@ class TestReplicas {
     StepResult run_call(const Call& call, const TestCaller& caller) {
         assent_call_t view = call.view();
         view.kind = ASSENT_METHOD_COMMAND;
-        for (const auto& entry : type_.description().methods)
+        for (const auto& entry : instance().description().methods)
             if (entry->name == call.method && entry->kind == ASSENT_METHOD_QUERY)
                 view.kind = entry->kind;
         assent_step_t step = make_step(caller.id, caller.node);
@@ -400,8 +394,8 @@ class TestReplicas {
 
     Results run_on_all(const assent_step_t& step) {
         constexpr size_t kStackBytesPerRole = 4160;
-        has_unordered_ = type_.reorder_containers(machines_[kAscending]->object(), false);
-        type_.reorder_containers(machines_[kDescending]->object(), true);
+        has_unordered_ = type_.reorder_containers(machines_[kAscending]->instance(), false);
+        type_.reorder_containers(machines_[kDescending]->instance(), true);
         was_clock_read_ = false;
         Results results;
         for (size_t role = 0; role < kRoleCount; ++role) {
@@ -425,7 +419,7 @@ class TestReplicas {
 
     StepResult run_write(const assent_step_t& step, const std::string& what) {
         const TestMachine& reference = *machines_[kReference];
-        const std::string unlisted_before = type_.copy_unlisted_bytes(object());
+        const std::string unlisted_before = type_.copy_unlisted_bytes(instance());
         step_name_ = "step " + std::to_string(++step_count_) + ", " + what;
         ++index_;
 
@@ -433,12 +427,12 @@ class TestReplicas {
         const StepResult& result = results[kReference];
         const TopicLog notified = reference.topics;
         machines_[kRestarted] = machines_[kRestarted]->restart_as(type_);
-        if (type_.copy_unlisted_bytes(object()) != unlisted_before) unlisted_change_ = step_name_;
+        if (type_.copy_unlisted_bytes(instance()) != unlisted_before) unlisted_change_ = step_name_;
 
         compare_replicas(results);
         if (old_machine_) check_versions(step, result);
         run_probes(step);
-        repeat_watches(std::exchange(is_switching_, false) ? nullptr : &notified, 0);
+        repeat_watches(step.upgrades ? nullptr : &notified, 0);
         if (after_write) after_write();
         return result;
     }
@@ -483,7 +477,7 @@ class TestReplicas {
     // Runs the queries without parameters, because they can reveal a missing field immediately.
     void run_probes(assent_step_t step) {
         step.event = 0;
-        for (const auto& entry : type_.description().methods) {
+        for (const auto& entry : instance().description().methods) {
             if (entry->kind != ASSENT_METHOD_QUERY || !entry->signature.starts_with("()")) continue;
             const Call call{entry->name.c_str(), entry->kind, encode_untyped()};
             const assent_call_t view = call.view();
@@ -494,42 +488,28 @@ class TestReplicas {
 
     // ---- Versions
 
-    bool has_dropped_fields() const {
-        const auto& names = type_.description().former_names.names;
-        return std::any_of(names.begin(), names.end(),
-                           [](const FormerName& former) { return former.current.empty(); });
-    }
-
     void check_versions(const assent_step_t& step, const StepResult& result) {
         // The new replicas are the majority, so a command that they did not accept is cancelled.
         if (result.status == ASSENT_CALL_REJECTED || result.status == ASSENT_CALL_INVALID ||
             result.status == ASSENT_CALL_UNSUPPORTED)
             return;
         const StepResult old_result = old_machine_->run(step);
-        // A new version may reword messages. The runtime has removed new fields from the result.
+        // A new build may reword messages.
         if (old_result.status != result.status || old_result.error_name != result.error_name ||
-            find_difference(old_result.value, result.value, "result", has_dropped_fields()))
+            old_result.value != result.value)
             fail(Divergence::kVersion, "the result is " + old_result.print() +
-                                           " in the old version and " + result.print() +
-                                           " in the new version");
+                                           " in the old program and " + result.print() +
+                                           " in the new program");
         compare_versions();
     }
 
-    // The fields are compared in the new version's form, because a new field must keep its default
-    // value until the switch. The digests also cover the timers, and are in the old version's form.
     void compare_versions() {
         const TestMachine& reference = *machines_[kReference];
-        const std::string upgraded = upgrade_machine(*old_machine_)->encode_fields();
-        std::unique_ptr<TestMachine> rolled_back;
-        // A rollback restores dropped fields by a replay, which equals the old machine.
-        if (!has_dropped_fields())
-            report_refusal([&] { rolled_back = reference.restart_as(*old_type_); });
-        if (upgraded == reference.encode_fields() &&
-            (!rolled_back || rolled_back->compute_digest() == old_machine_->compute_digest()))
-            return;
-        fail(Divergence::kVersion, compare_fields(upgraded, reference.encode_fields(),
-                                                  "in the old version", "in the new version")
-                                       .text);
+        if (reference.compute_digest() == old_machine_->compute_digest()) return;
+        fail(Divergence::kVersion,
+             compare_fields(old_machine_->encode_fields(), reference.encode_fields(),
+                            "in the old program", "in the new program")
+                 .text);
     }
 
     // ---- Reporting
@@ -549,7 +529,7 @@ class TestReplicas {
     static Finding compare_fields(const std::string& first, const std::string& second,
                                   const char* first_place = "on one replica",
                                   const char* second_place = "on another") {
-        const auto difference = find_difference(first, second, "", false);
+        const auto difference = find_difference(first, second, "");
         if (!difference)
             return {std::string("the timers ") + first_place + " differ from those " +
                     second_place};
@@ -560,8 +540,7 @@ class TestReplicas {
 
     static Finding compare_results(const StepResult& first, const StepResult& second) {
         if (first.status == ASSENT_CALL_OK && second.status == ASSENT_CALL_OK)
-            if (const auto difference =
-                    find_difference(first.value, second.value, "the result", false))
+            if (const auto difference = find_difference(first.value, second.value, "the result"))
                 return describe(*difference, "on one replica", "on another");
         return {"the result is " + first.print() + " on one replica and " + second.print() +
                 " on another"};
@@ -603,10 +582,8 @@ class TestReplicas {
                        "that can fail first. To repeat a timer despite failures, use "
                        "Context::set_periodic_timer().";
             case Divergence::kVersion:
-                return "new behaviour while the old version still runs. Mark new commands with "
-                       "since(), and change existing ones or use new fields only if "
-                       "Context::version() is high enough. Leave default values as they are, and "
-                       "set the new values in a handler for Methods::on_upgrade().";
+                return "an edit to the class of the group's version, or to a helper that it uses. "
+                       "Restore it, and make the change in a class with a higher version.";
             case Divergence::kMissingNotify:
                 return "a command that does not call Context::notify() for a topic that it "
                        "affects.";
@@ -632,7 +609,6 @@ class TestReplicas {
     Random random_;
     uint64_t time_us_ = 1'577'836'800'000'000;  // 2020-01-01
     uint64_t index_ = 0;
-    bool is_switching_ = false;
     std::vector<std::shared_ptr<WatchedQuery>> watches_;
     // The number of steps so far, not counting queries, and the description of the last one.
     uint64_t step_count_ = 0;

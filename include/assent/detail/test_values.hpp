@@ -69,9 +69,8 @@ struct Difference {
     std::string_view second;
 };
 
-// If `ignores_extra_keys` is true, a key that only one of two maps has is not a difference.
 inline std::optional<Difference> find_difference(std::string_view first, std::string_view second,
-                                                 const std::string& path, bool ignores_extra_keys) {
+                                                 const std::string& path) {
     if (first == second) return std::nullopt;
     const Difference whole{path, first, second};
     if (first.empty() || second.empty()) return whole;
@@ -83,8 +82,7 @@ inline std::optional<Difference> find_difference(std::string_view first, std::st
         for (uint64_t i = 0; i < std::max(left_item.number, right_item.number); ++i) {
             const std::string_view a = i < left_item.number ? left.skip() : "";
             const std::string_view b = i < right_item.number ? right.skip() : "";
-            if (auto found =
-                    find_difference(a, b, path + '[' + std::to_string(i) + ']', ignores_extra_keys))
+            if (auto found = find_difference(a, b, path + '[' + std::to_string(i) + ']'))
                 return found;
         }
     } else if (left_item.type == Item::kMap) {
@@ -98,16 +96,14 @@ inline std::optional<Difference> find_difference(std::string_view first, std::st
             pair.second = right.skip();
         }
         for (const auto& [key, pair] : values) {
-            if (ignores_extra_keys && (pair.first.empty() || pair.second.empty())) continue;
             const std::string inner = path.empty() ? std::string(Reader(key).read().bytes)
                                                    : path + '[' + print_value(key) + ']';
-            if (auto found = find_difference(pair.first, pair.second, inner, ignores_extra_keys))
-                return found;
+            if (auto found = find_difference(pair.first, pair.second, inner)) return found;
         }
     } else {
         return whole;
     }
-    return ignores_extra_keys ? std::nullopt : std::optional(whole);
+    return whole;
 }
 
 // Returns whether a value is an address in this process, as a number or as text that contains it.

@@ -177,8 +177,6 @@ struct Item {
     }
 };
 
-struct FormerNames;
-
 // Reads items from untrusted input. The parser of msgpack-cxx is not used, because it either builds
 // a tree of the whole input or drives a visitor, and neither can fill a typed object in place.
 class Reader {
@@ -253,8 +251,6 @@ class Reader {
     // The input is from a later version, so a missing field was dropped and has no default.
     bool is_from_newer_version = false;
     bool rejects_unknown_enumerators = false;
-    // The declarations of renamed and dropped fields, or null.
-    const FormerNames* former_names = nullptr;
 
   private:
     [[noreturn]] static void throw_truncated() { throw EncodingError("the input is truncated"); }

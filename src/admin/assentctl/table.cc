@@ -104,8 +104,7 @@ const CommandTable& get_command_table() {
         {"machine diff", "compare two states; exits with code 1 if they differ", make_machine_diff},
         {"machine checkpoint", "make this replica write a checkpoint", make_machine_checkpoint},
         {"machine keys", "show the idempotency keys' usage, or change limits", make_machine_keys},
-        {"machine hold", "keep the version even if all nodes run a newer one", make_machine_hold},
-        {"machine upgrade", "permit the irreversible switch of version", make_machine_upgrade},
+        {"machine upgrade", "switch to the newer version, irreversibly", make_machine_upgrade},
         {"machine clear", "forget the faults that the status reports", make_machine_clear},
 #else
     {"Development", {

@@ -24,7 +24,7 @@ CommandFactory make_debug_read, make_debug_write, make_debug_outcome;
 CommandFactory make_force_quorum;
 CommandFactory make_ledger_verify, make_ledger_dump;
 CommandFactory make_machine_log, make_machine_dump, make_machine_diff, make_machine_checkpoint,
-    make_machine_keys, make_machine_hold, make_machine_upgrade, make_machine_clear;
+    make_machine_keys, make_machine_upgrade, make_machine_clear;
 CommandFactory make_master_show, make_handover;
 CommandFactory make_put, make_get, make_del, make_cas, make_scan;
 CommandFactory make_repair_bootstrap, make_repair_new_history, make_repair_accept_loss,

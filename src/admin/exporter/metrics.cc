@@ -377,7 +377,7 @@ void write_machine_metrics(MetricsWriter& out) {
     out.add_group_metric("machine_version", "The version to which the state machine has switched.",
                          &Status::application, &status::Application::active_version);
     out.add_group_metric("machine_upgrade_held",
-                         "1 if the operator holds back the switch to a newer version.",
+                         "1 if a newer version waits for 'assentctl machine upgrade'.",
                          &Status::application, &status::Application::is_upgrade_held);
     out.declare("machine_faults", "The number of faults that the state machine reports.");
     out.for_each_group([&](const Status& status) {

@@ -24,7 +24,6 @@ constexpr size_t kBlockBytes = 128 << 10;
 constexpr const char* kCheckpointName = "checkpoint";
 constexpr const char* kStagedName = "checkpoint.new";
 constexpr const char* kDamagedName = "checkpoint.damaged";
-constexpr const char* kRollbackName = "checkpoint.rollback";
 constexpr const char* kRefusedName = "checkpoint.refused";
 
 [[noreturn]] void throw_file_error(std::string_view action, std::string_view path) {
@@ -164,23 +163,8 @@ CheckpointDirectory::CheckpointDirectory(std::string path) : path_(std::move(pat
     if (::fsync(fd_.get()) != 0) throw_file_error("sync the directory", path_);
 }
 
-Fd CheckpointDirectory::open_checkpoint() const { return open_if_present(kCheckpointName); }
-
-// The link becomes durable with the next commit(), before which the checkpoint has the same data.
-void CheckpointDirectory::keep_for_rollback() const {
-    discard_rollback_checkpoint();
-    if (::linkat(fd_.get(), kCheckpointName, fd_.get(), kRollbackName, 0) != 0)
-        throw_file_error("keep a checkpoint for a rollback in", path_);
-}
-
-Fd CheckpointDirectory::open_rollback_checkpoint() const { return open_if_present(kRollbackName); }
-
-void CheckpointDirectory::discard_rollback_checkpoint() const {
-    ::unlinkat(fd_.get(), kRollbackName, 0);
-}
-
-Fd CheckpointDirectory::open_if_present(const char* name) const {
-    Fd file(::openat(fd_.get(), name, O_RDONLY | O_CLOEXEC));
+Fd CheckpointDirectory::open_checkpoint() const {
+    Fd file(::openat(fd_.get(), kCheckpointName, O_RDONLY | O_CLOEXEC));
     if (!file && errno != ENOENT) throw_file_error("open the checkpoint in", path_);
     return file;
 }

@@ -57,11 +57,6 @@ class CheckpointDirectory {
 
     // Opens the checkpoint. The descriptor is invalid if there is none.
     Fd open_checkpoint() const;
-    // A program that drops fields keeps the last checkpoint that has them, for a rollback. These
-    // functions give the checkpoint that second name, open the file, and remove it.
-    void keep_for_rollback() const;
-    Fd open_rollback_checkpoint() const;
-    void discard_rollback_checkpoint() const;
     // Writes and syncs a new checkpoint under a temporary name, and returns its size in bytes.
     uint64_t stage(const pb::CheckpointHeader& header, const BodyWriter& write_body) const;
     // Atomically and durably replaces the checkpoint with the one that stage() wrote.
@@ -76,7 +71,6 @@ class CheckpointDirectory {
     std::string quarantine() const;
 
   private:
-    Fd open_if_present(const char* name) const;
     void rename_durably(const char* from, const char* to) const;
 
     const std::string path_;

@@ -42,33 +42,8 @@ StateMachine& Checkpointer::load_checkpoint() {
                       checkpoint.damage(), directory_.quarantine());
         return machine_;
     }
-    const pb::MachineState tables = StateMachine::read_tables(checkpoint.body());
-    if (!machine_.versions().explain_missing_fields(tables).empty() && load_rollback_checkpoint())
-        return machine_;
     load_file(checkpoint);
-    prepare_rollback(tables);
     return machine_;
-}
-
-// The replay then gives the dropped fields the values that they would have had without the trial.
-bool Checkpointer::load_rollback_checkpoint() {
-    const Fd file = directory_.open_rollback_checkpoint();
-    if (!file) return false;
-    const MappedCheckpoint checkpoint(file.get());
-    if (!checkpoint.damage().empty()) return false;
-    logger_.write(LOG_NOTICE,
-                  "a newer program has dropped fields from the checkpoint, so the replica returns "
-                  "to index {} and repeats the later commands",
-                  checkpoint.header().index());
-    load_file(checkpoint);
-    return true;
-}
-
-void Checkpointer::prepare_rollback(const pb::MachineState& loaded) const {
-    if (!machine_.versions().digest_domain())
-        directory_.discard_rollback_checkpoint();
-    else if (loaded.missing_fields().empty())
-        directory_.keep_for_rollback();
 }
 
 void Checkpointer::load_file(const MappedCheckpoint& checkpoint) {
@@ -217,7 +192,6 @@ void Checkpointer::finish_checkpoint(const ForkedJob::Outcome& outcome, lib::Tim
         retry_time_ = now + kCheckpointRetryDelay;
         return;
     }
-    if (!machine_.versions().digest_domain()) directory_.discard_rollback_checkpoint();
     durable_index_ = checkpoint_job_.index;
     if (durable_index_ >= digest_mark_.index) record_state_flaw(outcome.summary.warning);
     state_bytes_ = outcome.summary.bytes;
@@ -252,7 +226,7 @@ bool Checkpointer::is_digest_due() const {
 // A digest that the daemon has requested replaces one for the replay check, which it also serves.
 void Checkpointer::start_digest(uint64_t index) {
     const bool is_busy = digest_job_.process && digest_job_.index;
-    if (is_busy || machine_.versions().digest_domain() || replay_check_.is_pending()) return;
+    if (is_busy || replay_check_.is_pending()) return;
     start_digest_job(index);
 }
 
@@ -400,9 +374,6 @@ Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
                                             const assent_cluster_id_t& cluster) {
     const MappedCheckpoint snapshot(fd);
     if (!snapshot.damage().empty()) return Error{kDamagedSnapshot + snapshot.damage()};
-    const pb::MachineState tables = StateMachine::read_tables(snapshot.body());
-    if (std::string problem = machine_.versions().explain_missing_fields(tables); !problem.empty())
-        return Error{problem};
     logger_.write(LOG_NOTICE, "loading a snapshot of {:.1f} MiB at index {}",
                   to_mebibytes(snapshot.file_bytes()), index);
     // A running checkpoint would later replace the new state on disk with the old one.
@@ -418,9 +389,7 @@ Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
     // snapshot which stops the replica does not also prevent its restart.
     machine_.load(snapshot.body(), index);
     replay_check_.discard();
-    directory_.discard_rollback_checkpoint();
     directory_.commit();
-    prepare_rollback(tables);
     has_checkpoint_ = true;
     cluster_ = cluster;
     durable_index_ = index;

@@ -89,10 +89,6 @@ class Checkpointer {
     // Loads the checkpoint, if there is one, and returns `machine_`.
     StateMachine& load_checkpoint();
     void load_file(const MappedCheckpoint& checkpoint);
-    // Returns false if there is no intact checkpoint from before a field was dropped.
-    bool load_rollback_checkpoint();
-    // Keeps the checkpoint, whose tables are `loaded`, if later ones will lack a field that it has.
-    void prepare_rollback(const pb::MachineState& loaded) const;
     // Replaces the checkpoint with the current state. Failures are logged.
     void save_synchronously(const assent_cluster_id_t& cluster);
     // Returns whether the writes since the last digest or checkpoint call for a digest.

@@ -18,8 +18,6 @@ constexpr milliseconds kCancelledRetryDelay{5'000};
 // While a timer is set, the elapsed time is recorded in the ledger at least this often, because a
 // master that has restarted does not know how much time passed before its start.
 constexpr microseconds kMaxUnrecordedTime = std::chrono::seconds(30);
-// A replica's announcement can reach the master before the report of that replica's version does.
-constexpr milliseconds kUpgradeWriteDelay{250};
 constexpr milliseconds kSwitchPollInterval{1'000};
 
 }  // namespace
@@ -34,13 +32,11 @@ void Coordinator::set_role(bool is_master, uint64_t epoch) {
     const lib::Time now = lib::Clock::now();
     master_epoch_ = is_master ? epoch : 0;
     own_fencing_number_ = 0;
-    upgrade_write_time_ = now + kUpgradeWriteDelay;
     if (is_master) lead_.not_before = timer_.not_before = now;
 }
 
 void Coordinator::observe_write(const pb::MachineWrite& write, uint64_t epoch) {
     last_write_time_ = lib::Clock::now();
-    if (write.has_program()) upgrade_write_time_ = last_write_time_ + kUpgradeWriteDelay;
     const bool has_won = has_contact_ && write.has_lead() && write.client() == client_id_ &&
                          write.lead().epoch() == master_epoch_ && epoch == master_epoch_;
     if (has_won) own_fencing_number_ = machine_.fencing_number();
@@ -55,7 +51,7 @@ lib::Time Coordinator::tick(lib::Time now) {
     if (!is_attached_) return next_tick_;
     if (!has_announced_ && is_ready(announcement_, now)) {
         pb::MachineWrite write;
-        *write.mutable_program() = machine_.versions().describe_program();
+        *write.mutable_program() = machine_.versions().newest_class().describe();
         submit_write(announcement_, std::move(write));
     }
     if (has_announced_ && is_ready(join_, now)) submit_join();
@@ -79,7 +75,7 @@ bool Coordinator::is_ready(const RequestSlot& slot, lib::Time now) {
 }
 
 void Coordinator::submit_write(RequestSlot& slot, pb::MachineWrite write) {
-    write.set_format(kFormat);
+    write.set_format(write.has_revision() ? kRevisionFormat : kFormat);
     write.set_client(client_id_);
     const std::string bytes = write.SerializeAsString();
     mark_submitted(slot, assent_write(handle_, bytes.data(), bytes.size(), 0, on_reply, &slot));
@@ -163,7 +159,7 @@ void Coordinator::run_master_duties(lib::Time now) {
 
 void Coordinator::schedule_timer_write(lib::Time now) {
     const Timer* timer = machine_.first_timer();
-    if (!timer || machine_.switch_attempt().pauses_commands()) return;
+    if (!timer || machine_.is_paused()) return;
     const uint64_t remaining_us =
         std::min<uint64_t>(timer->due_us - machine_.timer_clock_us(), kMaxUnrecordedTime.count());
     const lib::Time due = last_write_time_ + microseconds(remaining_us);
@@ -174,17 +170,18 @@ void Coordinator::schedule_timer_write(lib::Time now) {
     }
 }
 
-// Any write starts a switch, so the first write matters only in an idle group. The later ones let
-// the replicas notice that a vote is overdue.
+// The writes during an attempt let the replicas notice that a vote is overdue.
 void Coordinator::schedule_upgrade_write(lib::Time now) {
-    if (!machine_.versions().is_upgrade_pending()) return;
-    if (machine_.switch_attempt().is_active())
-        upgrade_write_time_ = std::min(upgrade_write_time_, now + kSwitchPollInterval);
-    if (now < upgrade_write_time_) {
+    const SwitchAttempt& attempt = machine_.switch_attempt();
+    const bool can_resume = machine_.is_paused() && !attempt.pauses_commands();
+    if (!can_resume && !attempt.is_active()) return;
+    if (!can_resume && now < upgrade_write_time_) {
         next_tick_ = std::min(next_tick_, upgrade_write_time_);
     } else if (is_ready(timer_, now)) {
-        upgrade_write_time_ = lib::kNever;
-        submit_write(timer_, {});
+        upgrade_write_time_ = now + kSwitchPollInterval;
+        pb::MachineWrite write;
+        if (can_resume) write.set_resume(true);
+        submit_write(timer_, std::move(write));
     }
 }
 

@@ -26,10 +26,11 @@ class Coordinator {
     bool is_master() const { return master_epoch_ != 0; }
     void set_attached(bool is_attached) { is_attached_ = is_attached; }
     void set_role(bool is_master, uint64_t epoch);
-    // Restarts the master task with a new fencing number, because the group's history may be new.
-    void handle_history_change() { own_fencing_number_ = 0; }
+    // Restarts the master task with a new fencing number, because the history or the class is new.
+    void restart_task() { own_fencing_number_ = 0; }
     // Announces the program again, because a snapshot may lack the announcement.
     void handle_state_replaced() {
+        restart_task();
         has_announced_ = false;
         operations_.clear();
         sent_operation_.Clear();
@@ -94,8 +95,8 @@ class Coordinator {
     uint64_t own_fencing_number_ = 0;
     // When the state machine last applied a write, and thereby advanced the clock of its timers.
     lib::Time last_write_time_;
-    // When the master writes so that the group can switch to a newer version.
-    lib::Time upgrade_write_time_ = lib::kNever;
+    // When the master writes next during a switch.
+    lib::Time upgrade_write_time_;
     std::string logged_failure_;
     lib::Time next_tick_ = lib::kNever;
 

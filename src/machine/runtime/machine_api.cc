@@ -30,7 +30,7 @@ struct assent_machine {
               first_failure = result;
               first_failure.set_message(fmt::format("{} failed: {}", source, result.message()));
           }) {
-        state.permit_loss_of_new_fields();
+        state.adapt_to_test_kit();
     }
 
     StateMachine state;
@@ -101,9 +101,9 @@ pb::MachineWrite make_step_write(const assent_step_t& step) {
     write.set_format(kFormat);
     write.set_client(step.client);
     if (step.call) *write.add_calls() = encode_call(*step.call);
-    if (!step.announced) return write;
-    *write.mutable_program() = step.announced->state.versions().describe_program();
-    write.set_hold_upgrade(step.holds_upgrade);
+    if (step.announced)
+        *write.mutable_program() = step.announced->state.versions().newest_class().describe();
+    if (step.upgrades) write.set_hold_upgrade(false);
     return write;
 }
 

@@ -15,8 +15,12 @@ namespace assent::machine {
 
 // The value of the `format` fields of requests.
 constexpr uint32_t kFormat = 2;
-// The format of a saved state, and the oldest one that can be restored.
-constexpr uint32_t kStateFormat = 3;
+// The newest MachineState.revision, and the format of the write that starts it.
+constexpr uint32_t kRevision = 1;
+constexpr uint32_t kRevisionFormat = 3;
+// The format of a saved state, its format at revision 0, and the oldest one that can be restored.
+constexpr uint32_t kStateFormat = 4;
+constexpr uint32_t kUnrevisedStateFormat = 3;
 constexpr uint32_t kMinStateFormat = 1;
 // The maximum number of calls in one write or read. It bounds the time for which one request
 // occupies a replica.
@@ -45,7 +49,7 @@ constexpr uint32_t kWatchReadTimeoutMs = 30'000;
 constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE | ASSENT_METHOD_SHARE_WATCHES;
 // Ends the message for an unknown method, because an old replica cannot recognize a new one.
 constexpr std::string_view kUpgradeHint =
-    "If the method is new, finish the upgrade of the application on all nodes";
+    "If the method is new, upgrade all replicas, and run 'assentctl machine upgrade'";
 
 // Returns the specific cause of a status, or 0 if it has only the generic cause of its exit code.
 constexpr assent_cause_t cause_of(assent_call_status_t status) {

@@ -18,14 +18,14 @@ namespace {
 constexpr size_t kMarkBytes = 4 * sizeof(uint64_t);
 constexpr size_t kRecordBytes = 2 * kMarkBytes;
 
+// The third number is unused since 0.12.0.
 std::string encode_mark(const ReplayCheck::Mark& mark) {
-    return encode_u64(mark.index) + encode_u64(mark.input_hash) + encode_u64(mark.domain) +
+    return encode_u64(mark.index) + encode_u64(mark.input_hash) + encode_u64(0) +
            encode_u64(mark.hash);
 }
 
 ReplayCheck::Mark decode_mark(const char* bytes) {
-    return {decode_u64(bytes), decode_u64(bytes + 8), decode_u64(bytes + 16),
-            decode_u64(bytes + 24)};
+    return {decode_u64(bytes), decode_u64(bytes + 8), decode_u64(bytes + 24)};
 }
 
 }  // namespace
@@ -50,15 +50,13 @@ bool ReplayCheck::is_at(const Mark& mark) const {
 std::string ReplayCheck::verify_write(bool is_own_write) {
     if (!is_pending_) return {};
     const char* difference = nullptr;
-    // The results of a program on trial lack the fields that it has dropped.
-    const bool is_rollback = record_.results.domain > machine_.versions().program_version();
     // No program could reproduce results that already differed between the running replicas.
     are_results_unstable_ |= machine_.faults().count(ASSENT_FAULT_RESULTS_DIFFER) > 0;
-    if (is_at(record_.results) && !is_rollback && !are_results_unstable_ &&
+    if (is_at(record_.results) && !are_results_unstable_ &&
         record_.results.hash != machine_.history().result_hash) {
         difference = "other results";
     } else if (is_at(record_.digest) &&
-               record_.digest.domain == machine_.versions().digest_domain() &&
+
                record_.digest.hash != machine_.compute_digest().value) {
         difference = "another state";
     }
@@ -84,8 +82,7 @@ void ReplayCheck::discard() {
 }
 
 ReplayCheck::Mark ReplayCheck::mark_position() const {
-    return {machine_.applied_index(), machine_.history().input_hash,
-            machine_.versions().digest_domain()};
+    return {machine_.applied_index(), machine_.history().input_hash};
 }
 
 void ReplayCheck::record_digest(const Mark& digest) {

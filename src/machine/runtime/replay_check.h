@@ -22,8 +22,6 @@ class ReplayCheck {
         uint64_t index = 0;
         // Identifies the writes up to `index`. A rollback or a skip legitimately changes them.
         uint64_t input_hash = 0;
-        // See Versions::digest_domain().
-        uint64_t domain = 0;
         uint64_t hash = 0;
     };
 

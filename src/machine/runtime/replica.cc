@@ -94,7 +94,8 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
       checkpointer_(options, handle_.get(), machine_, logger_),
       coordinator_(options, handle_.get(), machine_, logger_),
       switch_voter_(handle_.get(), machine_, coordinator_, logger_),
-      result_audit_(machine_, coordinator_), watches_(handle_.get(), machine_),
+      revision_voter_(handle_.get(), machine_, coordinator_), result_audit_(machine_, coordinator_),
+      watches_(handle_.get(), machine_),
       should_signal_readiness_(options.flags & ASSENT_SIGNAL_READINESS) {
     machine_.set_step_listener([this](uint64_t index, uint32_t step, const char* name) {
         require_ok(assent_step_begin(handle_.get(), index, step, name));
@@ -232,7 +233,7 @@ void Replica::process() noexcept {
         was_ready_ = is_ready();
         reactor_deadline_ =
             std::min({reactor_deadline_, tick_components(now), publish_report(now)});
-        if (!waiting_reads_.empty()) reactor_deadline_ = now;
+        if (!waiting_reads_.empty() && !machine_.awaits_creation()) reactor_deadline_ = now;
         reactor_.wake_at(reactor_deadline_);
         if (state_loss_.empty()) fencing_number = coordinator_.fencing_number();
     });
@@ -242,9 +243,10 @@ void Replica::process() noexcept {
 // The coordinator comes last, because it submits the operations that the others have queued.
 lib::Time Replica::tick_components(lib::Time now) {
     if (!state_loss_.empty()) return lib::kNever;
-    const lib::Time next_watch_tick = watches_.tick(now);
+    const lib::Time next_watch_tick = machine_.awaits_creation() ? lib::kNever : watches_.tick(now);
     checkpointer_.tick(now);
     return std::min({next_watch_tick, checkpointer_.next_tick(), switch_voter_.tick(now),
+                     is_state_valid_ ? revision_voter_.tick(now) : lib::kNever,
                      result_audit_.tick(now), coordinator_.tick(now)});
 }
 
@@ -289,7 +291,7 @@ std::vector<assent_fault_t> Replica::list_faults() const {
 lib::Time Replica::publish_report(lib::Time now) {
     if (now < next_report_) return next_report_;
     const Versions& versions = machine_.versions();
-    uint64_t hash = hash_number(versions.group_version(), versions.is_upgrade_held());
+    uint64_t hash = hash_number(versions.group_version(), machine_.awaits_upgrade());
     std::vector<assent_method_counters_t> methods;
     for (const StateMachine::Counters& counters : machine_.counters()) {
         methods.push_back({machine_.method_name(methods.size()).c_str(), counters.calls,
@@ -301,7 +303,7 @@ lib::Time Replica::publish_report(lib::Time now) {
     assent_report_t report{};
     report.size = sizeof report;
     report.active_version = versions.group_version();
-    report.is_upgrade_held = versions.is_upgrade_held();
+    report.is_upgrade_held = machine_.awaits_upgrade();
     report.pending_version = machine_.switch_attempt().version();
     report.methods = methods.data();
     report.method_count = methods.size();
@@ -331,6 +333,8 @@ void Replica::parse_write(std::string_view payload) {
 }
 
 void Replica::handle_prepare(const assent_entry_t* entry) {
+    // A deferred write may commit the switch to the class that must validate this write.
+    if (machine_.switch_attempt().is_active()) apply_deferred_writes();
     parse_write(view_bytes(entry->data, entry->length));
     const std::optional<std::string> rejection = machine_.validate(write_, read_stamp(*entry));
     require_response_sent(
@@ -395,6 +399,7 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     }
     coordinator_.observe_write(write_, stamp.epoch);
     switch_voter_.observe_write();
+    revision_voter_.observe_write(write_, stamp);
     result_audit_.observe_write(write_, !is_ready());
     watches_.observe_write();
     if (was_ready_ && on_changed_) is_change_due_ = true;
@@ -416,7 +421,9 @@ void Replica::handle_version_change(uint32_t previous_version) {
                   previous_version, machine_.versions().group_version(), machine_.applied_index());
     checkpointer_.request_checkpoint(machine_.applied_index());
     result_audit_.restart();
+    coordinator_.restart_task();
     watches_.schedule_all();
+    was_ready_ = is_change_due_ = false;
     next_report_ = {};
 }
 
@@ -460,7 +467,8 @@ void Replica::handle_query(uint64_t token, const void* data, size_t length) {
         return watches_.start(token, query_, std::move(sender));
     } else if (query_.control_case() != pb::MachineQuery::CONTROL_NOT_SET) {
         error = run_control_query(sender);
-    } else if (waiting_reads_.empty() && query_time_ < kQueryTimePerTurn) {
+    } else if (waiting_reads_.empty() && query_time_ < kQueryTimePerTurn &&
+               !machine_.awaits_creation()) {
         return run_queries(token, query_, sender);
     } else {
         return waiting_reads_.push_back({token, query_, std::move(sender), lib::Clock::now()});
@@ -493,12 +501,10 @@ const char* Replica::run_control_query(const Sender& sender) {
 
 void Replica::describe_replica() {
     pb::MachineReplicaInfo& info = *reply_.mutable_replica();
-    *info.mutable_program() = machine_.versions().describe_program();
+    *info.mutable_program() = machine_.versions().active_class().describe();
     info.set_group_version(machine_.versions().group_version());
-    if (const Versions& versions = machine_.versions();
-        versions.has_group_schema() && versions.group_version() < versions.program_version())
-        info.set_group_schema(versions.group_schema().bytes());
-    info.set_is_upgrade_held(machine_.versions().is_upgrade_held());
+    info.set_is_upgrade_held(machine_.awaits_upgrade());
+    info.set_revision(machine_.revision());
     info.set_pending_version(machine_.switch_attempt().version());
     for (const Faults::Fault& fault : machine_.faults().list())
         if (fault.kind() == ASSENT_FAULT_SWITCH_FAILED) info.set_switch_error(fault.message());
@@ -523,6 +529,7 @@ void Replica::run_queries(uint64_t token, const pb::MachineQuery& query, const S
 }
 
 void Replica::serve_waiting_reads() {
+    if (machine_.awaits_creation()) return;
     for (; !waiting_reads_.empty() && query_time_ < kQueryTimePerTurn; waiting_reads_.pop_front()) {
         const WaitingRead& read = waiting_reads_.front();
         reply_.Clear();
@@ -547,7 +554,9 @@ std::optional<uint64_t> Replica::try_query(const pb::MachineCall& call, assent_r
         return std::nullopt;
     const CallbackScope scope;
     const std::lock_guard lock(state_mutex_);
-    if (error_ || !is_state_valid_ || machine_.applied_index() < min_index) return std::nullopt;
+    if (error_ || !is_state_valid_ || machine_.awaits_creation() ||
+        machine_.applied_index() < min_index)
+        return std::nullopt;
     machine_.run_query(call, client, own_sender_, result);
     return machine_.applied_index();
 }
@@ -574,6 +583,7 @@ void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_clust
     apply_deferred_writes();
     if (checkpointer_.load_snapshot(token, fd, index, cluster)) state_loss_.clear();
     result_audit_.restart();
+    revision_voter_.restart();
     coordinator_.handle_state_replaced();
     watches_.schedule_all();
     was_ready_ = false;
@@ -601,12 +611,12 @@ void Replica::handle_attachment(const assent_application_state_t* state) {
         logger_.write(LOG_WARNING, "waiting for assentd: {}", state->reason);
     } else if (state->cluster.high || state->cluster.low) {
         checkpointer_.set_cluster(state->cluster);
-        coordinator_.handle_history_change();
+        coordinator_.restart_task();
         watches_.set_history(hash_history(state->history));
         logger_.write(LOG_INFO,
                       "attached to assentd with version {} at index {}; any later commands are "
                       "replayed from the ledger",
-                      machine_.type().version, machine_.applied_index());
+                      machine_.versions().newest_class().type.version, machine_.applied_index());
     }
 }
 

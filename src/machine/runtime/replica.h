@@ -21,6 +21,7 @@
 #include "machine/runtime/parked_watches.h"
 #include "machine/runtime/result_audit.h"
 #include "machine/runtime/result_cache.h"
+#include "machine/runtime/revision_voter.h"
 #include "machine/runtime/state_machine.h"
 #include "machine/runtime/switch_voter.h"
 
@@ -90,7 +91,10 @@ class Replica {
     std::vector<assent_fault_t> list_faults() const;
     // Publishes the versions, the faults and the counters. Returns when it must be called again.
     lib::Time publish_report(lib::Time now);
-    bool is_ready() const { return is_state_valid_ && !checkpointer_.is_replay_unverified(); }
+    bool is_ready() const {
+        return is_state_valid_ && !checkpointer_.is_replay_unverified() &&
+               !machine_.awaits_creation();
+    }
 
     void handle_prepare(const assent_entry_t* entry);
     void handle_confirm(const assent_entry_t* entry);
@@ -144,6 +148,7 @@ class Replica {
     Checkpointer checkpointer_;
     Coordinator coordinator_;
     SwitchVoter switch_voter_;
+    RevisionVoter revision_voter_;
     ResultAudit result_audit_;
     ResultCache result_cache_;
     ParkedWatches watches_;

@@ -40,8 +40,7 @@ std::map<std::string, uint64_t> ResultAudit::hash_results(uint64_t after, uint64
 }
 
 void ResultAudit::compare(const pb::MachineWrite::ResultHashes& masters) {
-    if (masters.after() < known_after_ || masters.domain() != machine_.versions().result_domain())
-        return;
+    if (masters.after() < known_after_ || masters.domain()) return;
     std::map<std::string, uint64_t> differences = hash_results(masters.after(), masters.upto());
     for (const auto& method : masters.methods()) differences[method.name()] ^= method.hash();
     pb::MachineWrite report;
@@ -58,7 +57,6 @@ lib::Time ResultAudit::tick(lib::Time now) {
     pb::MachineWrite::ResultHashes& hashes = *write.mutable_result_hashes();
     hashes.set_after(known_after_);
     hashes.set_upto(machine_.applied_index());
-    hashes.set_domain(machine_.versions().result_domain());
     for (const auto& [name, hash] : hash_results(hashes.after(), hashes.upto())) {
         pb::MachineWrite::ResultHashes::Method& method = *hashes.add_methods();
         method.set_name(name);

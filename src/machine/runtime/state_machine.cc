@@ -65,79 +65,31 @@ uint64_t hash_outcome(const pb::MachineResult& result, uint64_t previous) {
                       previous + result.status());
 }
 
-void require_parameter(bool is_valid, const std::string& message) {
-    if (!is_valid) throw FatalError(message, CS_ERR_INVALID_PARAM);
-}
-
-void set_unsupported(pb::MachineResult& result, std::string_view name, uint32_t since,
-                     const Versions& versions) {
-    set_failure(result, ASSENT_CALL_UNSUPPORTED,
-                fmt::format("the call of '{}' needs version {} of the application, but the group "
-                            "is at version {}. {}",
-                            make_printable(name), since, versions.group_version(),
-                            versions.is_upgrade_held()
-                                ? "Permit the switch with 'assentctl machine upgrade'"
-                                : "Start the new version on all voters, and wait for the switch"));
+bool has_known_format(const pb::MachineWrite& write) {
+    return write.format() == (write.has_revision() ? kRevisionFormat : kFormat) &&
+           write.revision() <= kRevision;
 }
 
 }  // namespace
 
 StateMachine::StateMachine(const assent_machine_type_t& type, void* object,
                            FailureListener on_failure)
-    : type_(type), object_(object), on_failure_(std::move(on_failure)), versions_(type),
-      counters_(type.method_count) {
-    type_.version = std::max(type.version, 1u);
-    type_.methods = nullptr;
-    require_parameter(type.validate && type.execute && type.save && type.load &&
-                          (type.methods || !type.method_count),
-                      "the state machine's type lacks its methods or a required callback");
-    for (size_t i = 0; i < type.method_count; ++i) {
-        const assent_method_t& source = type.methods[i];
-        const std::string name = source.name ? source.name : "";
-        require_parameter(!name.empty() && name.size() <= kMaxNameBytes,
-                          fmt::format("the method name '{}' must have 1 to {} bytes", name,
-                                      kMaxNameBytes));
-        require_parameter(methods_by_name_.emplace(name, i).second,
-                          fmt::format("two methods have the name '{}'", name));
-        require_parameter(source.kind >= ASSENT_METHOD_COMMAND &&
-                              source.kind <= ASSENT_METHOD_INTERNAL,
-                          fmt::format("the method '{}' has an invalid kind", name));
-        require_parameter(!(source.flags & ~kKnownMethodFlags),
-                          fmt::format("the method '{}' has an unknown flag", name));
-        require_parameter(source.since <= type_.version,
-                          fmt::format("the method '{}' needs version {}, but the application "
-                                      "declares version {}. Raise the application's version",
-                                      name, source.since, type_.version));
-        pb::MachineMethod& method = methods_.emplace_back();
-        method.set_name(name);
-        method.set_kind(source.kind);
-        method.set_flags(source.flags);
-        method.set_since(std::max(source.since, 1u));
-        if (source.signature) method.set_signature(source.signature);
-    }
-}
+    : object_(object), on_failure_(std::move(on_failure)), versions_(type),
+      counters_(type.method_count) {}
 
 // ---- Methods
 
-std::optional<size_t> StateMachine::find_method(std::string_view name) const {
-    const auto found = methods_by_name_.find(name);
-    return found == methods_by_name_.end() ? std::nullopt : std::optional(found->second);
-}
-
 std::optional<size_t> StateMachine::resolve_call(std::string_view name, assent_method_kind_t kind,
-                                                 uint32_t version,
                                                  pb::MachineResult& result) const {
-    const std::optional<size_t> method = find_method(name);
-    if (!method || methods_[*method].kind() == ASSENT_METHOD_INTERNAL) {
+    const std::optional<size_t> method = versions_.active_class().find_method(name);
+    if (!method || methods()[*method].kind() == ASSENT_METHOD_INTERNAL) {
         set_failure(result, ASSENT_CALL_INVALID,
                     fmt::format("version {} of the application has no method '{}' for clients. {}",
-                                type_.version, make_printable(name), kUpgradeHint));
-    } else if (methods_[*method].kind() != uint32_t(kind)) {
+                                type().version, make_printable(name), kUpgradeHint));
+    } else if (methods()[*method].kind() != uint32_t(kind)) {
         set_failure(result, ASSENT_CALL_INVALID,
                     fmt::format("the method '{}' is not a {}", name,
                                 kind == ASSENT_METHOD_QUERY ? "query" : "command"));
-    } else if (methods_[*method].since() > version) {
-        set_unsupported(result, name, methods_[*method].since(), versions_);
     } else {
         return method;
     }
@@ -145,21 +97,23 @@ std::optional<size_t> StateMachine::resolve_call(std::string_view name, assent_m
 }
 
 void StateMachine::describe(pb::MachineReply& reply) const {
-    for (const pb::MachineMethod& method : methods_) {
+    for (const pb::MachineMethod& method : methods()) {
         if (method.kind() != ASSENT_METHOD_INTERNAL) *reply.add_methods() = method;
     }
 }
 
-void StateMachine::blame_version(const pb::MachineCall& call, uint32_t version,
-                                 pb::MachineResult& result) const {
-    if (result.status() == ASSENT_CALL_INVALID && call.version() > version)
-        set_unsupported(result, call.method(), call.version(), versions_);
+void StateMachine::blame_version(const pb::MachineCall& call, pb::MachineResult& result) const {
+    if (result.status() != ASSENT_CALL_INVALID || call.version() <= type().version) return;
+    set_failure(result, ASSENT_CALL_UNSUPPORTED,
+                fmt::format("the call of '{}' needs version {} of the application, but the group "
+                            "is at version {}. Upgrade all replicas, and run 'assentctl machine "
+                            "upgrade'",
+                            make_printable(call.method()), call.version(), type().version));
 }
 
 CallContext StateMachine::make_context(uint64_t client, uint32_t node) const {
     CallContext context{};
     context.size = sizeof(assent_context_t);
-    context.version = versions_.group_version();
     context.principal = "";
     context.time_us = time_us_;
     context.index = applied_index_;
@@ -184,18 +138,12 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
     const std::chrono::nanoseconds start = read_stopwatch();
     const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
     if (completed) arguments = *completed;
-    const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
-    if (imported) arguments = *imported;
     assent_output output(result);
-    output.finish(run_callback(type_, type_.execute, object_, method, arguments.data(),
+    output.finish(run_callback(type(), type().execute, object_, method, arguments.data(),
                                arguments.size(), &context, &output));
     Counters& counters = counters_[method];
     ++counters.calls;
-    if (result.status() != ASSENT_CALL_OK) {
-        ++counters.errors;
-    } else if (auto exported = versions_.export_result(method, result.value())) {
-        result.set_value(std::move(*exported));
-    }
+    if (result.status() != ASSENT_CALL_OK) ++counters.errors;
     constexpr std::string_view kNil = "\xc0";
     if (context.machine && result.value() != kNil)
         step_results_.push_back({method, hash_outcome(result, applied_index_)});
@@ -206,38 +154,33 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
                              pb::MachineResult& result, Dependencies* dependencies) {
     if (const char* problem = check_call_options(call))
         return set_failure(result, ASSENT_CALL_INVALID, problem);
-    // A query cannot make the replicas differ, so it need not wait for the other voters' versions.
-    if (const auto method =
-            resolve_call(call.method(), ASSENT_METHOD_QUERY, type_.version, result)) {
+    if (const auto method = resolve_call(call.method(), ASSENT_METHOD_QUERY, result)) {
         CallContext context = make_context(client, 0);
         std::string buffer;
         context.principal = select_principal(call, sender, buffer).c_str();
         context.dependencies = dependencies;
-        if (dependencies && methods_[*method].flags() & ASSENT_METHOD_SHARE_WATCHES)
+        if (dependencies && methods()[*method].flags() & ASSENT_METHOD_SHARE_WATCHES)
             dependencies->scope = ASSENT_ANY_CALLER;
         uint64_t seed_state = time_us_ ^ client;
         context.seed = next_random(seed_state);
         execute(*method, call.arguments(), context, result);
-        result.set_is_from_newer_version(versions_.is_result_newer(*method, call.version()));
+        result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     }
-    blame_version(call, type_.version, result);
+    blame_version(call, result);
 }
 
 // ---- Writes
 
 std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
                                                   const WriteStamp& stamp) {
-    if (write.format() != kFormat || write.calls_size() > kMaxCallsPerRequest)
+    if (!has_known_format(write) || write.calls_size() > kMaxCallsPerRequest)
         return "the write is not a request to a state machine; use 'assentctl call' or upgrade the "
                "client's libassent";
     if (!stamp.time_us) return "the write has no time stamp; upgrade assentd on all nodes";
     if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
-    // This replica may not have applied all earlier writes yet, so the version is only a forecast.
-    // If it is too high, run_command() reports the call as unsupported on all replicas.
-    const uint32_t version = std::max(versions_.choose_version(stamp.version), switch_.version());
     pb::MachineResult result;
     for (int i = 0; i < write.calls_size(); ++i) {
-        validate_call(write.calls(i), version, result);
+        validate_call(write.calls(i), result);
         if (result.status() == ASSENT_CALL_OK) continue;
         // The daemon would cut a longer reason in the middle of a character.
         constexpr size_t kMaxReasonBytes = 256;
@@ -247,21 +190,13 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
     return std::nullopt;
 }
 
-void StateMachine::validate_call(const pb::MachineCall& call, uint32_t version,
-                                 pb::MachineResult& result) {
+void StateMachine::validate_call(const pb::MachineCall& call, pb::MachineResult& result) {
     if (const char* problem = check_call_options(call))
         return set_failure(result, ASSENT_CALL_INVALID, problem);
-    const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, version, result);
-    if (method) {
-        const std::optional<std::string> imported =
-            versions_.import_arguments(*method, call.arguments());
-        const std::string& arguments = imported ? *imported : call.arguments();
-        assent_output output(result);
-        output.finish(run_callback(type_, type_.validate, object_, *method, arguments.data(),
-                                   arguments.size(), &output));
-    }
-    blame_version(call, type_.version, result);
-    if (result.status() == ASSENT_CALL_OK && version == versions_.group_version()) {
+    const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
+    if (method) validate_arguments(*method, call.arguments(), result);
+    blame_version(call, result);
+    if (result.status() == ASSENT_CALL_OK) {
         std::string reason =
             versions_.explain_unsupported(call.method(), method, call.arguments(), false);
         if (!reason.empty()) set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(reason));
@@ -271,15 +206,25 @@ void StateMachine::validate_call(const pb::MachineCall& call, uint32_t version,
     ++counters_[*method].errors;
 }
 
+void StateMachine::validate_arguments(size_t method, std::string_view arguments,
+                                      pb::MachineResult& result) {
+    const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
+    if (completed) arguments = *completed;
+    assent_output output(result);
+    output.finish(run_callback(type(), type().validate, object_, method, arguments.data(),
+                               arguments.size(), &output));
+}
+
 void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
                          pb::MachineReply& reply) {
-    if (write.format() != kFormat || !stamp.time_us) {
+    if (!has_known_format(write) || !stamp.time_us) {
         throw FatalError(
             fmt::format("the confirmed write at index {} is not a request that this library can "
                         "apply. Check that the group belongs to this application, and see NEWS "
                         "if you have changed the version of libassent",
                         stamp.index));
     }
+    const bool is_first_write = time_us_ == 0;
     advance_clocks(stamp);
     applied_index_ = stamp.index;
     seed_state_ = stamp.seed;
@@ -291,9 +236,10 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     for (const uint32_t step : skipped_steps_)
         history_.input_hash = hash_number(step, history_.input_hash);
 
+    if (is_first_write) create_group(write, stamp);
     apply_control(write, stamp);
     advance_switch(write, stamp);
-    if (switch_.pauses_commands()) return defer_write(write, stamp, reply);
+    if (is_paused()) return defer_write(write, stamp, reply);
     apply_deferred_change();
     kept_results_.expire(clock_.timer_us());
     run_due_timers();
@@ -317,7 +263,13 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
 
 void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp) {
     if (write.has_program()) versions_.announce(write.program(), stamp.node);
-    if (write.has_hold_upgrade()) versions_.set_upgrade_held(write.hold_upgrade());
+    if (write.has_hold_upgrade()) is_upgrade_held_ = write.hold_upgrade();
+    if (write.revision() > revision_) {
+        revision_ = write.revision();
+        switch_ = {};
+    }
+    if (write.resume() && clock_.awaited_resumptions() && !switch_.pauses_commands())
+        clock_.set_awaited_resumptions(clock_.awaited_resumptions() - 1);
     if (write.has_key_limits()) kept_results_.change_limits(write.key_limits());
     if (write.has_clear_faults()) faults_ = Faults();
     for (const std::string& method : write.differing_results().methods()) {
@@ -417,11 +369,11 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
     std::optional<size_t> method;
     std::string unsupported;
     const bool has_run = run_step("command", call.method().c_str(), result, [&] {
-        method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, context.version, result);
+        method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
         if (!method) return;
         unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), false);
         if (unsupported.empty()) execute(*method, call.arguments(), context, result);
-        result.set_is_from_newer_version(versions_.is_result_newer(*method, call.version()));
+        result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     });
     const bool has_failed =
         result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
@@ -438,31 +390,68 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
                      CS_ERR_NOT_SUPPORTED);
 }
 
-// ---- Upgrades
+// ---- Versions
 
+// The handler's seed is not taken from the generator, because 0.11.0 has no such handler.
+void StateMachine::create_group(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    versions_.create_group(stamp.version ? stamp.version : write.program().version());
+    counters_.resize(methods().size());
+    run_handler("the handler for a new group", type().create,
+                describe_position(hash_number(stamp.seed, 0)));
+}
+
+SwitchAttempt::Start StateMachine::describe_position(uint64_t seed) const {
+    SwitchAttempt::Start position;
+    position.set_index(applied_index_);
+    position.set_time_us(time_us_);
+    position.set_timer_us(clock_.timer_us() + clock_.paused_us());
+    position.set_seed(seed);
+    return position;
+}
+
+// A handler is not a step, because skipping it would leave the class with unprepared data.
+void StateMachine::run_handler(const char* name, decltype(assent_machine_type_t::create) callback,
+                               const SwitchAttempt::Start& start) {
+    CallContext context = make_context(0, 0);
+    context.index = start.index();
+    context.time_us = start.time_us();
+    context.seed = start.seed();
+    context.machine = this;
+    pb::MachineResult result;
+    assent_output output(result);
+    output.finish(run_callback(type(), callback, object_, &context, &output));
+    if (result.status() != ASSENT_CALL_OK)
+        throw FatalError(fmt::format("{} stopped: {}", name, result.message()),
+                         CS_ERR_NOT_SUPPORTED);
+}
+
+// At revision 0, any write starts an attempt, but SwitchVoter then holds the upgrade.
 void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    if (!is_upgrade_held_ && versions_.take_initial_switch(stamp.version)) next_random(seed_state_);
     // A replica that announces itself may run another build than the one that has voted.
-    if (switch_.is_active() && (write.has_program() || versions_.is_upgrade_held())) switch_ = {};
-    if (write.has_program() ? !versions_.has_newer_replica()
-                            : write.has_hold_upgrade() && !write.hold_upgrade())
+    if (switch_.is_active() && write.has_program() && revision_)
+        abort_switch(fmt::format("the replica on node {} has restarted", stamp.node));
+    if (write.has_program() || write.hold_upgrade()) switch_ = {};
+    const bool is_requested = write.has_hold_upgrade() && !write.hold_upgrade();
+    if (is_requested || (write.has_program() && !versions_.has_newer_replica()))
         faults_.clear(ASSENT_FAULT_SWITCH_FAILED);
-    const uint32_t version = versions_.choose_version(stamp.version);
-    if (!switch_.is_active() && version == versions_.group_version()) return;
-
-    SwitchAttempt::Start now;
-    now.set_index(applied_index_);
-    now.set_time_us(time_us_);
-    now.set_timer_us(clock_.timer_us());
-    now.set_seed(next_random(seed_state_));
-    // A new group has no earlier program with which it could continue.
-    if (!versions_.has_group_schema()) return switch_version(version, now);
-    if (!switch_.is_active()) return void(switch_ = {versions_.find_announcement(version), now});
+    if (!switch_.is_active()) {
+        const pb::MachineVersion* target = versions_.find_target(stamp.version);
+        if (target && (revision_ ? is_requested : !is_upgrade_held_))
+            switch_ = {*target, describe_position(next_random(seed_state_))};
+        return;
+    }
+    const SwitchAttempt::Start now = describe_position(next_random(seed_state_));
     // The results of calls would be lost on a replica that fails the commit.
     if (!write.calls().empty()) return;
     if (write.has_vote()) switch_.add_vote(stamp.node, write.vote());
     const SwitchAttempt::Decision decision = switch_.advance(now, list_running_nodes());
     if (decision.kind == SwitchAttempt::Decision::commit) commit_switch();
     if (decision.kind == SwitchAttempt::Decision::abort) abort_switch(decision.error);
+    // The master's replica sends the first resumption when it has migrated its state, and the second
+    // when a majority has accepted the first, and so has migrated too. Thus, no lease expires because
+    // of the migration, and no command runs in a class that has not validated it.
+    if (revision_ && switch_.pauses_commands()) clock_.set_awaited_resumptions(2);
 }
 
 std::set<uint32_t> StateMachine::list_running_nodes() const {
@@ -480,7 +469,7 @@ std::set<uint32_t> StateMachine::list_running_nodes() const {
 
 void StateMachine::commit_switch() {
     const SwitchAttempt attempt = std::exchange(switch_, {});
-    versions_.require_program_version(attempt.version());
+    versions_.require_class(attempt.version());
     try {
         switch_version(attempt.version(), attempt.start());
     } catch (const std::exception& error) {
@@ -488,31 +477,25 @@ void StateMachine::commit_switch() {
     }
 }
 
-// The hold keeps the group from repeating the attempt, and from pausing its commands each time.
 void StateMachine::abort_switch(const std::string& error) {
     const uint32_t version = std::exchange(switch_, {}).version();
-    versions_.set_upgrade_held(true);
+    is_upgrade_held_ = true;
     pb::MachineResult result;
     set_failure(result, ASSENT_CALL_FAILED, error);
     report_failure(ASSENT_FAULT_SWITCH_FAILED, fmt::format("the switch to version {}", version),
                    result);
 }
 
-// The final round omits the slow checks where it can, because the commands are waiting for it.
+// The digest is the only encoding of the state during the pause.
 uint64_t StateMachine::run_switch_round() {
-    const SwitchAttempt attempt = switch_;
-    const bool has_migration = type_.upgrade && type_.newest_upgrade > versions_.group_version();
+    const bool needs_digest =
+        !switch_.pauses_commands() || versions_.changes_state(switch_.version());
     commit_switch();
-    if (attempt.pauses_commands() && !has_migration) return 0;
+    if (!needs_digest) return 0;
     StreamHash hash;
-    std::string object;
-    save_object([&](std::string_view bytes) {
-        hash.add(bytes);
-        if (!attempt.pauses_commands()) object += bytes;
-    });
-    if (has_migration && !save_warning_.empty())
+    save_object([&hash](std::string_view bytes) { hash.add(bytes); });
+    if (type().has_upgrade_handler && !save_warning_.empty())
         throw FatalError("the migrated state is invalid: " + save_warning_);
-    if (!attempt.pauses_commands()) load_object(object);
     uint64_t digest = hash.value();
     for (const auto& [name, timer] : timers_.by_name())
         digest = hash_bytes(timer.arguments,
@@ -531,50 +514,41 @@ void StateMachine::decide_switch_alone() {
     }
 }
 
-// The new fields must have their default values, because a replica that was running the old program
-// until recently has no others.
+// The handlers see the clocks of the round's start, so that the commit repeats what the replicas
+// voted on. From revision 1, the clock of the timers has stood still since then.
 void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& start) {
-    const uint32_t previous = versions_.group_version();
-    versions_.require_program_version(version);
-    std::optional<std::string> exported;
-    if (versions_.converts_state() && !reset_new_fields()) exported = export_object();
-    versions_.switch_to(version);
-    if (exported) load_object(*exported);
-    timers_.change_arguments([this](size_t method, std::string& arguments) {
-        arguments = versions_.import_arguments(method, arguments).value_or(arguments);
-        arguments = versions_.export_arguments(method, arguments).value_or(arguments);
-    });
-    if (type_.upgrade) run_migration(previous, start);
-}
-
-bool StateMachine::reset_new_fields() {
-    if (!type_.reset_new_fields) return false;
-    const std::string& schema = versions_.group_schema().bytes();
-    pb::MachineResult result;
-    assent_output output(result);
-    output.finish(run_callback(type_, type_.reset_new_fields, object_, schema.data(), schema.size(),
-                               &output));
-    if (result.status() == ASSENT_CALL_UNSUPPORTED) return false;
-    if (result.status() != ASSENT_CALL_OK) throw FatalError(result.message());
-    return true;
-}
-
-// The migration is not a step, because skipping it would leave the new version with the old data.
-// It sees the clocks of the round's start, so that the commit repeats what the replicas voted on.
-void StateMachine::run_migration(uint32_t previous_version, const SwitchAttempt::Start& start) {
-    CallContext context = make_context(0, 0);
-    context.index = start.index();
-    context.time_us = start.time_us();
-    context.seed = start.seed();
-    context.machine = this;
     const uint64_t timer_us = clock_.timer_us();
-    clock_.set_timer_us(start.timer_us());
-    pb::MachineResult result;
-    assent_output output(result);
-    output.finish(run_callback(type_, type_.upgrade, object_, previous_version, &context, &output));
-    if (result.status() != ASSENT_CALL_OK)
-        throw FatalError("the migration stopped: " + result.message());
+    if (!revision_) clock_.set_timer_us(start.timer_us());
+    while (versions_.group_version() < version) {
+        const MachineClass& previous = versions_.active_class();
+        versions_.advance_towards(version);
+        counters_.assign(methods().size(), {});
+        const std::map<std::string, std::string> problems = carry_timers(previous);
+        run_handler("the migration", type().upgrade, start);
+        for (const auto& [name, problem] : problems) {
+            const auto timer = timers_.by_name().find(name);
+            if (timer == timers_.by_name().end() || timer->second.method != Timer::kNoMethod)
+                continue;
+            throw FatalError(
+                fmt::format("version {} cannot run the pending timer '{}': {}. Keep "
+                            "the command, or replace or cancel the timer in the "
+                            "upgrade handler",
+                            type().version, make_printable(name), problem));
+        }
+    }
     clock_.set_timer_us(timer_us);
+}
+
+std::map<std::string, std::string> StateMachine::carry_timers(const MachineClass& previous) {
+    std::map<std::string, std::string> problems;
+    timers_.change_calls([&](const std::string& name, size_t& method, std::string& arguments) {
+        const std::string& command = previous.methods[method].name();
+        const std::string problem = check_timer(command, arguments);
+        method =
+            problem.empty() ? *versions_.active_class().find_method(command) : Timer::kNoMethod;
+        if (!problem.empty()) problems[name] = problem;
+    });
+    return problems;
 }
 
 // A client that joins and leaves within the pause causes no event, and has run no command.
@@ -613,14 +587,16 @@ void StateMachine::advance_clocks(const WriteStamp& stamp) {
 
     // A restored group reuses epoch numbers, so the value can also decrease within one epoch.
     const uint64_t counted_us = stamp.epoch == clock_.epoch() ? clock_.elapsed_us() : 0;
-    if (stamp.elapsed_us > counted_us)
-        clock_.set_timer_us(clock_.timer_us() + stamp.elapsed_us - counted_us);
+    const uint64_t step_us = std::max(stamp.elapsed_us, counted_us) - counted_us;
+    clock_.awaited_resumptions() ? clock_.set_paused_us(clock_.paused_us() + step_us)
+                                 : clock_.set_timer_us(clock_.timer_us() + step_us);
     clock_.set_epoch(stamp.epoch);
     clock_.set_elapsed_us(stamp.elapsed_us);
 }
 
 void StateMachine::adapt_to_test_kit() {
-    versions_.set_upgrade_held(false);
+    revision_ = kRevision;
+    clock_.clear_awaited_resumptions();
     versions_.forget_announcements();
     switch_ = {};
     clock_.set_epoch(1);
@@ -629,24 +605,20 @@ void StateMachine::adapt_to_test_kit() {
 
 void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::string_view command,
                              std::string_view arguments, bool is_periodic) {
-    const std::optional<size_t> method = find_method(command);
-    const uint32_t version = versions_.group_version();
-    if (!method || methods_[*method].kind() == ASSENT_METHOD_QUERY ||
-        methods_[*method].since() > version) {
+    const std::optional<size_t> method = versions_.active_class().find_method(command);
+    if (!method || methods()[*method].kind() == ASSENT_METHOD_QUERY) {
         throw FatalError(fmt::format("cannot set a timer, because '{}' is not a command in the "
                                      "group's version {}",
-                                     make_printable(command), version),
+                                     make_printable(command), type().version),
                          CS_ERR_INVALID_PARAM);
     }
-    std::string exported =
-        versions_.export_arguments(*method, arguments).value_or(std::string(arguments));
-    if (const std::string reason = versions_.explain_unsupported(command, method, exported, false);
+    if (const std::string reason = versions_.explain_unsupported(command, method, arguments, false);
         !reason.empty())
         throw FatalError("cannot set a timer, because " + reason, CS_ERR_INVALID_PARAM);
     // The minimum delay defers the timer to a later write, so that a timer which sets itself again
     // cannot keep run_due_timers() from returning.
     delay_us = std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
-    timers_.set(name, {clock_.timer_us() + delay_us, *method, std::move(exported),
+    timers_.set(name, {clock_.timer_us() + delay_us, *method, std::string(arguments),
                        is_periodic ? delay_us : 0});
 }
 
@@ -703,13 +675,13 @@ void StateMachine::report_event(const pb::MachineState::Member& member,
     CallContext context = make_command_context(member.client(), member.node());
     context.sender_pid = member.pid();
     context.reason = reason;
-    if (!type_.handle_event) return;
+    if (!type().handle_event) return;
     pb::MachineResult result;
     constexpr const char* kNames[] = {"", "client joined", "client left", "node joined",
                                       "node left"};
     const bool has_run = run_step("event", kNames[event], result, [&] {
         assent_output output(result);
-        output.finish(run_callback(type_, type_.handle_event, object_, event, &context, &output));
+        output.finish(run_callback(type(), type().handle_event, object_, event, &context, &output));
     });
     if (has_run && result.status() != ASSENT_CALL_OK)
         report_failure(ASSENT_FAULT_HANDLER_FAILED,
@@ -746,41 +718,26 @@ pb::MachineState StateMachine::export_tables(bool includes_results) const {
 void StateMachine::save_object(const Sink& sink) {
     pb::MachineResult result;
     assent_output output(result, &sink);
-    output.finish(run_callback(type_, type_.save, object_, &output));
+    output.finish(run_callback(type(), type().save, object_, &output));
     if (result.status() != ASSENT_CALL_OK)
         throw FatalError("the application cannot save its state: " + result.message());
     save_warning_ = result.message();
 }
 
-std::string StateMachine::export_object() try {
-    std::string bytes;
-    save_object([&bytes](std::string_view piece) { bytes += piece; });
-    std::string lost_field;
-    bytes = versions_.export_state(bytes, lost_field);
-    if (lost_field.empty() || !protects_new_fields_) return bytes;
-    throw FatalError(fmt::format(
-        "a command has changed the new field {} before the switch, so a checkpoint would lose its "
-        "value. Deploy a build that tests the context's version, or the previous program",
-        make_printable(lost_field)));
-} catch (const schema::EncodingError& error) {
-    throw FatalError(fmt::format("the application has saved a malformed state: {}", error.what()));
-}
-
 void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
     // The sink may pace its writes, so it receives pieces.
-    const auto write_pieces = [&sink](std::string_view bytes) {
-        constexpr size_t kPieceBytes = 64 << 10;
-        for (size_t offset = 0; offset < bytes.size(); offset += kPieceBytes)
-            sink(bytes.substr(offset, kPieceBytes));
-    };
-    write_pieces(frame_message(state));
-    if (!versions_.converts_state()) return save_object(sink);
-    write_pieces(export_object());
+    constexpr size_t kPieceBytes = 64 << 10;
+    const std::string tables = frame_message(state);
+    for (size_t offset = 0; offset < tables.size(); offset += kPieceBytes)
+        sink(std::string_view(tables).substr(offset, kPieceBytes));
+    save_object(sink);
 }
 
 void StateMachine::save(const Sink& sink) {
     pb::MachineState state = export_tables(true);
-    state.set_format(kStateFormat);
+    state.set_format(revision_ ? kStateFormat : kUnrevisedStateFormat);
+    state.set_revision(revision_);
+    state.set_is_upgrade_held(is_upgrade_held_);
     versions_.save(state);
     faults_.save(state);
     if (switch_.is_active()) *state.mutable_pending_switch() = switch_.state();
@@ -804,32 +761,33 @@ StateMachine::Digest StateMachine::compute_digest() {
     return {hash.value(), size};
 }
 
-pb::MachineState StateMachine::read_tables(std::string_view bytes) {
-    pb::MachineState state;
-    return take_message(bytes, state) ? state : pb::MachineState();
-}
-
 void StateMachine::load(std::string_view bytes, uint64_t index) {
     pb::MachineState state;
     if (!take_message(bytes, state) || state.format() < kMinStateFormat ||
-        state.format() > kStateFormat)
+        state.format() > kStateFormat || state.revision() > kRevision)
         throw FatalError("the saved state has an unknown format. Upgrade libassent");
+    const uint32_t previous_version = versions_.group_version();
     versions_.load(state);
+    if (versions_.group_version() != previous_version) counters_.assign(methods().size(), {});
+    revision_ = state.revision();
+    is_upgrade_held_ = state.is_upgrade_held();
     faults_.load(state);
     switch_ = SwitchAttempt(state.pending_switch());
     deferred_change_.reset();
     if (state.has_deferred_change()) deferred_change_ = state.deferred_change();
     timers_ = Timers();
     for (const pb::MachineState::Timer& timer : state.timers()) {
-        const std::optional<size_t> method = find_method(timer.call().method());
-        if (!method) {
-            throw FatalError(fmt::format("the saved state has a timer for the command '{}', which "
-                                         "this program lacks. Start a version that has the command",
-                                         make_printable(timer.call().method())),
+        const pb::MachineCall& call = timer.call();
+        const std::optional<size_t> method = versions_.active_class().find_method(call.method());
+        const bool is_suspect = !method || versions_.has_other_parameters(*method);
+        const std::string problem = is_suspect ? check_timer(call.method(), call.arguments()) : "";
+        if (!problem.empty()) {
+            throw FatalError(fmt::format("this program cannot run a saved timer: {}. Make the "
+                                         "change in a new version instead. The data is intact",
+                                         problem),
                              CS_ERR_NOT_SUPPORTED);
         }
-        require_valid_timer(*method, timer.call().arguments());
-        timers_.set(timer.name(), {timer.due_us(), *method, timer.call().arguments(),
+        timers_.set(timer.name(), {timer.due_us(), *method, call.arguments(),
                                    std::min<uint64_t>(timer.period_us(), INT64_MAX)});
     }
     members_.clear();
@@ -848,36 +806,24 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
 }
 
 // The mistake would otherwise stop all replicas at once when the timer is due.
-void StateMachine::require_valid_timer(size_t method, std::string_view arguments) {
-    if (!versions_.has_other_parameters(method)) return;
-    const std::optional<std::string> imported = versions_.import_arguments(method, arguments);
-    if (imported) arguments = *imported;
+std::string StateMachine::check_timer(std::string_view command, std::string_view arguments) {
+    const std::optional<size_t> method = versions_.active_class().find_method(command);
+    if (!method || methods()[*method].kind() == ASSENT_METHOD_QUERY)
+        return fmt::format("the class has no command '{}'", make_printable(command));
     pb::MachineResult result;
-    assent_output output(result);
-    output.finish(run_callback(type_, type_.validate, object_, method, arguments.data(),
-                               arguments.size(), &output));
-    if (result.status() != ASSENT_CALL_INVALID) return;
-    throw FatalError(fmt::format("this program cannot run a saved timer: {}. Add a new command "
-                                 "instead of changing the parameters of '{}'. The data is intact",
-                                 result.message(), method_name(method)),
-                     CS_ERR_NOT_SUPPORTED);
+    validate_arguments(*method, arguments, result);
+    return result.status() == ASSENT_CALL_INVALID ? result.message() : "";
 }
 
-void StateMachine::load_object(std::string_view bytes) try {
-    const std::optional<std::string> imported = versions_.import_state(bytes);
-    if (imported) bytes = *imported;
+void StateMachine::load_object(std::string_view bytes) {
     pb::MachineResult result;
     assent_output output(result);
-    output.finish(run_callback(type_, type_.load, object_, bytes.data(), bytes.size(), &output));
+    output.finish(run_callback(type(), type().load, object_, bytes.data(), bytes.size(), &output));
     if (result.status() == ASSENT_CALL_OK) return;
-    throw FatalError(
-        fmt::format("the application cannot load the saved state: {}. Check that this program's "
-                    "fields are compatible with those of the program that saved it, and that it "
-                    "declares renamed and dropped fields",
-                    result.message()),
-        CS_ERR_NOT_SUPPORTED);
-} catch (const schema::EncodingError& error) {
-    throw FatalError(fmt::format("the saved state is malformed: {}", error.what()));
+    throw FatalError(fmt::format("the application cannot load the saved state: {}. Check that the "
+                                 "class of version {} has not changed since the state was saved",
+                                 result.message(), type().version),
+                     CS_ERR_NOT_SUPPORTED);
 }
 
 }  // namespace assent::machine

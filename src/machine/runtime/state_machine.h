@@ -90,7 +90,7 @@ class StateMachine {
         uint64_t input_hash = 0;
         uint64_t result_hash = 0;
     };
-    // The calls of one method on this replica since it started.
+    // The calls of one method on this replica since its class started to run.
     struct Counters {
         uint64_t calls = 0;
         uint64_t errors = 0;
@@ -109,8 +109,8 @@ class StateMachine {
     // Receives the arguments for assent_step_begin().
     using StepListener = std::function<void(uint64_t index, uint32_t step, const char* name)>;
 
-    // Copies `type`. Throws FatalError with CS_ERR_INVALID_PARAM if it is invalid. `object` must be
-    // in its initial state and must outlive the machine.
+    // Copies `type` and its previous classes, or throws like Versions(). `object` must be in its
+    // initial state and must outlive the machine.
     StateMachine(const assent_machine_type_t& type, void* object, FailureListener on_failure);
 
     // ---- Writes and queries
@@ -144,6 +144,10 @@ class StateMachine {
     // ---- Switching the version
 
     const SwitchAttempt& switch_attempt() const { return switch_; }
+    // Returns whether a switch has paused the commands, the timers and the events.
+    bool is_paused() const { return switch_.pauses_commands() || clock_.awaited_resumptions(); }
+    // Returns whether a replica has a newer version, to which the group is not yet switching.
+    bool awaits_upgrade() const { return versions_.has_newer_replica() && !switch_.is_active(); }
     // Performs the switch of the current round, and returns the digest for the vote. Only a child
     // process may call this function, because the machine is unusable afterwards.
     uint64_t run_switch_round();
@@ -152,27 +156,26 @@ class StateMachine {
 
     // ---- Saving and loading
 
-    // Writes the whole state, in the schema of the group's version.
+    // Writes the whole state.
     void save(const Sink& sink);
     // Replaces the state with the output of save(), which includes the writes up to `index`.
     void load(std::string_view bytes, uint64_t index);
-    // Returns the part of the output of save() that precedes the object, or an empty message if
-    // the bytes are malformed.
-    static pb::MachineState read_tables(std::string_view bytes);
-    // Returns a hash of the object, the timers, the members and the idempotency keys. See
-    // Versions::digest_domain().
+    // Returns a hash of the object, the timers, the members and the idempotency keys.
     Digest compute_digest();
     // Returns the flaw that the application reported when it was last saved, or an empty string.
     const std::string& save_warning() const { return save_warning_; }
-    // Prepares the state of a real group for a test kit. The clock of the timers then follows the
-    // wall clock, and only the kit's own replicas decide about an upgrade.
+    // Prepares the state for a test kit. The newest revision then applies, the clock of the timers
+    // follows the wall clock, and only the kit's own replicas decide about an upgrade.
     void adapt_to_test_kit();
-    // Lets save() drop the values of new fields, because the test kits explain that mistake.
-    void permit_loss_of_new_fields() { protects_new_fields_ = false; }
 
     // ---- Accessors
 
-    const assent_machine_type_t& type() const { return type_; }
+    // Returns the class of the group's version.
+    const assent_machine_type_t& type() const { return versions_.active_class().type; }
+    // See MachineState.revision. Each change to the replicated behaviour must test this number.
+    uint32_t revision() const { return revision_; }
+    // Returns whether the object must not be read, because the group's first write will prepare it.
+    bool awaits_creation() const { return !time_us_ && type().has_create_handler; }
     const Versions& versions() const { return versions_; }
     const History& history() const { return history_; }
     const Faults& faults() const { return faults_; }
@@ -190,19 +193,21 @@ class StateMachine {
     const Members& members() const { return members_; }
     const KeptResults& kept_results() const { return kept_results_; }
     const Timer* first_timer() const { return timers_.first(); }
-    const std::string& method_name(size_t method) const { return methods_[method].name(); }
+    const std::string& method_name(size_t method) const { return methods()[method].name(); }
 
   private:
-    std::optional<size_t> find_method(std::string_view name) const;
-    // Returns the method if a client may call it as a method of `kind` in a group of `version`.
-    // Otherwise, stores the error in `result`.
+    const std::vector<pb::MachineMethod>& methods() const {
+        return versions_.active_class().methods;
+    }
+    // Returns the method if a client may call it as a method of `kind`. Otherwise, stores the error
+    // in `result`.
     std::optional<size_t> resolve_call(std::string_view name, assent_method_kind_t kind,
-                                       uint32_t version, pb::MachineResult& result) const;
+                                       pb::MachineResult& result) const;
     // Stores the reason for rejecting a command in `result`, if there is one.
-    void validate_call(const pb::MachineCall& call, uint32_t version, pb::MachineResult& result);
+    void validate_call(const pb::MachineCall& call, pb::MachineResult& result);
+    void validate_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
     // Reports an invalid call as unsupported if its sender was written for a later version.
-    void blame_version(const pb::MachineCall& call, uint32_t version,
-                       pb::MachineResult& result) const;
+    void blame_version(const pb::MachineCall& call, pb::MachineResult& result) const;
     bool is_current_member(uint64_t client, uint64_t cluster) const;
     // Returns why the calls of `write` must not run, or null.
     const char* check_fence(const pb::MachineWrite& write, const WriteStamp& stamp) const;
@@ -229,17 +234,22 @@ class StateMachine {
     void report_failure(assent_fault_kind_t kind, const std::string& source,
                         const pb::MachineResult& result);
 
+    void create_group(const pb::MachineWrite& write, const WriteStamp& stamp);
+    // Runs the callback `create` or `upgrade` with the values of `start`, or throws FatalError.
+    void run_handler(const char* name, decltype(assent_machine_type_t::create) callback,
+                     const SwitchAttempt::Start& start);
+    SwitchAttempt::Start describe_position(uint64_t seed) const;
     // Starts, cancels, commits or aborts a switch as `write` requires.
     void advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp);
     // Returns the nodes whose replicas are members, including any deferred change.
     std::set<uint32_t> list_running_nodes() const;
     void commit_switch();
     void abort_switch(const std::string& error);
-    // Converts and migrates the state as of `start`.
+    // Migrates the state through each class up to `version`, as of `start`.
     void switch_version(uint32_t version, const SwitchAttempt::Start& start);
-    // Returns false if the binding cannot reset the new fields without reloading the object.
-    bool reset_new_fields();
-    void run_migration(uint32_t previous_version, const SwitchAttempt::Start& start);
+    // Moves the timers of `previous` to the active class. A timer that this class cannot run gets
+    // the method Timer::kNoMethod, and the result has the reason under the timer's name.
+    std::map<std::string, std::string> carry_timers(const MachineClass& previous);
     // Marks the calls as paused so that the client resends them, and keeps a change of the members.
     void defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
                      pb::MachineReply& reply);
@@ -254,23 +264,20 @@ class StateMachine {
 
     // Returns the members, the timers and the idempotency keys.
     pb::MachineState export_tables(bool includes_results) const;
-    // Writes the object in the program's schema.
     void save_object(const Sink& sink);
-    // Returns the object in the group's schema. Versions::converts_state() must be true.
-    std::string export_object();
     void save_with(const pb::MachineState& state, const Sink& sink);
-    void require_valid_timer(size_t method, std::string_view arguments);
+    // Returns why the active class cannot run a timer of another class or build, or an empty string.
+    std::string check_timer(std::string_view command, std::string_view arguments);
     void load_object(std::string_view bytes);
 
-    assent_machine_type_t type_;
     void* const object_;
     const FailureListener on_failure_;
     StepListener on_step_;
-    std::vector<pb::MachineMethod> methods_;
-    std::map<std::string, size_t, std::less<>> methods_by_name_;
 
     // The replicated state. See MachineState in proto/machine.proto.
     Versions versions_;
+    uint32_t revision_ = 0;
+    bool is_upgrade_held_ = false;
     uint64_t time_us_ = 0;
     pb::MachineClock clock_;
     uint64_t fencing_number_ = 0;
@@ -295,7 +302,6 @@ class StateMachine {
     Topics notified_topics_;
     std::vector<StepResult> step_results_;
     std::string save_warning_;
-    bool protects_new_fields_ = true;
     std::vector<Counters> counters_;
 };
 

@@ -5,13 +5,19 @@
 namespace assent::machine {
 
 // A replica that has loaded a checkpoint from the middle of a round needs no vote for that round,
-// because its announcement restarts the attempt.
+// because its announcement ends the attempt.
 void SwitchVoter::observe_write() {
     const SwitchAttempt& attempt = machine_.switch_attempt();
     if (attempt.start().seed() != round_) job_.reset();
-    if (attempt.version() != machine_.versions().program_version() ||
+    if (attempt.version() != machine_.versions().newest_class().type.version ||
         attempt.start().index() != machine_.applied_index())
         return;
+    // By the rules of 0.11.0, the attempt may have started without the operator's request.
+    if (!machine_.revision()) {
+        pb::MachineWrite write;
+        write.set_hold_upgrade(true);
+        return coordinator_.queue_operation(std::move(write));
+    }
     logger_.write(LOG_INFO, "{} the switch to version {} at index {}",
                   attempt.pauses_commands() ? "pausing the commands for" : "rehearsing",
                   attempt.version(), machine_.applied_index());
@@ -24,7 +30,7 @@ void SwitchVoter::observe_write() {
 
 lib::Time SwitchVoter::tick(lib::Time now) {
     constexpr std::chrono::milliseconds kPollInterval{5};
-    if (!machine_.switch_attempt().pauses_commands()) answer_waiting_queries();
+    if (!machine_.is_paused()) answer_waiting_queries();
     if (!job_) return lib::kNever;
     const std::optional<ForkedJob::Outcome> outcome = job_->poll();
     if (!outcome) return now + kPollInterval;

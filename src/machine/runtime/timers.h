@@ -1,6 +1,7 @@
 // The replicated timers of a state machine, indexed by name and by time.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <optional>
 #include <set>
@@ -10,6 +11,8 @@
 namespace assent::machine {
 
 struct Timer {
+    static constexpr size_t kNoMethod = SIZE_MAX;
+
     uint64_t due_us = 0;
     // The position of the command in the method table.
     size_t method = 0;
@@ -60,9 +63,9 @@ class Timers {
         return by_time_.empty() ? nullptr : &by_name_.find(by_time_.begin()->second)->second;
     }
     const ByName& by_name() const { return by_name_; }
-    // Calls `change` with the method and a reference to the arguments of each timer.
-    template <typename Change> void change_arguments(const Change& change) {
-        for (auto& [name, timer] : by_name_) change(timer.method, timer.arguments);
+    // Calls `change` with each timer's name, and with references to its method and its arguments.
+    template <typename Change> void change_calls(const Change& change) {
+        for (auto& [name, timer] : by_name_) change(name, timer.method, timer.arguments);
     }
 
   private:

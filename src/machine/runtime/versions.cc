@@ -4,6 +4,7 @@
 
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/output.h"
+#include "machine/runtime/protocol.h"
 
 namespace assent::machine {
 
@@ -11,16 +12,8 @@ namespace {
 
 using schema::EncodingError;
 
-std::unique_ptr<const schema::Schema> parse_program_schema(const assent_machine_type_t& type) try {
-    auto parsed = std::make_unique<const schema::Schema>(
-        std::string_view(static_cast<const char*>(type.schema),
-                         type.schema ? type.schema_length : 0));
-    if (parsed->methods().size() != type.method_count)
-        throw EncodingError("it does not list all methods");
-    return parsed;
-} catch (const EncodingError& error) {
-    throw FatalError(fmt::format("the state machine's schema is invalid: {}", error.what()),
-                     CS_ERR_INVALID_PARAM);
+void require_parameter(bool is_valid, const std::string& message) {
+    if (!is_valid) throw FatalError(message, CS_ERR_INVALID_PARAM);
 }
 
 // The application's decoder reports a malformed value.
@@ -43,30 +36,142 @@ void remove_node(google::protobuf::RepeatedField<uint32_t>& nodes, uint32_t node
 
 }  // namespace
 
-Versions::Versions(const assent_machine_type_t& type)
-    : program_version_(std::max(type.version, 1u)), program_schema_(parse_program_schema(type)) {
-    adopt_schema({});
+MachineClass::MachineClass(const assent_machine_type_t& source) try
+    : type(source),
+      schema({static_cast<const char*>(source.schema), source.schema ? source.schema_length : 0}) {
+    type.version = std::max(type.version, 1u);
+    if (schema.methods().size() != type.method_count)
+        throw EncodingError("it does not list all methods");
+    require_parameter(type.validate && type.execute && type.create && type.save && type.load &&
+                          (type.upgrade || !type.previous) && (type.methods || !type.method_count),
+                      "the state machine's type lacks its methods or a required callback");
+    for (size_t i = 0; i < type.method_count; ++i) {
+        const assent_method_t& declared = type.methods[i];
+        const std::string name = declared.name ? declared.name : "";
+        require_parameter(!name.empty() && name.size() <= kMaxNameBytes,
+                          fmt::format("the method name '{}' must have 1 to {} bytes", name,
+                                      kMaxNameBytes));
+        require_parameter(methods_by_name.emplace(name, i).second,
+                          fmt::format("two methods have the name '{}'", name));
+        require_parameter(declared.kind >= ASSENT_METHOD_COMMAND &&
+                              declared.kind <= ASSENT_METHOD_INTERNAL,
+                          fmt::format("the method '{}' has an invalid kind", name));
+        require_parameter(!(declared.flags & ~kKnownMethodFlags),
+                          fmt::format("the method '{}' has an unknown flag", name));
+        pb::MachineMethod& method = methods.emplace_back();
+        method.set_name(name);
+        method.set_kind(declared.kind);
+        method.set_flags(declared.flags);
+        if (declared.signature) method.set_signature(declared.signature);
+    }
+} catch (const EncodingError& error) {
+    throw FatalError(fmt::format("the state machine's schema is invalid: {}", error.what()),
+                     CS_ERR_INVALID_PARAM);
 }
 
-pb::MachineVersion Versions::describe_program() const {
-    pb::MachineVersion program;
-    program.set_version(program_version_);
-    program.set_schema(program_schema_->bytes());
-    return program;
+std::optional<size_t> MachineClass::find_method(std::string_view name) const {
+    const auto found = methods_by_name.find(name);
+    return found == methods_by_name.end() ? std::nullopt : std::optional(found->second);
+}
+
+pb::MachineVersion MachineClass::describe() const {
+    pb::MachineVersion description;
+    description.set_version(type.version);
+    description.set_schema(schema.bytes());
+    return description;
+}
+
+Versions::Versions(const assent_machine_type_t& newest) {
+    const MachineClass* newer = nullptr;
+    for (const assent_machine_type_t* type = &newest; type; type = type->previous) {
+        const uint32_t version = std::max(type->version, 1u);
+        require_parameter(!newer || version < newer->type.version,
+                          "a class must have a higher version than its previous class");
+        const MachineClass& older = classes_.try_emplace(version, *type).first->second;
+        const std::string problem =
+            newer ? schema::check_carry_over(older.schema, newer->schema) : "";
+        if (!problem.empty()) {
+            throw FatalError(
+                fmt::format("version {} cannot carry over the state of version {}, because {}. "
+                            "Correct the class, or list each field that is not carried over in "
+                            "DISCARDS (Python) or discard() (C++). The upgrade handler can still "
+                            "read such a field",
+                            newer->type.version, version, problem),
+                CS_ERR_NOT_SUPPORTED);
+        }
+        newer = &older;
+    }
+    activate(newest_class().type.version, {});
+}
+
+bool Versions::has_newer_replica() const {
+    return std::ranges::any_of(announced_, [](const auto& item) {
+        return !item.second.nodes().empty() || !item.second.differing_nodes().empty();
+    });
+}
+
+const pb::MachineVersion* Versions::find_target(uint32_t version) const {
+    const auto found = announced_.find(version);
+    const bool is_agreed = found != announced_.end() && found->second.differing_nodes().empty() &&
+                           !found->second.nodes().empty();
+    return is_agreed ? &found->second : nullptr;
+}
+
+bool Versions::changes_state(uint32_t version) const {
+    return std::any_of(classes_.upper_bound(group_version()), classes_.upper_bound(version),
+                       [this](const auto& item) {
+                           const MachineClass& newer = item.second;
+                           return newer.type.has_upgrade_handler ||
+                                  !newer.schema.discards().empty() ||
+                                  !schema::compare_types(active_->schema.state(),
+                                                         newer.schema.state(), "")
+                                       .is_identical;
+                       });
 }
 
 // ---- The replicated state
+
+const MachineClass& Versions::require_class(uint32_t version) const {
+    if (const auto found = classes_.find(version); found != classes_.end()) return found->second;
+    const uint32_t newest = newest_class().type.version;
+    throw FatalError(
+        fmt::format("the group's data needs version {} of the application, but this program is "
+                    "version {}{}; the data is intact",
+                    version, newest,
+                    version > newest ? ". Start the newer program"
+                                     : " and lacks the older class. Name that class in PREVIOUS "
+                                       "(Python) or Previous (C++), or start the older program"),
+        CS_ERR_NOT_SUPPORTED);
+}
+
+void Versions::create_group(uint32_t version) {
+    is_version_assumed_ = version == 0;
+    if (version) activate(version, {});
+    awaits_initial_switch_ = group_version() > 1;
+}
+
+bool Versions::take_initial_switch(uint32_t voters_version) {
+    return voters_version > 1 && std::exchange(awaits_initial_switch_, false);
+}
 
 // A later announcement replaces an earlier one, so that the author can correct a version on trial.
 // The switch then waits for the nodes that run the earlier build, because it would stop them.
 void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     constexpr size_t kMaxAnnouncedVersions = 8;
-    if (program.version() == group_version_ && !group_schema_) adopt_schema(program.schema());
+    if (std::exchange(is_version_assumed_, false) && program.version() != group_version()) {
+        throw FatalError(fmt::format("the group was created with version {} of the application, "
+                                     "but this replica has run its first write with version {}. "
+                                     "Empty the replica's directory, and start version {}",
+                                     program.version(), group_version(), program.version()),
+                         CS_ERR_NOT_SUPPORTED);
+    }
+    if (program.version() == group_version() && !group_schema_)
+        activate(group_version(), program.schema());
     for (auto& [version, announced] : announced_) {
         remove_node(*announced.mutable_nodes(), node);
         remove_node(*announced.mutable_differing_nodes(), node);
     }
-    if (program.version() <= group_version_) return;
+    if (program.version() <= group_version()) return;
     pb::MachineVersion& announced = announced_[program.version()];
     if (!announced.nodes().empty() && !has_same_fields(announced.schema(), program.schema())) {
         announced.mutable_differing_nodes()->MergeFrom(announced.nodes());
@@ -78,151 +183,78 @@ void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     if (announced_.size() > kMaxAnnouncedVersions) announced_.erase(announced_.begin());
 }
 
-bool Versions::has_newer_replica() const {
-    return std::ranges::any_of(announced_, [](const auto& item) {
-        return !item.second.nodes().empty() || !item.second.differing_nodes().empty();
-    });
-}
-
-// A new group has no schema yet. It switches without an announcement, because its first command may
-// precede the joins of the replicas.
-uint32_t Versions::choose_version(uint32_t voters_version) const {
-    if (is_held_ || voters_version <= group_version_) return group_version_;
-    const auto found = announced_.find(voters_version);
-    const bool is_agreed = found != announced_.end() && found->second.differing_nodes().empty() &&
-                           !found->second.nodes().empty();
-    return !group_schema_ || is_agreed ? voters_version : group_version_;
-}
-
-void Versions::switch_to(uint32_t version) {
-    require_program_version(version);
-    const std::string bytes = announced_[version].schema();
-    if (group_schema_ && !bytes.empty()) require_announced_defaults(schema::Schema(bytes));
-    group_version_ = version;
-    announced_.erase(announced_.begin(), announced_.upper_bound(version));
-    adopt_schema(bytes);
-}
-
-void Versions::require_announced_defaults(const schema::Schema& announced) const {
-    const schema::Comparison comparison =
-        schema::compare_types(group_schema_->state(), announced.state(),
-                              program_schema_->state().name);
-    for (const auto& [path, value] : comparison.added_defaults) {
-        const auto own = state_comparison_.added_defaults.find(path);
-        if (own == state_comparison_.added_defaults.end() || own->second == value) continue;
-        throw FatalError(
-            fmt::format("the default of the new field {} differs between the replicas. Make it a "
-                        "constant, and set the value in an upgrade handler",
-                        path),
-            CS_ERR_NOT_SUPPORTED);
-    }
-}
-
-void Versions::require_program_version(uint32_t version) const {
-    if (version <= program_version_) return;
-    throw FatalError(fmt::format("the group's data needs version {} of the application, but this "
-                                 "program is version {}. Start the newer program; the data is "
-                                 "intact",
-                                 version, program_version_),
-                     CS_ERR_NOT_SUPPORTED);
+void Versions::advance_towards(uint32_t target) {
+    const uint32_t version = classes_.upper_bound(group_version())->first;
+    activate(version, version == target ? announced_[version].schema() : "");
 }
 
 void Versions::save(pb::MachineState& state) const {
-    state.set_version(group_version_);
-    state.set_is_upgrade_held(is_held_);
+    state.set_version(group_version());
+    state.set_awaits_initial_switch(awaits_initial_switch_);
     if (group_schema_) state.set_schema(group_schema_->bytes());
-    for (const std::string& field : state_comparison_.dropped_fields)
-        state.add_missing_fields(field);
     for (const auto& [version, announced] : announced_) *state.add_announced() = announced;
 }
 
 void Versions::load(const pb::MachineState& state) {
-    require_program_version(state.version());
-    if (const std::string problem = explain_missing_fields(state); !problem.empty())
-        throw FatalError(problem, CS_ERR_NOT_SUPPORTED);
-    group_version_ = state.version();
-    is_held_ = state.is_upgrade_held();
+    if (!state.missing_fields().empty()) {
+        throw FatalError(fmt::format("the saved state lacks the field {}, because it comes from an "
+                                     "unfinished upgrade of the application. Finish that upgrade "
+                                     "with assent 0.11.0; the data is intact",
+                                     make_printable(state.missing_fields(0))),
+                         CS_ERR_NOT_SUPPORTED);
+    }
     announced_.clear();
     for (const pb::MachineVersion& saved : state.announced()) announced_[saved.version()] = saved;
-    adopt_schema(state.schema());
-}
-
-std::string Versions::explain_missing_fields(const pb::MachineState& state) const try {
-    if (state.missing_fields().empty()) return {};
-    const std::vector<std::string> dropped =
-        schema::compare_types(schema::Schema(state.schema()).state(), program_schema_->state(), "")
-            .dropped_fields;
-    for (const std::string& field : state.missing_fields()) {
-        if (std::ranges::count(dropped, field)) continue;
-        return fmt::format(
-            "the saved state lacks the field {}, because a newer program has "
-            "dropped it. Start the newer program, or get the state from a node or "
-            "a backup that still has the field",
-            make_printable(field));
+    is_version_assumed_ = false;
+    // Before its initial switch, a group of 0.11.0 has version 1, whichever class has created it.
+    uint32_t version = state.version();
+    if (version == 1 && state.schema().empty() && !state.has_awaits_initial_switch()) {
+        if (!state.time_us()) version = classes_.begin()->first;
+        if (!announced_.empty()) version = announced_.begin()->first;
     }
-    return {};
-} catch (const EncodingError& error) {
-    return fmt::format("the saved schema is unreadable: {}. Upgrade libassent", error.what());
+    awaits_initial_switch_ = state.awaits_initial_switch() || version != state.version();
+    activate(version, announced_.contains(version) ? announced_[version].schema() : state.schema());
 }
 
-void Versions::adopt_schema(std::string_view bytes) try {
-    group_schema_ = bytes.empty() ? nullptr : std::make_unique<const schema::Schema>(bytes);
+void Versions::activate(uint32_t version, std::string_view group_schema) try {
+    active_ = &require_class(version);
+    group_schema_ =
+        group_schema.empty() ? nullptr : std::make_unique<const schema::Schema>(group_schema);
+    announced_.erase(announced_.begin(), announced_.upper_bound(version));
+    const schema::Type& state = active_->schema.state();
+    if (group_schema_) require_same_type(group_schema_->state(), state, state.name);
     plans_.clear();
-    for (const schema::Method& method : program_schema_->methods()) {
+    for (const schema::Method& method : active_->schema.methods()) {
         MethodPlan& plan = plans_.emplace_back();
-        plan.has_former_names = schema::has_former_names(method.parameters);
         plan.in_group = group_schema_ ? group_schema_->find_method(method.name) : nullptr;
         if (!plan.in_group) continue;
+        if (!method.is_query)
+            require_same_type(*plan.in_group->result, *method.result, method.name + "()");
         const schema::Comparison parameters =
             schema::compare_types(plan.in_group->parameters, method.parameters, "");
-        plan.has_other_defaults = !method.is_query && parameters.has_other_defaults;
+        plan.needs_completion = (!method.is_query && parameters.has_other_defaults) ||
+                                schema::has_former_names(plan.in_group->parameters);
         plan.has_other_parameters = !parameters.is_identical;
-        const schema::Comparison results =
-            schema::compare_types(*plan.in_group->result, *method.result, "");
-        plan.has_other_result = !results.is_identical;
-        plan.has_incomplete_result = !results.dropped_fields.empty() || !results.conflict.empty();
     }
-    const schema::Type& state = program_schema_->state();
-    state_comparison_ = group_schema_
-                            ? schema::compare_types(group_schema_->state(), state, state.name)
-                            : schema::Comparison();
-    require_compatible_state();
 } catch (const EncodingError& error) {
     throw FatalError(
         fmt::format("the group's schema is unreadable: {}. Upgrade libassent", error.what()));
 }
 
-void Versions::require_compatible_state() const {
-    const schema::Comparison& comparison = state_comparison_;
-    if (!comparison.conflict.empty()) {
-        throw FatalError(
-            fmt::format("this program would damage the data of version {}, because {}. Declare the "
-                        "former name of a renamed field, or declare the field as dropped. To "
-                        "change a type, add a new field and fill it in an upgrade handler. The "
-                        "data is intact",
-                        group_version_, comparison.conflict),
-            CS_ERR_NOT_SUPPORTED);
-    }
-    // A skipped version may have had to move the data of a field that this program drops.
-    const uint32_t oldest = program_schema_->oldest_version()   ? program_schema_->oldest_version()
-                            : comparison.dropped_fields.empty() ? 1
-                                                                : program_version_ - 1;
-    if (group_schema_ && group_version_ < oldest) {
-        throw FatalError(
-            fmt::format("this program is version {} and cannot upgrade the data of version {}. "
-                        "Upgrade to version {} first. If the program drops a field, but still has "
-                        "all migrations, declare its oldest version instead. The data is intact",
-                        program_version_, group_version_, oldest),
-            CS_ERR_NOT_SUPPORTED);
-    }
-    if (!comparison.changed_field.empty() && program_version_ == group_version_) {
-        throw FatalError(
-            fmt::format("the field {} differs between this program and the group's, although both "
-                        "are version {}. Raise the version of the application to {}. The data is "
-                        "intact",
-                        comparison.changed_field, group_version_, group_version_ + 1),
-            CS_ERR_NOT_SUPPORTED);
-    }
+void Versions::require_same_type(const schema::Type& in_group, const schema::Type& own,
+                                 const std::string& name) const {
+    const schema::Comparison comparison = schema::compare_types(in_group, own, name);
+    if (comparison.conflict.empty() && comparison.changed_field.empty()) return;
+    throw FatalError(
+        fmt::format("this program's class of version {} differs from the group's, because {}. "
+                    "Restore that class and the types that it uses, and make the change in a new "
+                    "class with version {}. The data is intact",
+                    group_version(),
+                    comparison.conflict.empty()
+                        ? fmt::format("the field {} is new or has moved", comparison.changed_field)
+                        : comparison.conflict,
+                    group_version() + 1),
+        CS_ERR_NOT_SUPPORTED);
 }
 
 // ---- Values
@@ -241,76 +273,18 @@ std::string Versions::explain_unsupported(std::string_view name, std::optional<s
                }).value_or("");
     }
     if (part.empty()) return {};
-    const char* remedy = is_held_ ? "Permit the switch with 'assentctl machine upgrade'"
-                         : program_version_ > group_version_ || is_suspect
-                             ? "Start the new version on all voters, and wait for the switch"
-                             : "Raise the version of the application";
-    return fmt::format("the call of '{}' needs {}, which the group's version {} lacks. {}",
-                       make_printable(name), make_printable(part), group_version_, remedy);
+    return fmt::format(
+        "the call of '{}' needs {}, which the group's version {} lacks. Add it in a "
+        "new version, and run 'assentctl machine upgrade'",
+        make_printable(name), make_printable(part), group_version());
 }
 
 std::optional<std::string> Versions::complete_arguments(size_t method,
                                                         std::string_view arguments) const {
     const MethodPlan& plan = plans_[method];
-    if (!plan.has_other_defaults) return std::nullopt;
+    if (!plan.needs_completion) return std::nullopt;
     return try_conversion(
         [&] { return schema::add_defaults(arguments, plan.in_group->parameters); });
-}
-
-std::optional<std::string> Versions::import_arguments(size_t method,
-                                                      std::string_view arguments) const {
-    if (!plans_[method].has_former_names) return std::nullopt;
-    return try_conversion([&] {
-        return schema::convert_to_newer(arguments, program_schema_->methods()[method].parameters);
-    });
-}
-
-std::optional<std::string> Versions::export_arguments(size_t method,
-                                                      std::string_view arguments) const {
-    const MethodPlan& plan = plans_[method];
-    if (!plan.has_other_parameters) return std::nullopt;
-    return try_conversion([&] {
-        return schema::convert_to_older(arguments, program_schema_->methods()[method].parameters,
-                                        plan.in_group->parameters);
-    });
-}
-
-std::optional<std::string> Versions::export_result(size_t method, std::string_view result) const {
-    const MethodPlan& plan = plans_[method];
-    if (!plan.has_other_result) return std::nullopt;
-    return try_conversion([&] {
-        return schema::convert_to_older(result, *program_schema_->methods()[method].result,
-                                        *plan.in_group->result);
-    });
-}
-
-bool Versions::is_result_newer(size_t method, uint32_t version) const {
-    if (!version) return false;
-    return version < (plans_[method].has_incomplete_result ? program_version_ : group_version_);
-}
-
-uint32_t Versions::result_domain() const {
-    const bool differs = std::ranges::any_of(plans_, [](const MethodPlan& plan) {
-        return plan.has_incomplete_result && !plan.in_group->is_query;
-    });
-    return differs ? program_version_ : 0;
-}
-
-uint32_t Versions::digest_domain() const {
-    const bool matches_group = program_version_ == group_version_ ||
-                               (group_schema_ && state_comparison_.dropped_fields.empty());
-    return matches_group ? 0 : program_version_;
-}
-
-std::optional<std::string> Versions::import_state(std::string_view state) const {
-    const schema::Type& type = program_schema_->state();
-    if (!schema::has_former_names(type)) return std::nullopt;
-    return schema::convert_to_newer(state, type);
-}
-
-std::string Versions::export_state(std::string_view state, std::string& lost_field) const {
-    return schema::convert_state_to_older(state, program_schema_->state(), group_schema_->state(),
-                                          lost_field);
 }
 
 }  // namespace assent::machine

@@ -132,29 +132,83 @@ class Comparer {
             const std::string& name = older.fields[i].name;
             const std::string inner_path = path + "." + name;
             const Field* field = newer.find_field(name);
-            if (!field || field != newer.fields.data() + std::min(i, newer.fields.size()) ||
-                field->has_default != older.fields[i].has_default)
+            const bool has_moved = i >= newer.fields.size() || newer.fields[i].name != name;
+            if (has_moved || field->has_default != older.fields[i].has_default)
                 result_.is_identical = false;
             if (field) add_pair(*older.fields[i].type, *field->type, inner_path);
-            if (!is_structure || (field && field->name == name)) continue;
-            record_changed_field(inner_path);
-            if (field) continue;
-            result_.dropped_fields.push_back(older.name + "." + name);
-            if (!newer.has_dropped(name))
-                record_conflict(fmt::format("the program lacks the saved field {}", inner_path));
+            if (is_structure && has_moved) record_changed_field(inner_path);
+            if (is_structure && !field)
+                record_conflict(fmt::format("the field {} is missing", inner_path));
         }
-        for (const Field& field : newer.fields) {
-            if (is_structure && !std::ranges::count(older.fields, field.name, &Field::name))
-                record_changed_field(path + "." + field.name);
-            if (!field.default_value.empty() && field.former_names.empty() &&
-                !older.find_field(field.name))
-                result_.added_defaults[path + "." + field.name] = field.default_value;
-        }
+        if (is_structure && newer.fields.size() > older.fields.size())
+            record_changed_field(path + "." + newer.fields[older.fields.size()].name);
     }
 
     std::deque<std::tuple<const Type*, const Type*, std::string>> pending_;
     std::set<std::pair<const Type*, const Type*>> visited_;
     Comparison result_;
+};
+
+// ---- Carrying a state over
+
+// Returns whether `newer` has every value of `older` with the same meaning, apart from their parts.
+bool includes_values(const Type& older, const Type& newer) {
+    const auto is_kept = [&newer](const Enumerator& enumerator) {
+        const auto found = std::ranges::find(newer.enumerators, enumerator.name, &Enumerator::name);
+        return found != newer.enumerators.end() && found->value == enumerator.value;
+    };
+    const auto has_field = [&newer](const Field& field) { return newer.find_field(field.name); };
+    return older.kind == newer.kind && older.format == newer.format &&
+           older.items.size() == newer.items.size() && newer.min <= older.min &&
+           (!newer.max || (older.max && older.max <= newer.max)) &&
+           !(older.mask.value_or(UINT64_MAX) & ~newer.mask.value_or(UINT64_MAX)) &&
+           std::ranges::all_of(older.enumerators, is_kept) &&
+           (older.kind != Kind::variant || std::ranges::all_of(older.fields, has_field));
+}
+
+// Both schemas come from this program, so its own types bound the recursion.
+struct CarryOverCheck {
+    const Type& older_state;
+    const std::vector<std::string>& discards;
+    std::set<std::pair<const Type*, const Type*>> visited{};
+    std::string problem{};
+
+    std::string name_field(const Type& owner, const Field& field) const {
+        return &owner == &older_state ? field.name : owner.name + "." + field.name;
+    }
+    bool is_carried(const Type& owner, const Field* field) const {
+        return field && !std::ranges::count(discards, name_field(owner, *field));
+    }
+
+    // `place` names the innermost field that contains the value.
+    void check_value(const Type& older, const Type& newer, const std::string& place) {
+        if (!visited.emplace(&older, &newer).second) return;
+        if (newer.kind == Kind::optional)
+            return check_value(unwrap_optional(older), unwrap_optional(newer), place);
+        if (!includes_values(older, newer))
+            return void(problem = fmt::format("the field '{}' has another type", place));
+        if (older.kind == Kind::structure) return check_fields(older, newer, place);
+        for (size_t i = 0; i < older.items.size(); ++i)
+            check_value(*older.items[i], *newer.items[i], place);
+        for (const Field& alternative : older.fields)
+            check_value(*alternative.type, *newer.find_field(alternative.name)->type, place);
+    }
+
+    void check_fields(const Type& older, const Type& newer, const std::string& place) {
+        for (const Field& field : newer.fields) {
+            const Field* source = older.find_field(field.name);
+            if (is_carried(older, source))
+                check_value(*source->type, *field.type, name_field(older, *source));
+            if (&older == &older_state || field.has_default) continue;
+            if (!is_carried(older, source) || source->may_be_absent)
+                problem = fmt::format("the field '{}' needs a constant default for {}.{}", place,
+                                      newer.name, field.name);
+        }
+        for (const Field& field : older.fields) {
+            if (is_carried(older, &field) && !newer.find_field(field.name))
+                problem = fmt::format("the field '{}' would be lost", name_field(older, field));
+        }
+    }
 };
 
 // ---- Checking values
@@ -233,170 +287,7 @@ std::string find_unknown_part(Reader& reader, const Type& declared) {
     return missing ? fmt::format("a default for '{:.64}'", missing->name) : part;
 }
 
-// ---- Converting values
-
-// Converts to the names of `newer` if `older` is null, and otherwise to those of `older`.
-class Converter {
-  public:
-    // `lost_field` is set only for a state. See convert_state_to_older().
-    explicit Converter(std::string* lost_field = nullptr, int depth = 0)
-        : lost_field_(lost_field), depth_(depth) {}
-
-    std::string convert(std::string_view value, const Type& newer, const Type* older) {
-        Reader reader(value);
-        convert_value(reader, newer, older);
-        reader.require_end();
-        return std::move(writer_.buffer());
-    }
-
-  private:
-    void copy_value(Reader& reader) {
-        const std::string_view value = reader.skip();
-        writer_.write(value.data(), value.size());
-    }
-
-    // `initial` is the default of the enclosing field, or empty.
-    void convert_value(Reader& reader, const Type& declared, const Type* older,
-                       std::string_view initial = {}) {
-        const Type& newer = unwrap_optional(declared);
-        const Item::Type item_type = reader.peek_type();
-        if (item_type == Item::kNil && lost_field_ && declared.kind == Kind::optional &&
-            older->kind != Kind::optional && older->kind != Kind::nil) {
-            reader.skip();
-            return write_mistyped("\x92\xa8NoneType\xc0");
-        }
-        if (older) older = &unwrap_optional(*older);
-        if (item_type == Item::kExtension) return convert_extension(reader, newer, older);
-        if ((item_type != Item::kArray && item_type != Item::kMap) ||
-            (older && older->kind != newer.kind))
-            return copy_value(reader);
-        const Nesting nesting(depth_);
-        if (item_type == Item::kArray) return convert_array(reader, newer, older);
-        if (newer.kind == Kind::structure || newer.kind == Kind::variant)
-            return older ? restore_fields(reader, newer, *older, initial)
-                         : rename_fields(reader, newer);
-        if (newer.kind != Kind::map && newer.kind != Kind::list) return copy_value(reader);
-        // A list in the state can be wrapped in a map, whose key is the list's maximum length.
-        const bool is_map = newer.kind == Kind::map;
-        const size_t count = reader.read_size(Item::kMap);
-        writer_.begin_map(count);
-        for (size_t i = 0; i < 2 * count; ++i) {
-            convert_value(reader, is_map ? *newer.items[i % 2] : newer,
-                          is_map && older ? older->items[i % 2] : older);
-        }
-    }
-
-    void write_mistyped(std::string_view contents) {
-        msgpack::packer<Writer>(writer_).pack_ext(contents.size(), 2);
-        writer_.write(contents.data(), contents.size());
-    }
-
-    // The elements of a container of the wrong class have their declared types.
-    void convert_extension(Reader& reader, const Type& newer, const Type* older) {
-        const std::string_view contents = view_mistyped(Reader(reader).read());
-        if (contents.empty()) return copy_value(reader);
-        Reader inner(contents);
-        inner.read_size(Item::kArray);
-        inner.skip();
-        const Item::Type type = inner.peek_type();
-        if (!(type == Item::kArray && newer.kind == Kind::list) &&
-            !(type == Item::kMap && newer.kind == Kind::map))
-            return copy_value(reader);
-        reader.skip();
-        std::string converted(contents.substr(0, contents.size() - inner.rest().size()));
-        converted += Converter(lost_field_, depth_).convert(inner.skip(), newer, older);
-        write_mistyped(converted.append(inner.rest()));
-    }
-
-    void convert_array(Reader& reader, const Type& newer, const Type* older) {
-        const size_t count = reader.read_size(Item::kArray);
-        writer_.begin_array(count);
-        for (size_t i = 0; i < count; ++i) {
-            const Type* inner = find_element_type(newer, i);
-            const Type* older_inner = older ? find_element_type(*older, i) : nullptr;
-            inner && (!older || older_inner) ? convert_value(reader, *inner, older_inner)
-                                             : copy_value(reader);
-        }
-    }
-
-    using EncodedFields = std::vector<std::pair<std::string_view, std::string_view>>;
-
-    static EncodedFields split_fields(Reader& reader) {
-        EncodedFields fields;
-        for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
-            const std::string_view name = reader.read_string();
-            fields.emplace_back(name, reader.skip());
-        }
-        return fields;
-    }
-
-    void rename_fields(Reader& reader, const Type& newer) {
-        EncodedFields fields = split_fields(reader);
-        std::erase_if(fields,
-                      [&newer](const auto& field) { return newer.has_dropped(field.first); });
-        writer_.begin_map(fields.size());
-        for (const auto& [name, value] : fields) {
-            const Field* field = newer.find_field(name);
-            Reader inner(value);
-            writer_.write_string(field ? field->name : name);
-            field ? convert_value(inner, *field->type, nullptr) : copy_value(inner);
-        }
-    }
-
-    // The default of a structure, `initial`, can override the defaults of its fields.
-    static std::string_view find_default(const Field& field, std::string_view initial) {
-        if (Reader reader(initial); !initial.empty() && reader.peek_type() == Item::kMap) {
-            for (const auto& [name, value] : split_fields(reader))
-                if (name == field.name) return value;
-        }
-        return field.default_value;
-    }
-
-    // Python converts the default 0 of a float in an argument, but keeps it in the state.
-    static bool is_default(std::string_view value, const Field& field, std::string_view initial) {
-        if (field.default_value.empty()) return !field.may_be_absent;
-        if (value == field.default_value || value == find_default(field, initial)) return true;
-        const Item actual = Reader(value).read(), expected = Reader(field.default_value).read();
-        return actual.type == Item::kFloat &&
-               (expected.type == Item::kUnsigned || expected.type == Item::kNegative) &&
-               std::bit_cast<double>(actual.number) == double(int64_t(expected.number));
-    }
-
-    // A new alternative is kept.
-    void restore_fields(Reader& reader, const Type& newer, const Type& older,
-                        std::string_view initial) {
-        const Reader start = reader;
-        const EncodedFields fields = split_fields(reader);
-        std::vector<std::tuple<const Field*, const Field*, std::string_view>> kept;
-        for (const Field& older_field : older.fields) {
-            const Field* field = newer.find_field(older_field.name);
-            if (!field) continue;
-            const auto found =
-                std::ranges::find(fields, field->name, &EncodedFields::value_type::first);
-            if (found != fields.end()) kept.emplace_back(&older_field, field, found->second);
-        }
-        if (kept.empty() && newer.kind == Kind::variant) return copy_value(reader = start);
-        for (const auto& [name, value] : fields) {
-            if (!lost_field_ || kept.size() == fields.size()) break;
-            const Field* field = newer.find_field(name);
-            const auto is_kept = [field](const auto& item) { return std::get<1>(item) == field; };
-            if (field && std::ranges::none_of(kept, is_kept) && !is_default(value, *field, initial))
-                *lost_field_ = newer.name + "." + field->name;
-        }
-        if (older.format == "ordered")
-            std::ranges::sort(kept, {}, [](const auto& item) { return std::get<2>(item).data(); });
-        writer_.begin_map(kept.size());
-        for (const auto& [older_field, field, value] : kept) {
-            Reader inner(value);
-            writer_.write_string(older_field->name);
-            convert_value(inner, *field->type, older_field->type, find_default(*field, initial));
-        }
-    }
-
-    Writer writer_;
-    std::string* const lost_field_;
-    int depth_;
-};
+// ---- Completing values
 
 void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
     const Item::Type item_type = reader.peek_type();
@@ -408,7 +299,7 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
     size_t count = reader.read_size(item_type);
     Writer elements;
     std::set<const Field*> given;
-    for (size_t i = 0; i < count; ++i) {
+    for (size_t i = 0, size = count; i < size; ++i) {
         const Type* inner = nullptr;
         if (is_array) {
             inner = find_element_type(type, i);
@@ -417,11 +308,15 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
             inner = type.items[1];
         } else {
             const std::string_view name = reader.read_string();
-            elements.write_string(name);
-            if (const Field* field = type.find_field(name)) {
-                given.insert(field);
-                inner = field->type;
+            if (type.has_dropped(name)) {
+                reader.skip();
+                --count;
+                continue;
             }
+            const Field* field = type.find_field(name);
+            elements.write_string(field ? field->name : name);
+            given.insert(field);
+            if (field) inner = field->type;
         }
         write_with_defaults(reader, inner, elements);
     }
@@ -441,6 +336,17 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
 
 Comparison compare_types(const Type& older, const Type& newer, const std::string& path) {
     return Comparer().compare(older, newer, path);
+}
+
+std::string check_carry_over(const Schema& older, const Schema& newer) {
+    CarryOverCheck check{older.state(), newer.discards()};
+    std::set<std::string> unknown(newer.discards().begin(), newer.discards().end());
+    for (const Type& type : older.types())
+        for (const Field& field : type.fields) unknown.erase(check.name_field(type, field));
+    if (!unknown.empty())
+        return fmt::format("the discarded field '{}' does not exist", *unknown.begin());
+    check.check_value(older.state(), newer.state(), "");
+    return check.problem;
 }
 
 bool has_former_names(const Type& type) {
@@ -463,19 +369,6 @@ bool has_former_names(const Type& type) {
 std::string find_unknown_part(std::string_view value, const Type& older) {
     Reader reader(value);
     return find_unknown_part(reader, older);
-}
-
-std::string convert_to_newer(std::string_view value, const Type& newer) {
-    return Converter().convert(value, newer, nullptr);
-}
-
-std::string convert_to_older(std::string_view value, const Type& newer, const Type& older) {
-    return Converter().convert(value, newer, &older);
-}
-
-std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older,
-                                   std::string& lost_field) {
-    return Converter(&lost_field).convert(value, newer, &older);
 }
 
 std::string add_defaults(std::string_view value, const Type& type) {

@@ -1,11 +1,6 @@
-// Compares the types of two versions of an application, and converts encoded values between them.
-// The `older` type is the one that the group uses, and the `newer` one is that of the program.
-//
-// The conversions copy every part that does not match its type, and leave it to the application's
-// decoder to reject that part. They throw EncodingError only for malformed MessagePack.
+// Compares the types of two builds or versions of an application, and checks encoded values against
+// them. The functions for values throw EncodingError only for malformed MessagePack.
 #pragma once
-
-#include <map>
 
 #include "machine/schema/schema.h"
 
@@ -14,12 +9,8 @@ namespace assent::schema {
 struct Comparison {
     // Why the newer type would lose or misread values of the older one, or empty.
     std::string conflict;
-    // The path of the first field that was added, renamed or dropped, or empty.
+    // The path of the first field that was added, moved or removed, or empty.
     std::string changed_field;
-    // The fields that the newer type lacks, each as STRUCT.FIELD with the older names.
-    std::vector<std::string> dropped_fields;
-    // The encoded defaults of the fields that the older type lacks, by their paths.
-    std::map<std::string, std::string> added_defaults;
     // The older type records a default that the newer type does not share.
     bool has_other_defaults = false;
     // Both types have the same values with the same encodings.
@@ -29,6 +20,10 @@ struct Comparison {
 // `path` is the name of the compared value in messages.
 Comparison compare_types(const Type& older, const Type& newer, const std::string& path);
 
+// Returns why the state of `older` cannot be carried over to `newer` without a loss that `newer` has
+// not declared, or an empty string.
+std::string check_carry_over(const Schema& older, const Schema& newer);
+
 // Returns whether `type` or any of its parts declares a former or dropped name.
 bool has_former_names(const Type& type);
 
@@ -36,19 +31,8 @@ bool has_former_names(const Type& type);
 // string.
 std::string find_unknown_part(std::string_view value, const Type& older);
 
-// Gives renamed fields their current names, and removes dropped fields.
-std::string convert_to_newer(std::string_view value, const Type& newer);
-
-// Gives the fields the names and the order that they have in `older`, and removes new fields.
-std::string convert_to_older(std::string_view value, const Type& newer, const Type& older);
-
-// Like convert_to_older(), but also marks a nil that only `newer` permits as a value of the wrong
-// type, as the older program does. If a new field does not have its default value, which the
-// conversion thus loses, stores its name in `lost_field` as STRUCT.FIELD.
-std::string convert_state_to_older(std::string_view value, const Type& newer, const Type& older,
-                                   std::string& lost_field);
-
-// Adds the omitted fields and trailing parameters for which `type` records a default.
+// Adds the omitted fields and trailing parameters for which `type` records a default. Also gives
+// renamed fields their current names, and removes dropped fields.
 std::string add_defaults(std::string_view value, const Type& type);
 
 }  // namespace assent::schema

@@ -141,8 +141,8 @@ Schema::Schema(std::string_view bytes) : bytes_(bytes) {
             return read_list(reader, refusals_, [&] { return read_refusal(reader); });
         if (key == "state") state_ = read_reference(reader);
         if (key == "methods") read_list(reader, methods_, [&] { return read_method(reader); });
-        if (key == "oldest_version") oldest_version_ = uint32_t(read_number(reader));
-        if (key != "types") return key == "state" || key == "methods" || key == "oldest_version";
+        if (key == "discards") return read_names(reader, discards_);
+        if (key != "types") return key == "state" || key == "methods";
         const size_t count = reader.read_size(Item::kArray);
         require(types_.empty() && count <= kMaxTypes, "the schema has too many types");
         types_.resize(count);

@@ -44,7 +44,7 @@ struct Type;
 struct Field {
     std::string name;
     const Type* type = nullptr;
-    // The earlier names of a field.
+    // The earlier names of a field. Only a schema of 0.11.0 has any.
     std::vector<std::string> former_names{};
     // The input may omit the field or the parameter, because it has a default value.
     bool has_default = false;
@@ -77,7 +77,7 @@ struct Type {
     std::vector<const Type*> items;
     // The fields of a structure, or the alternatives of a variant.
     std::vector<Field> fields;
-    // The fields of earlier versions whose data the author has given up.
+    // The fields that earlier versions had. Only a schema of 0.11.0 has any.
     std::vector<std::string> dropped_names;
     std::vector<Enumerator> enumerators;
 
@@ -114,8 +114,9 @@ class Schema {
     // Returns the input of the constructor.
     const std::string& bytes() const { return bytes_; }
     const Type& state() const { return *state_; }
-    // Returns the oldest version whose data the program can upgrade, or 0 if it declares none.
-    uint32_t oldest_version() const { return oldest_version_; }
+    // Returns the fields of the previous version that are not carried over. A field of the state
+    // itself appears as FIELD, and any other as STRUCT.FIELD.
+    const std::vector<std::string>& discards() const { return discards_; }
     const std::vector<Type>& types() const { return types_; }
     const std::vector<Method>& methods() const { return methods_; }
     const std::vector<Refusal>& refusals() const { return refusals_; }
@@ -133,7 +134,7 @@ class Schema {
     const Type* state_ = nullptr;
     std::vector<Method> methods_;
     std::vector<Refusal> refusals_;
-    uint32_t oldest_version_ = 0;
+    std::vector<std::string> discards_;
 };
 
 // Returns the name of `kind` in an encoded schema.

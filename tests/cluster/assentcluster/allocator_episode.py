@@ -90,6 +90,8 @@ class AllocatorEpisode(Episode):
             # The faults continue between the steps of the upgrade.
             if old_nodes and elapsed >= self.seconds / 3:
                 self._upgrade(old_nodes.pop())
+                if not old_nodes:
+                    self._switch_version()
             self._inject_faults(self._make_step(kind, count >= len(KINDS)), self.clients)
             self._wait_progress()
         self._wait_healthy()
@@ -97,6 +99,11 @@ class AllocatorEpisode(Episode):
         statistics = self._check()
         self.log(f"passed: {statistics}")
         return statistics
+
+    def _switch_version(self):
+        self._wait_healthy()
+        result = self.cluster[1].ctl("machine", "upgrade", timeout=30)
+        assert result.rc == 0, str(result)
 
     # ---- Processes
 

@@ -33,9 +33,10 @@ STATUSES = {
 
 @dataclass
 class Pool2(Pool):
+    VERSION, PREVIOUS = 2, Pool
     revocations: int = 0
 
-    @machine.command(since=2)
+    @machine.command
     def revoke(self, context: machine.Context, owner: str) -> int:
         self.release(context, owner)
         self.revocations += 1

@@ -17,7 +17,7 @@ from ipaddress import IPv4Address
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
-from assent.machine import Context, Error, Refused, Replica, command, on_upgrade, query, was
+from assent.machine import Context, Error, Refused, Replica, command, on_create, on_upgrade, query
 
 REPLICA_PROCESS = os.getpid()
 
@@ -149,6 +149,10 @@ class Release1(Common):
         self.notes += vm.name
         return len(self.vms)
 
+    @command
+    def renew(self, context: Context, seconds: float) -> None:
+        context.set_timer("lease", seconds, Common.add, "expired")
+
     @query
     def list_names(self) -> list[str]:
         return [vm.name for vm in self.vms]
@@ -156,7 +160,6 @@ class Release1(Common):
 
 @dataclass
 class LowerDefault(Release1):
-    VERSION = 2
     quota: int = 2
 
 
@@ -184,9 +187,10 @@ class Vm2:
 
 @dataclass
 class Undeclared(Common):
-    VERSION = 2
+    VERSION, PREVIOUS = 2, Release1
+    DISCARDS = ["vms"]
     quota: int = 4
-    machines: list[Vm2] = field(default_factory=list, metadata=was("vms"))
+    machines: list[Vm2] = field(default_factory=list)
 
     @command
     def create(self, vm: Vm2) -> int:
@@ -202,11 +206,20 @@ class Undeclared(Common):
 
 @dataclass
 class Release2(Undeclared):
-    DROPPED = ("notes",)
+    DISCARDS = ["vms", "notes"]
 
-    @on_upgrade(2)
-    def migrate(self) -> None:
+    @on_upgrade
+    def migrate(self, old: Release1) -> None:
+        self.machines = [Vm2(vm.name) for vm in old.vms]
         self.quota *= 2
+
+
+class Standalone2(Release2):
+    PREVIOUS = None
+
+    @on_create
+    def prepare(self, context: Context) -> None:
+        self.add(context, "created")
 
 
 def has_marker(name):
@@ -218,15 +231,18 @@ def has_marker(name):
 class Migrating(Release1):
     """The migration makes each mistake whose count is odd."""
 
+    VERSION, PREVIOUS = 2, Release1
     migrated_at: str = ""
 
-    @on_upgrade(2)
-    def migrate(self, context: Context) -> None:
+    @on_upgrade
+    def migrate(self, context: Context, old: Release1) -> None:
         self.quota *= 2
         self.migrated_at = f"{context.now} {context.random.random()}"
         mistakes = {name for name, count in self.counts.items() if count % 2}
         while has_marker(f"wait-{self.counts.get('wait', 0)}"):
             time.sleep(0.02)
+        if "slow" in mistakes:
+            time.sleep(3)
         if "raise" in mistakes:
             raise ValueError("daily")
         if "crash" in mistakes:
@@ -235,19 +251,6 @@ class Migrating(Release1):
             self.quota = os.getpid()
         if has_marker("fails-alone") and os.getpid() == REPLICA_PROCESS:
             raise MemoryError
-
-
-@dataclass
-class Hasty(Release1):
-    """Uses a new field before the switch."""
-
-    VERSION = 2
-    machines: list[Vm1] = field(default_factory=list)
-
-    @command
-    def create(self, vm: Vm1) -> int:
-        self.machines.append(vm)
-        return len(self.machines)
 
 
 @dataclass
@@ -267,10 +270,11 @@ class Careless(Release1):
 
 @dataclass
 class Repairing(Careless):
+    VERSION, PREVIOUS = 2, Careless
     fallback: str = "repaired"
 
-    @on_upgrade(2)
-    def repair(self) -> None:
+    @on_upgrade
+    def repair(self, old: Careless) -> None:
         self.notes = self.fallback
         self.quota *= 2
 
@@ -356,7 +360,7 @@ class AgedDisk(Disk):
 
 @dataclass
 class Mirror2(Mirror):
-    VERSION = 2
+    VERSION, PREVIOUS = 2, Mirror
 
     @query
     def find(self, name: str) -> AgedDisk:

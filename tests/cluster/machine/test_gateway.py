@@ -312,6 +312,7 @@ def test_values_refusals_and_descriptions_arrive_unchanged():
         watch = gateway.watch("watch", "find/watch?name=a")
         wait_event(watch, '{"event":"failure","data":{"status":"refused"')
         tenants.deploy(1, "Mirror2")
+        tenants.run_ctl(1, "machine", "upgrade")
         gateway.post("add", ["a"])
         wait_event(watch, '{"event":"result","data":{"gib":1,"age":"PT60S"}}')
 

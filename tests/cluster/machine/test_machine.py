@@ -516,33 +516,22 @@ def test_upgrade_checkpoints_and_snapshots():
 def check_rolling_upgrade(service):
     api, cluster = service.api, service.cluster
 
-    def count(self) -> int:
-        """Declares the new command for the client."""
-
-    api.command(since=2)(count)
     for host in cluster:
-        # A master of version 1 does not know the method, and one of version 2 knows the cause.
-        with pytest.raises((api.Invalid, api.Unsupported)):
+        with pytest.raises(api.Invalid, match="machine upgrade"):
             service.call(host, "count")
-        # A caller that knows the version of the command receives the cause from every replica.
-        with pytest.raises(api.Unsupported, match="on all voters"):
-            service.call(host, count)
         service.call(host, "append", f"before the upgrade of node {host.node}")
         if host.node == len(cluster):
             # A voter whose replica is absent might return with the old version.
             service.replicas[host.node].kill()
             wait_new_task(service, host)
-            with pytest.raises(api.Unsupported, match="on all voters"):
-                service.call(cluster[1], "count")
+            assert cluster[1].ctl("machine", "upgrade").rc == 78
         service.restart(host, "2")
         wait_output(
             service.replicas[host.node], "assent: group kv: attached to assentd with version 2"
         )
         service.wait_settled()
-    result = wait_for(
-        lambda: cluster[1].ctl("call", GROUP, "count").json["result"], DEADLINE_S, "the new command"
-    )
-    assert result == 1
+    assert cluster[1].ctl("machine", "upgrade", timeout=DEADLINE_S).json["version"] == 2
+    assert cluster[1].ctl("call", GROUP, "count").json["result"] == 1
 
     host = cluster.others(service.wait_settled().node)[0]
     check_stops(service.restart(host, "1"), 78, "needs version 2", "this program is version 1")

@@ -17,7 +17,6 @@ NODES = (1, 2, 3)
 
 
 def deploy_on_trial(tenants, release):
-    tenants.run_ctl(1, "machine", "hold")
     for node in NODES:
         tenants.deploy(node, release)
 
@@ -63,14 +62,13 @@ def test_failed_migration_leaves_the_old_version_running():
         tenants.deploy(3, "Release1", crashes=True)
         tenants.deploy(3, "Migrating")
 
-        # The kit runs the migration although the backup is held.
         os.environ["PATH"] = tenants.cluster.build.search_path()
         kit = importlib.import_module("assent.machine.testing").TestCluster(
             tenants.classes.Release1
         )
         kit.load_backup(backup)
         with pytest.raises(tenants.api.Failed, match="daily"):
-            kit.restart(machine=tenants.classes.Migrating)
+            kit.upgrade(tenants.classes.Migrating)
 
         locate_marker(tenants, 1, "fails-alone").touch()
         assert tenants.run_ctl(2, "machine", "upgrade").json["version"] == 2
@@ -131,9 +129,11 @@ def test_paused_commands_run_once_after_the_switch_has_ended(ending):
         for call in calls:
             call.result()
         assert member.call("add", "paused") == 3
-        assert upgrade.result().rc == (ending == "timeout")
+        assert upgrade.result().rc == (ending in ("timeout", "crash"))
         if ending == "timeout":
             wait_fault(tenants, "switch-failed", "did not finish")
+        elif ending == "crash":
+            wait_fault(tenants, "switch-failed", "has restarted")
         else:
             check_migrated_once(tenants)
 
@@ -154,17 +154,16 @@ def test_paused_command_without_a_reply_is_not_reported_as_having_run():
         upgrade.result()
 
 
-def test_new_field_that_is_used_before_the_switch_loses_no_command():
-    with start_tenants() as tenants:
-        deploy_on_trial(tenants, "Hasty")
-        tenants.open_client(1).call("create", {"name": "early"})
-        wait_fault(tenants, "state-invalid", "Hasty.machines")
-        assert "machines" in tenants.run_ctl(1, "machine", "upgrade", code=1, as_json=False).err
-        for node in NODES:
-            tenants.deploy(node, "Migrating")
-        tenants.run_ctl(1, "machine", "upgrade")
-        check_migrated_once(tenants)
-        assert tenants.open_client(1).call("list_names") == ["early"]
+def test_pause_that_is_longer_than_a_lease_does_not_end_the_lease():
+    with start_tenants() as tenants, ThreadPoolExecutor() as pool:
+        client = tenants.open_client(tenants.find_follower().node)
+        deploy_on_trial(tenants, "Migrating")
+        client.call("add", "slow")
+        upgrade = pool.submit(tenants.run_ctl, 1, "machine", "upgrade")
+        wait_for(lambda: client.call("renew", 2.5) or upgrade.done(), 60, "the switch")
+        assert upgrade.result().json["version"] == 2
+        assert client.call("get", "expired") == 0
+        wait_for(lambda: client.call("get", "expired") == 1, DEADLINE_S, "the lease to expire")
 
 
 def test_commit_that_fails_everywhere_is_repeated_after_a_restart():

@@ -40,19 +40,19 @@ def test_trial_rollback_and_migration():
         new_client = tenants.open_client(1, classes.Release2)
         create(client, "ab")
         backup = tenants.cluster[1].back_up()
-        tenants.expect_refusal(3, "Undeclared", "lacks the saved field Undeclared.notes")
+        tenants.expect_refusal(3, "Undeclared", "the field 'notes' would be lost")
+        tenants.expect_refusal(3, "Standalone2", "needs version 1")
 
-        tenants.run_ctl(1, "machine", "hold")
-        held_backup = tenants.cluster[2].back_up()
         for node in (3, 2, 1):
             tenants.deploy(node, "Release2")
             with pytest.raises(tenants.api.Unsupported):
-                new_client.call(classes.Release2.create, classes.Vm2("gpu"))
+                new_client.call(classes.Release2.create, classes.Vm2("gpu", 1))
         create(client, "c")
+        wait_names(tenants, "abc")
         assert "1, held until" in tenants.cluster[2].show_group(as_json=False).out
         tenants.run_ctl(2, "machine", "checkpoint")
         on_trial = dump(tenants, tenants.replicas.store[2])
-        assert on_trial["version"] == 1 and "notes" not in on_trial["state"]
+        assert on_trial["version"] == 1 and on_trial["state"]["notes"] == "abc"
         assert on_trial["state"]["vms"] == [{"name": name} for name in "abc"]
 
         tenants.deploy(2, "Release1")
@@ -60,23 +60,22 @@ def test_trial_rollback_and_migration():
         create(client, "d")
         wait_names(tenants, "abcd")
         tenants.run_ctl(3, "machine", "diff", "node2", 3)
-        assert dump(tenants, 2)["state"]["notes"] == "abcd", "the replay restores the dropped field"
-        assert tenants.run_ctl(1, "machine", "upgrade").json["version"] == 1
+        tenants.run_ctl(1, "machine", "upgrade", code=78)
 
         for node in (2, 3):
             tenants.deploy(node, "Release2")
-        wait_for(lambda: dump(tenants)["version"] == 2, DEADLINE_S, "the switch")
+        assert "from version 1" in tenants.run_ctl(2, "machine", "upgrade", as_json=False).out
         assert new_client.call(classes.Release2.create, classes.Vm2("e", gpus=1)) == 5
         create(client, "f")
         tenants.expect_refusal(2, "Release1", "needs version 2")
-        tenants.deploy(2, "Release2")
+        tenants.deploy(2, "Standalone2")
         wait_names(tenants, "abcdef")
         for node in NODES:
             state = dump(tenants, node)["state"]
             assert state["quota"] == 8 and "notes" not in state, "the migration runs once"
 
         log = tenants.run_ctl(2, "machine", "log", as_json=False).out
-        assert '\tcreate\t[{"name":"e","gpus":1}]\n' in log and "(upgrade held)" in log, log
+        assert '\tcreate\t[{"name":"e","gpus":1}]\n' in log and "(upgrade requested)" in log, log
         assert dump(tenants, backup)["state"]["vms"] == [{"name": "a"}, {"name": "b"}]
         lines = tenants.run_ctl(1, "machine", "diff", backup, 3, code=1).out.splitlines()
         difference = {"schema": 1, "path": ".state.quota", "first": 4, "second": 8}
@@ -85,21 +84,19 @@ def test_trial_rollback_and_migration():
         os.environ["PATH"] += ":" + os.path.dirname(tenants.cluster.build.program("assentctl"))
         kit = importlib.import_module("assent.machine.testing").TestCluster(classes.Release2)
         kit.load_backup(backup)
+        kit.upgrade()
         assert (kit.call("list_names"), kit.state.quota) == (["a", "b"], 8)
 
+        refused = tenants.cluster[2].try_restore(backup, "--force")
+        assert refused.rc == 65 and "needs version 1" in refused.err, str(refused)
+        tenants.deploy(2, "Release2")
         tenants.cluster[1].restore(backup)
         wait_names(tenants, "ab")
-        wait_for(lambda: dump(tenants)["state"]["quota"] == 8, DEADLINE_S, "another migration")
-
-        tenants.cluster[1].restore(held_backup)
-        for node in (2, 3):
-            assert tenants.replicas.by_node[node].stop() == 0
-            shutil.rmtree(tenants.replicas.store[node])
-        tenants.start_release(1, "Release1")
-        tenants.wait_logged(1, "attached to assentd")
-        for node in (2, 3):
-            tenants.deploy(node, "Release1")
-        assert dump(tenants)["state"]["notes"] == "ab", "the way back after the switch"
+        tenants.deploy(3, "Release1")
+        assert dump(tenants, 3)["state"]["notes"] == "ab", "the way back after the switch"
+        tenants.deploy(3, "Release2")
+        tenants.run_ctl(1, "machine", "upgrade")
+        assert dump(tenants, 1)["state"]["quota"] == 8
 
 
 @pytest.mark.ci
@@ -154,15 +151,24 @@ def test_replay_that_changes_only_the_state_is_detected():
         wait_names(tenants, "ab")
 
 
-def test_restore_refuses_backup_that_the_program_cannot_load():
+def test_upgrade_with_downtime_keeps_the_old_version_until_the_switch():
     with start_tenants() as tenants:
-        client, host = tenants.open_client(1), tenants.cluster[2]
-        tenants.run_ctl(1, "machine", "hold")
-        tenants.deploy(2, "Release2")
-        backup = host.back_up()
-        tenants.deploy(2, "Release1")
-        create(client, "a")
-        refused = host.try_restore(backup, "--force")
-        assert refused.rc == 65 and "lacks the field" in refused.err, str(refused)
-        create(client, "b")
-        wait_names(tenants, "ab")
+        for process in tenants.replicas.by_node.values():
+            process.kill()
+        for node in NODES:
+            tenants.start_release(node, "Release2")
+        create(tenants.open_client(1), "a")
+        wait_names(tenants, "a")
+        assert dump(tenants, tenants.cluster[1].back_up())["version"] == 1
+        assert tenants.run_ctl(3, "machine", "upgrade").json["version"] == 2
+        wait_names(tenants, "a")
+
+
+def test_new_group_starts_with_the_newest_class_and_prepares_itself_once():
+    with start_tenants(release="Standalone2") as tenants:
+        for node in NODES:
+            assert "ready with 1" in tenants.read_log(node)
+            tenants.deploy(node, "Standalone2", crashes=True)
+        tenants.cluster[1].restore(tenants.cluster[1].back_up())
+        assert tenants.open_client(2).call("get", "created") == 1
+        wait_for(lambda: dump(tenants)["revision"] == 1, DEADLINE_S, "the newest revision")

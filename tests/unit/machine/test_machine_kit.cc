@@ -167,21 +167,21 @@ struct Version1 {
     static void describe(assent::Methods<Version1>& methods) { methods.add("add", &Version1::add); }
 };
 
-struct Version2 {
-    static constexpr uint32_t version = 2;
-    int sum = 0;
-    int count = 0;
-    ASSENT_FIELDS(count, sum)
-
-    // The amounts 13 and 14 are mistakes, because they do not wait for the group's version.
-    int add(assent::Context& context, int amount) {
-        if (context.version() >= 2 || amount == 13) ++count;
-        return sum += amount == 14 ? 0 : amount;
+// Stands for the class of version 1 after an edit to one of its helpers.
+struct EditedVersion1 : Version1 {
+    int add(int amount) { return amount == 13 ? 13 : sum += amount == 14 ? 0 : amount; }
+    static void describe(assent::Methods<EditedVersion1>& methods) {
+        methods.add("add", &EditedVersion1::add);
     }
+};
+
+struct Version2 : EditedVersion1 {
+    static constexpr uint32_t version = 2;
+    using Previous = EditedVersion1;
     void clear() { sum = 0; }
     static void describe(assent::Methods<Version2>& methods) {
-        methods.add("add", &Version2::add);
-        methods.add("clear", &Version2::clear).since(2);
+        methods.inherit<Previous>();
+        methods.add("clear", &Version2::clear);
     }
 };
 
@@ -192,18 +192,16 @@ TEST_F(TestKit, NewCommandIsUnsupportedUntilUpgradeFinishes) {
     EXPECT_EQ(cluster.call(&Version2::add, 5), 5);
     EXPECT_THROW(cluster.call(&Version2::clear), assent::Unsupported);
     cluster.restart();
-    cluster.finish_upgrade();
+    cluster.upgrade();
     cluster.call(&Version2::clear);
     EXPECT_EQ(cluster.call(&Version2::add, 1), 1);
-    EXPECT_EQ(cluster.state().count, 1);
 }
 
 TEST_F(TestKit, NamesCommandThatDiffersBetweenVersions) {
     expect_divergence([] { MixedCluster().call(&Version2::add, 13); }, Divergence::kVersion,
-                      {"step 1, add(13)",
-                       "count is 0 in the old version and 1 in the new version"});
+                      {"step 1, add(13)", "sum is 13 in the old program and 0 in the new program"});
     expect_divergence([] { MixedCluster().call(&Version2::add, 14); }, Divergence::kVersion,
-                      {"the result is 14 in the old version and 0 in the new version"});
+                      {"the result is 14 in the old program and 0 in the new program"});
 }
 
 TEST_F(TestKit, OldVersionRefusesNewerData) {

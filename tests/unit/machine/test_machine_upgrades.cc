@@ -22,140 +22,145 @@ template <typename E> std::string catch_message(const std::function<void()>& wor
 #define EXPECT_MESSAGE(E, statement, text) \
     EXPECT_PRED_FORMAT2(::testing::IsSubstring, text, catch_message<E>([&] { statement; }))
 
-struct Vm1 {
+namespace v1 {
+
+enum class Phase { kOff, kOn };
+struct Vm {
     int cores = 0;
-    ASSENT_FIELDS(cores)
+    std::optional<Phase> phase{};
+    ASSENT_FIELDS(cores, phase)
 };
 
-struct Fleet1 {
-    std::map<std::string, Vm1> vms;
-    std::string notes = "none";
-    int quota = 4;
-    ASSENT_FIELDS(vms, notes, quota)
+struct Fleet {
+    std::map<std::string, Vm> vms;
+    std::vector<std::pair<int, std::variant<int, Vm>>> history;
+    int gib = 0;
+    ASSENT_FIELDS(vms, history, gib)
 
-    Vm1 create(std::string name, Vm1 vm) { return vms[name] = vm; }
-    void create_later(assent::Context& context, Vm1 vm) {
-        context.set_timer("", 5s, &Fleet1::create, "later", vm);
+    void prepare(assent::Context&) { gib += 4; }
+    void create(std::string name, int cores) {
+        history.emplace_back(7, vms[name] = {cores, Phase::kOn});
     }
-    static void describe(assent::Methods<Fleet1>& methods) {
-        methods.add("create", &Fleet1::create);
-        methods.add("create_later", &Fleet1::create_later);
+    void create_later(assent::Context& context) {
+        context.set_timer("t", 5s, &Fleet::create, "later", 5);
+    }
+    int get_mib() const { return gib * 1024; }
+    static void describe(assent::Methods<Fleet>& methods) {
+        methods.on_create(&Fleet::prepare);
+        methods.add("create", &Fleet::create);
+        methods.add("create_later", &Fleet::create_later);
+        methods.add("get_mib", &Fleet::get_mib);
     }
 };
 
-struct Vm2 {
-    int cpus = 0;
-    int gpus = 0;
-    ASSENT_FIELDS(gpus, cpus)
+}  // namespace v1
+
+enum class Phase { kOff, kOn, kPaused };
+struct Vm {
+    int cpus = 1;
+    std::optional<Phase> phase{};
+    ASSENT_FIELDS(phase, cpus)
 };
 
-enum Mistake {
-    kNone,
-    kUndeclaredRename,
-    kUndeclaredDrop,
-    kSameVersion,
-    kOtherDefault,
-    kFailedMigration
-};
+enum Mistake { kNone, kLostField, kLostInnerField, kUnknownDiscard, kLostCommand };
 
 template <Mistake kMistake> struct Fleet2 {
-    static constexpr uint32_t version = kMistake == kSameVersion ? 1 : 2;
-    std::map<std::string, Vm2> machines;
-    int quota = kMistake == kOtherDefault ? 2 : 4;
-    int migrated_cpus = 0;
-    ASSENT_FIELDS(machines, quota, migrated_cpus)
+    static constexpr uint32_t version = 2;
+    using Previous = v1::Fleet;
+    std::map<std::string, Vm> vms;
+    std::vector<std::pair<int64_t, std::variant<Vm, int>>> history;
+    int mib = 0;
+    ASSENT_FIELDS(vms, history, mib)
+    int indexed_mib = 0;
 
-    Vm2 create(std::string name, Vm2 vm) { return machines[name] = vm; }
-    void create_later(assent::Context& context, Vm2 vm) {
-        context.set_timer("", 5s, &Fleet2::create, "later", vm);
-    }
-    void migrate() {
-        for (const auto& [name, vm] : machines) migrated_cpus += vm.cpus;
-        ++quota;
-        if (kMistake == kFailedMigration && machines.empty())
-            throw std::runtime_error("the planned failure");
+    void create(std::string name, int cpus) { vms[name] = {cpus}; }
+    int get_mib() const { return indexed_mib; }
+    void build_index() { indexed_mib += mib; }
+    void migrate(assent::Context& context, const Previous& old) {
+        if (vms.empty()) throw std::runtime_error("the planned failure");
+        if (vms.contains("cancel")) context.cancel_timer("t");
+        mib = old.gib * 1024;
+        for (auto& [name, vm] : vms) vm.cpus = old.vms.at(name).cores;
     }
     static void describe(assent::Methods<Fleet2>& methods) {
-        methods.add("create", &Fleet2::create);
-        methods.add("create_later", &Fleet2::create_later);
-        methods.field(&Fleet2::machines).was("vms");
-        if (kMistake != kUndeclaredRename) methods.field(&Vm2::cpus).was("cores");
-        if (kMistake != kUndeclaredDrop) methods.dropped("notes");
-        if (version == 2) methods.on_upgrade(2, &Fleet2::migrate);
+        methods.add("get_mib", &Fleet2::get_mib);
+        methods.on_load(&Fleet2::build_index);
+        methods.on_upgrade(&Fleet2::migrate);
+        if (kMistake != kLostCommand) methods.add("create", &Fleet2::create);
+        if (kMistake != kLostField) methods.discard("gib");
+        if (kMistake != kLostInnerField) methods.discard("Vm.cores");
+        if (kMistake == kUnknownDiscard) methods.discard("cores");
     }
 };
 
-template <Mistake kMistake> using Upgrade = TestCluster<Fleet2<kMistake>, Fleet1>;
 using Fleet = Fleet2<kNone>;
 
-TEST(MachineUpgrade, RenamedFieldsAndTimersSurviveAndMigrationRunsOnce) {
-    Upgrade<kNone> cluster;
-    EXPECT_EQ(cluster.add_old_client().call(&Fleet1::create, "web", Vm1{3}).cores, 3);
-    EXPECT_EQ(cluster.call<Vm2>("create", "db", Vm1{4}).cpus, 4) << "a new client";
-    cluster.call("create_later", Vm1{5});
-    EXPECT_EQ(cluster.state().migrated_cpus, 0);
-    cluster.finish_upgrade();
+struct Fleet3 : Fleet {
+    static constexpr uint32_t version = 3;
+    using Previous = Fleet;
+    void create(std::string name, int cpus) { Fleet::create(name, 2 * cpus); }
+    static void describe(assent::Methods<Fleet3>& methods) {
+        methods.inherit<Fleet>();
+        methods.add("create", &Fleet3::create);
+    }
+};
+
+TEST(MachineUpgrade, OnlyThePreviousClassRunsUntilTheSwitch) {
+    TestCluster<Fleet, v1::Fleet> cluster;
+    EXPECT_MESSAGE(assent::Failed, cluster.upgrade(), "the planned failure");
+    cluster.add_old_client().call(&v1::Fleet::create, "web", 3);
     cluster.restart();
-    cluster.call("create", "old client", Vm1{1});
+    EXPECT_EQ(cluster.call(&Fleet::get_mib), 4096);
+    EXPECT_EQ(cluster.state<v1::Fleet>().gib, 4);
+    EXPECT_THROW(cluster.state(), std::logic_error);
+    cluster.upgrade();
+    EXPECT_EQ(cluster.call(&Fleet::get_mib), 4096);
+    EXPECT_EQ(cluster.state().vms.at("web").cpus, 3);
+    EXPECT_EQ(cluster.state().history.at(0).first, 7);
+    EXPECT_EQ(std::get<Vm>(cluster.state().history.at(0).second).phase, Phase::kOn);
+}
+
+TEST(MachineUpgrade, ChainRunsEachMigrationAndKeepsTheTimers) {
+    TestCluster<Fleet3, v1::Fleet> cluster;
+    cluster.call("create", "web", 3);
+    cluster.call("create_later");
+    cluster.upgrade();
     cluster.advance(5s);
-    EXPECT_EQ(cluster.state().migrated_cpus, 7);
-    EXPECT_EQ(cluster.state().quota, 5);
-    EXPECT_EQ(cluster.state().machines.at("later").cpus, 5);
-    EXPECT_THROW(cluster.call<Vm1>("create", "x", Vm1{3}), assent::NoResult) << "a renamed field";
+    EXPECT_EQ(cluster.call(&Fleet3::get_mib), 4096);
+    EXPECT_EQ(cluster.state().vms.at("later").cpus, 10);
+    EXPECT_EQ(TestCluster<Fleet3>().state().mib, 0) << "a new group starts with the newest class";
 }
 
-TEST(MachineUpgrade, NewGroupRunsTheMigration) { EXPECT_EQ(TestCluster<Fleet>().state().quota, 5); }
-
-TEST(MachineUpgrade, NewFieldOfArgumentIsUnsupportedUntilTheSwitch) {
-    Upgrade<kNone> cluster;
-    EXPECT_MESSAGE(assent::Unsupported, cluster.call(&Fleet::create, "web", Vm2{1, 0}),
-                   "the field 'gpus'");
-    cluster.finish_upgrade();
-    EXPECT_EQ(cluster.call(&Fleet::create, "web", Vm2{1, 2}).gpus, 2);
+TEST(MachineUpgrade, TimerWithoutItsCommandAbortsTheSwitchUnlessItIsCancelled) {
+    TestCluster<Fleet2<kLostCommand>, v1::Fleet> cluster;
+    cluster.call("create", "web", 3);
+    cluster.call("create_later");
+    EXPECT_MESSAGE(assent::Failed, cluster.upgrade(), "cannot run the pending timer 't'");
+    cluster.call("create", "cancel", 3);
+    cluster.upgrade();
 }
 
-TEST(MachineUpgrade, KitNamesEachMistake) {
-    EXPECT_MESSAGE(Divergence, Upgrade<kUndeclaredRename>(),
-                   "lacks the saved field Fleet2.vms[].cores");
-    EXPECT_MESSAGE(Divergence, Upgrade<kUndeclaredDrop>(), "lacks the saved field Fleet2.notes");
-    EXPECT_MESSAGE(Divergence, Upgrade<kSameVersion>(),
-                   "Raise the version of the application to 2");
-    EXPECT_MESSAGE(Divergence, Upgrade<kOtherDefault>(),
-                   "quota is 4 in the old version and 2 in the new");
-}
-
-TEST(MachineUpgrade, FailedMigrationKeepsTheOldVersionAndItsState) {
-    Upgrade<kFailedMigration> cluster;
-    EXPECT_MESSAGE(assent::Failed, cluster.finish_upgrade(), "the planned failure");
-    EXPECT_EQ(cluster.state().quota, 4);
-    EXPECT_THROW(cluster.call("create", "web", Vm2{1, 0}), assent::Unsupported);
-    cluster.call("create", "web", Vm1{3});
-    cluster.finish_upgrade();
-    EXPECT_EQ(cluster.state().quota, 5);
+TEST(MachineUpgrade, LossOfAFieldNeedsConsent) {
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostField>>(), "'gib' would be lost");
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostInnerField>>(),
+                   "'Vm.cores' would be lost");
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kUnknownDiscard>>(), "'cores' does not exist");
 }
 
 struct Indexed {
-    static constexpr uint32_t version = 2;
-    std::vector<int> numbers;
-    size_t count = 0;
+    std::vector<int> numbers{5};
     ASSENT_FIELDS(numbers)
-    void migrate() { numbers.push_back(5); }
     void add(int number) { numbers.push_back(number); }
-    void build_index() {
-        count = numbers.size();
-        std::sort(numbers.begin(), numbers.end());
-    }
+    void build_index() { std::sort(numbers.begin(), numbers.end()); }
     static void describe(assent::Methods<Indexed>& methods) {
         methods.add("add", &Indexed::add);
-        methods.on_upgrade(2, &Indexed::migrate);
         methods.on_load(&Indexed::build_index);
     }
 };
 
-TEST(MachineUpgrade, LoadHandlerFollowsAMigrationAndMustNotChangeAField) {
-    TestCluster<Indexed> cluster;
-    EXPECT_EQ(cluster.state().count, 1u);
-    EXPECT_MESSAGE(assent::Fatal, cluster.call(&Indexed::add, 1), "has changed a field");
+TEST(MachineUpgrade, LoadHandlerMustNotChangeAField) {
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Indexed>().call(&Indexed::add, 1),
+                   "has changed a field");
 }
 
 struct Job1 {
@@ -169,12 +174,13 @@ struct Job2 {
 };
 template <typename Job, uint32_t kVersion> struct Cron {
     static constexpr uint32_t version = kVersion;
+    using Previous = std::conditional_t<kVersion == 2, Cron<Job1, 1>, void>;
     Job job;
     ASSENT_FIELDS(job)
     Job get() const { return job; }
     static void describe(assent::Methods<Cron>& methods) {
         methods.add("get", &Cron::get);
-        if (kVersion == 2) methods.template dropped<Job>("is_paused");
+        if (kVersion == 2) methods.discard("Job1.is_paused");
     }
 };
 
@@ -182,46 +188,37 @@ TEST(MachineUpgrade, OldClientNeverReceivesTheDefaultOfADroppedField) {
     using Old = Cron<Job1, 1>;
     using New = Cron<Job2, 2>;
     TestCluster<New, Old> cluster;
-    EXPECT_MESSAGE(assent::NoResult, cluster.add_old_client().call(&Old::get), "dropped a field");
-    cluster.call(&New::get);
-    cluster.finish_upgrade();
+    cluster.add_old_client().call(&Old::get);
+    cluster.upgrade();
     EXPECT_MESSAGE(assent::NoResult, cluster.add_old_client().call(&Old::get), "dropped a field");
 }
 
-template <typename Unit, uint32_t kVersion> struct Timeout {
+template <typename Unit, uint32_t kVersion, typename Old = void> struct Timeout {
     static constexpr uint32_t version = kVersion;
+    using Previous = Old;
     Unit timeout{};
     ASSENT_FIELDS(timeout)
     static void describe(assent::Methods<Timeout>&) {}
 };
 
-TEST(MachineUpgrade, ChangeOfUnitOrTypeIsRefused) {
-    using Seconds = Timeout<std::chrono::seconds, 1>;
-    using InOtherUnit = TestCluster<Timeout<std::chrono::milliseconds, 2>, Seconds>;
-    using AsText = TestCluster<Timeout<std::string, 2>, Seconds>;
-    EXPECT_MESSAGE(Divergence, InOtherUnit(), "has changed from seconds to milliseconds");
-    using FromNumber = TestCluster<Timeout<std::chrono::seconds, 2>, Timeout<int64_t, 1>>;
-    EXPECT_MESSAGE(Divergence, FromNumber(), "has changed from a plain int to seconds");
-    using ToDouble = TestCluster<Timeout<double, 2>, Timeout<int64_t, 1>>;
-    EXPECT_MESSAGE(Divergence, ToDouble(), "has changed from int to float");
-    using ToSet = TestCluster<Timeout<std::set<int>, 1>, Timeout<std::vector<int>, 1>>;
-    EXPECT_MESSAGE(Divergence, ToSet(), "has changed from a plain list to set");
-    EXPECT_MESSAGE(Divergence, AsText(), "has changed from int to str");
+template <typename From, typename To> void expect_change_refused() {
+    using Changed = TestCluster<Timeout<To, 2, Timeout<From, 1>>>;
+    EXPECT_MESSAGE(assent::Fatal, Changed(), "'timeout' has another type");
 }
 
-template <uint32_t kOldest> struct WithoutTimeout {
-    static constexpr uint32_t version = 3;
-    static constexpr uint32_t oldest_version = kOldest;
-    int other = 0;
-    ASSENT_FIELDS(other)
-    static void describe(assent::Methods<WithoutTimeout>& methods) { methods.dropped("timeout"); }
-};
+TEST(MachineUpgrade, ChangeOfUnitOrTypeIsRefused) {
+    expect_change_refused<std::chrono::seconds, std::chrono::milliseconds>();
+    expect_change_refused<int64_t, int>();
+    expect_change_refused<int64_t, double>();
+    expect_change_refused<Phase, v1::Phase>();
+    expect_change_refused<std::vector<int>, std::set<int>>();
+}
 
-TEST(MachineUpgrade, ProgramThatDropsAFieldSkipsVersionsOnlyIfItSaysSo) {
-    using Undeclared = TestCluster<WithoutTimeout<0>, Timeout<int, 1>>;
-    EXPECT_MESSAGE(Divergence, Undeclared(), "Upgrade to version 2 first");
-    TestCluster<WithoutTimeout<0>, Timeout<int, 2>>().finish_upgrade();
-    TestCluster<WithoutTimeout<1>, Timeout<int, 1>>().finish_upgrade();
+TEST(MachineUpgrade, ProgramNeedsTheUneditedClassOfTheData) {
+    using Edited = TestCluster<Timeout<double, 2, Timeout<double, 1>>, Timeout<int64_t, 1>>;
+    EXPECT_MESSAGE(assent::Fatal, Edited(), "has changed from int to float");
+    using Omitted = TestCluster<Timeout<int64_t, 2>, Timeout<int64_t, 1>>;
+    EXPECT_MESSAGE(assent::Fatal, Omitted(), "needs version 1");
 }
 
 enum class Tier { kSmall = 1, kLarge };

@@ -19,12 +19,12 @@ doc/reference/python-state-machine.md.
 from assent import Error
 
 from ._client import AsyncClient, Client
-from ._codec import was
 from ._context import Context, Member
 from ._definition import (
     command,
     on_client_joined,
     on_client_left,
+    on_create,
     on_load,
     on_node_joined,
     on_node_left,
@@ -73,11 +73,11 @@ __all__ = [
     "command",
     "on_client_joined",
     "on_client_left",
+    "on_create",
     "on_load",
     "on_node_joined",
     "on_node_left",
     "on_upgrade",
     "query",
     "register_type",
-    "was",
 ]

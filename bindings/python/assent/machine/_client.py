@@ -52,7 +52,7 @@ class Request:
             else:
                 target = get_method(method)
                 self.name, self._result = target.name, target.signature.result
-                kind, version, flags = target.kind, max(version, target.since), target.flags
+                kind, flags = target.kind, target.flags
                 data = target.signature.encode_arguments(args, kwargs)
         except Mismatch as error:
             raise Invalid(f"invalid arguments for {self.name}: {error}") from None

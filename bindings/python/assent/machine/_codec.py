@@ -28,7 +28,6 @@ from ._types import Conversion, conversions
 _PIECE_BYTES = 1 << 16
 # Whatever lengths such a short input announces, the parser allocates at most 11 MiB for it.
 _MAX_UNSCANNED_BYTES = 2048
-_FORMER_NAMES = "assent_former_names"
 # The names that std::variant gives to the corresponding types of C++.
 _TIME_TAGS = {"datetime": "time", "timedelta": "duration"}
 # The author has not registered any type when this module is imported.
@@ -49,13 +48,6 @@ class Use(enum.Enum):
     RESULT = enum.auto()
     # Values keep their exact types, because a restored replica must behave like the others.
     STATE = enum.auto()
-
-
-def was(*former_names: str) -> dict[str, Any]:
-    """Returns the metadata for a field that earlier versions saved under another name, as in
-    `machines: list[str] = field(default_factory=list, metadata=was("vms"))`.
-    """
-    return {_FORMER_NAMES: former_names}
 
 
 class Mismatch(Exception):
@@ -673,14 +665,6 @@ class Record(Codec):
         self.cls, self._use = cls, use
         self._fields = self._list_fields()
         self.tag = vars(cls).get("ASSENT_NAME", cls.__name__)
-        self._dropped_names = getattr(cls, "DROPPED", ())
-        if isinstance(self._dropped_names, str):
-            raise TypeError(f"{self.name}.DROPPED must be a tuple of names, not a string")
-        self._current_names = {
-            name: field.name
-            for field in self._fields
-            for name in field.metadata.get(_FORMER_NAMES, ())
-        }
         hints = get_field_hints(cls)
         self._codecs = {
             field.name: make_codec(
@@ -745,13 +729,11 @@ class Record(Codec):
             {
                 "name": field.name,
                 "type": schema.add(self._codecs[field.name]),
-                "was": list(field.metadata.get(_FORMER_NAMES, ())),
                 **self._describe_default(field.name),
             }
             for field in self._fields
         ]
-        dropped = sorted(self._dropped_names)
-        return {"kind": "struct", "name": self.tag, "fields": fields, "dropped": dropped}
+        return {"kind": "struct", "name": self.tag, "fields": fields}
 
     def write(self, value: Any, out: Writer) -> None:
         _check_class(self, self.cls, value, self._use)
@@ -779,7 +761,6 @@ class Record(Codec):
         for name, item in data:
             if type(name) is not str:
                 raise _wrong_data(f"the name of a field of {self.name}", name)
-            name = self._current_names.get(name, name)
             if name in self._codecs:
                 try:
                     values[name] = self._codecs[name].read(item)
@@ -787,7 +768,7 @@ class Record(Codec):
                     values[name] = self._codecs[name].read_mistyped(item, error, f".{name}")
             elif self._use is not Use.RESULT:
                 raise Mismatch(f"{self.name} has no field {name!r:.40}")
-            elif name not in self._dropped_names:
+            else:
                 unknown_name = name
         # The default of a renamed field must not pass for the result.
         if unknown_name is not None and self._find_missing(values):
@@ -800,7 +781,10 @@ class Record(Codec):
         return values
 
     def read(self, data: Any) -> Any:
-        values = self.read_fields(data)
+        return self.build(self.read_fields(data))
+
+    def build(self, values: dict[str, Any]) -> Any:
+        """Returns a new value. The fields that `values` lacks receive their defaults."""
         # As in pickle, the constructor does not run, because it may not be idempotent.
         result = object.__new__(self.cls)
         for name in self._codecs:
@@ -829,8 +813,7 @@ class _NamedTuple(Record):
         defaults = self.cls._field_defaults
         return [_make_field(n, defaults.get(n, dataclasses.MISSING)) for n in self.cls._fields]
 
-    def read(self, data: Any) -> Any:
-        values = self.read_fields(data)
+    def build(self, values: dict[str, Any]) -> Any:
         return self.cls._make(
             values[n] if n in values else self.make_default(n) for n in self._codecs
         )

@@ -118,11 +118,6 @@ class Context:
         return random.Random(self.seed)
 
     @property
-    def version(self) -> int:
-        """The version of the application to which the group has switched."""
-        return int(self._get_values().version)
-
-    @property
     def index(self) -> int:
         """The index of the write in the ledger. Several commands may share one write."""
         return int(self._get_values().index)

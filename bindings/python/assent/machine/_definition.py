@@ -27,6 +27,8 @@ _ARGUMENT = Use.ARGUMENT
 class Event(enum.IntEnum):
     """A change of the group's members. A node is a member while its replica runs."""
 
+    # The group's creation has a callback of its own.
+    CREATED = 0
     CLIENT_JOINED = 1
     CLIENT_LEFT = 2
     NODE_JOINED = 3
@@ -36,10 +38,15 @@ class Event(enum.IntEnum):
 class Signature:
     """The parameters that a caller passes to a method, and the method's result."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], is_upgrade: bool = False) -> None:
         where = function.__qualname__
-        hints = typing.get_type_hints(function)
         parameters = list(inspect.signature(function).parameters.values())[1:]
+        if is_upgrade:
+            # The old object is not encoded, and its class need not exist any more.
+            parameters.pop()
+            hints: dict[str, Any] = {"return": None, **{p.name: Context for p in parameters}}
+        else:
+            hints = typing.get_type_hints(function)
         self.takes_context = bool(parameters) and hints.get(parameters[0].name) is Context
         self._parameters = parameters[self.takes_context :]
         self._signature = inspect.Signature(self._parameters)
@@ -158,11 +165,9 @@ class Method:
 
     function: Callable[..., Any]
     kind: Kind
-    since: int = 1
     validate: Callable[..., object] | None = None
     event: Event | None = None
     flags: int = 0
-    # Whether the method migrates the state to the version `since`.
     is_upgrade: bool = False
 
     @functools.cached_property
@@ -171,7 +176,7 @@ class Method:
 
     @functools.cached_property
     def signature(self) -> Signature:
-        signature = Signature(self.function)
+        signature = Signature(self.function, self.is_upgrade)
         if self.validate is not None:
             signature.check_validator(self.validate, self.function.__qualname__)
         return signature
@@ -227,7 +232,6 @@ def command(function: _F, /) -> _F:
 @overload
 def command(
     *,
-    since: int = 1,
     validate: Callable[..., object] | None = None,
     internal: bool = False,
     use_disk_reserve: bool = False,
@@ -239,7 +243,6 @@ def command(
     function: Any = None,
     /,
     *,
-    since: int = 1,
     validate: Callable[..., object] | None = None,
     internal: bool = False,
     use_disk_reserve: bool = False,
@@ -247,16 +250,13 @@ def command(
     """Marks a method that may change the state. It runs on every replica, so its effect must depend
     only on the state, the arguments and the Context, which is an optional first parameter.
 
-    `since` is the version of the application that introduced the command. `validate` receives the
-    caller's arguments before the command is confirmed, and rejects them by raising an exception or
-    returning False. Only timers can call an `internal` command. With `use_disk_reserve`, the
-    command is accepted even if the ledgers' disks are nearly full.
+    `validate` receives the caller's arguments before the command is confirmed, and rejects them by
+    raising an exception or returning False. Only timers can call an `internal` command. With
+    `use_disk_reserve`, the command is accepted even if the ledgers' disks are nearly full.
     """
-    if not 1 <= since < 2**32:
-        raise ValueError(f"invalid version since={since}: expected a positive 32-bit integer")
     kind = Kind.INTERNAL if internal else Kind.COMMAND
     flags = MethodFlag.USE_DISK_RESERVE if use_disk_reserve else 0
-    mark = functools.partial(_mark, kind=kind, since=since, validate=validate, flags=flags)
+    mark = functools.partial(_mark, kind=kind, validate=validate, flags=flags)
     return mark if function is None else mark(function)
 
 
@@ -288,21 +288,31 @@ def on_node_left(function: _Handler, /) -> _Handler:
     return _mark(function, Kind.INTERNAL, event=Event.NODE_LEFT)
 
 
-def on_upgrade(version: int, /) -> Callable[[_F], _F]:
-    """Marks the method that migrates the state to `version`. Its only parameter is an optional
-    Context. It runs once on all replicas, between two commands, when the group switches to that
-    version or past it. A new group runs it too, on the initial state. The replicas first try the
-    method in child processes. If it fails there, the group keeps its version and its state.
+def on_create(function: _Handler, /) -> _Handler:
+    """Marks the method that prepares a new group, for example by setting a periodic timer. It runs
+    once on all replicas, before any command or query. Its only parameter is the Context.
     """
-    if not isinstance(version, int) or not 2 <= version < 2**32:
-        raise ValueError(f"invalid version {version!r}: write @on_upgrade(2) or a higher number")
-    return lambda function: _mark(function, Kind.INTERNAL, since=version, is_upgrade=True)
+    return _mark(function, Kind.INTERNAL, event=Event.CREATED)
+
+
+def on_upgrade(function: _F, /) -> _F:
+    """Marks the method that completes the state when the group switches to this class. It takes an
+    optional Context and the object of the class PREVIOUS, whose fields `self` has already received,
+    except for those in DISCARDS. The replicas first try the method in child processes. If it fails
+    there, the group keeps its version and its state. A later version does not inherit the method.
+    """
+    if not callable(function) or len(inspect.signature(function).parameters) not in (2, 3):
+        raise TypeError(
+            "@on_upgrade takes no version, and marks a method with the parameters (self, old) or "
+            "(self, context, old)"
+        )
+    return _mark(function, Kind.INTERNAL, is_upgrade=True)
 
 
 def on_load(function: _F, /) -> _F:
     """Marks the method that builds the attributes that are derived from the fields, such as an
     index. It takes only self, and must not change a field. It runs for the initial state, and
-    whenever a replica has loaded a checkpoint or a snapshot.
+    whenever a replica has loaded or migrated its state.
     """
     if not inspect.isfunction(function) or len(inspect.signature(function).parameters) != 1:
         raise TypeError(f"cannot mark {function!r}: expected a plain method that takes only self")
@@ -314,12 +324,15 @@ def _list_marked_members(cls: type) -> list[tuple[str, Any]]:
     return inspect.getmembers(cls, lambda member: hasattr(member, "_assent_method"))
 
 
-def _find_newest_version(cls: type) -> int:
-    return max((get_method(member).since for _, member in _list_marked_members(cls)), default=1)
-
-
 def get_version(cls: type) -> int:
-    return getattr(cls, "VERSION", None) or _find_newest_version(cls)
+    return getattr(cls, "VERSION", 1)
+
+
+def _get_own(cls: type, name: str, default: Any = None) -> Any:
+    """Returns an attribute of a class, unless the class inherits it from an earlier version."""
+    owner = next((base for base in cls.__mro__ if name in vars(base)), None)
+    is_own = owner and getattr(owner, "VERSION", get_version(cls)) == get_version(cls)
+    return getattr(cls, name) if is_own else default
 
 
 class Definition:
@@ -331,7 +344,7 @@ class Definition:
         self.cls = cls
         self.methods: list[Method] = []
         self.handlers: dict[int, Method] = {}
-        self.upgrades: dict[int, Method] = {}
+        self.upgrade_handler: Method | None = None
         try:
             self.state = Record(cls, Use.STATE)
             for name, member in _list_marked_members(cls):
@@ -353,10 +366,27 @@ class Definition:
         if len(marked) > 1:
             raise TypeError(f"{cls.__name__} has more than one method with @on_load")
         self.load_handler: Callable[[Any], object] | None = marked[0][1] if marked else None
-        newest = _find_newest_version(cls)
-        self.version: int = getattr(cls, "VERSION", newest)
-        if not newest <= self.version < 2**32:
-            raise TypeError(f"{cls.__name__}.VERSION must be at least {newest} and fit in 32 bits")
+        self.version = get_version(cls)
+        self.discards: Sequence[str] = _get_own(cls, "DISCARDS", ())
+        previous = _get_own(cls, "PREVIOUS")
+        self.previous: Definition | None = Definition(previous) if previous else None
+        self._check_version(fields)
+
+    def _check_version(self, fields: set[str]) -> None:
+        name, oldest = self.cls.__name__, self.previous.version + 1 if self.previous else 1
+        if not isinstance(self.version, int) or not oldest <= self.version < 2**32:
+            raise TypeError(f"{name}.VERSION must be at least {oldest} and fit in 32 bits")
+        if isinstance(self.discards, str) or "DISCARDS" in fields:
+            raise TypeError(f"{name}.DISCARDS must be a list of names, and must have no type hint")
+        migrate = vars(self.cls).get("migrate")
+        is_unmarked = inspect.isfunction(migrate) and not hasattr(migrate, "_assent_method")
+        if is_unmarked and "old" in inspect.signature(cast(Any, migrate)).parameters:
+            if self.previous and not self.upgrade_handler:
+                raise TypeError(f"{name}.migrate would never run. Mark it with @on_upgrade.")
+
+    def list_versions(self) -> list[Definition]:
+        """Returns this definition and those of the previous classes, newest first."""
+        return [self, *(self.previous.list_versions() if self.previous else ())]
 
     def _add_method(self, name: str, member: Any) -> None:
         method, where = get_method(member), f"{self.cls.__name__}.{name}"
@@ -364,10 +394,10 @@ class Definition:
             raise TypeError(f"{where} is an alias or a wrapper of the marked method {method.name}")
         takes_context = method.signature.takes_context
         if method.is_upgrade:
-            if len(inspect.signature(member).parameters) != 1 + takes_context:
-                raise TypeError(f"{where}: an upgrade handler takes only self and a Context")
-            if self.upgrades.setdefault(method.since, method) is not method:
-                raise TypeError(f"{where}: version {method.since} already has an upgrade handler")
+            if _get_own(self.cls, name):
+                if self.upgrade_handler:
+                    raise TypeError(f"{where}: the class already has an upgrade handler")
+                self.upgrade_handler = method
         elif method.event is None:
             self.methods.append(method)
         elif not takes_context or len(inspect.signature(member).parameters) != 2:
@@ -385,21 +415,16 @@ class Definition:
             | describe_doc(m.function)
             for m in self.methods
         ]
-        oldest = getattr(self.cls, "OLDEST_VERSION", 0)
         return {
             "types": schema.types,
             "state": state,
             "methods": methods,
-            "oldest_version": oldest,
+            "discards": sorted(self.discards),
             "refusals": describe_refusals(self.cls.__module__),
         }
 
     def encode_schema(self) -> bytes:
         return bytes(packers.strict.pack(self._describe()))
-
-    @property
-    def drops_fields(self) -> bool:
-        return any(node.get("dropped") for node in self._describe()["types"])
 
     def create_object(self) -> Any:
         try:

@@ -5,20 +5,20 @@ from __future__ import annotations
 import ctypes
 import dataclasses
 import gc
-import hashlib
 import logging
 import os
+from functools import partial
 from typing import Any, Callable, Sequence
 
 import assent
 
 from . import _native
+from ._carry import plan_fields
 from ._codec import Mismatch, Tolerance, Use, Writer, parse
 from ._context import Context
-from ._definition import Definition, Method
+from ._definition import Definition, Event, Method
 from ._errors import Refused, Fatal
 from ._native import Kind, Status, encode_text
-from ._reset import NeedsReload, reset_new_fields
 
 logger = logging.getLogger("assent.machine")
 
@@ -71,48 +71,58 @@ def _fork() -> int:
 
 
 class Host:
-    """Owns the object of a state machine, and the C description through which it is called."""
+    """Owns the object of a state machine, and the C description through which it is called.
+
+    `program` describes the newest class. `definition` and `object` belong to the group's version.
+    """
 
     def __init__(self, cls: type) -> None:
-        self.definition = definition = Definition(cls)
-        self.object = definition.create_object()
-        try:
-            self.write_state(lambda piece: None)
-            self._adopt_fields(self.object)
-        except Failure as failure:
-            raise TypeError(failure.message) from None
+        self.program = Definition(cls)
         # The exception that has stopped the replica.
         self.fatal_error: BaseException | None = None
         self._library = _native.library()
         self._status = ctypes.c_int()
+        self._types: list[_native.MachineType] = []
+        for self.definition in reversed(self.program.list_versions()):
+            self.object = self.definition.create_object()
+            try:
+                self.write_state(lambda piece: None)
+                self._adopt_fields(self.object)
+            except Failure as failure:
+                raise TypeError(failure.message) from None
+            self._types.append(self._describe_type(self.definition))
+        self.type = self._types[-1]
+
+    def _describe_type(self, definition: Definition) -> _native.MachineType:
         methods = [
             _native.Method(
                 m.name.encode(),
                 m.kind,
-                m.since,
                 str(m.signature).encode(),
                 m.flags | _native.MethodFlag.SHARE_WATCHES,
             )
             for m in definition.methods
         ]
         schema = definition.encode_schema()
-        self.type = _native.MachineType(
+        return _native.MachineType(
             size=ctypes.sizeof(_native.MachineType),
             version=definition.version,
             methods=(_native.Method * len(methods))(*methods),
             method_count=len(methods),
             schema=schema,
             schema_length=len(schema),
-            validate=_native.ValidateFn(self._guard(self._validate)),
+            validate=_native.ValidateFn(self._guard(partial(self._validate, definition))),
             execute=_native.ExecuteFn(self._guard(self._execute)),
             handle_event=_native.EventFn(self._guard(self._handle_event)),
-            upgrade=_native.UpgradeFn(self._guard(self._upgrade)),
+            create=_native.HandlerFn(self._guard(partial(self._create, definition))),
+            upgrade=_native.HandlerFn(self._guard(partial(self._upgrade, definition))),
             save=_native.SaveFn(self._guard(self._save)),
-            load=_native.LoadFn(self._guard(self._load)),
+            load=_native.LoadFn(self._guard(partial(self._load, definition))),
             fork=_native.ForkFn(_fork),
             status=ctypes.pointer(self._status),
-            newest_upgrade=max(definition.upgrades, default=0),
-            reset_new_fields=_native.LoadFn(self._guard(self._reset_new_fields)),
+            previous=ctypes.addressof(self._types[-1]) if self._types else None,
+            has_create_handler=Event.CREATED in definition.handlers,
+            has_upgrade_handler=definition.upgrade_handler is not None,
         )
 
     def check(self, error: int) -> None:
@@ -159,8 +169,8 @@ class Host:
             message = f"decoding the arguments for {method.name} raised {type(error).__name__}"
         raise Failure(Status.INVALID, message)
 
-    def _validate(self, number: int, data: Any, length: int, _output: int) -> None:
-        method = self.definition.methods[number]
+    def _validate(self, definition: Definition, number: int, data: Any, length: int, _output: int) -> None:
+        method = definition.methods[number]
         arguments = self._decode_arguments(method, data[:length], False)
         if method.validate:
             try:
@@ -178,19 +188,28 @@ class Host:
         if method := self.definition.handlers.get(event):
             self.run(method, [], context)
 
-    def _upgrade(self, previous_version: int, context: int, _output: int) -> None:
-        for version, method in sorted(self.definition.upgrades.items()):
-            if previous_version < version <= Context(context).version:
-                self.run(method, [], context)
-                self._adopt_fields(self.object)
+    def _create(self, definition: Definition, context: int, output: int) -> None:
+        if definition is not self.definition:
+            self.definition = definition
+            self._adopt_fields(definition.create_object())
+        self._handle_event(Event.CREATED, context, output)
 
-    def _reset_new_fields(self, schema: Any, length: int, _output: int) -> None:
+    def _upgrade(self, definition: Definition, context: int, _output: int) -> None:
+        old = self.object
+        fields = plan_fields(self.definition.state, definition.state, definition.discards)
+        self.definition = definition
         try:
-            reset_new_fields(self.definition.state, self.object, schema[:length])
-        except NeedsReload:
-            raise Failure(Status.UNSUPPORTED, "") from None
-        except Exception as error:
-            raise Failure(Status.FAILED, str(error) or repr(error)) from None
+            new = definition.create_object()
+            for name, convert in fields.items():
+                object.__setattr__(new, name, convert(getattr(old, name)))
+            self._adopt_fields(new)
+            if definition.upgrade_handler:
+                self.run(definition.upgrade_handler, [old], context)
+                self._adopt_fields(self.object)
+        except Failure:
+            raise
+        except _METHOD_ERRORS as error:
+            raise Failure(Status.FAILED, f"building the new state raised {error!r:.400}") from error
 
     def make_context(self, address: int) -> Context:
         return Context(address)
@@ -260,18 +279,10 @@ class Host:
         for field in dataclasses.fields(source):
             object.__setattr__(self.object, field.name, getattr(source, field.name))
         if handler := self.definition.load_handler:
-            digest = self._compute_digest()
             handler(self.object)
-            if self._compute_digest() != digest:
-                message = f"the @on_load method {handler.__name__} has changed a field"
-                raise Failure(Status.FAILED, message)
 
-    def _compute_digest(self) -> bytes:
-        digest = hashlib.blake2b()
-        self.write_state(digest.update, Tolerance())
-        return digest.digest()
-
-    def _load(self, data: Any, length: int, _output: int) -> None:
+    def _load(self, definition: Definition, data: Any, length: int, _output: int) -> None:
+        self.definition = definition
         # The old state is freed first, so that two large states never exist at once.
         self.object = self.definition.create_object()
         try:

@@ -77,7 +77,6 @@ class Method(ctypes.Structure):
     _fields_ = [
         ("name", c_char_p),
         ("kind", c_int),
-        ("since", c_uint32),
         ("signature", c_char_p),
         ("flags", c_uint32),
     ]
@@ -90,7 +89,6 @@ class Member(ctypes.Structure):
 class Context(ctypes.Structure):
     _fields_ = [
         ("size", c_uint32),
-        ("version", c_uint32),
         ("time_us", c_uint64),
         ("index", c_uint64),
         ("seed", c_uint64),
@@ -109,7 +107,7 @@ ResultFn = CFUNCTYPE(None, POINTER(Result), c_void_p)
 ValidateFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p)
 ExecuteFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p, c_void_p)
 EventFn = CFUNCTYPE(c_int, c_void_p, c_int, c_void_p, c_void_p)
-UpgradeFn = CFUNCTYPE(c_int, c_void_p, c_uint32, c_void_p, c_void_p)
+HandlerFn = CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p)
 SaveFn = CFUNCTYPE(c_int, c_void_p, c_void_p)
 LoadFn = CFUNCTYPE(c_int, c_void_p, Bytes, c_size_t, c_void_p)
 ForkFn = CFUNCTYPE(c_int, use_errno=True)
@@ -129,13 +127,15 @@ class MachineType(ctypes.Structure):
         ("validate", ValidateFn),
         ("execute", ExecuteFn),
         ("handle_event", EventFn),
-        ("upgrade", UpgradeFn),
+        ("create", HandlerFn),
+        ("upgrade", HandlerFn),
         ("save", SaveFn),
         ("load", LoadFn),
         ("fork", ForkFn),
         ("status", POINTER(c_int)),
-        ("newest_upgrade", c_uint32),
-        ("reset_new_fields", LoadFn),
+        ("previous", c_void_p),
+        ("has_create_handler", c_uint32),
+        ("has_upgrade_handler", c_uint32),
     ]
 
 
@@ -196,7 +196,7 @@ class Step(ctypes.Structure):
         ("call", POINTER(Call)),
         ("principal", c_char_p),
         ("announced", c_void_p),
-        ("holds_upgrade", c_uint32),
+        ("upgrades", c_uint32),
     ]
 
 

@@ -56,8 +56,8 @@ _GENERAL_CAUSES = (
     "the clock, a random number, an address, a global variable or a file"
 )
 _VERSION_CAUSE = (
-    "the new version behaves differently before the switch (test context.version before you change "
-    "a command or a new field, keep all defaults, and set new values in an @on_upgrade method)"
+    "the class of the group's version, or a helper that it uses, was edited (restore it, and make "
+    "the change in a class with a higher VERSION)"
 )
 
 
@@ -140,19 +140,13 @@ class _Image:
             self.values[path] = _describe(value)
 
 
-def _find_difference(
-    first: dict[str, str], second: dict[str, str], common_only: bool = False
-) -> tuple[str, str, str] | None:
-    """Returns the first path whose values differ, and both values. `common_only` skips the paths
-    that one table lacks. The tables list the keys or the length of each container, so this skips
-    only the fields that one version of a class lacks.
-    """
+def _find_difference(first: dict[str, str], second: dict[str, str]) -> tuple[str, str, str] | None:
+    """Returns the first path whose values differ, and both values."""
     if first != second:
         for path in {**first, **second}:
             if first.get(path) != second.get(path):
-                if not common_only or (path in first and path in second):
-                    values = (_shorten(table.get(path, _ABSENT)) for table in (first, second))
-                    return path, next(values), next(values)
+                values = (_shorten(table.get(path, _ABSENT)) for table in (first, second))
+                return path, next(values), next(values)
     return None
 
 
@@ -199,7 +193,7 @@ class _Replica(Host):
     def _describe_class(self) -> dict[str, str]:
         return {
             f"{base.__name__}.{name}": _describe(value)
-            for base in self.cls.__mro__
+            for base in self.definition.cls.__mro__
             for name, value in vars(base).items()
             if not name.startswith("__") and name not in self._caches
         }
@@ -210,6 +204,19 @@ class _Replica(Host):
     def _validate(self, *arguments: Any) -> None:
         if not self.is_replaying:
             super()._validate(*arguments)
+
+    def _adopt_fields(self, source: Any) -> None:
+        if not (handler := self.definition.load_handler):
+            return super()._adopt_fields(source)
+        before: list[bytes] = []
+        after: list[bytes] = []
+        self.object = source
+        self.write_state(before.append, Tolerance())
+        super()._adopt_fields(source)
+        self.write_state(after.append, Tolerance())
+        if before != after:
+            message = f"the @on_load method {handler.__name__} has changed a field"
+            raise Failure(Status.FAILED, message)
 
     def make_context(self, address: int) -> Context:
         self._context = Context(address)
@@ -295,7 +302,7 @@ def _describe_timer(timer: tuple[int, bool, str, bytes] | None) -> str:
 
 @dataclasses.dataclass
 class _Write:
-    """A confirmed step, which a new version must be able to repeat."""
+    """A confirmed step, which another build must be able to repeat."""
 
     step: _native.Step
     title: str
@@ -362,7 +369,6 @@ class TestCluster(Caller[_S]):
         self._replicas = [
             _Replica(machine, number, self._caches, now) for number in range(1, replicas + 1)
         ]
-        self._version = self._replicas[0].definition.version
         self._watches: list[_WatchedQuery] = []
         # A checkpoint from the start of the group's version, and the writes since then.
         self._checkpoint = b""
@@ -383,8 +389,12 @@ class TestCluster(Caller[_S]):
         return self._time_us / 1_000_000
 
     @property
+    def _version(self) -> int:  # type: ignore[override]
+        return self._replicas[0].definition.version
+
+    @property
     def state(self) -> _S:
-        """A copy of the object of replica 1."""
+        """A copy of the object of replica 1, which has the class of the group's version."""
         state: _S = copy.deepcopy(self._replicas[0].object)
         return state
 
@@ -392,7 +402,7 @@ class TestCluster(Caller[_S]):
         self, node: int = 1, principal: str = "user:test", version: int = 0
     ) -> TestClient[_S]:
         """Returns a client with a new ID that is connected through `node`. `version` is that of
-        the class with which the client was written, by default the newest one.
+        the class with which the client was written, by default that of each called method.
         """
         self._client_count += 1
         return TestClient(self, self._client_count, node, principal, version)
@@ -400,10 +410,10 @@ class TestCluster(Caller[_S]):
     def load_backup(self, path: str | os.PathLike[str], group: str | None = None) -> None:
         """Replaces the state and the time with those in a backup, a snapshot file or a replica's
         checkpoint. `group` selects one of several groups in a backup. If the backup is from an
-        earlier version, the upgrade handlers run. Only a checkpoint can be read without assentctl
-        in the PATH. Raises Fatal.
+        earlier version, its class runs until upgrade(). Only a checkpoint can be read without
+        assentctl in the PATH. Raises Fatal.
         """
-        source = min(self._replicas, key=lambda replica: replica.definition.version)
+        source = self._replicas[0]
         source.load_backup(path, group, self.now)
         position, checkpoint = source.get_position(), source.save()
         self._index, self._time_us = position.index, position.time_us or self._time_us
@@ -501,43 +511,35 @@ class TestCluster(Caller[_S]):
 
     def restart(self, replica: int | None = None, *, machine: type | None = None) -> None:
         """Restarts one replica, or all, from a checkpoint. With `machine`, the replica then runs
-        that class, as in a rolling upgrade or a rollback. A new class must have the same initial
-        state, and must reproduce all commands of the current version. The group switches to its
-        version when all replicas run it. Raises Fatal if the class cannot load the
-        checkpoint, for example because it would lose a field. Raises Failed if the migration fails,
-        after which the cluster continues with the old version and its state.
+        that program, as in a rolling upgrade or a rollback. Its class for the group's version must
+        reproduce all commands so far. Raises Fatal if the program does not fit the data.
         """
         if replica is not None and not 1 <= replica <= len(self._replicas):
             raise ValueError(f"invalid replica {replica}: expected 1 to {len(self._replicas)}")
         for number in range(1, len(self._replicas) + 1) if replica is None else [replica]:
             old = self._replicas[number - 1]
-            new = self._restart_as(old, machine or old.cls)
-            is_new_class = all(other.cls is not new.cls for other in self._replicas)
-            if is_new_class and new.definition.version >= old.definition.version:
+            new = self._make_replica(machine or old.cls, number, old.save())
+            if all(other.definition.cls is not new.definition.cls for other in self._replicas):
                 self._check_history(old, new)
             self._replicas[number - 1] = new
-            self._version = max(other.definition.version for other in self._replicas)
             self._compare_states(f"the restart of replica {number}")
             if new.cls is not old.cls:
                 self._step(node=number, announced=new)
 
-    def retry_upgrade(self) -> None:
-        """Repeats a switch whose migration has failed, like "assentctl machine upgrade"."""
-        self._step(node=1, announced=self._replicas[0])
-
-    def _restart_as(self, old: _Replica, cls: type) -> _Replica:
-        """Like a real replica, an earlier version restores dropped fields by a replay."""
-        new = self._make_replica(cls, old.number)
-        is_rollback = old.get_position().version <= new.definition.version < old.definition.version
-        if is_rollback and old.definition.drops_fields:
-            new.load(self._checkpoint, self.now)
-            new.is_replaying = True
-            for write in self._writes:
-                new.step(write.step)
-            new.is_replaying = False
-        else:
-            new.load(old.save(), self.now)
-        return new
+    def upgrade(self, machine: type | None = None) -> None:
+        """Restarts all replicas with `machine`, if it is given, and switches to their version, like
+        "assentctl machine upgrade". Raises Failed if the migration fails, after which the cluster
+        continues with the old version and its state.
+        """
+        if machine:
+            self.restart(machine=machine)
+        version, step = self._version, self._make_step(0, 0)
+        step.upgrades = True
+        reply = self._run_write(step, None)
+        if self._version == version:
+            raise Failed(reply.message or "not all replicas run the same build of a newer version")
+        self._compare_states(f"the switch to version {self._version}")
+        self._check_checkpoint(f"the switch to version {self._version}")
 
     def _make_replica(self, cls: type, number: int, checkpoint: bytes | None = None) -> _Replica:
         replica = _Replica(cls, number, self._caches, self.now)
@@ -558,7 +560,7 @@ class TestCluster(Caller[_S]):
             raise self._divergence
         return _native.Step(
             size=ctypes.sizeof(_native.Step),
-            version=min(replica.definition.version for replica in self._replicas),
+            version=min(replica.program.version for replica in self._replicas),
             time_us=self._time_us,
             index=self._index,
             client=client,
@@ -572,12 +574,19 @@ class TestCluster(Caller[_S]):
         step = self._make_step(client, node)
         step.event = event
         step.announced = announced.handle if announced else None
-        # An operator would not permit the switch while a corrected build is being deployed.
-        builds = {r.cls for r in self._replicas if r.definition.version == step.version}
-        step.holds_upgrade = len(builds) > 1
         self._run_write(step, announced)
 
+    def _find_version(self, request: Request) -> int:
+        """Returns the version of the class that has the called method."""
+        known = [each for replica in self._replicas for each in replica.program.list_versions()]
+        for definition in (self._replicas[0].definition, *known):
+            if getattr(definition.cls, request.name, None) is request._method:
+                return definition.version
+        return int(request.call.version)
+
     def _call(self, request: Request, client: TestClient[Any]) -> Any:
+        if not client._own_version:
+            request.call.version = self._find_version(request)
         step = self._make_step(client.id, client._node)
         step.call, step.principal = ctypes.pointer(request.call), client._principal.encode()
         # As in a cluster, a query needs only one replica that has the method.
@@ -593,10 +602,8 @@ class TestCluster(Caller[_S]):
     def _run_step(self, step: _native.Step, replicas: list[_Replica]) -> tuple[str, Reply]:
         replies = [replica.step(step) for replica in replicas]
         if title := self._check_step(replicas, replies):
-            self._compare_versions(title)
             self._check_checkpoint(title)
-        # The newest version gives the best explanation for a command that did not run.
-        return title, max(zip(replicas, replies), key=lambda pair: pair[0].definition.version)[1]
+        return title, replies[0]
 
     def _run_write(self, step: _native.Step, announced: _Replica | None) -> Reply:
         first = self._replicas[0]
@@ -609,13 +616,11 @@ class TestCluster(Caller[_S]):
         has_switched = first.get_position().version != version
         if has_switched:
             self._start_history()
-        elif first.get_position().index == step.index:
+        elif first.get_position().index == step.index and not step.upgrades:
             self._writes.append(_Write(step, title, reply, announced))
         self._repeat_watches(title, None if announced or has_switched else notified)
         self._resume_task()
         _raise_failure(executions)
-        if announced and reply.status != Status.OK:
-            raise Failed(reply.message)
         return reply
 
     # ---- Watches
@@ -663,42 +668,23 @@ class TestCluster(Caller[_S]):
     # ---- Versions
 
     def _start_history(self) -> None:
-        oldest = min(self._replicas, key=lambda replica: replica.definition.version)
-        self._checkpoint, self._writes = oldest.save(), []
+        self._checkpoint, self._writes = self._replicas[0].save(), []
 
     def _check_history(self, old: _Replica, new: _Replica) -> None:
         """Repeats what `new` would do without a recent checkpoint, and compares it with `old`."""
-        name = new.cls.__name__
-        self._require_equal_versions(
-            f"the initial state of {name}",
-            self._make_replica(old.cls, old.number),
-            self._make_replica(new.cls, old.number),
-        )
+        name = new.definition.cls.__name__
         replaying = self._make_replica(new.cls, old.number, self._checkpoint)
         replaying.is_replaying = True
         for write in self._writes:
             reply = replaying.step(write.step)
-            # The runtime removes new fields from a result, but cannot restore dropped ones.
-            if _get_outcome(reply) != _get_outcome(write.reply) and not (
-                reply.status == write.reply.status == Status.OK and new.definition.drops_fields
-            ):
+            if _get_outcome(reply) != _get_outcome(write.reply):
                 problem = (
                     f"its result was {_describe_reply(write.reply)}, but is "
                     f"{_describe_reply(reply)} when {name} replays it"
                 )
                 self._fail(write.title or "a step", problem, [_VERSION_CAUSE])
-        self._require_equal_versions(f"the replay by {name}", old, replaying)
-
-    def _compare_versions(self, title: str) -> None:
-        ordered = sorted(self._replicas, key=lambda replica: replica.definition.version)
-        if ordered[0].definition.version < ordered[-1].definition.version:
-            self._require_equal_versions(title, ordered[0], ordered[-1])
-
-    def _require_equal_versions(self, title: str, old: _Replica, new: _Replica) -> None:
-        upgraded = self._make_replica(new.cls, new.number, old.save())
-        if difference := _find_difference(upgraded.take_image().values, new.take_image().values):
-            problem = "{} is {} in the old version, but {} in the new version".format(*difference)
-            self._fail(title, problem, new.environment.uses[:1] or [_VERSION_CAUSE])
+        if difference := _find_difference(old.take_image().values, replaying.take_image().values):
+            self._fail(f"the replay by {name}", "{} was {}, but is {}".format(*difference), [_VERSION_CAUSE])
 
     # ---- Checks
 
@@ -723,7 +709,7 @@ class TestCluster(Caller[_S]):
             for replica, reply in zip(replicas, replies):
                 if position >= len(replica.executions):
                     problem = f"only some replicas ran it. Replica {replica.number} reported: "
-                    cause = "validate is not deterministic, or a new command lacks since="
+                    cause = "validate is not deterministic"
                     self._fail(title, problem + reply.message, [cause])
             for _, execution in runs:
                 self._check_rules(title, execution)
@@ -765,16 +751,15 @@ class TestCluster(Caller[_S]):
         self, title: str, first: tuple[_Replica, _Execution], second: tuple[_Replica, _Execution]
     ) -> None:
         (one, run), (other, other_run) = first, second
-        is_mixed = one.cls is not other.cls
         difference = (
-            _find_difference(run.after.values, other_run.after.values, is_mixed)
-            or _find_difference(run.outcome, other_run.outcome, is_mixed)
+            _find_difference(run.after.values, other_run.after.values)
+            or _find_difference(run.outcome, other_run.outcome)
             or _find_difference(run.timers, other_run.timers)
         )
         if difference:
             causes = list(dict.fromkeys(run.uses + other_run.uses))
-            if is_mixed:
-                causes.append("the versions differ in behaviour (test context.version)")
+            if one.definition.cls is not other.definition.cls:
+                causes.append(_VERSION_CAUSE)
             causes = causes or run.before.aliases[:1] or [_GENERAL_CAUSES]
             self._report_difference(title, one, other, difference, causes)
 
@@ -793,10 +778,9 @@ class TestCluster(Caller[_S]):
     def _compare_states(self, title: str) -> None:
         images = [replica.take_image().values for replica in self._replicas]
         for (one, image), (other, other_image) in combinations(zip(self._replicas, images), 2):
-            if difference := _find_difference(image, other_image, one.cls is not other.cls):
+            if difference := _find_difference(image, other_image):
                 causes = one.environment.uses + other.environment.uses or [
-                    "a default is not deterministic, or a new field was changed before all "
-                    "replicas had it (test context.version)"
+                    "a default is not deterministic"
                 ]
                 self._report_difference(title, one, other, difference, causes[:1])
 

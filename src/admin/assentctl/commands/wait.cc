@@ -59,7 +59,9 @@ std::string check_version(const status::Status& status, const std::string& versi
     for (const status::Application::Fault& fault : status.application.faults)
         if (fault.kind == status::FaultKind::switch_failed) return fault.message;
     return fmt::format("the version is {}{}", *active,
-                       status.application.is_upgrade_held == true ? ", and is held" : "");
+                       status.application.is_upgrade_held == true
+                           ? " until you run 'machine upgrade'"
+                           : "");
 }
 
 struct WaitCondition {

@@ -17,18 +17,14 @@ namespace {
 using calls::Outcome;
 
 Output format_methods(const calls::Description& description) {
-    std::vector<TableRow> rows{{"method", "kind", "version", "signature"}};
+    std::vector<TableRow> rows{{"method", "kind", "signature"}};
     Json methods = Json::array();
     for (const calls::Method& method : description.methods) {
         const pb::MachineMethod& properties = method.properties;
-        const uint32_t version = std::max(properties.since(), 1u);
         const char* kind = method.is_query() ? "query" : "command";
-        rows.push_back({escape_text(properties.name()), kind, std::to_string(version),
-                        escape_text(properties.signature())});
-        methods.push_back({{"name", properties.name()},
-                           {"kind", kind},
-                           {"version", version},
-                           {"signature", properties.signature()}});
+        rows.push_back({escape_text(properties.name()), kind, escape_text(properties.signature())});
+        methods.push_back(
+            {{"name", properties.name()}, {"kind", kind}, {"signature", properties.signature()}});
     }
     return {format_table(rows), {{"methods", methods}}};
 }

@@ -393,41 +393,58 @@ struct Keys : Command {
     }
 };
 
-struct SetHold : Command {
-    explicit SetHold(bool should_hold) : holds(should_hold) {}
-    const bool holds;
-
+struct Upgrade : Command {
     Output run(Context& context) override {
         ReplicaAccess replicas(context);
-        const uint32_t previous = replicas.describe().group_version();
-        pb::MachineWrite write;
-        write.set_hold_upgrade(holds);
-        replicas.write(std::move(write),
-                       holds ? "cannot hold the upgrade" : "cannot permit the upgrade");
-        const pb::MachineReplicaInfo info =
-            holds ? replicas.describe() : replicas.wait_for_switch();
-        const uint32_t version = info.group_version();
+        pb::MachineReplicaInfo info = replicas.describe();
+        const uint32_t previous = info.group_version();
         const std::string ctl = diagnosis::name_assentctl(context.session.group);
-        if (!holds && version == previous && info.is_upgrade_held()) {
-            if (info.switch_error().empty())
-                throw Failure("the switch was cancelled by another 'machine hold'");
-            throw Failure(
-                fmt::format("{}. The group continues with version {}. Correct the program "
-                            "or the data, and run '{} machine upgrade' again",
-                            escape_text(info.switch_error()), version, ctl));
+        // The announcement of a replica that has just started may still be on its way.
+        const TimePoint end = Clock::now() + std::chrono::seconds(3);
+        while (true) {
+            if (info.revision()) {
+                pb::MachineWrite write;
+                write.set_hold_upgrade(false);
+                replicas.write(std::move(write), "cannot start the switch");
+            }
+            info = replicas.wait_for_switch();
+            if (info.group_version() != previous || Clock::now() > end) break;
+            if (info.revision() && !info.switch_error().empty()) break;
+            context.client().run(Clock::now() + std::chrono::milliseconds(500),
+                                 [] { return false; });
         }
-        const std::string text =
-            holds ? fmt::format("the group stays at version {} until you run '{} machine upgrade'",
-                                version, ctl)
-            : version != previous
-                ? fmt::format("the group has switched from version {} to version {}", previous,
+        const uint32_t version = info.group_version();
+        if (version == previous) require_nothing_to_do(info, ctl);
+        return {
+            version == previous
+                ? fmt::format("done: the group is at version {}, and no replica has a newer one\n",
                               version)
-                : fmt::format(
-                      "the group is at version {}, and will switch when all voters run the same "
-                      "build of a newer version. '{} status' shows the version of each",
-                      version, ctl);
-        return {fmt::format("done: {}\n", text),
-                {{"outcome", "done"}, {"version", version}, {"upgrade_held", holds}}};
+                : fmt::format("done: the group has switched from version {} to version {}\n",
+                              previous, version),
+            {{"outcome", "done"}, {"version", version}}};
+    }
+
+  private:
+    static void require_nothing_to_do(const pb::MachineReplicaInfo& info, const std::string& ctl) {
+        if (!info.revision()) {
+            throw Failure(
+                "cannot switch the version, because the replica of a voter or an observer "
+                "has not yet run with libassent 0.12.0. Finish the upgrade of assent, and "
+                "start or restart the replica on every node",
+                kExitConfig);
+        }
+        if (!info.switch_error().empty()) {
+            throw Failure(
+                fmt::format("{}. The group continues with version {}. Remove the cause, "
+                            "and run '{} machine upgrade' again",
+                            escape_text(info.switch_error()), info.group_version(), ctl));
+        }
+        if (!info.is_upgrade_held()) return;
+        throw Failure(fmt::format("the group stays at version {}, because not all voters run the "
+                                  "same build of a newer version. '{} status' shows the version of "
+                                  "each. Upgrade the others, and repeat this command",
+                                  info.group_version(), ctl),
+                      kExitConfig);
     }
 };
 
@@ -448,7 +465,8 @@ const char* name_operation(const pb::MachineWrite& write) {
         case pb::MachineWrite::kKeyLimits: return "key limits changed";
         case pb::MachineWrite::kLead: return "master started";
         case pb::MachineWrite::kHoldUpgrade:
-            return write.hold_upgrade() ? "upgrade held" : "upgrade permitted";
+            return write.hold_upgrade() ? "upgrade held" : "upgrade requested";
+        case pb::MachineWrite::kRevision: return "runtime upgraded";
         case pb::MachineWrite::kCapture: return "state captured";
         case pb::MachineWrite::kVote:
             return write.vote().error().empty() ? "vote for the switch" : "vote against the switch";
@@ -575,7 +593,8 @@ struct Log : Command {
 
 std::string format_machine_write(uint64_t index, std::string_view data, bool is_json) {
     pb::MachineWrite write;
-    if (!write.ParseFromArray(data.data(), int(data.size())) || write.format() != machine::kFormat)
+    if (!write.ParseFromArray(data.data(), int(data.size())) ||
+        (write.format() != machine::kFormat && write.format() != machine::kRevisionFormat))
         return format_operation(index, "not a request to a state machine", {}, is_json);
     if (const char* name = name_operation(write))
         return format_operation(index, name, write, is_json);
@@ -599,9 +618,6 @@ std::unique_ptr<Command> make_machine_clear() {
     return std::make_unique<inspection::ClearFaults>();
 }
 std::unique_ptr<Command> make_machine_keys() { return std::make_unique<inspection::Keys>(); }
-std::unique_ptr<Command> make_machine_hold() { return std::make_unique<inspection::SetHold>(true); }
-std::unique_ptr<Command> make_machine_upgrade() {
-    return std::make_unique<inspection::SetHold>(false);
-}
+std::unique_ptr<Command> make_machine_upgrade() { return std::make_unique<inspection::Upgrade>(); }
 
 }  // namespace assent::ctl

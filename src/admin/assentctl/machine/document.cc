@@ -143,7 +143,7 @@ Result<std::string> make_document(std::string_view checkpoint) try {
     write_key(writer, "index").write_unsigned(header.index());
     write_key(writer, "time_us").write_unsigned(state.time_us());
     write_key(writer, "version").write_unsigned(state.version());
-    write_key(writer, "upgrade_held").write_bool(state.is_upgrade_held());
+    write_key(writer, "revision").write_unsigned(state.revision());
     write_key(writer, "fencing_number").write_unsigned(state.fencing_number());
     int64_t key_count = state.kept_results_size();
     for (const pb::MachineState::Keys& keys : state.keys()) key_count += keys.result_sizes_size();

@@ -212,13 +212,12 @@ def forget_subscriber(site):
 
 def upgrade_machine(site):
     old_version = int(site.nodes[0].units["machine"].env["VERSION"])
-    site.administer(site.choose_node(), "-g machine machine hold")
     for node in site.nodes:
         node.units["machine"].env["VERSION"] = str(old_version + 1)
         node.systemctl("restart", "machine")
     checks.check_recovery(site)
     application = site.read_status(site.choose_node(), "machine")["application"]
-    assert application["active_version"] == old_version, "the upgrade was not held"
+    assert application["active_version"] == old_version, "the group switched by itself"
     site.administer(site.choose_node(), "-g machine machine upgrade")
     site.complete(site.choose_node(), f"-g machine -t 60 wait version {old_version + 1}")
 

@@ -25,8 +25,6 @@ leaked_objects = []
 
 @dataclass
 class Registers:
-    VERSION = int(os.environ["VERSION"])
-
     values: dict[str, str] = field(default_factory=dict)
 
     @command
@@ -80,4 +78,7 @@ if __name__ == "__main__":
         signal.pause()
     if BUG == "false-redundancy":
         threading.Thread(target=hang_after_loss_of_node, daemon=True).start()
-    Replica(Registers, "machine", DIRECTORY).run()
+    cls = Registers
+    for version in range(2, int(os.environ["VERSION"]) + 1):
+        cls = type("Registers", (cls,), {"VERSION": version, "PREVIOUS": cls})
+    Replica(cls, "machine", DIRECTORY).run()

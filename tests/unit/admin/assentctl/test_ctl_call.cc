@@ -31,11 +31,9 @@ struct CtlCall : ::testing::Test {
             method.set_signature("(str)");
             nodes.push_back(detail::SchemaNode().set_text("name", name).set("result", 0));
         }
-        const detail::FormerNames former_names;
-        detail::SchemaBuilder builder(former_names);
+        detail::SchemaBuilder builder;
         reply.mutable_replica()->mutable_program()->set_schema(
             builder.finish(builder.add_type<sample::Disk>(builder), nodes));
-        reply.mutable_methods(0)->set_since(2);
         daemon.queue_reply(pb::DONE, "", 1, reply.SerializeAsString());
     }
     void queue_result(assent_call_status_t status, const std::string& value,
@@ -91,9 +89,9 @@ TEST_F(CtlCall, SendsQueryAtRequestedLevel) {
 TEST_F(CtlCall, ListsMethods) {
     queue_methods();
     EXPECT_EQ(run({}).out,
-              "  method   kind     version  signature\n"
-              "  release  command        2  (str)\n"
-              "  get      query          1  (str)\n");
+              "  method   kind     signature\n"
+              "  release  command  (str)\n"
+              "  get      query    (str)\n");
 }
 
 TEST_F(CtlCall, ReportsRefusalWithItsName) {

@@ -148,8 +148,7 @@ TEST(CallsTimes, AcceptsItsOutputForExtremeValues) {
 
 TEST(CallsSchema, RefusalCanChooseOnlyAClientError) {
     const auto parse_status = [](unsigned code) {
-        const detail::FormerNames former_names;
-        detail::SchemaBuilder builder(former_names);
+        detail::SchemaBuilder builder;
         const size_t state = builder.add_type<sample::Disk>(builder);
         const schema::Schema parsed(
             builder.finish(state, {}, 0, {detail::SchemaNode().set("http_status", code)}));

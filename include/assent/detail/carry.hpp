@@ -1,0 +1,116 @@
+// Carries the fields of a state over to the class of the next version. This file is not part of the
+// public interface.
+//
+// The runtime has already checked that the schemas permit this. The templates must nevertheless
+// compile for any two types, because a discarded field may have changed its type.
+#ifndef ASSENT_DETAIL_CARRY_HPP
+#define ASSENT_DETAIL_CARRY_HPP
+
+#include <assent/detail/encoding.hpp>
+
+namespace assent::detail {
+
+class Carrier {
+  public:
+    // `discards` must outlive this object. See Methods::discard().
+    explicit Carrier(const std::vector<std::string>& discards) : discards_(discards) {}
+
+    // Copies the fields with equal names. `owner` is the name of Old, or empty for the state itself.
+    template <size_t kFrom = 0, Struct Old, Struct New>
+    void carry_fields(const Old& old, New& value, std::string_view owner) const {
+        if constexpr (kFrom < kFieldNames<Old>.size()) {
+            constexpr std::string_view kName = kFieldNames<Old>[kFrom];
+            constexpr auto& kNames = kFieldNames<New>;
+            constexpr auto kTo = static_cast<size_t>(
+                std::find(kNames.begin(), kNames.end(), kName) - kNames.begin());
+            if constexpr (kTo < kNames.size()) {
+                if (!is_discarded(owner, kName))
+                    carry(std::get<kFrom>(Fields::tie(old)), std::get<kTo>(Fields::tie(value)));
+            }
+            carry_fields<kFrom + 1>(old, value, owner);
+        }
+    }
+
+  private:
+    template <typename T>
+    static constexpr bool kIsContainer =
+        !String<T> && !ByteVector<T> && (Sequence<T> || Associative<T>);
+    template <typename Old, typename New> static constexpr bool kHaveEqualSizes = requires {
+        requires std::tuple_size<Old>::value == std::tuple_size<New>::value;
+    };
+
+    bool is_discarded(std::string_view owner, std::string_view field) const {
+        return std::any_of(discards_.begin(), discards_.end(), [&](std::string_view name) {
+            const size_t dot = name.rfind('.');
+            return name.substr(dot + 1) == field &&
+                   name.substr(0, dot == name.npos ? 0 : dot) == owner;
+        });
+    }
+
+    template <typename Old, typename New> void carry(const Old& old, New& value) const {
+        if constexpr (std::is_same_v<Old, New> && (std::is_scalar_v<Old> || String<Old>)) {
+            value = old;
+        } else if constexpr (Converted<Old>) {
+            carry(Converter<Old>::encode(old), value);
+        } else if constexpr (Converted<New>) {
+            ConvertedTo<New> encoded{};
+            carry(old, encoded);
+            value = Converter<New>::decode(std::move(encoded));
+        } else if constexpr (Struct<Old> && Struct<New>) {
+            carry_fields(old, value, name_class<Old>());
+        } else if constexpr (Optional<Old> && Optional<New>) {
+            old ? carry(*old, value.emplace()) : value.reset();
+        } else if constexpr (Optional<New> && !kCanBeNil<Old>) {
+            carry(old, value.emplace());
+        } else if constexpr (Variant<Old> && Variant<New>) {
+            std::visit([&](const auto& each) { this->carry_alternative(each, value); }, old);
+        } else if constexpr (kIsContainer<Old> && kIsContainer<New> && Map<Old> == Map<New>) {
+            carry_container(old, value);
+        } else if constexpr (Array<Old> && Array<New> && kHaveEqualSizes<Old, New>) {
+            for (size_t i = 0; i < old.size(); ++i) carry(old[i], value[i]);
+        } else if constexpr (Tuple<Old> && Tuple<New> && kHaveEqualSizes<Old, New>) {
+            [&]<size_t... kParts>(std::index_sequence<kParts...>) {
+                (this->carry(std::get<kParts>(old), std::get<kParts>(value)), ...);
+            }
+            (std::make_index_sequence<std::tuple_size_v<Old>>());
+        } else {
+            detail::from_bytes(detail::to_bytes(old), value);
+        }
+    }
+
+    template <size_t kTo = 0, typename Old, Variant New>
+    void carry_alternative(const Old& old, New& value) const {
+        if constexpr (kTo == std::variant_size_v<New>) {
+            throw EncodingError("the new version lacks an alternative of a variant");
+        } else if constexpr (name_alternative<std::variant_alternative_t<kTo, New>>() ==
+                             name_alternative<Old>()) {
+            carry(old, value.template emplace<kTo>());
+        } else {
+            carry_alternative<kTo + 1>(old, value);
+        }
+    }
+
+    template <typename Old, typename New> void carry_container(const Old& old, New& value) const {
+        value.clear();
+        for (const auto& old_element : old) {
+            auto element = [] {
+                if constexpr (Map<New>) {
+                    return std::pair<typename New::key_type, typename New::mapped_type>();
+                } else {
+                    return typename New::value_type();
+                }
+            }();
+            carry<typename Old::value_type>(old_element, element);
+            value.insert(value.end(), std::move(element));
+        }
+        if (value.size() != old.size())
+            throw EncodingError(
+                "a container would lose elements, because the new version merges them");
+    }
+
+    const std::vector<std::string>& discards_;
+};
+
+}  // namespace assent::detail
+
+#endif
