@@ -283,7 +283,9 @@ typedef enum {
     /** The state contains a value of a wrong type, or cannot be saved. */
     ASSENT_FAULT_STATE_INVALID = 5,
     /** The application has called assent_state_discard(), and waits for a snapshot. */
-    ASSENT_FAULT_STATE_DISCARDED = 6
+    ASSENT_FAULT_STATE_DISCARDED = 6,
+    /** The master's task has failed and has not recovered, or ignores its cancellation. */
+    ASSENT_FAULT_TASK_FAILED = 7
 } assent_fault_kind_t;
 
 /** A fault that the application has survived, and that `assentctl check` reports. */

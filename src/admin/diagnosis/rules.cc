@@ -140,6 +140,9 @@ Finding explain_fault(status::FaultKind kind) {
             return {"state-discarded", warning, "The replica of $GROUPS on $NODES needs a snapshot",
                     "If no other replica is healthy, remove the cause and restart the replica with "
                     "its directory"};
+        case task_failed:
+            return {"task-failed", warning, "The master's task of $GROUPS on $NODES has failed",
+                    "Read the replica's log there, and remove the cause"};
         case unknown: break;
     }
     return {"application-fault", warning, "The application of $GROUPS reports a fault",
@@ -184,6 +187,7 @@ void check_replica(const status::Status& status, Findings& findings) {
         };
         finding.cause += ": " + describe_fault(fault);
         if (fault.kind == status::FaultKind::state_discarded ||
+            fault.kind == status::FaultKind::task_failed ||
             std::ranges::none_of(findings, is_known))
             add(finding);
     }

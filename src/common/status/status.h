@@ -34,7 +34,8 @@ enum class FaultKind : uint8_t {
     handler_failed,
     results_differ,
     state_invalid,
-    state_discarded
+    state_discarded,
+    task_failed
 };
 // The health of a node and its application. The values from `offline` on concern only the node.
 enum class Health : uint8_t {

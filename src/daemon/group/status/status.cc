@@ -90,7 +90,7 @@ void fill_application_report(status::Application& out, const pb::ApplicationRepo
     }
     out.pending_version = report.pending_version();
     for (const pb::ApplicationReport::Fault& fault : report.faults()) {
-        const bool is_known = fault.kind() <= uint32_t(status::FaultKind::state_discarded);
+        const bool is_known = fault.kind() <= uint32_t(status::FaultKind::task_failed);
         out.faults.push_back({status::FaultKind(is_known ? fault.kind() : 0), fault.message(),
                               fault.index(), fault.count()});
     }
