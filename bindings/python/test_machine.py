@@ -334,8 +334,8 @@ class CallTest(unittest.TestCase):
 
     def test_old_replicas_explain_a_new_command(self) -> None:
         with self.assertRaisesRegex(am.Unsupported, "needs version 2"):
-            self.bank.call(NewBank.freeze, "ann")  # type: ignore
-        with self.assertRaisesRegex(am.Invalid, "finish the upgrade"):
+            self.bank.add_client(version=2).call(NewBank.freeze, "ann")  # type: ignore
+        with self.assertRaisesRegex(am.Invalid, "machine upgrade"):
             self.bank.call("freeze", "ann")
 
     def test_caller_shares_no_values_with_the_state(self) -> None:
@@ -866,7 +866,6 @@ class Indexed:
 
     @am.on_load
     def build_index(self) -> None:
-        self.count = len(self.names)
         self.names.sort()
 
 

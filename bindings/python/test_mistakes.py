@@ -199,18 +199,15 @@ class WrongTypeTest(unittest.TestCase):
         message = b"Cron.owners['backup']: expected str, got None"
         report.assert_called_once_with(mock.ANY, None, message)
 
-    def test_newer_version_saves_the_same_bytes_during_a_trial(self) -> None:
-        old = TestCluster(Cron)._replicas[0]
-        old.object.owners["backup"], old.object.jobs = None, (Job(),)
-        old.object.slots[Slot(date.min)] = {"level": 1, "note": "out of order"}
-        job: Any = make_dataclass("Job", [("retries", int, 3)], bases=(Job,))
-        newer = extend_cron(
-            ("jobs", list[job], field(default_factory=list)),
-            ("owners", dict[str, str | None], field(default_factory=dict)),
+    def test_new_version_can_permit_none(self) -> None:
+        cluster = TestCluster(Cron)
+        cluster.restart(
+            machine=extend_cron(("owners", dict[str, str | None], field(default_factory=dict)))
         )
-        new = _Replica(newer, 2, (), 0)
-        new.load(old.save(), 0)
-        self.assertEqual(new.save(), old.save())
+        for replica in cluster._replicas:
+            replica.object.owners["backup"] = None
+        cluster.upgrade()
+        self.assertEqual(cluster.state.owners, {"backup": None})
 
     def test_kit_fails_the_command(self) -> None:
         with self.assertRaisesRegex(Divergence, r"owners\['a'\]: expected str, got None"):

@@ -23,7 +23,9 @@ IS_OLD = hasattr(assent.machine, "was")
 class Journal:
     VERSION = 2
 
-    keys: list[str] = field(default_factory=list, metadata=assent.machine.was("lines") if IS_OLD else {})
+    keys: list[str] = field(
+        default_factory=list, metadata=assent.machine.was("lines") if IS_OLD else {}
+    )
     # Differs between the replicas unless they agree on every seed and on the order of the timers.
     checksum: int = 0
 

@@ -300,10 +300,17 @@ TEST_F(MachineWithoutDaemon, ReplicaLocksDirectoryAndStops) {
     EXPECT_EQ(replica.state().lines, Lines{});
 }
 
+struct JournalWithExtra {
+    Lines lines, extra;
+    ASSENT_FIELDS(lines, extra)
+    static void describe(assent::Methods<JournalWithExtra>&) {}
+};
+
 TEST(MachineFields, LoadingRefusesUnknownField) {
-    const std::map<std::string, Lines> saved = {{"lines", {"kept"}}, {"renamed", {"lost"}}};
-    const std::string bytes = assent::detail::to_bytes(saved);
-    EXPECT_THROW(assent::detail::InstanceOf<Journal>().load(bytes), assent::detail::EncodingError);
+    using assent::detail::kTestedType;
+    // The checkpoint has no schema yet, so only the decoder can notice the difference.
+    const assent::detail::TestMachine source(kTestedType<JournalWithExtra>);
+    EXPECT_THROW(source.restart_as(kTestedType<Journal>), assent::Fatal);
 }
 
 // ---- The master's task
@@ -333,9 +340,9 @@ TEST(DiskReserve, OnlyMarkedCommandHasTheFlagInCallsAndInTheType) {
     EXPECT_EQ(make_call<Journal>(&Journal::cancel, "").view().flags,
               ASSENT_METHOD_USE_DISK_RESERVE);
     EXPECT_EQ(make_call<Journal>(&Journal::note, "").view().flags, 0u);
-    const assent::detail::InstanceOf<Journal> instance;
-    for (size_t i = 0; i < instance.type().method_count; ++i) {
-        const assent_method_t& method = instance.type().methods[i];
+    const auto instance = assent::detail::Instance::make<Journal>();
+    for (size_t i = 0; i < instance->type().method_count; ++i) {
+        const assent_method_t& method = instance->type().methods[i];
         EXPECT_EQ((method.flags & ASSENT_METHOD_USE_DISK_RESERVE) != 0,
                   method.name == std::string("cancel"))
             << method.name;

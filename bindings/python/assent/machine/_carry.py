@@ -34,7 +34,9 @@ def _plan_value(old: Any, new: Any, discards: Collection[str]) -> _Convert:
         inner = _plan_value(old._inner if isinstance(old, _Optional) else old, new._inner, discards)
         return _keep if inner is _keep else lambda value: None if value is None else inner(value)
     if isinstance(old, _Union):
-        plans = {c.cls: _plan_value(c, new._by_tag[tag], discards) for tag, c in old._by_tag.items()}
+        plans = {
+            c.cls: _plan_value(c, new._by_tag[tag], discards) for tag, c in old._by_tag.items()
+        }
         if all(plan is _keep for plan in plans.values()):
             return _keep
         return lambda value: plans.get(type(value), _keep)(value)

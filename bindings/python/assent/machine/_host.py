@@ -169,7 +169,9 @@ class Host:
             message = f"decoding the arguments for {method.name} raised {type(error).__name__}"
         raise Failure(Status.INVALID, message)
 
-    def _validate(self, definition: Definition, number: int, data: Any, length: int, _output: int) -> None:
+    def _validate(
+        self, definition: Definition, number: int, data: Any, length: int, _output: int
+    ) -> None:
         method = definition.methods[number]
         arguments = self._decode_arguments(method, data[:length], False)
         if method.validate:

@@ -74,12 +74,7 @@ class Result(ctypes.Structure):
 
 
 class Method(ctypes.Structure):
-    _fields_ = [
-        ("name", c_char_p),
-        ("kind", c_int),
-        ("signature", c_char_p),
-        ("flags", c_uint32),
-    ]
+    _fields_ = [("name", c_char_p), ("kind", c_int), ("signature", c_char_p), ("flags", c_uint32)]
 
 
 class Member(ctypes.Structure):

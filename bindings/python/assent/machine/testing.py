@@ -684,7 +684,11 @@ class TestCluster(Caller[_S]):
                 )
                 self._fail(write.title or "a step", problem, [_VERSION_CAUSE])
         if difference := _find_difference(old.take_image().values, replaying.take_image().values):
-            self._fail(f"the replay by {name}", "{} was {}, but is {}".format(*difference), [_VERSION_CAUSE])
+            self._fail(
+                f"the replay by {name}",
+                "{} was {}, but is {}".format(*difference),
+                [_VERSION_CAUSE],
+            )
 
     # ---- Checks
 
