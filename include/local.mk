@@ -3,7 +3,8 @@ assentinclude_HEADERS += include/assent/acks.hpp include/assent/errors.hpp
 assentdetaildir = $(assentincludedir)/detail
 assentdetail_HEADERS = include/assent/detail/handle.hpp
 if WITH_MACHINE
-assentinclude_HEADERS += include/assent/machine.hpp include/assent/testing.hpp
+assentinclude_HEADERS += include/assent/json.hpp include/assent/machine.hpp \
+	include/assent/testing.hpp
 assentdetail_HEADERS += include/assent/detail/carry.hpp \
 	include/assent/detail/client.hpp include/assent/detail/description.hpp \
 	include/assent/detail/encoding.hpp include/assent/detail/methods.hpp \

@@ -4,10 +4,12 @@
 
 #include <assent/detail/names.hpp>
 #include <assent/detail/wire.hpp>
+#include <assent/json.hpp>
 
 #include <algorithm>
 #include <array>
 #include <chrono>
+#include <cmath>
 #include <cstddef>
 #include <limits>
 #include <memory>
@@ -66,6 +68,8 @@ template <typename T>
 concept Nil = std::is_same_v<T, std::monostate>;
 template <typename T>
 concept Variant = kIsA<T, std::variant>;
+template <typename T>
+concept JsonValue = std::is_same_v<T, Json>;
 template <typename T>
 concept Struct = requires(T& value) {
     Fields::tie(value);
@@ -127,7 +131,7 @@ template <typename T> constexpr void reject_type() {
 template <typename T> constexpr std::string_view name_alternative() {
     if constexpr (requires { Converter<T>::format; }) {
         return Converter<T>::format;
-    } else if constexpr (Converted<T> || Struct<T> || std::is_enum_v<T>) {
+    } else if constexpr (Converted<T> || Struct<T> || JsonValue<T> || std::is_enum_v<T>) {
         return name_class<T>();
     } else if constexpr (Duration<T> || TimePoint<T>) {
         return Duration<T> ? "duration" : "time";
@@ -140,7 +144,7 @@ template <typename T> constexpr std::string_view name_alternative() {
     }
 }
 
-template <typename T> inline constexpr bool kCanBeNil = Nil<T> || Optional<T>;
+template <typename T> inline constexpr bool kCanBeNil = Nil<T> || Optional<T> || JsonValue<T>;
 template <typename... Types>
 inline constexpr bool kCanBeNil<std::variant<Types...>> = (Nil<Types> || ...);
 
@@ -269,6 +273,9 @@ template <typename T> void encode(Writer& writer, const T& value) {
         writer.write_nil();
     } else if constexpr (Variant<T>) {
         detail::encode_variant(writer, value);
+    } else if constexpr (JsonValue<T>) {
+        std::visit([&writer](const auto& inner) { detail::encode(writer, inner); },
+                   static_cast<const typename T::variant&>(value));
     } else if constexpr (Struct<T>) {
         const Nesting nesting(writer.depth);
         writer.begin_map(kFieldNames<T>.size());
@@ -301,7 +308,8 @@ template <typename T> void encode(Writer& writer, const T& value) {
     } else if constexpr (Optional<T>) {
         static_assert(
             !kCanBeNil<typename T::value_type>,
-            "assent cannot encode nested optionals, because both would be encoded as nil");
+            "assent cannot encode nested optionals or an optional Json, because two values would "
+            "be encoded as nil");
         value ? detail::encode(writer, *value) : writer.write_nil();
     } else if constexpr (Duration<T>) {
         detail::encode(writer, value.count());
@@ -487,6 +495,28 @@ template <typename... Types> void decode_variant(Reader& reader, std::variant<Ty
     }
 }
 
+// Only arguments are checked, because a replica must be able to load every state that it has saved.
+template <JsonValue T> void decode_json(Reader& reader, T& value) {
+    const auto require = [&reader](bool is_json) {
+        if (!is_json && reader.rejects_unknown_enumerators)
+            throw EncodingError("a JSON value can contain only finite numbers and UTF-8 strings");
+    };
+    switch (reader.peek_type()) {
+        case Item::kNil: return detail::decode(reader, value.template emplace<std::monostate>());
+        case Item::kBool: return detail::decode(reader, value.template emplace<bool>());
+        case Item::kUnsigned:
+        case Item::kNegative: return detail::decode(reader, value.template emplace<int64_t>());
+        case Item::kFloat:
+            return require(std::isfinite(value.template emplace<double>(decode_floating<double>(reader))));
+        case Item::kArray: return detail::decode(reader, value.template emplace<Json::Array>());
+        case Item::kMap:
+            detail::decode(reader, value.template emplace<Json::Object>());
+            for (const auto& member : std::get<Json::Object>(value)) require(is_utf8(member.first));
+            return;
+        default: require(is_utf8(value.template emplace<std::string>(reader.read_string())));
+    }
+}
+
 template <Converted T> void decode_converted(Reader& reader, T& value) {
     ConvertedTo<T> encoded{};
     detail::decode(reader, encoded);
@@ -538,6 +568,8 @@ template <typename T> void decode(Reader& reader, T& value) {
         if (const Item item = reader.read(); item.type != Item::kNil) item.throw_mismatch("nil");
     } else if constexpr (Variant<T>) {
         detail::decode_variant(reader, value);
+    } else if constexpr (JsonValue<T>) {
+        detail::decode_json(reader, value);
     } else if constexpr (Struct<T>) {
         detail::decode_struct(reader, value);
     } else if constexpr (std::is_same_v<T, bool>) {
@@ -650,6 +682,8 @@ template <typename T> std::string name_type() {
         return name_type<ConvertedTo<T>>();
     } else if constexpr (Variant<T>) {
         return name_alternatives(static_cast<T*>(nullptr));
+    } else if constexpr (JsonValue<T>) {
+        return "Json";
     } else if constexpr (Struct<T>) {
         std::string list;
         for (const std::string_view name : kFieldNames<T>) append_to_list(list, name);

@@ -134,6 +134,8 @@ class SchemaBuilder {
     template <typename T> SchemaNode describe() {
         if constexpr (std::is_void_v<T> || Nil<T>) {
             return make_node("nil");
+        } else if constexpr (JsonValue<T>) {
+            return SchemaNode().set("is_json", true);
         } else if constexpr (Converted<T>) {
             SchemaNode node = describe<ConvertedTo<T>>();
             if constexpr (requires { Converter<T>::format; })

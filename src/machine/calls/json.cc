@@ -379,7 +379,7 @@ class JsonPrinter {
             item.type == Item::kNegative ? __int128_t{int64_t(item.number)} : item.number;
         const auto format = find_time_format(type);
         const bool is_large = number > kMaxSafeInteger || number < -kMaxSafeInteger;
-        const char* quote = is_key || format || (type && is_large) ? "\"" : "";
+        const char* quote = is_key || format || (type && type->kind != Kind::json && is_large) ? "\"" : "";
         text_.append(quote)
             .append(format ? format->print(number) : fmt::format("{}", number))
             .append(quote);

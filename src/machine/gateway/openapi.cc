@@ -174,6 +174,7 @@ class TypeDescriber {
                     return {{"type", "array"}, {"items", describe_tuple(type, use, depth)}};
                 return {{"type", "object"}, {"additionalProperties", describe_item(1)}};
             case Kind::structure: return describe_fields(type.fields, use);
+            case Kind::json: return {{"description", "Any JSON value."}};
             case Kind::variant: break;
         }
         Json json;

@@ -252,6 +252,10 @@ bool is_enumerator(const Item& item, const Type& type) {
 // Reads one value, unless it returns a part.
 std::string find_unknown_part(Reader& reader, const Type& declared) {
     const Type& type = unwrap_optional(declared);
+    if (type.kind == Kind::json) {
+        reader.skip();
+        return {};
+    }
     const Item item = reader.read();
     if (item.type == Item::kNil)
         return declared.kind == Kind::optional || type.kind == Kind::nil ? "" : "a null value";

@@ -15,10 +15,10 @@ using detail::Reader;
 constexpr size_t kMaxSchemaBytes = 256 << 10;
 constexpr size_t kMaxTypes = 8'192;
 // In the order of Kind.
-constexpr std::array<std::string_view, 13> kKindNames = {"nil",    "bool",  "int",  "float",
+constexpr std::array<std::string_view, 14> kKindNames = {"nil",    "bool",  "int",  "float",
                                                          "str",    "bytes", "enum", "optional",
                                                          "list",   "tuple", "map",  "struct",
-                                                         "variant"};
+                                                         "variant", "json"};
 
 void require(bool is_valid, const char* problem) {
     if (!is_valid) throw EncodingError(problem);
@@ -192,6 +192,8 @@ void Schema::read_type(Reader& reader, Type& type) const {
             return read_list(reader, type.fields, [&] { return read_field(reader); });
         if (key == "values")
             return read_list(reader, type.enumerators, [&] { return read_enumerator(reader); });
+        // Version 0.11.0 ignores an unknown key, but would refuse an unknown kind.
+        if (key == "is_json") type.kind = Kind::json;
         if (key == "kind") type.kind = read_kind(reader);
         if (key == "min") type.min = int64_t(read_number(reader));
         if (key == "max") type.max = read_number(reader);

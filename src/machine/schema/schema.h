@@ -26,7 +26,8 @@ enum class Kind {
     tuple,
     map,
     structure,
-    variant
+    variant,
+    json
 };
 
 // Returns the contents of `item` if it is a value that does not match its declared type, and

@@ -45,7 +45,7 @@ from ._errors import (
     Unsupported,
 )
 from ._replica import Mastership, Replica
-from ._types import register_type
+from ._types import Json, register_type
 from ._watch import AsyncWatch, Result, Watch
 
 __all__ = [
@@ -59,6 +59,7 @@ __all__ = [
     "Fatal",
     "Fenced",
     "Invalid",
+    "Json",
     "Mastership",
     "Member",
     "NoResult",

@@ -12,6 +12,7 @@ import dataclasses
 import enum
 import functools
 import inspect
+import math
 import sys
 import threading
 import types
@@ -23,7 +24,7 @@ import msgpack  # type: ignore[import]
 
 from ._defaults import is_constant
 from ._mistyped import SCALARS, rebuild, take_apart
-from ._types import Conversion, conversions
+from ._types import Conversion, Json, conversions
 
 _PIECE_BYTES = 1 << 16
 # Whatever lengths such a short input announces, the parser allocates at most 11 MiB for it.
@@ -332,6 +333,50 @@ class _Scalar(Codec):
         if self.cls is str and type(data) is bytes and self._use is not Use.ARGUMENT:
             return data.decode(errors="surrogateescape")
         raise _wrong_data(self.name, data)
+
+
+class _Json(Codec):
+    name = "Json"
+    is_hashable = False
+
+    def __init__(self, use: Use) -> None:
+        # The higher limit leaves room for a state or a result that wraps an argument.
+        self._max_depth = 64 if use is Use.ARGUMENT else 128
+
+    def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        return {"is_json": True}
+
+    def write(self, value: Any, out: Writer) -> None:
+        try:
+            out.buffer += out.packer.pack(self._copy(value, list, dict, 0))
+        except UnicodeError:
+            raise Mismatch("a string cannot be encoded as UTF-8") from None
+
+    def read(self, data: Any) -> Any:
+        return self._copy(data, tuple, list, 0)
+
+    def _copy(self, value: Any, array: type, mapping: type, depth: int) -> Any:
+        """Returns a checked copy of a value whose arrays and objects have the given classes."""
+        cls = type(value)
+        if depth > self._max_depth:
+            raise Mismatch(f"the JSON value is nested more than {self._max_depth} levels deep")
+        if cls is array:
+            return [self._copy(item, array, mapping, depth + 1) for item in value]
+        if cls is mapping:
+            members = {
+                key: self._copy(item, array, mapping, depth + 1)
+                for key, item in (value.items() if cls is dict else value)
+                if type(key) is str
+            }
+            if len(members) < len(value):
+                raise Mismatch("the keys of a JSON object must be distinct strings")
+            return members
+        if cls is int or cls is float:
+            if not (-(2**63) <= value < 2**63 if cls is int else math.isfinite(value)):
+                raise Mismatch("a JSON number must be a signed 64-bit integer or a finite float")
+        elif value is not None and cls is not str and cls is not bool:
+            raise _wrong_value("a JSON value", value)
+        return value
 
 
 def _hashes_by_value(cls: type) -> bool:
@@ -931,6 +976,8 @@ def make_codec(hint: Any, use: Use, where: str, enclosing: tuple[type, ...] = ()
         origin, arguments = typing.get_origin(hint), typing.get_args(hint)
         if hint is None or hint in SCALARS:
             return _Scalar(hint or type(None), use)
+        if hint is Json:
+            return _Json(use)
         if isinstance(hint, type) and (conversion := conversions.get(hint)):
             return _Converted(hint, conversion, make(conversion.encoded_type), use)
         if hasattr(hint, "__supertype__"):
@@ -962,7 +1009,7 @@ def make_codec(hint: Any, use: Use, where: str, enclosing: tuple[type, ...] = ()
             f"the type {inspect.formatannotation(hint)} is not supported. Use None, bool, int, "
             "float, str, bytes, an enum, a Literal, a dataclass, a NamedTuple, a TypedDict, a "
             "union, or a list, tuple, set, frozenset, deque or dict with its element types. "
-            "For another class, call register_type()."
+            "For free-form data, use Json. For another class, call register_type()."
         )
 
     try:

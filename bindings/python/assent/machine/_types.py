@@ -7,7 +7,7 @@ import uuid
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
-from typing import Any, Callable, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, TypeVar
 
 _T = TypeVar("_T")
 
@@ -15,6 +15,15 @@ EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MICROSECOND = timedelta(microseconds=1)
 # Arithmetic on a Decimal with a larger exponent could occupy every replica for minutes.
 _MAX_DECIMAL_EXPONENT = 6144
+
+if TYPE_CHECKING:
+    Json = Any
+else:
+
+    class Json:
+        """The type hint for any JSON value: None, a bool, a signed 64-bit int, a finite float, a
+        str, or a list or a dict of such values. The keys of a dict are strings.
+        """
 
 
 @dataclass(frozen=True)
