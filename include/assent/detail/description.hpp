@@ -73,11 +73,60 @@ template <typename Check, typename... Types>
 inline constexpr bool kAccepts<Check, std::tuple<Types...>> =
     std::is_invocable_v<const Check&, const Types&...>;
 
+// ---- Members that are missing from ASSENT_FIELDS
+
+template <typename> struct AnyMember {
+    template <typename U> operator U() const { std::terminate(); }
+};
+template <typename T> struct AnyBase {
+    template <typename U, typename = std::enable_if_t<std::is_base_of_v<U, T>>>
+    operator U() const { std::terminate(); }
+};
+
+// C++20 can count only the members of an aggregate without a base class. In another class, a member
+// is noticed if padding cannot explain the size of the class.
+template <typename T, typename... Listed>
+constexpr bool has_unlisted_member(const std::tuple<Listed&...>*) {
+    if constexpr (std::is_aggregate_v<T>) {
+        constexpr bool kHasBase = requires { T{AnyBase<T>()}; };
+        constexpr bool kTakesMore = requires { T{AnyMember<Listed>()..., AnyMember<T>()}; };
+        if (kTakesMore && !kHasBase) return true;
+    }
+    constexpr size_t kUnits = (((sizeof(Listed) - 1) / alignof(T) + 1) + ... + 0);
+    return !std::is_empty_v<T> && sizeof(T) / alignof(T) > kUnits + std::is_polymorphic_v<T>;
+}
+
+// Checks all structs within T at compile time.
+template <typename T> void check_members();
+
+template <template <typename...> class List, typename... Types>
+void check_members_of_each(const List<Types...>*) {
+    (static_cast<void>(&check_members<std::remove_cvref_t<Types>>), ...);
+}
+
+template <typename T> void check_members() {
+    if constexpr (Converted<T>) {
+        check_members<ConvertedTo<T>>();
+    } else if constexpr (Struct<T>) {
+        constexpr decltype(Fields::tie(std::declval<T&>()))* kListed = nullptr;
+        static_assert(!detail::has_unlisted_member<T>(kListed),
+                      "a struct in an argument or a result has a data member that is missing from "
+                      "ASSENT_FIELDS, so its value would be lost. Add the member, or pass a struct "
+                      "without it.");
+        detail::check_members_of_each(kListed);
+    } else if constexpr (Tuple<T> || Variant<T>) {
+        detail::check_members_of_each(static_cast<T*>(nullptr));
+    } else if constexpr (Optional<T> || Array<T> || Sequence<T> || Associative<T>) {
+        check_members<typename T::value_type>();
+    }
+}
+
 // ---- Arguments
 
 // Encodes `argument` for a parameter of the type P. An integer is encoded as it is, so that the
 // replicas reject a value that a conversion would have truncated.
 template <typename P, typename A> void encode_argument(Writer& writer, const A& argument) {
+    check_members<P>();
     if constexpr (String<P> && std::is_convertible_v<const A&, std::string_view>) {
         writer.write_string(argument);
     } else if constexpr (Integer<P> && (Integer<A> || Floating<A>)) {
@@ -124,6 +173,7 @@ struct MalformedArguments {
 template <typename Arguments>
 Arguments decode_arguments(const std::string& method, std::string_view bytes) {
     constexpr size_t kCount = std::tuple_size_v<Arguments>;
+    check_members<Arguments>();
     Arguments arguments{};
     Reader reader(bytes);
     reader.rejects_unknown_fields = reader.rejects_unknown_enumerators = true;

@@ -34,6 +34,17 @@ MISTAKES = [
     ("void f(int) {}", 'assent::Client<S>("g").call(&S::f, "x");', "cannot be converted"),
     ("void f(int) {}", "m.on_client_left(&S::f);", "an event handler takes"),
 ]
+# Each entry has the members of a struct P with an unlisted member, and a method that uses P.
+UNLISTED = [
+    ("std::optional<int> a; bool b, c; ASSENT_FIELDS(a, b)", "void f(P) {}"),
+    ("int a; bool b, c; ASSENT_FIELDS(a, b)", "void f(std::map<int, std::optional<P>>) {}"),
+    ("P() {} std::string a; bool b; ASSENT_FIELDS(a)", "void f(P) {}"),
+    ("std::vector<P> a; bool b; ASSENT_FIELDS(a)", "P f() { return {}; }"),
+]
+MISTAKES += [
+    (f"struct P {{ {members} }}; {method}", 'm.add("f", &S::f);', "missing from ASSENT_FIELDS")
+    for members, method in UNLISTED
+]
 
 
 class CompileErrors(unittest.TestCase):
@@ -53,6 +64,7 @@ class CompileErrors(unittest.TestCase):
         errors = "\n".join(line for line in result.stderr.splitlines() if "error:" in line)
         for _, _, message in MISTAKES:
             self.assertIn(message, errors)
+        self.assertEqual(errors.count("missing from ASSENT_FIELDS"), len(UNLISTED))
 
 
 if __name__ == "__main__":
