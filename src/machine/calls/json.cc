@@ -278,11 +278,11 @@ class NamedArguments {
         detail::Writer writer;
         writer.begin_array(values_.size());
         for (size_t i = 0; i < values_.size(); ++i) {
-            const std::string& value =
-                values_[i].empty() ? parameters_[i].default_value : values_[i];
-            if (value.empty() && parameters_[i].type->kind != Kind::optional)
+            const std::string_view value =
+                values_[i].empty() ? parameters_[i].implied_value() : values_[i];
+            if (value.empty())
                 fail(fmt::format("needs the parameter \"{}\"", parameters_[i].name));
-            value.empty() ? writer.write_nil() : writer.write(value.data(), value.size());
+            writer.write(value.data(), value.size());
         }
         return std::move(writer.buffer());
     }
@@ -299,23 +299,6 @@ class NamedArguments {
     const std::vector<schema::Field>& parameters_;
     std::vector<std::string> values_;
 };
-
-// An object can also be the only argument, if that is a struct, a map or the like.
-bool has_named_arguments(const Node& root, const schema::Method& method) {
-    if (!root.value.is_object()) return false;
-    const std::vector<schema::Field>& parameters = method.parameters.fields;
-    if (parameters.empty() ||
-        !std::ranges::all_of(parameters.begin() + 1, parameters.end(), &schema::Field::has_default))
-        return true;
-    const Kind kind = unwrap(parameters[0].type)->kind;
-    if (kind != Kind::structure && kind != Kind::map && kind != Kind::variant)
-        return !is_binary(root);
-    if (root.children.empty())
-        return parameters[0].has_default || parameters[0].type->kind == Kind::optional;
-    return std::ranges::all_of(root.children, [&method](const Node& member) {
-        return method.parameters.find_field(member.key) != nullptr;
-    });
-}
 
 // ---- To JSON
 
@@ -455,13 +438,19 @@ bool is_object_key(const Type& key) {
     return key.kind == Kind::string || key.kind == Kind::integer || key.kind == Kind::enumeration;
 }
 
+bool is_positional(std::string_view text) {
+    // The parser also skips a byte order mark.
+    const size_t start = text.find_first_not_of(" \t\r\n\xef\xbb\xbf");
+    return start != std::string_view::npos && text[start] != '{';
+}
+
 std::string quote_text(std::string_view text) {
     return Json(text).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
 Result<std::string> encode_arguments(std::string_view text, const schema::Method& method) try {
     const Node root = parse_json(text);
-    if (has_named_arguments(root, method)) {
+    if (root.value.is_object()) {
         NamedArguments named(method);
         for (const Node& item : root.children) {
             named.add(item.key, [&item](JsonEncoder& encoder, const Type* type) {

@@ -25,9 +25,11 @@ inline constexpr int64_t kMaxSafeInteger = (int64_t{1} << 53) - 1;
 using TextArguments = std::vector<std::pair<std::string, std::string>>;
 
 // Returns the MessagePack array of arguments for `method`. `text` is an array of arguments, an
-// object whose keys are the names of parameters, or any other value as the only argument.
+// object whose keys are the names of parameters, or a scalar as the only argument.
 Result<std::string> encode_arguments(std::string_view text, const schema::Method& method);
 Result<std::string> encode_arguments(const TextArguments& arguments, const schema::Method& method);
+// Returns whether `text` passes its arguments by position.
+bool is_positional(std::string_view text);
 
 // Returns one MessagePack value as JSON, without a final newline. `type` may be null. Fails if
 // `bytes` are malformed or nested too deeply.

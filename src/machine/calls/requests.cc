@@ -25,6 +25,7 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
     Outcome outcome = make_failure(machine::parse_status(result.status()), result.message());
     outcome.error_name = result.error_name();
     outcome.is_paused = decoded.is_paused();
+    outcome.has_outdated_types = result.is_from_newer_version();
     for (const schema::Refusal& refusal : method.schema->refusals())
         if (refusal.name == outcome.error_name) outcome.refusal_status = refusal.http_status;
     if (result.is_overloaded()) outcome.cause = ASSENT_CAUSE_OVERLOADED;
@@ -154,6 +155,7 @@ pb::Request make_resumption_request() {
 }
 
 pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level) {
+    call.set_version(method.version);
     if (method.is_query()) {
         pb::MachineQuery query;
         *query.add_calls() = std::move(call);
@@ -182,7 +184,7 @@ std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
     for (const pb::MachineMethod& properties : decoded.methods()) {
         if (const schema::Method* types = description.schema->find_method(properties.name()))
             description.methods.push_back(
-                {properties, {description.schema, types}, description.schema.get()});
+                {properties, {description.schema, types}, description.schema.get(), decoded.replica().program().version()});
     }
     return description;
 } catch (const schema::EncodingError& error) {
@@ -207,6 +209,7 @@ Outcome decode_call_reply(const pb::Reply& reply, const Method& method) {
 WatchCursor::WatchCursor(pb::MachineCall call, Method method) : method_(std::move(method)) {
     query_.set_client(generate_id());
     query_.mutable_watch()->set_id(1);
+    call.set_version(method_.version);
     *query_.add_calls() = std::move(call);
 }
 
@@ -256,7 +259,8 @@ std::optional<WatchCursor::Change> WatchCursor::consume_result(const pb::Reply& 
     Change change{decode_call_reply(reply, method_)};
     change.is_contact_regained = std::exchange(is_contact_lost_, false);
     change.is_restored = is_valid && history_.value_or(decoded.history()) != decoded.history();
-    change.is_final = !is_valid || change.outcome.status == ASSENT_CALL_INVALID;
+    change.is_final = !is_valid || change.outcome.status == ASSENT_CALL_INVALID ||
+ change.outcome.status == ASSENT_CALL_UNSUPPORTED;
     history_ = decoded.history();
     return change;
 }

@@ -31,6 +31,8 @@ struct Outcome {
     bool is_paused = false;
     // With ASSENT_CALL_REFUSED, the HTTP status code that the refusal has chosen.
     unsigned refusal_status = schema::kDefaultRefusalStatus;
+    // The group has left the method's version. Decode the reply again with a new description.
+    bool has_outdated_types = false;
 };
 
 Outcome make_failure(assent_call_status_t status, std::string message);
@@ -46,6 +48,8 @@ struct Method {
     std::shared_ptr<const schema::Method> types;
     // The schema that contains `types`.
     const schema::Schema* schema = nullptr;
+    // The version of the application to which `types` belong.
+    uint32_t version = 0;
 
     bool is_query() const { return properties.kind() == ASSENT_METHOD_QUERY; }
 };

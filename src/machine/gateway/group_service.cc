@@ -49,7 +49,8 @@ lib::Time GroupService::tick(lib::Time now) {
     return std::min(calls_.next_tick(), watches_.next_tick());
 }
 
-void GroupService::serve(const Visit& visit) {
+void GroupService::serve(Visit visit) {
+    visit.uses_cached_description = lib::Clock::now() < description_expiry_;
     await_description({visit.deadline, [this, visit](const calls::Outcome* failure) {
                            failure ? visit.exchange->respond(make_response(*failure))
                                    : dispatch(visit);
@@ -83,6 +84,23 @@ void GroupService::refresh_description(lib::Time deadline) {
                            });
 }
 
+void GroupService::refuse(const Visit& visit, http::Response response) {
+    if (!visit.uses_cached_description) return visit.exchange->respond(std::move(response));
+    description_expiry_ = {};
+    serve(visit);
+}
+
+void GroupService::respond(const Visit& visit, const pb::Reply& reply, const calls::Outcome& outcome) {
+    if (outcome.status == ASSENT_CALL_UNSUPPORTED) return refuse(visit, make_response(outcome));
+    if (!outcome.has_outdated_types) return visit.exchange->respond(make_response(outcome));
+    const auto decode_again = [this, visit, reply, outcome](const calls::Outcome*) {
+        const calls::Method* method = description_->find_method(visit.name);
+        visit.exchange->respond(make_response(method ? calls::decode_call_reply(reply, *method) : outcome));
+    };
+    description_expiry_ = {};
+    await_description({visit.deadline, decode_again});
+}
+
 void GroupService::dispatch(const Visit& visit) {
     http::Exchange& exchange = *visit.exchange;
     const http::Request& request = exchange.request();
@@ -93,8 +111,7 @@ void GroupService::dispatch(const Visit& visit) {
     if (has_watch_path)
         method = description_->find_method(visit.name.substr(0, visit.name.rfind('/')));
     if (!method)
-        return exchange.respond(
-            make_refusal(404, description_->explain_unknown_method(group_, visit.name).message));
+        return refuse(visit, make_refusal(404, description_->explain_unknown_method(group_, visit.name).message));
     if (has_watch_path && !method->is_query())
         return exchange.respond(
             make_refusal(404, fmt::format("cannot watch '{}', because it is not a query",
@@ -107,11 +124,11 @@ void GroupService::dispatch(const Visit& visit) {
     }
     Result<std::string> arguments = encode_request_arguments(request, *method);
     if (!arguments)
-        return exchange.respond(
-            make_refusal(400, "cannot parse the arguments: " + arguments.error()));
+        return refuse(visit, make_refusal(400, "cannot parse the arguments: " + arguments.error()));
     pb::MachineCall encoded;
     encoded.set_method(method->properties.name());
     encoded.set_arguments(std::move(*arguments));
+    encoded.set_is_version_assumed(calls::is_positional(request.body));
     encoded.set_on_behalf_of(visit.user);
     const bool accepts_events =
         request.find_header("accept").value_or("").find(kEventStreamType) != std::string::npos;
@@ -140,7 +157,7 @@ void GroupService::send_call(const Visit& visit, const pb::MachineCall& call,
                              const calls::Method& method) {
     auto handle_reply = [this, visit, call, method](pb::Reply&& reply) {
         const calls::Outcome outcome = calls::decode_call_reply(reply, method);
-        if (!outcome.is_paused) return visit.exchange->respond(make_response(outcome));
+        if (!outcome.is_paused) return respond(visit, reply, outcome);
         auto resume = [this, visit, call, method, outcome](pb::Reply&& resumed) {
             if (resumed.code() == pb::DONE || machine::can_resend_after_pause(visit.deadline))
                 return send_call(visit, call, method);

@@ -18,6 +18,8 @@ struct Visit {
     // Returns the error for the user if the key is no longer accepted.
     std::function<std::optional<calls::Outcome>()> find_refusal;
     lib::Time deadline;
+    // The description is older than the request, so the group may have switched its version since.
+    bool uses_cached_description = false;
 };
 
 class GroupService {
@@ -31,7 +33,7 @@ class GroupService {
     GroupService(lib::Reactor& reactor, const std::string& socket, std::string group);
 
     // Responds to the request by its deadline, or starts a watch.
-    void serve(const Visit& visit);
+    void serve(Visit visit);
     // Calls the waiter as soon as the master's replica has described its methods, or at once if it
     // has done so within the last second.
     void await_description(Waiter waiter);
@@ -45,6 +47,9 @@ class GroupService {
 
     void refresh_description(lib::Time deadline);
     void dispatch(const Visit& visit);
+    // Refuses a request that has not run, or serves it again if the description may be outdated.
+    void refuse(const Visit& visit, http::Response response);
+    void respond(const Visit& visit, const pb::Reply& reply, const calls::Outcome& outcome);
     void call(const Visit& visit, pb::MachineCall call, const calls::Method& method);
     // Sends a call, and sends it again if a switch of the version has paused it.
     void send_call(const Visit& visit, const pb::MachineCall& call, const calls::Method& method);

@@ -126,7 +126,7 @@ class TypeDescriber {
             json["properties"][field.name] = describe(*field.type, use);
             const bool is_optional = field.may_be_absent ||
                                      (use == Use::argument && field.has_default) ||
-                                     (are_parameters && field.type->kind == Kind::optional);
+                                     (are_parameters && !field.implied_value().empty());
             if (!is_optional) json["required"].push_back(field.name);
         }
         return json;

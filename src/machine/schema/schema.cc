@@ -122,6 +122,11 @@ void check_type(const Type& type) {
 
 std::string_view name_kind(Kind kind) { return kKindNames[size_t(kind)]; }
 
+std::string_view Field::implied_value() const {
+    const bool is_nil = !has_default && !is_required && type->kind == Kind::optional;
+    return is_nil ? "\xc0" : std::string_view(default_value);
+}
+
 const Field* Type::find_field(std::string_view field_name) const {
     const auto found = std::ranges::find_if(fields, [field_name](const Field& field) {
         return field.name == field_name || std::ranges::count(field.former_names, field_name);
@@ -172,6 +177,7 @@ Field Schema::read_field(Reader& reader) const {
         if (key == "was") return read_names(reader, field.former_names);
         if (key == "type") field.type = read_reference(reader);
         if (key == "has_default") field.has_default = reader.skip() == "\xc3";
+        if (key == "has_default") field.is_required = !field.has_default;
         if (key == "default") field.default_value = reader.read_string();
         if (key == "may_be_absent") field.may_be_absent = reader.skip() == "\xc3";
         return key == "type" || key == "may_be_absent" || key == "has_default" || key == "default";

@@ -53,6 +53,12 @@ struct Field {
     std::string default_value{};
     // Even a result may omit the field.
     bool may_be_absent = false;
+    // The schema states that there is no default, which it does not for a parameter in C++.
+    bool is_required = false;
+
+    // Returns the encoded value of this parameter if a caller does not name it, or an empty view.
+    // An optional parameter in C++ is nil, because that language cannot declare a default.
+    std::string_view implied_value() const;
 };
 
 struct Enumerator {

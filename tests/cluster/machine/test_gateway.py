@@ -184,7 +184,7 @@ def test_calls_errors_watches_and_credentials():
         key = ("-H", "Idempotency-Key: one")
         assert [gateway.post("add", ["k"], *key) for _ in range(2)] == [(200, 1)] * 2
         expect_error(gateway.post("add", ["k"], *key, user="bob"), 422, "invalid", "principal")
-        assert gateway.post("add", ["k", 1], *key, user="bob") == (200, 2)
+        assert gateway.post("add", ["k", 2], *key, user="bob") == (200, 3)
         expect_error(gateway.post("add", ["other"], *key), 422, "invalid", "has already run")
 
         expect_error(gateway.request("total", user=None), 401, "not_done")
@@ -195,7 +195,7 @@ def test_calls_errors_watches_and_credentials():
         expect_error(gateway.request("add?name=a"), 405, "invalid", "needs POST")
         expect_error(gateway.request("add", "-d", "{"), 400, "invalid", "parse error")
         expect_error(gateway.post("add", [5]), 400, "invalid", "expected str")
-        expect_error(gateway.post("echo", ORDER | {"phase": 99}), 400, "invalid", "99")
+        expect_error(gateway.post("echo", [ORDER | {"phase": 99}]), 400, "invalid", "99")
         expect_error(gateway.post("add", ["a", 0]), 422, "rejected")
         expect_error(gateway.post("fail", []), 500, "failed")
         replies = [gateway.post("create", {"name": "vm"}) for _ in range(5)]

@@ -59,7 +59,7 @@ struct Call : Command {
             .record(has_method);
         arguments.add_text(
             "[JSON]", arguments_json,
-            "an array or an object of arguments, a single argument, or \"-\" for standard input");
+            "an array or an object of arguments, a single scalar, or \"-\" for standard input");
         level.declare(arguments);
         arguments.add_flag("--watch", watches, "print the query's result whenever it changes")
             .needs("METHOD")
@@ -102,6 +102,7 @@ struct Call : Command {
         pb::MachineCall call;
         call.set_method(method_name);
         call.set_arguments(*encoded);
+        call.set_is_version_assumed(calls::is_positional(text));
         call.set_idempotency_key(idempotency_key);
         return watches ? watch(calls::WatchCursor(call, *method), context)
                        : send(call, *method, context);
@@ -121,6 +122,12 @@ struct Call : Command {
                  (context.send(calls::make_resumption_request()).code() == pb::DONE ||
                   machine::can_resend_after_pause(context.session.deadline())));
         if (outcome.is_paused) return format_call_error(outcome);
+        if (outcome.has_outdated_types) {
+            const auto fetched = fetch_description(context, level.value());
+            if (const auto* description = std::get_if<calls::Description>(&fetched))
+                if (const calls::Method* current = description->find_method(method_name))
+                    outcome = calls::decode_call_reply(reply, *current);
+        }
         const Json receipts = acks.format_receipts();
         Output output =
             format_result(outcome, context,

@@ -47,7 +47,7 @@ TEST_F(CallsJson, AcceptsItsOwnOutput) {
     ASSERT_TRUE(printed);
     EXPECT_NE(printed->find(R"("disks":{},"links":[])"), std::string::npos) << *printed;
     for (const std::string& text :
-         {*printed, "[" + *printed + "]", "{\"spec\":" + *printed + "}"}) {
+         {"[" + *printed + "]", "{\"spec\":" + *printed + "}"}) {
         const Result<std::string> arguments =
             calls::encode_arguments(text, *types.find_method("create"));
         ASSERT_TRUE(arguments) << arguments.error();
@@ -62,7 +62,8 @@ TEST_F(CallsJson, TakesArgumentsByPositionOrByName) {
     EXPECT_EQ(convert("find", R"({"limit": 2, "name": "a"})"), R"(["a",2,null])");
     EXPECT_EQ(convert("find", R"("a")"), R"(["a"])");
     EXPECT_EQ(convert("count", "{}"), "[]");
-    EXPECT_EQ(convert("create", "{}"), "[{}]");
+    EXPECT_EQ(convert("create", "{}"), R"(error: create(spec) needs the parameter "spec")");
+    EXPECT_EQ(convert("create", R"({"id": 1})"), R"(error: create(spec) has no parameter "id")");
     EXPECT_EQ(convert("find", R"({"name": "a"})"),
               R"(error: find(name, limit, phase) needs the parameter "limit")");
     EXPECT_EQ(convert("count", R"({"x": 1})"), R"(error: count() has no parameter "x")");
@@ -78,7 +79,7 @@ TEST_F(CallsJson, TakesArgumentsFromAUrl) {
 
 TEST_F(CallsJson, LeavesWrongTypesToTheReplicas) {
     EXPECT_EQ(convert("find", R"([1, "x", [2], true])"), R"([1,"x",[2],true])");
-    EXPECT_EQ(convert("create", R"({"disks": {"1": {"key": {"bytes_b64": "?"}}}})"),
+    EXPECT_EQ(convert("create", R"([{"disks": {"1": {"key": {"bytes_b64": "?"}}}}])"),
               "error: the value of bytes_b64 is not base64");
 }
 
@@ -113,7 +114,7 @@ TEST_F(CallsJson, LimitsDepthInBothDirections) {
 }
 
 TEST_F(CallsJson, KeepsTheOrderOfAMapButNotOfAStruct) {
-    EXPECT_EQ(convert("create", R"({"disks":{"2":{},"1":{}},"id":1})"),
+    EXPECT_EQ(convert("create", R"([{"disks":{"2":{},"1":{}},"id":1}])"),
               R"([{"id":1,"disks":{"2":{},"1":{}}}])");
     EXPECT_EQ(convert("create", R"({"id":1,"tags":[],"id":2})"),
               R"(error: an object has the key "id" twice)");
