@@ -25,6 +25,7 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 allocator_pythondir = $(docdir)/examples/allocator
 dist_allocator_python_SCRIPTS = examples/allocator/allocator.py
 dist_allocator_python_DATA = examples/allocator/test_allocator.py
+script_tests += bindings/python/test_calls.py
 script_tests += bindings/python/test_machine.py bindings/python/test_mistakes.py
 endif
 
@@ -47,8 +48,10 @@ uninstall-python:
 
 script_tests += bindings/python/test_assent.py
 python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log \
+	bindings/python/test_calls.py.log bindings/python/test_calls.log \
 	bindings/python/test_machine.py.log bindings/python/test_machine.log \
 	bindings/python/test_mistakes.py.log bindings/python/test_mistakes.log
 $(python_log): src/client/libassent/libassent.la
 EXTRA_DIST += bindings/python/test_assent.py bindings/python/scripted_daemon.py \
+	bindings/python/test_calls.py \
 	bindings/python/counter.py bindings/python/test_machine.py bindings/python/test_mistakes.py

@@ -195,7 +195,8 @@ template <detail::Method M> class MethodSettings {
     // plain function or a lambda without captures. It cannot see the state, because earlier
     // commands may not have run yet; check the state in the command and throw Refused.
     template <typename Check> MethodSettings validate(Check check);
-    // Names the parameters, for callers that use JSON. The default names are arg1, arg2 and so on.
+    // Names the parameters, for callers that use JSON or another version of the class. The default
+    // names are arg1, arg2 and so on.
     template <typename... Names> MethodSettings parameters(const Names&... names);
     // Describes the method in the OpenAPI document of assent-gateway(8).
     MethodSettings doc(std::string text);

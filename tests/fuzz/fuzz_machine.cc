@@ -10,6 +10,7 @@
 
 #include "input.h"
 #include "client/libassent/borrowed_reactor.h"
+#include "machine/runtime/arguments.h"
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/protocol.h"
 #include "machine/runtime/state_machine.h"
@@ -31,7 +32,8 @@ struct Item {
     std::deque<std::pair<int8_t, bool>> flags;
     std::set<std::string> tags;
     std::variant<std::monostate, int, assent::Member> owner;
-    ASSENT_FIELDS(weight, data, flags, tags, owner)
+    assent::Json extra;
+    ASSENT_FIELDS(weight, data, flags, tags, owner, extra)
 };
 
 struct Inventory {
@@ -73,17 +75,28 @@ void apply_write(StateMachine& machine, const assent::pb::MachineWrite& write, u
     if (reply.results_size() < write.calls_size()) std::abort();
 }
 
+void interpret_arguments(std::string_view bytes, const assent::schema::Method& method) try {
+    using namespace assent::machine;
+    hash_meaning(bytes, method);
+    is_ambiguous(bytes, method, method);
+    list_spellings(translate_arguments(bytes, method, method, true), method);
+} catch (const assent::schema::EncodingError&) {
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) try {
     has_loaded_input = false;
     assent::fuzz::Input input(data, size);
     Copy original;
+    if (size % 2) original.machine.adapt_to_test_kit();
     for (uint64_t index = 1; !input.empty(); ++index) {
         const uint8_t action = input.byte() % 4;
         const std::string_view bytes = input.piece();
         assent::pb::MachineWrite write;
         if (action == 0) {
+            interpret_arguments(bytes,
+                                *original.machine.versions().group_schema().find_method("put"));
             write.set_format(assent::machine::kFormat);
             write.add_calls()->set_method("put");
             write.mutable_calls(0)->set_arguments(std::string(bytes));

@@ -77,7 +77,9 @@ Call make_call(M method, const Arguments&... arguments) {
     const Description& description = description_of<T>();
     const MethodEntry* entry = description.find(method);
     if (!entry)
-        throw Invalid("the method is not registered. Add it in describe() with methods.add().");
+        throw Invalid(
+            "the method is not registered, or was replaced by one with other parameters. Add it in "
+            "describe() with methods.add().");
     return {entry->name.c_str(),
             Signature<M>::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND,
             detail::encode_for<M>(arguments...),

@@ -79,8 +79,9 @@ template <typename> struct AnyMember {
     template <typename U> operator U() const { std::terminate(); }
 };
 template <typename T> struct AnyBase {
-    template <typename U, typename = std::enable_if_t<std::is_base_of_v<U, T>>>
-    operator U() const { std::terminate(); }
+    template <typename U, typename = std::enable_if_t<std::is_base_of_v<U, T>>> operator U() const {
+        std::terminate();
+    }
 };
 
 // C++20 can count only the members of an aggregate without a base class. In another class, a member
@@ -227,6 +228,19 @@ struct MethodEntry {
     std::function<void(void* object, const std::string& name, std::string_view arguments,
                        Context& context, Writer& result)>
         execute;
+    // The parameters of the inherited method that this method replaces.
+    std::vector<Parameter> replaced_parameters;
+
+    // Skips the pointers to replaced methods, unless their arguments have the same meaning here.
+    std::vector<std::any>::const_iterator find_usable_pointers() const {
+        const auto is_same = [this](const Parameter& own, const Parameter& replaced) {
+            const bool is_unnamed =
+                parameters[0].name == "arg1" || replaced_parameters[0].name == "arg1";
+            return own.add_type == replaced.add_type && (is_unnamed || own.name == replaced.name);
+        };
+        return std::ranges::equal(parameters, replaced_parameters, is_same) ? pointers.begin()
+                                                                            : pointers.end() - 1;
+    }
 };
 
 struct Description {
@@ -252,8 +266,8 @@ struct Description {
     // Returns null if the method is not registered.
     template <Method M> const MethodEntry* find(M method) const {
         for (const auto& entry : methods) {
-            for (const std::any& pointer : entry->pointers) {
-                const M* candidate = std::any_cast<M>(&pointer);
+            for (auto it = entry->find_usable_pointers(); it != entry->pointers.end(); ++it) {
+                const M* candidate = std::any_cast<M>(&*it);
                 if (candidate && *candidate == method) return entry.get();
             }
         }

@@ -507,7 +507,8 @@ template <JsonValue T> void decode_json(Reader& reader, T& value) {
         case Item::kUnsigned:
         case Item::kNegative: return detail::decode(reader, value.template emplace<int64_t>());
         case Item::kFloat:
-            return require(std::isfinite(value.template emplace<double>(decode_floating<double>(reader))));
+            return require(
+                std::isfinite(value.template emplace<double>(decode_floating<double>(reader))));
         case Item::kArray: return detail::decode(reader, value.template emplace<Json::Array>());
         case Item::kMap:
             detail::decode(reader, value.template emplace<Json::Object>());

@@ -74,8 +74,8 @@ void Context::schedule(decltype(&assent_timer_set) set, std::string_view name, u
     const detail::MethodEntry* entry = description_.find(method);
     if (!entry)
         throw std::invalid_argument(
-            "the method passed to set_timer() is not registered. Add it in "
-            "describe() with methods.add(...).internal().");
+            "the method passed to set_timer() is not registered, or was replaced by one with "
+            "other parameters. Add it in describe() with methods.add(...).internal().");
     // Arguments that cannot be decoded would otherwise fail only when the timer is due.
     try {
         detail::decode_arguments<detail::ArgumentsOf<M>>(entry->name, bytes);
@@ -172,7 +172,10 @@ MethodSettings<M> Methods<T>::add(std::string name, M method) {
     auto& entry = *description_.methods.emplace_back(std::make_unique<detail::MethodEntry>());
     std::erase_if(description_.methods, [&](const auto& other) {
         const bool is_replaced = other->is_inherited && other->name == name;
-        if (is_replaced) entry.pointers = other->pointers;
+        if (is_replaced) {
+            entry.pointers.assign(other->find_usable_pointers(), other->pointers.cend());
+            entry.replaced_parameters = other->parameters;
+        }
         return is_replaced;
     });
     entry.name = std::move(name);

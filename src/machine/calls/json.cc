@@ -280,8 +280,7 @@ class NamedArguments {
         for (size_t i = 0; i < values_.size(); ++i) {
             const std::string_view value =
                 values_[i].empty() ? parameters_[i].implied_value() : values_[i];
-            if (value.empty())
-                fail(fmt::format("needs the parameter \"{}\"", parameters_[i].name));
+            if (value.empty()) fail(fmt::format("needs the parameter \"{}\"", parameters_[i].name));
             writer.write(value.data(), value.size());
         }
         return std::move(writer.buffer());
@@ -362,7 +361,8 @@ class JsonPrinter {
             item.type == Item::kNegative ? __int128_t{int64_t(item.number)} : item.number;
         const auto format = find_time_format(type);
         const bool is_large = number > kMaxSafeInteger || number < -kMaxSafeInteger;
-        const char* quote = is_key || format || (type && type->kind != Kind::json && is_large) ? "\"" : "";
+        const char* quote =
+            is_key || format || (type && type->kind != Kind::json && is_large) ? "\"" : "";
         text_.append(quote)
             .append(format ? format->print(number) : fmt::format("{}", number))
             .append(quote);

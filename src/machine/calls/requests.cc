@@ -183,8 +183,10 @@ std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
         description.group_schema = std::make_shared<schema::Schema>(bytes);
     for (const pb::MachineMethod& properties : decoded.methods()) {
         if (const schema::Method* types = description.schema->find_method(properties.name()))
-            description.methods.push_back(
-                {properties, {description.schema, types}, description.schema.get(), decoded.replica().program().version()});
+            description.methods.push_back({properties,
+                                           {description.schema, types},
+                                           description.schema.get(),
+                                           decoded.replica().program().version()});
     }
     return description;
 } catch (const schema::EncodingError& error) {
@@ -260,7 +262,7 @@ std::optional<WatchCursor::Change> WatchCursor::consume_result(const pb::Reply& 
     change.is_contact_regained = std::exchange(is_contact_lost_, false);
     change.is_restored = is_valid && history_.value_or(decoded.history()) != decoded.history();
     change.is_final = !is_valid || change.outcome.status == ASSENT_CALL_INVALID ||
- change.outcome.status == ASSENT_CALL_UNSUPPORTED;
+                      change.outcome.status == ASSENT_CALL_UNSUPPORTED;
     history_ = decoded.history();
     return change;
 }

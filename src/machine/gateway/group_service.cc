@@ -90,12 +90,14 @@ void GroupService::refuse(const Visit& visit, http::Response response) {
     serve(visit);
 }
 
-void GroupService::respond(const Visit& visit, const pb::Reply& reply, const calls::Outcome& outcome) {
+void GroupService::respond(const Visit& visit, const pb::Reply& reply,
+                           const calls::Outcome& outcome) {
     if (outcome.status == ASSENT_CALL_UNSUPPORTED) return refuse(visit, make_response(outcome));
     if (!outcome.has_outdated_types) return visit.exchange->respond(make_response(outcome));
     const auto decode_again = [this, visit, reply, outcome](const calls::Outcome*) {
         const calls::Method* method = description_->find_method(visit.name);
-        visit.exchange->respond(make_response(method ? calls::decode_call_reply(reply, *method) : outcome));
+        visit.exchange->respond(
+            make_response(method ? calls::decode_call_reply(reply, *method) : outcome));
     };
     description_expiry_ = {};
     await_description({visit.deadline, decode_again});
@@ -111,7 +113,9 @@ void GroupService::dispatch(const Visit& visit) {
     if (has_watch_path)
         method = description_->find_method(visit.name.substr(0, visit.name.rfind('/')));
     if (!method)
-        return refuse(visit, make_refusal(404, description_->explain_unknown_method(group_, visit.name).message));
+        return refuse(
+            visit,
+            make_refusal(404, description_->explain_unknown_method(group_, visit.name).message));
     if (has_watch_path && !method->is_query())
         return exchange.respond(
             make_refusal(404, fmt::format("cannot watch '{}', because it is not a query",

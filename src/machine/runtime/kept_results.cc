@@ -25,18 +25,6 @@ constexpr size_t kMinKeyBuckets = 16;
 
 constexpr uint64_t mib_to_bytes(uint64_t mib) { return mib << 20; }
 
-KeptResults::Id make_key_id(std::string_view principal, std::string_view key, uint64_t call_hash) {
-    const auto hash_key = [key](uint64_t scope) {
-        const std::string input = encode_u64(scope).append(key);
-        XXH128_canonical_t canonical;
-        XXH128_canonicalFromHash(&canonical, XXH3_128bits(input.data(), input.size()));
-        KeptResults::Hash hash;
-        std::memcpy(hash.data(), canonical.digest, hash.size());
-        return hash;
-    };
-    return {hash_key(hash_bytes(principal)), hash_key(call_hash)};
-}
-
 std::string_view view_key_id(const KeptResults::Id& id) {
     return {reinterpret_cast<const char*>(&id), sizeof id};
 }
@@ -78,9 +66,21 @@ void KeptResults::rebuild_indexes(size_t bucket_count) {
 
 // ---- Commands
 
-KeptResults::Id KeptResults::identify(std::string_view principal, const pb::MachineCall& call) {
-    return make_key_id(principal, call.idempotency_key(),
-                       hash_bytes(call.arguments(), hash_bytes(call.method())));
+KeptResults::Id KeptResults::identify(std::string_view principal, std::string_view key,
+                                      uint64_t call_hash) {
+    const auto hash_key = [key](uint64_t scope) {
+        const std::string input = encode_u64(scope).append(key);
+        XXH128_canonical_t canonical;
+        XXH128_canonicalFromHash(&canonical, XXH3_128bits(input.data(), input.size()));
+        KeptResults::Hash hash;
+        std::memcpy(hash.data(), canonical.digest, hash.size());
+        return hash;
+    };
+    return {hash_key(hash_bytes(principal)), hash_key(call_hash)};
+}
+
+uint64_t KeptResults::hash_encoding(std::string_view method, std::string_view arguments) {
+    return hash_bytes(arguments, hash_bytes(method));
 }
 
 bool KeptResults::find_result(const std::string& principal, const Id& id,
@@ -98,7 +98,7 @@ bool KeptResults::find_result(const std::string& principal, const Id& id,
         }
         set_failure(result, ASSENT_CALL_INVALID,
                     "a command with this idempotency key has already run, but with another method "
-                    "or differently encoded arguments. Repeat a call exactly, and give each "
+                    "or other arguments. Repeat a call exactly, and give each "
                     "operation its own key");
         result.set_error_name(kKeyReusedError);
         return true;
@@ -268,8 +268,8 @@ void KeptResults::load(const pb::MachineState& state) {
     *this = KeptResults();
     change_limits(state.key_limits());
     for (const pb::MachineState::KeptResult& old : state.kept_results()) {
-        add(old.principal(), make_key_id(old.principal(), old.key(), old.call_hash()),
-            old.time_us(), old.result());
+        add(old.principal(), identify(old.principal(), old.key(), old.call_hash()), old.time_us(),
+            old.result());
     }
     for (const pb::MachineState::Keys& saved : state.keys()) {
         std::string_view records = saved.records();

@@ -30,7 +30,13 @@ class KeptResults {
     KeptResults(KeptResults&&) = default;
     KeptResults& operator=(KeptResults&&) = default;
 
-    static Id identify(std::string_view principal, const pb::MachineCall& call);
+    static Id identify(std::string_view principal, std::string_view key, uint64_t call_hash);
+    // Returns the `call_hash` of revision 0.
+    static uint64_t hash_encoding(std::string_view method, std::string_view arguments);
+    // Returns whether the principal has used the key for any call.
+    bool has_key(const Id& id) const { return find_entry(kByPrincipal, id); }
+    // Returns whether any principal has used the key for this call.
+    bool has_call(const Id& id) const { return find_entry(kByCall, id); }
     // Returns whether the key is known, so that the command must not run. In that case, stores the
     // first result or the reason for withholding it in `result`.
     bool find_result(const std::string& principal, const Id& id, pb::MachineResult& result) const;

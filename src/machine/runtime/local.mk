@@ -1,5 +1,6 @@
 # The state machine runtime, which is part of libassent.
 machine_sources = \
+	src/machine/runtime/arguments.cc src/machine/runtime/arguments.h \
 	src/machine/runtime/backup_loader.cc src/machine/runtime/backup_loader.h \
 	src/machine/runtime/call_batcher.cc src/machine/runtime/call_batcher.h \
 	src/machine/runtime/checkpoint_file.cc src/machine/runtime/checkpoint_file.h \
@@ -12,6 +13,7 @@ machine_sources = \
 	src/machine/runtime/forked_job.cc src/machine/runtime/forked_job.h \
 	src/machine/runtime/framing.h \
 	src/machine/runtime/hash.h \
+	src/machine/runtime/interfaces.cc src/machine/runtime/interfaces.h \
 	src/machine/runtime/kept_results.cc src/machine/runtime/kept_results.h \
 	src/machine/runtime/logger.h \
 	src/machine/runtime/machine_api.cc \

@@ -57,7 +57,7 @@ void ParkedWatches::start(uint64_t token, const pb::MachineQuery& query, Sender 
         return watch.identity.size();
     };
     const pb::MachineCall& call = watch.call;
-    watch.identity = encode_u64(call.version());
+    watch.identity = encode_u64(uint64_t{call.version()} << 1 | call.is_version_assumed());
     watch.prefix_lengths = {extend_identity(call.method(), call.arguments()),
                             extend_identity(watch.sender.principal, call.on_behalf_of()),
                             extend_identity(encode_u64(watch.client), call.idempotency_key())};

@@ -46,6 +46,7 @@ void RevisionVoter::on_status(assent_handle_t, const assent_reply_t* reply, void
     }
     pb::MachineWrite write;
     write.set_revision(kRevision);
+    self.machine_.interfaces().describe_older_classes(write);
     self.coordinator_.queue_operation(std::move(write));
 } catch (const std::exception&) {
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "machine/runtime/arguments.h"
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/hash.h"
@@ -44,6 +45,7 @@ std::string check_control(const pb::MachineWrite& write, const Sender& sender) t
     const bool has_control = write.control_case() != pb::MachineWrite::CONTROL_NOT_SET;
     if ((has_control || write.has_program()) && !sender.is_privileged) return kNeedsAdminPermission;
     if (write.has_program()) schema::Schema{write.program().schema()};
+    for (const auto& earlier : write.earlier_versions()) schema::Schema{earlier.schema()};
     return {};
 } catch (const schema::EncodingError& error) {
     return fmt::format("the announced schema is invalid: {}", make_printable(error.what()));
@@ -102,6 +104,13 @@ void StateMachine::describe(pb::MachineReply& reply) const {
     }
 }
 
+std::optional<std::string> StateMachine::translate_call(const pb::MachineCall& call, bool is_query,
+                                                        pb::MachineResult& result) const {
+    if (revision_) return interfaces_.translate(call, is_query, result);
+    interfaces_.check_untranslated(call, result);
+    return std::nullopt;
+}
+
 void StateMachine::blame_version(const pb::MachineCall& call, pb::MachineResult& result) const {
     if (result.status() != ASSENT_CALL_INVALID || call.version() <= type().version) return;
     set_failure(result, ASSENT_CALL_UNSUPPORTED,
@@ -154,6 +163,8 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
                              pb::MachineResult& result, Dependencies* dependencies) {
     if (const char* problem = check_call_options(call))
         return set_failure(result, ASSENT_CALL_INVALID, problem);
+    const std::optional<std::string> translated = translate_call(call, true, result);
+    if (result.status() != ASSENT_CALL_OK) return;
     if (const auto method = resolve_call(call.method(), ASSENT_METHOD_QUERY, result)) {
         CallContext context = make_context(client, 0);
         std::string buffer;
@@ -163,7 +174,7 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
             dependencies->scope = ASSENT_ANY_CALLER;
         uint64_t seed_state = time_us_ ^ client;
         context.seed = next_random(seed_state);
-        execute(*method, call.arguments(), context, result);
+        execute(*method, translated ? *translated : call.arguments(), context, result);
         result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     }
     blame_version(call, result);
@@ -193,12 +204,20 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
 void StateMachine::validate_call(const pb::MachineCall& call, pb::MachineResult& result) {
     if (const char* problem = check_call_options(call))
         return set_failure(result, ASSENT_CALL_INVALID, problem);
+    const std::optional<std::string> translated = translate_call(call, false, result);
+    if (result.status() != ASSENT_CALL_OK) {
+        // The command may have run before the switch. apply_call() returns its result, or repeats
+        // this refusal.
+        if (revision_ && !call.idempotency_key().empty() && call.version() <= type().version)
+            result.Clear();
+        return;
+    }
+    const std::string& arguments = translated ? *translated : call.arguments();
     const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
-    if (method) validate_arguments(*method, call.arguments(), result);
+    if (method) validate_arguments(*method, arguments, result);
     blame_version(call, result);
     if (result.status() == ASSENT_CALL_OK) {
-        std::string reason =
-            versions_.explain_unsupported(call.method(), method, call.arguments(), false);
+        std::string reason = versions_.explain_unsupported(call.method(), method, arguments, false);
         if (!reason.empty()) set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(reason));
     }
     if (!method || result.status() == ASSENT_CALL_OK) return;
@@ -266,6 +285,7 @@ void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp
     if (write.has_hold_upgrade()) is_upgrade_held_ = write.hold_upgrade();
     if (write.revision() > revision_) {
         revision_ = write.revision();
+        interfaces_.adopt_older_classes(write, history_.result_hash != 0);
         switch_ = {};
     }
     if (write.resume() && clock_.awaited_resumptions() && !switch_.pauses_commands())
@@ -346,44 +366,71 @@ bool StateMachine::run_step(std::string_view kind, const char* name, pb::Machine
     }
 }
 
+KeptResults::Id StateMachine::identify_call(const std::string& principal,
+                                            const pb::MachineCall& call) const {
+    const auto identify = [&](uint64_t call_hash) {
+        return KeptResults::identify(principal, call.idempotency_key(), call_hash);
+    };
+    const auto by_bytes = identify(KeptResults::hash_encoding(call.method(), call.arguments()));
+    if (!revision_ || (kept_results_.has_call(by_bytes) && interfaces_.has_original_encoding(call)))
+        return by_bytes;
+    const auto by_meaning = identify(interfaces_.hash_call(call));
+    if (kept_results_.has_key(by_meaning) && !kept_results_.has_call(by_meaning)) {
+        for (const uint64_t hash : interfaces_.list_former_hashes(call))
+            if (kept_results_.has_call(identify(hash))) return identify(hash);
+    }
+    return by_meaning;
+}
+
 void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                               const char* fence, pb::MachineResult& result) {
     std::string buffer;
     const std::string& principal = select_principal(call, stamp.sender, buffer);
     std::optional<KeptResults::Id> key;
-    if (!call.idempotency_key().empty()) key = KeptResults::identify(principal, call);
-    if (key && kept_results_.find_result(principal, *key, result)) return;
+    if (!call.idempotency_key().empty()) key = identify_call(principal, call);
+    if (key && kept_results_.find_result(principal, *key, result)) {
+        if (revision_) interfaces_.adapt_result(call, result);
+        return;
+    }
     if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
     if (key && !kept_results_.check_room(principal, result)) return;
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
     context.sender_pid = stamp.pid;
-    if (run_command(call, context, result) && key)
-        kept_results_.add(principal, *key, clock_.timer_us(), result);
+    if (!run_command(call, context, result)) return;
+    if (revision_) result.set_version(type().version);
+    if (key) kept_results_.add(principal, *key, clock_.timer_us(), result);
+    if (revision_) interfaces_.adapt_result(call, result);
 }
 
 // All replicas know the group's schema, so they agree on the calls that it does not support. Any
 // other command must run, because skipping it would silently leave this replica with another state.
 bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& context,
                                pb::MachineResult& result) {
+    std::optional<std::string> translated;
+    if (revision_) translated = interfaces_.translate(call, false, result);
+    if (result.status() != ASSENT_CALL_OK) return false;
+    const std::string& arguments = translated ? *translated : call.arguments();
     std::optional<size_t> method;
     std::string unsupported;
     const bool has_run = run_step("command", call.method().c_str(), result, [&] {
         method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
         if (!method) return;
-        unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), false);
-        if (unsupported.empty()) execute(*method, call.arguments(), context, result);
+        unsupported = versions_.explain_unsupported(call.method(), method, arguments, false);
+        if (unsupported.empty()) execute(*method, arguments, context, result);
         result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     });
     const bool has_failed =
         result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
     if (has_failed)
-        unsupported = versions_.explain_unsupported(call.method(), method, call.arguments(), true);
+        unsupported = versions_.explain_unsupported(call.method(), method, arguments, true);
     if (!unsupported.empty()) {
         set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(unsupported));
         return false;
     }
     if (!has_failed) return has_run;
+    // The announced schema, and thus the translation, can have changed since the validation.
+    if (translated && call.version() > type().version) return false;
     throw FatalError(fmt::format("this program cannot run the confirmed command at index {}: {}. "
                                  "Start the same version of the application as on the other nodes",
                                  applied_index_, result.message()),
@@ -395,6 +442,7 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
 // The handler's seed is not taken from the generator, because 0.11.0 has no such handler.
 void StateMachine::create_group(const pb::MachineWrite& write, const WriteStamp& stamp) {
     versions_.create_group(stamp.version ? stamp.version : write.program().version());
+    if (revision_) adopt_own_classes();
     counters_.resize(methods().size());
     run_handler("the handler for a new group", type().create,
                 describe_position(hash_number(stamp.seed, 0)));
@@ -519,11 +567,16 @@ void StateMachine::decide_switch_alone() {
 void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& start) {
     const uint64_t timer_us = clock_.timer_us();
     if (!revision_) clock_.set_timer_us(start.timer_us());
+    if (revision_) interfaces_.retire_version();
+    const schema::Schema* previous_schema =
+        revision_ ? &interfaces_.retired_schema() : &versions_.active_class().schema;
     while (versions_.group_version() < version) {
         const MachineClass& previous = versions_.active_class();
         versions_.advance_towards(version);
         counters_.assign(methods().size(), {});
-        const std::map<std::string, std::string> problems = carry_timers(previous);
+        const std::map<std::string, std::string> problems =
+            carry_timers(previous, *previous_schema);
+        previous_schema = &versions_.active_class().schema;
         run_handler("the migration", type().upgrade, start);
         for (const auto& [name, problem] : problems) {
             const auto timer = timers_.by_name().find(name);
@@ -539,11 +592,21 @@ void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& 
     clock_.set_timer_us(timer_us);
 }
 
-std::map<std::string, std::string> StateMachine::carry_timers(const MachineClass& previous) {
+std::map<std::string, std::string> StateMachine::carry_timers(
+    const MachineClass& previous, const schema::Schema& previous_schema) {
     std::map<std::string, std::string> problems;
     timers_.change_calls([&](const std::string& name, size_t& method, std::string& arguments) {
         const std::string& command = previous.methods[method].name();
-        const std::string problem = check_timer(command, arguments);
+        const schema::Method* source = previous_schema.find_method(command);
+        const schema::Method* target = versions_.group_schema().find_method(command);
+        std::string problem;
+        try {
+            if (revision_ && source && target)
+                arguments = translate_arguments(arguments, *source, *target, true);
+            problem = check_timer(command, arguments);
+        } catch (const schema::EncodingError& error) {
+            problem = error.what();
+        }
         method =
             problem.empty() ? *versions_.active_class().find_method(command) : Timer::kNoMethod;
         if (!problem.empty()) problems[name] = problem;
@@ -594,7 +657,14 @@ void StateMachine::advance_clocks(const WriteStamp& stamp) {
     clock_.set_elapsed_us(stamp.elapsed_us);
 }
 
+void StateMachine::adopt_own_classes() {
+    pb::MachineWrite write;
+    interfaces_.describe_older_classes(write);
+    interfaces_.adopt_older_classes(write, history_.result_hash != 0);
+}
+
 void StateMachine::adapt_to_test_kit() {
+    if (!revision_ && time_us_) adopt_own_classes();
     revision_ = kRevision;
     clock_.clear_awaited_resumptions();
     versions_.forget_announcements();
@@ -739,6 +809,7 @@ void StateMachine::save(const Sink& sink) {
     state.set_revision(revision_);
     state.set_is_upgrade_held(is_upgrade_held_);
     versions_.save(state);
+    interfaces_.save(state);
     faults_.save(state);
     if (switch_.is_active()) *state.mutable_pending_switch() = switch_.state();
     if (deferred_change_) *state.mutable_deferred_change() = *deferred_change_;
@@ -768,6 +839,7 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
         throw FatalError("the saved state has an unknown format. Upgrade libassent");
     const uint32_t previous_version = versions_.group_version();
     versions_.load(state);
+    interfaces_.load(state);
     if (versions_.group_version() != previous_version) counters_.assign(methods().size(), {});
     revision_ = state.revision();
     is_upgrade_held_ = state.is_upgrade_held();

@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "machine/runtime/faults.h"
+#include "machine/runtime/interfaces.h"
 #include "machine/runtime/kept_results.h"
 #include "machine/runtime/output.h"
 #include "machine/runtime/switch_attempt.h"
@@ -177,6 +178,7 @@ class StateMachine {
     // Returns whether the object must not be read, because the group's first write will prepare it.
     bool awaits_creation() const { return !time_us_ && type().has_create_handler; }
     const Versions& versions() const { return versions_; }
+    const Interfaces& interfaces() const { return interfaces_; }
     const History& history() const { return history_; }
     const Faults& faults() const { return faults_; }
     // Returns the outcomes of the last write, except for the successes without a value.
@@ -206,6 +208,13 @@ class StateMachine {
     // Stores the reason for rejecting a command in `result`, if there is one.
     void validate_call(const pb::MachineCall& call, pb::MachineResult& result);
     void validate_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
+    // Calls Interfaces::translate(), or only checks the call at revision 0.
+    std::optional<std::string> translate_call(const pb::MachineCall& call, bool is_query,
+                                              pb::MachineResult& result) const;
+    // Returns the ID under which the result of a call with an idempotency key is, or will be, kept.
+    KeptResults::Id identify_call(const std::string& principal, const pb::MachineCall& call) const;
+    // Replaces the write that starts revision 1 in a test kit.
+    void adopt_own_classes();
     // Reports an invalid call as unsupported if its sender was written for a later version.
     void blame_version(const pb::MachineCall& call, pb::MachineResult& result) const;
     bool is_current_member(uint64_t client, uint64_t cluster) const;
@@ -249,7 +258,8 @@ class StateMachine {
     void switch_version(uint32_t version, const SwitchAttempt::Start& start);
     // Moves the timers of `previous` to the active class. A timer that this class cannot run gets
     // the method Timer::kNoMethod, and the result has the reason under the timer's name.
-    std::map<std::string, std::string> carry_timers(const MachineClass& previous);
+    std::map<std::string, std::string> carry_timers(const MachineClass& previous,
+                                                    const schema::Schema& previous_schema);
     // Marks the calls as paused so that the client resends them, and keeps a change of the members.
     void defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
                      pb::MachineReply& reply);
@@ -276,6 +286,7 @@ class StateMachine {
 
     // The replicated state. See MachineState in proto/machine.proto.
     Versions versions_;
+    Interfaces interfaces_{versions_};
     uint32_t revision_ = 0;
     bool is_upgrade_held_ = false;
     uint64_t time_us_ = 0;

@@ -231,7 +231,15 @@ void Versions::activate(uint32_t version, std::string_view group_schema) try {
         if (!method.is_query)
             require_same_type(*plan.in_group->result, *method.result, method.name + "()");
         const schema::Comparison parameters =
-            schema::compare_types(plan.in_group->parameters, method.parameters, "");
+            schema::compare_types(plan.in_group->parameters, method.parameters, method.name);
+        const std::vector<schema::Field>& own = method.parameters.fields;
+        for (size_t i = 0; const schema::Field& recorded : plan.in_group->parameters.fields) {
+            const schema::Field* found = method.parameters.find_field(recorded.name);
+            if (found && size_t(found - own.data()) != i)
+                refuse_class(
+                    fmt::format("the parameter '{}' of {} has moved", found->name, method.name));
+            ++i;
+        }
         plan.needs_completion = (!method.is_query && parameters.has_other_defaults) ||
                                 schema::has_former_names(plan.in_group->parameters);
         plan.has_other_parameters = !parameters.is_identical;
@@ -245,15 +253,17 @@ void Versions::require_same_type(const schema::Type& in_group, const schema::Typ
                                  const std::string& name) const {
     const schema::Comparison comparison = schema::compare_types(in_group, own, name);
     if (comparison.conflict.empty() && comparison.changed_field.empty()) return;
+    refuse_class(comparison.conflict.empty()
+                     ? fmt::format("the field {} is new or has moved", comparison.changed_field)
+                     : comparison.conflict);
+}
+
+void Versions::refuse_class(const std::string& difference) const {
     throw FatalError(
         fmt::format("this program's class of version {} differs from the group's, because {}. "
                     "Restore that class and the types that it uses, and make the change in a new "
                     "class with version {}. The data is intact",
-                    group_version(),
-                    comparison.conflict.empty()
-                        ? fmt::format("the field {} is new or has moved", comparison.changed_field)
-                        : comparison.conflict,
-                    group_version() + 1),
+                    group_version(), difference, group_version() + 1),
         CS_ERR_NOT_SUPPORTED);
 }
 

@@ -40,6 +40,11 @@ class Versions {
 
     const MachineClass& active_class() const { return *active_; }
     const MachineClass& newest_class() const { return classes_.rbegin()->second; }
+    const std::map<uint32_t, MachineClass>& classes() const { return classes_; }
+    // Returns the recorded schema, or that of the active class if the group has none yet.
+    const schema::Schema& group_schema() const {
+        return group_schema_ ? *group_schema_ : active_->schema;
+    }
     uint32_t group_version() const { return active_->type.version; }
     // Returns whether the latest announcement of any node names a newer version.
     bool has_newer_replica() const;
@@ -93,6 +98,7 @@ class Versions {
     // Throws if the active class encodes a value differently from the other builds of its version.
     void require_same_type(const schema::Type& in_group, const schema::Type& own,
                            const std::string& name) const;
+    [[noreturn]] void refuse_class(const std::string& difference) const;
 
     std::map<uint32_t, MachineClass> classes_;
     const MachineClass* active_ = nullptr;

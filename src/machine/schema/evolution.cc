@@ -72,6 +72,7 @@ class Comparer {
     void record_conflict(const std::string& conflict) {
         result_.is_identical = false;
         if (result_.conflict.empty()) result_.conflict = conflict;
+        if (result_.changed_type.empty()) result_.changed_type = conflict;
     }
     void record_changed_field(const std::string& path) {
         result_.is_identical = false;
@@ -137,8 +138,8 @@ class Comparer {
                 result_.is_identical = false;
             if (field) add_pair(*older.fields[i].type, *field->type, inner_path);
             if (is_structure && has_moved) record_changed_field(inner_path);
-            if (is_structure && !field)
-                record_conflict(fmt::format("the field {} is missing", inner_path));
+            if (is_structure && !field && result_.conflict.empty())
+                result_.conflict = fmt::format("the field {} is missing", inner_path);
         }
         if (is_structure && newer.fields.size() > older.fields.size())
             record_changed_field(path + "." + newer.fields[older.fields.size()].name);

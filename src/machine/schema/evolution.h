@@ -9,6 +9,8 @@ namespace assent::schema {
 struct Comparison {
     // Why the newer type would lose or misread values of the older one, or empty.
     std::string conflict;
+    // Like `conflict`, but ignores missing fields.
+    std::string changed_type;
     // The path of the first field that was added, moved or removed, or empty.
     std::string changed_field;
     // The older type records a default that the newer type does not share.

@@ -15,9 +15,9 @@ using detail::Reader;
 constexpr size_t kMaxSchemaBytes = 256 << 10;
 constexpr size_t kMaxTypes = 8'192;
 // In the order of Kind.
-constexpr std::array<std::string_view, 14> kKindNames = {"nil",    "bool",  "int",  "float",
-                                                         "str",    "bytes", "enum", "optional",
-                                                         "list",   "tuple", "map",  "struct",
+constexpr std::array<std::string_view, 14> kKindNames = {"nil",     "bool",  "int",  "float",
+                                                         "str",     "bytes", "enum", "optional",
+                                                         "list",    "tuple", "map",  "struct",
                                                          "variant", "json"};
 
 void require(bool is_valid, const char* problem) {

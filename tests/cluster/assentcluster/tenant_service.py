@@ -17,7 +17,17 @@ from ipaddress import IPv4Address
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
-from assent.machine import Context, Error, Refused, Replica, command, on_create, on_upgrade, query
+from assent.machine import (
+    Context,
+    Error,
+    Json,
+    Refused,
+    Replica,
+    command,
+    on_create,
+    on_upgrade,
+    query,
+)
 
 REPLICA_PROCESS = os.getpid()
 
@@ -365,6 +375,39 @@ class Mirror2(Mirror):
     @query
     def find(self, name: str) -> AgedDisk:
         return AgedDisk(super().find(name).gib)
+
+
+@dataclass
+class Sizes(Common):
+    @command
+    def resize(self, cpus: int = 1, gib: int = 1) -> str:
+        return f"{cpus} {gib}"
+
+    @query
+    def quote(self, gib: int) -> str:
+        return f"{gib}"
+
+    @command
+    def select(self, labels: dict[str, str] | None, extra: Json = None) -> Json:
+        return extra
+
+
+@dataclass
+class Sizes2(Sizes):
+    VERSION, PREVIOUS = 2, Sizes
+
+    @command
+    def resize(self, cpus: int = 1, gpus: int = 0, gib: int = 1) -> str:
+        return f"{cpus} {gpus} {gib}"
+
+    @query
+    def quote(self, gpus: int = 0, gib: int = 1) -> str:
+        return f"{gpus} {gib}"
+
+
+@dataclass
+class Sizes2Alone(Sizes2):
+    VERSION, PREVIOUS = 2, None
 
 
 if __name__ == "__main__":

@@ -198,7 +198,7 @@ def test_calls_errors_watches_and_credentials():
         expect_error(gateway.post("echo", [ORDER | {"phase": 99}]), 400, "invalid", "99")
         expect_error(gateway.post("add", ["a", 0]), 422, "rejected")
         expect_error(gateway.post("fail", []), 500, "failed")
-        replies = [gateway.post("create", {"name": "vm"}) for _ in range(5)]
+        replies = [gateway.post("create", [{"name": "vm"}]) for _ in range(5)]
         expect_error(replies[4], 409, "refused")
         assert replies[4][1]["error_name"] == "QuotaExceeded"
         large = os.path.join(gateway.host.directory, "large")
@@ -487,3 +487,39 @@ def test_command_waits_for_the_end_of_a_switch():
         wait_for(lambda: "paused" in tenants.run_ctl(1, "machine", "log").out, 30, "the command")
         markers[1].unlink()
         assert paused.result() == (200, 1)
+
+
+def test_json_body_has_one_interpretation():
+    with start_tenants(size=1, release="Sizes") as tenants:
+        gateway = Gateway(tenants, 1)
+        for body in ({}, {"lables": "a"}):
+            expect_error(gateway.post("select", body), 400, "invalid", "parameter")
+            tenants.run_ctl(1, "call", "kv", "select", json.dumps(body), code=65)
+        for value in (2**60, {"b": [1.0, None, {}, [], "7"], "a": {"bytes_b64": "AA=="}}):
+            assert repr(gateway.post("select", [None, value])) == repr((200, value))
+        assert "Any JSON value" in str(gateway.request("openapi.json")[1]["paths"]["/v1/kv/select"])
+
+
+@pytest.mark.time_limit(180)
+def test_calls_keep_their_meaning_across_a_switch():
+    with start_tenants(release="Sizes") as tenants:
+        gateway, key = Gateway(tenants, 1), ("-H", "Idempotency-Key: one")
+        client = tenants.open_client(2)
+        old, new = tenants.classes.Sizes, tenants.classes.Sizes2
+        assert gateway.post("resize", [1, 16], *key) == (200, "1 16")
+        watch = gateway.watch("watch", "quote?gib=16")
+        wait_event(watch, '"16"')
+        for node in tenants.cluster.hosts:
+            tenants.deploy(node, "Sizes2")
+        assert gateway.post("resize", {"gib": 2}) == (200, "1 2")
+        tenants.run_ctl(1, "machine", "upgrade")
+        assert gateway.post("resize", {"gpus": 3}) == (200, "1 3 1")
+        wait_event(watch, '"0 16"')
+        for node in tenants.cluster.hosts:
+            tenants.deploy(node, "Sizes2Alone")
+        for method in (old.resize, new.resize, "resize"):
+            assert client.call(method, cpus=2, gib=16) == "2 0 16"
+        for body in ([1, 16], {"gib": 16}):
+            assert gateway.post("resize", body, *key) == (200, "1 16")
+        expect_error(gateway.post("resize", [1, 16]), 400, "invalid", "by name")
+        tenants.run_ctl(3, "call", "kv", "resize", "[1, 16]", code=65)

@@ -4,6 +4,7 @@ nodist_tests_unit_machine_test_machine_cpp_SOURCES = tests/unit/machine/test_mac
 EXTRA_tests_unit_machine_test_machine_cpp_SOURCES = tests/unit/machine/test_machine_kit.cc \
 	tests/unit/machine/test_machine_methods.cc tests/unit/machine/test_machine_upgrades.cc \
 	tests/unit/machine/test_machine_mistakes.cc \
+	tests/unit/machine/test_machine_calls.cc \
 	examples/allocator/pool_test.cc
 tests_unit_machine_test_machine_cpp_LDADD = src/client/libassent/libassent.la $(GTEST_LIBS)
 

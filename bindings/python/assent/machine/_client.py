@@ -37,22 +37,24 @@ class Request:
     """An encoded call, which knows how to decode its reply."""
 
     def __init__(
-        self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], version: int
+        self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], machine: type
     ) -> None:
-        """`version` is that of the caller's class."""
+        """`machine` is the caller's class."""
         self._method = method
         self._result: Codec
         try:
             if isinstance(method, str):
                 self.name, self._result = method, Untyped()
                 kind, version, flags = Kind.UNSPECIFIED, 0, 0
-                if kwargs or "\0" in method:
-                    raise Mismatch("a call by name takes a name and positional arguments")
-                data = self._result.encode(args, Use.ARGUMENT)
+                if (args and kwargs) or "\0" in method:
+                    raise Mismatch("a call by name takes either positional or keyword arguments")
+                data = self._result.encode(kwargs or args, Use.ARGUMENT)
             else:
                 target = get_method(method)
                 self.name, self._result = target.name, target.signature.result
                 kind, flags = target.kind, target.flags
+                is_own = getattr(machine, self.name, None) is method
+                version = get_version(machine if is_own else target.owner)
                 data = target.signature.encode_arguments(args, kwargs)
         except Mismatch as error:
             raise Invalid(f"invalid arguments for {self.name}: {error}") from None
@@ -106,7 +108,7 @@ def _make_timeout_error(method: Any, timeout: float) -> NotDone:
 class Caller(Generic[_S]):
     """The typed blocking calls that Client and the test kit share."""
 
-    _version: int
+    _class: type
 
     def _perform(self, request: Request) -> Any:
         raise NotImplementedError
@@ -131,7 +133,7 @@ class Caller(Generic[_S]):
         ...
 
     @overload
-    def call(self, method: str, /, *args: object) -> Any:
+    def call(self, method: str, /, *args: object, **kwargs: object) -> Any:
         ...
 
     def call(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
@@ -140,7 +142,7 @@ class Caller(Generic[_S]):
         A command runs at most once. A query sees every command whose result any client had received
         when the query started. Raises a CallError.
         """
-        return self._perform(Request(method, args, kwargs, self._version))
+        return self._perform(Request(method, args, kwargs, self._class))
 
     @overload
     def call_local(
@@ -159,7 +161,7 @@ class Caller(Generic[_S]):
         ...
 
     @overload
-    def call_local(self, method: str, /, *args: object) -> Any:
+    def call_local(self, method: str, /, *args: object, **kwargs: object) -> Any:
         ...
 
     def call_local(self, method: Any, /, *args: Any, **kwargs: Any) -> Any:
@@ -167,7 +169,7 @@ class Caller(Generic[_S]):
         it includes this client's completed commands. The call waits while the replica replays its
         ledger or lacks the group's data.
         """
-        return self._perform(Request(method, args, kwargs, self._version).make_local())
+        return self._perform(Request(method, args, kwargs, self._class).make_local())
 
     @overload
     def call_idempotent(
@@ -192,7 +194,7 @@ class Caller(Generic[_S]):
         ...
 
     @overload
-    def call_idempotent(self, key: str, method: str, /, *args: object) -> Any:
+    def call_idempotent(self, key: str, method: str, /, *args: object, **kwargs: object) -> Any:
         ...
 
     def call_idempotent(self, key: str, method: Any, /, *args: Any, **kwargs: Any) -> Any:
@@ -203,7 +205,7 @@ class Caller(Generic[_S]):
         By default, the group keeps a key for 24 hours, or for at least 10 minutes if its principal
         uses many keys.
         """
-        return self._perform(Request(method, args, kwargs, self._version).make_idempotent(key))
+        return self._perform(Request(method, args, kwargs, self._class).make_idempotent(key))
 
     @overload
     def watch(
@@ -222,12 +224,12 @@ class Caller(Generic[_S]):
         ...
 
     @overload
-    def watch(self, method: str, /, *args: object) -> Watch[Any]:
+    def watch(self, method: str, /, *args: object, **kwargs: object) -> Watch[Any]:
         ...
 
     def watch(self, method: Any, /, *args: Any, **kwargs: Any) -> Watch[Any]:
         """Starts following the result of a query. Raises NotDone beyond 4000 watches."""
-        return self._watch(Request(method, args, kwargs, self._version).make_watched())
+        return self._watch(Request(method, args, kwargs, self._class).make_watched())
 
     @overload
     def wait_until(
@@ -255,7 +257,13 @@ class Caller(Generic[_S]):
 
     @overload
     def wait_until(
-        self, is_wanted: Callable[[Any], object], timeout: float, method: str, /, *args: object
+        self,
+        is_wanted: Callable[[Any], object],
+        timeout: float,
+        method: str,
+        /,
+        *args: object,
+        **kwargs: object,
     ) -> Any:
         ...
 
@@ -322,7 +330,7 @@ class Connection(Generic[_S]):
         if not isinstance(machine, type):
             raise TypeError(f"expected the class of a state machine or 'object', got {machine!r}")
         self._library = _native.library()
-        self._version = get_version(machine)
+        self._class: type = machine
         self._replica = replica
         self._process = os.getpid()
         self._changed = threading.Condition()
@@ -601,12 +609,12 @@ class AsyncClient(Connection[_S]):
         ...
 
     @overload
-    def call(self, method: str, /, *args: object) -> asyncio.Future[Any]:
+    def call(self, method: str, /, *args: object, **kwargs: object) -> asyncio.Future[Any]:
         ...
 
     def call(self, method: Any, /, *args: Any, **kwargs: Any) -> asyncio.Future[Any]:
         """Starts a command or a query. See Client.call()."""
-        return self._start(Request(method, args, kwargs, self._version))
+        return self._start(Request(method, args, kwargs, self._class))
 
     @overload
     def call_local(
@@ -625,12 +633,12 @@ class AsyncClient(Connection[_S]):
         ...
 
     @overload
-    def call_local(self, method: str, /, *args: object) -> asyncio.Future[Any]:
+    def call_local(self, method: str, /, *args: object, **kwargs: object) -> asyncio.Future[Any]:
         ...
 
     def call_local(self, method: Any, /, *args: Any, **kwargs: Any) -> asyncio.Future[Any]:
         """Starts a query whose result may be stale. See Client.call_local()."""
-        return self._start(Request(method, args, kwargs, self._version).make_local())
+        return self._start(Request(method, args, kwargs, self._class).make_local())
 
     @overload
     def call_idempotent(
@@ -655,14 +663,16 @@ class AsyncClient(Connection[_S]):
         ...
 
     @overload
-    def call_idempotent(self, key: str, method: str, /, *args: object) -> asyncio.Future[Any]:
+    def call_idempotent(
+        self, key: str, method: str, /, *args: object, **kwargs: object
+    ) -> asyncio.Future[Any]:
         ...
 
     def call_idempotent(
         self, key: str, method: Any, /, *args: Any, **kwargs: Any
     ) -> asyncio.Future[Any]:
         """Starts a command that runs only once for `key`. See Client.call_idempotent()."""
-        return self._start(Request(method, args, kwargs, self._version).make_idempotent(key))
+        return self._start(Request(method, args, kwargs, self._class).make_idempotent(key))
 
     @overload
     def watch(
@@ -681,12 +691,12 @@ class AsyncClient(Connection[_S]):
         ...
 
     @overload
-    def watch(self, method: str, /, *args: object) -> AsyncWatch[Any]:
+    def watch(self, method: str, /, *args: object, **kwargs: object) -> AsyncWatch[Any]:
         ...
 
     def watch(self, method: Any, /, *args: Any, **kwargs: Any) -> AsyncWatch[Any]:
         """Starts following the result of a query. Raises NotDone beyond 4000 watches."""
-        request = Request(method, args, kwargs, self._version).make_watched()
+        request = Request(method, args, kwargs, self._class).make_watched()
         watch = self._start_watch(request, self._change_callback)
         mailbox = self._mailboxes[watch] = Mailbox()
         return AsyncWatch(request.decode, functools.partial(self._stop_watch, watch), mailbox)
@@ -717,7 +727,13 @@ class AsyncClient(Connection[_S]):
 
     @overload
     async def wait_until(
-        self, is_wanted: Callable[[Any], object], timeout: float, method: str, /, *args: object
+        self,
+        is_wanted: Callable[[Any], object],
+        timeout: float,
+        method: str,
+        /,
+        *args: object,
+        **kwargs: object,
     ) -> Any:
         ...
 

@@ -45,6 +45,8 @@ class Context:
 
     def __init__(self, address: int) -> None:
         self._address = address
+        # The class whose method is running.
+        self._class: type = object
         # The timers that the method has set, or cancelled (None). The test kit compares them.
         self._timer_changes: dict[str, tuple[int, bool, str, bytes] | None] = {}
         # The topics that the method has used, also for the test kit.
@@ -205,6 +207,10 @@ class Context:
         kwargs: Any,
     ) -> None:
         key, target = _encode_name(name), get_mark(method)
+        if (override := getattr(self._class, target.name, method)) is not method:
+            # Inherited code names the method of its own class, whose parameters may differ.
+            args, kwargs = (), target.signature.name_arguments(args, kwargs)
+            target = get_mark(override)
         try:
             arguments = target.signature.encode_arguments(args, kwargs)
             # Arguments that cannot be decoded would stop the replicas when the timer is due.

@@ -113,6 +113,9 @@ class Signature:
                 f"self and the context, which are ({', '.join(names)}): {error}"
             ) from None
 
+    def name_arguments(self, values: tuple[Any, ...], keywords: dict[str, Any]) -> dict[str, Any]:
+        return dict(self._signature.bind(*values, **keywords).arguments)
+
     def encode_arguments(self, values: tuple[Any, ...], keywords: dict[str, Any]) -> bytes:
         if not keywords and [*map(type, values)] == self._scalar_types:
             try:
@@ -169,6 +172,8 @@ class Method:
     event: Event | None = None
     flags: int = 0
     is_upgrade: bool = False
+    # The class that defines the method.
+    owner: type = object
 
     @functools.cached_property
     def name(self) -> str:
@@ -196,6 +201,7 @@ class Method:
     def __set_name__(self, owner: type, name: str) -> None:
         """Replaces this object in the new class with the plain function, and checks the fields."""
         setattr(owner, name, self.function)
+        self.owner = owner
         # A hint that names a later definition is checked when the class is first used.
         with suppress(NameError):
             for field, hint in get_field_hints(owner).items():

@@ -223,6 +223,7 @@ class Host:
             try:
                 if signature.takes_context:
                     context = self.make_context(context_address)
+                    context._class = type(self.object)
                     value = method.invoke(self.object, context, *arguments)
                 else:
                     value = method.invoke(self.object, *arguments)

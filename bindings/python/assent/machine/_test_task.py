@@ -92,7 +92,7 @@ class TaskRun(threading.Event):
 class _TaskClient(Caller[Any]):
     def __init__(self, run: TaskRun, client: Any) -> None:
         self._run, self._client = run, client
-        self.id, self._version = client.id, client._version
+        self.id, self._class = client.id, client._class
 
     def join(self, timeout: float = 3.0) -> None:
         self._client.join()

@@ -389,7 +389,11 @@ class TestCluster(Caller[_S]):
         return self._time_us / 1_000_000
 
     @property
-    def _version(self) -> int:  # type: ignore[override]
+    def _class(self) -> type:  # type: ignore[override]
+        return self._replicas[0].definition.cls
+
+    @property
+    def _version(self) -> int:
         return self._replicas[0].definition.version
 
     @property
@@ -585,8 +589,7 @@ class TestCluster(Caller[_S]):
         return int(request.call.version)
 
     def _call(self, request: Request, client: TestClient[Any]) -> Any:
-        if not client._own_version:
-            request.call.version = self._find_version(request)
+        request.call.version = client._own_version or self._find_version(request)
         step = self._make_step(client.id, client._node)
         step.call, step.principal = ctypes.pointer(request.call), client._principal.encode()
         # As in a cluster, a query needs only one replica that has the method.
@@ -632,6 +635,7 @@ class TestCluster(Caller[_S]):
         return _WatchedQuery(request, client, replica.step(step), replica.topics)
 
     def _add_watch(self, request: Request, client: TestClient[Any]) -> Watch[Any]:
+        request.call.version = client._own_version or self._find_version(request)
         query = self._observe(request, client)
         mailbox = query.mailbox = Mailbox()
         mailbox.put(query.reply)
@@ -836,8 +840,8 @@ class TestClient(Caller[_S]):
         self._is_closed = False
 
     @property
-    def _version(self) -> int:  # type: ignore[override]
-        return self._own_version or self._cluster._version
+    def _class(self) -> type:  # type: ignore[override]
+        return self._cluster._class
 
     def _perform(self, request: Request) -> Any:
         if self._is_closed:

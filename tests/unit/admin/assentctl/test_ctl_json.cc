@@ -46,8 +46,7 @@ TEST_F(CallsJson, AcceptsItsOwnOutput) {
     const Result<std::string> printed = format_value(to_bytes(spec), &types.state());
     ASSERT_TRUE(printed);
     EXPECT_NE(printed->find(R"("disks":{},"links":[])"), std::string::npos) << *printed;
-    for (const std::string& text :
-         {"[" + *printed + "]", "{\"spec\":" + *printed + "}"}) {
+    for (const std::string& text : {"[" + *printed + "]", "{\"spec\":" + *printed + "}"}) {
         const Result<std::string> arguments =
             calls::encode_arguments(text, *types.find_method("create"));
         ASSERT_TRUE(arguments) << arguments.error();

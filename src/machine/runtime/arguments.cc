@@ -1,0 +1,229 @@
+#include "machine/runtime/arguments.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cmath>
+#include <map>
+#include <utility>
+
+#include "machine/runtime/hash.h"
+#include "machine/schema/evolution.h"
+
+namespace assent::machine {
+
+namespace {
+
+using detail::Item;
+using detail::Reader;
+using schema::EncodingError;
+using schema::Field;
+using schema::Kind;
+
+// The encoded argument for each parameter, which is empty if the caller has omitted it.
+using ArgumentValues = std::vector<std::string_view>;
+
+ArgumentValues split_arguments(std::string_view arguments, const schema::Method& method) {
+    ArgumentValues values(method.parameters.fields.size());
+    Reader reader(arguments);
+    const size_t count = reader.read_size(Item::kArray);
+    if (count > values.size()) throw EncodingError("the call has too many arguments");
+    for (size_t i = 0; i < count; ++i) values[i] = reader.skip();
+    reader.require_end();
+    return values;
+}
+
+std::string join_arguments(const ArgumentValues& values, const schema::Method& method) {
+    detail::Writer writer;
+    writer.begin_array(values.size());
+    for (size_t i = 0; i < values.size(); ++i) {
+        const Field& parameter = method.parameters.fields[i];
+        const std::string_view value = values[i].empty() ? parameter.implied_value() : values[i];
+        if (value.empty())
+            throw EncodingError(fmt::format("the parameter '{}' needs a value", parameter.name));
+        writer.buffer() += value;
+    }
+    return std::move(writer.buffer());
+}
+
+// Returns why a value of `source` would have another meaning for `target`, or an empty string.
+std::string explain_changed_type(const Field& source, const Field& target) {
+    // This shortcut matters for a switch with many timers.
+    if (source.type->kind == target.type->kind && source.type->kind <= Kind::bytes &&
+        source.type->format == target.type->format)
+        return {};
+    if (source.type->kind == Kind::integer && target.type->kind == Kind::floating &&
+        source.type->format == target.type->format)
+        return {};
+    return schema::compare_types(*source.type, *target.type, source.name).changed_type;
+}
+
+// Returns the parameter of `target` that corresponds to a position in `source`, or null. C++ can
+// leave parameters unnamed. Those correspond by position, unless a parameter may have moved.
+const Field* find_counterpart(const schema::Method& source, size_t position,
+                              const schema::Method& target) {
+    const std::vector<Field>&from = source.parameters.fields, &to = target.parameters.fields;
+    if (to.empty() || (from[0].name != "arg1" && to[0].name != "arg1"))
+        return target.parameters.find_field(from[position].name);
+    const auto &shorter = from.size() < to.size() ? from : to,
+               &longer = &shorter == &to ? from : to;
+    if (position >= shorter.size()) return nullptr;
+    for (size_t shift = 1; shift <= longer.size() - shorter.size(); ++shift)
+        if (explain_changed_type(shorter[position], longer[position + shift]).empty())
+            return nullptr;
+    return &to[position];
+}
+
+class MeaningHasher {
+  public:
+    // Returns 0 if the value equals `implied`, which is the field's default or is empty.
+    uint64_t hash_field(Reader& reader, const Field& field, std::string_view implied) {
+        const uint64_t hash = hash_value(reader, field.type);
+        if (!implied.empty()) {
+            const auto [known, is_new] = default_hashes_.try_emplace(&field);
+            if (Reader inner(implied); is_new) known->second = hash_value(inner, field.type);
+            if (known->second == hash) return 0;
+        }
+        return hash_bytes(field.name, hash);
+    }
+
+  private:
+    // `type` is null if it is unknown. The seeds 1 to 8 distinguish the kinds of value.
+    uint64_t hash_value(Reader& reader, const schema::Type* type) {
+        if (type && type->kind == Kind::optional) type = type->items[0];
+        const detail::Nesting nesting(depth_);
+        const Item item = reader.read();
+        switch (item.type) {
+            case Item::kNil: return hash_number(0, 1);
+            case Item::kBool: return hash_number(item.number, 2);
+            case Item::kUnsigned: return hash_number(item.number, 3);
+            case Item::kNegative: return hash_number(item.number, 4);
+            case Item::kFloat: {
+                const auto number = std::bit_cast<double>(item.number);
+                if (std::abs(number) < 0x1p63 && double(int64_t(number)) == number)
+                    return hash_number(uint64_t(int64_t(number)), number < 0 ? 4 : 3);
+                return hash_number(item.number, 5);
+            }
+            case Item::kArray: return hash_number(hash_array(reader, item.number, type), 6);
+            case Item::kMap: return hash_number(hash_map(reader, item.number, type), 7);
+            default: return hash_bytes(item.bytes, 8);
+        }
+    }
+
+    uint64_t hash_array(Reader& reader, size_t count, const schema::Type* type) {
+        std::vector<uint64_t> hashes;
+        for (size_t i = 0; i < count; ++i) {
+            const bool is_typed = type && !type->items.empty();
+            hashes.push_back(
+                hash_value(reader, is_typed ? type->items[i % type->items.size()] : nullptr));
+        }
+        if (type && (type->format == "set" || type->format == "multiset"))
+            std::ranges::sort(hashes);
+        if (type && type->format == "set")
+            hashes.erase(std::unique(hashes.begin(), hashes.end()), hashes.end());
+        uint64_t hash = 0;
+        for (const uint64_t element : hashes) hash = hash_number(element, hash);
+        return hash;
+    }
+
+    uint64_t hash_map(Reader& reader, size_t count, const schema::Type* type) {
+        const bool is_map = type && type->kind == Kind::map;
+        uint64_t sum = 0;
+        for (; count > 0; --count) {
+            const Field* field = type ? type->find_field(Reader(reader).read().bytes) : nullptr;
+            const uint64_t key = hash_value(reader, is_map ? type->items[0] : nullptr);
+            sum += field ? hash_field(reader, *field, field->default_value)
+                         : hash_number(hash_value(reader, is_map ? type->items[1] : nullptr), key);
+        }
+        return sum;
+    }
+
+    std::map<const Field*, uint64_t> default_hashes_;
+    int depth_ = 0;
+};
+
+}  // namespace
+
+std::string order_arguments(std::string_view named, const schema::Method& method) {
+    ArgumentValues values(method.parameters.fields.size());
+    Reader reader(named);
+    for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
+        const std::string_view name = reader.read_string();
+        const Field* field = method.parameters.find_field(name);
+        if (!field ||
+            !std::exchange(values[size_t(field - method.parameters.fields.data())], reader.skip())
+                 .empty())
+            throw EncodingError(
+                fmt::format("the parameter '{}' is unknown or repeated", name.substr(0, 64)));
+    }
+    reader.require_end();
+    return join_arguments(values, method);
+}
+
+// An omitted argument keeps the default that its sender knows. The default of a parameter that a
+// newer version adds stands for the older behaviour, unless that parameter replaces another.
+std::string translate_arguments(std::string_view arguments, const schema::Method& source,
+                                const schema::Method& target, bool is_source_older) {
+    const ArgumentValues given = split_arguments(arguments, source);
+    ArgumentValues values(target.parameters.fields.size());
+    const Field* dropped = nullptr;
+    const auto refuse = [](const Field& parameter) {
+        throw EncodingError(fmt::format("no parameter corresponds to '{}'", parameter.name));
+    };
+    for (size_t i = 0; i < given.size(); ++i) {
+        const Field& parameter = source.parameters.fields[i];
+        if (const Field* counterpart = find_counterpart(source, i, target)) {
+            if (const std::string problem = explain_changed_type(parameter, *counterpart);
+                !problem.empty())
+                throw EncodingError(problem);
+            values[size_t(counterpart - target.parameters.fields.data())] =
+                given[i].empty() ? parameter.implied_value() : given[i];
+        } else if (!given[i].empty()) {
+            if (is_source_older || given[i] != parameter.implied_value()) refuse(parameter);
+            dropped = &parameter;
+        }
+    }
+    if (dropped && std::ranges::count(values, std::string_view())) refuse(*dropped);
+    std::string translated = join_arguments(values, target);
+    if (const std::string part = schema::find_unknown_part(translated, target.parameters);
+        !part.empty())
+        throw EncodingError("the arguments need " + part);
+    return translated;
+}
+
+bool is_ambiguous(std::string_view arguments, const schema::Method& older,
+                  const schema::Method& newer) {
+    const std::vector<Field>& parameters = newer.parameters.fields;
+    const size_t count = Reader(arguments).read_size(Item::kArray);
+    if (count > std::min(older.parameters.fields.size(), parameters.size())) return false;
+    for (size_t i = 0; i < count; ++i) {
+        if (find_counterpart(older, i, newer) != &parameters[i] ||
+            !explain_changed_type(older.parameters.fields[i], parameters[i]).empty())
+            return schema::find_unknown_part(arguments, older.parameters).empty();
+    }
+    return false;
+}
+
+std::vector<std::string> list_spellings(std::string_view arguments, const schema::Method& method) {
+    std::vector<std::string> spellings;
+    for (ArgumentValues values = split_arguments(arguments, method);; values.pop_back()) {
+        spellings.push_back(join_arguments(values, method));
+        if (values.empty()) return spellings;
+        const Field& last = method.parameters.fields[values.size() - 1];
+        if (!values.back().empty() && values.back() != last.default_value) return spellings;
+    }
+}
+
+uint64_t hash_meaning(std::string_view arguments, const schema::Method& method) {
+    const ArgumentValues values = split_arguments(arguments, method);
+    MeaningHasher hasher;
+    uint64_t sum = 0;
+    for (size_t i = 0; i < values.size(); ++i) {
+        const Field& parameter = method.parameters.fields[i];
+        if (Reader reader(values[i]); !values[i].empty())
+            sum += hasher.hash_field(reader, parameter, parameter.implied_value());
+    }
+    return hash_bytes(method.name, sum);
+}
+
+}  // namespace assent::machine

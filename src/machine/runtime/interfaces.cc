@@ -1,0 +1,271 @@
+#include "machine/runtime/interfaces.h"
+
+#include <fmt/format.h>
+
+#include "machine/runtime/arguments.h"
+#include "machine/runtime/fatal_error.h"
+#include "machine/runtime/kept_results.h"
+#include "machine/runtime/output.h"
+
+namespace assent::machine {
+
+namespace {
+
+using schema::EncodingError;
+
+constexpr size_t kMaxEarlierVersions = 16;
+
+// Returns whether the arguments start with the header of a MessagePack map.
+bool has_named_arguments(const pb::MachineCall& call) {
+    const auto tag = uint8_t(call.arguments()[0]);
+    return tag >> 4 == 8 || tag == 0xde || tag == 0xdf;
+}
+
+bool has_unknown_version(const pb::MachineCall& call) {
+    return !call.version() || call.is_version_assumed();
+}
+
+std::string list_arguments(const pb::MachineCall& call, const schema::Method& method) {
+    return has_named_arguments(call) ? order_arguments(call.arguments(), method) : call.arguments();
+}
+
+// Returns why a caller of `expected` could not read the result of `actual`, or an empty string.
+std::string explain_changed_result(const schema::Method& expected, const schema::Method& actual,
+                                   bool is_caller_older) {
+    if (expected.result->kind == schema::Kind::nil) return {};
+    return schema::compare_types(*(is_caller_older ? expected : actual).result,
+                                 *(is_caller_older ? actual : expected).result, "result")
+        .conflict;
+}
+
+void refuse_version(const pb::MachineCall& call, uint32_t group_version, std::string_view reason,
+                    pb::MachineResult& result) {
+    set_failure(
+        result, ASSENT_CALL_UNSUPPORTED,
+        fmt::format("the call of '{}' needs version {}, but the group is at version {}: {}. {}",
+                    make_printable(call.method()), call.version(), group_version, reason,
+                    call.version() < group_version
+                        ? "Upgrade the client"
+                        : "Upgrade all replicas, and run 'assentctl machine upgrade'"));
+}
+
+// The reason can quote arbitrary bytes of the arguments.
+std::string describe_problem(const EncodingError& error) {
+    return detail::is_utf8(error.what()) ? error.what() : make_printable(error.what());
+}
+
+}  // namespace
+
+// ---- The replicated state
+
+// The write stays as small as an announcement can be.
+void Interfaces::describe_older_classes(pb::MachineWrite& write) const {
+    constexpr size_t kMaxBytes = 256 << 10;
+    const auto& classes = versions_.classes();
+    for (auto older = classes.find(versions_.group_version()); older != classes.begin();) {
+        if (write.ByteSizeLong() + (--older)->second.schema.bytes().size() > kMaxBytes) return;
+        *write.add_earlier_versions() = older->second.describe();
+    }
+}
+
+void Interfaces::adopt_older_classes(const pb::MachineWrite& write, bool has_run_commands) {
+    first_version_ = versions_.group_version();
+    if (!has_run_commands && versions_.group_version() > 1) add_version(0, {});
+    for (const pb::MachineVersion& older : write.earlier_versions())
+        if (older.version() < versions_.group_version())
+            add_version(older.version(), older.schema());
+}
+
+void Interfaces::retire_version() {
+    add_version(versions_.group_version(), versions_.group_schema().bytes());
+}
+
+void Interfaces::add_version(uint32_t version, std::string_view schema) try {
+    std::optional<schema::Schema>& entry = earlier_[version];
+    if (!schema.empty()) entry.emplace(schema);
+    if (earlier_.size() > kMaxEarlierVersions + 1) earlier_.erase(earlier_.begin());
+    if (earlier_.size() > kMaxEarlierVersions) earlier_.begin()->second.reset();
+} catch (const EncodingError& error) {
+    throw FatalError(fmt::format("the schema of version {} is unreadable: {}. Upgrade libassent",
+                                 version, error.what()));
+}
+
+void Interfaces::save(pb::MachineState& state) const {
+    state.set_first_version(first_version_);
+    for (const auto& [version, schema] : earlier_) {
+        pb::MachineVersion& saved = *state.add_earlier_versions();
+        saved.set_version(version);
+        if (schema) saved.set_schema(schema->bytes());
+    }
+}
+
+void Interfaces::load(const pb::MachineState& state) {
+    earlier_.clear();
+    first_version_ = state.first_version();
+    for (const auto& saved : state.earlier_versions()) add_version(saved.version(), saved.schema());
+}
+
+// ---- Calls
+
+const schema::Schema* Interfaces::find_schema(uint32_t version) const {
+    if (version > versions_.group_version()) {
+        const pb::MachineVersion* target = versions_.find_target(version);
+        if (!target) return nullptr;
+        if (!announced_ || announced_->bytes() != target->schema()) {
+            try {
+                announced_.emplace(target->schema());
+            } catch (const EncodingError&) {
+                return nullptr;
+            }
+        }
+        return &*announced_;
+    }
+    if (!version || version == versions_.group_version() || earlier_.empty())
+        return &versions_.group_schema();
+    const auto found = earlier_.find(std::max(version, earlier_.begin()->first));
+    return found != earlier_.end() && found->second ? &*found->second : nullptr;
+}
+
+const schema::Method* Interfaces::find_method(uint32_t version, std::string_view name,
+                                              bool prefers_program) const {
+    const auto own = versions_.classes().find(version ? version : versions_.group_version());
+    const schema::Schema* schema = prefers_program && own != versions_.classes().end()
+                                       ? &own->second.schema
+                                       : find_schema(version);
+    return schema ? schema->find_method(name) : nullptr;
+}
+
+uint32_t Interfaces::find_ambiguity(const pb::MachineCall& call,
+                                    const schema::Method& target) const {
+    for (const auto& [version, schema] : earlier_) {
+        const schema::Method* older = schema ? schema->find_method(call.method()) : nullptr;
+        if (older && is_ambiguous(call.arguments(), *older, target)) return version;
+    }
+    return 0;
+}
+
+// A query uses the program's schemas, because queries can be added without a new version.
+std::optional<std::string> Interfaces::translate(const pb::MachineCall& call, bool is_query,
+                                                 pb::MachineResult& result) const {
+    const uint32_t current = versions_.group_version();
+    const bool is_older = call.version() < current;
+    const bool is_current =
+        !call.version() || call.version() == current || (is_older && earlier_.empty());
+    const bool is_named = has_named_arguments(call);
+    const bool may_be_ambiguous = !is_named && has_unknown_version(call) && !earlier_.empty();
+    if (is_current && !is_named && !may_be_ambiguous) return std::nullopt;
+    try {
+        const schema::Method* target = find_method(current, call.method(), is_query);
+        if (!target && is_current) return std::nullopt;
+        if (!target) throw EncodingError("the group's version lacks the method");
+        if (const uint32_t other = may_be_ambiguous ? find_ambiguity(call, *target) : 0) {
+            set_failure(
+                result, ASSENT_CALL_INVALID,
+                fmt::format("the arguments of '{}' have different meanings in versions {} and {} "
+                            "of the application. Pass them by name, or use a typed call",
+                            target->name, other, current));
+            return std::nullopt;
+        }
+        if (is_current)
+            return is_named ? std::optional(list_arguments(call, *target)) : std::nullopt;
+        const schema::Method* source = find_method(call.version(), call.method(), is_query);
+        if (!source) throw EncodingError("the caller's form of the method is unknown");
+        if (const std::string problem = explain_changed_result(*source, *target, is_older);
+            !problem.empty())
+            throw EncodingError(problem);
+        return translate_arguments(list_arguments(call, *source), *source, *target, is_older);
+    } catch (const EncodingError& error) {
+        if (is_current) {
+            set_failure(result, ASSENT_CALL_INVALID,
+                        fmt::format("invalid arguments for {}: {}", call.method(),
+                                    describe_problem(error)));
+        } else {
+            refuse_version(call, current, describe_problem(error), result);
+        }
+        return std::nullopt;
+    }
+}
+
+void Interfaces::check_untranslated(const pb::MachineCall& call, pb::MachineResult& result) const
+    try {
+    if (has_named_arguments(call)) {
+        return set_failure(result, ASSENT_CALL_UNSUPPORTED,
+                           "arguments can be passed by name only after the replicas of all nodes "
+                           "have started with assent 0.12.0 or later. Use a typed call");
+    }
+    if (!call.version() || call.version() == versions_.group_version()) return;
+    const schema::Method* source = find_method(call.version(), call.method(), true);
+    const schema::Method* target = find_method(0, call.method(), true);
+    if (source && target && is_ambiguous(call.arguments(), *source, *target))
+        refuse_version(call, versions_.group_version(), "the parameters differ", result);
+} catch (const EncodingError&) {
+    // The application's decoder reports malformed arguments.
+}
+
+void Interfaces::adapt_result(const pb::MachineCall& call, pb::MachineResult& result) const {
+    const uint32_t caller = call.version() ? call.version() : versions_.group_version();
+    const uint32_t version = result.version() ? result.version() : first_version_;
+    result.clear_version();
+    result.set_is_from_newer_version(caller < version);
+    if (caller == version || result.status() != ASSENT_CALL_OK) return;
+    const schema::Method* expected = find_method(caller, call.method());
+    const schema::Method* actual = find_method(version, call.method());
+    if (!expected || !actual) return;
+    if (expected->result->kind == schema::Kind::nil) result.set_value("\xc0");
+    const std::string problem = explain_changed_result(*expected, *actual, caller < version);
+    if (problem.empty()) return;
+    set_failure(
+        result, ASSENT_CALL_NO_RESULT,
+        fmt::format("the command has run in version {}, but version {} cannot read its result, "
+                    "because {}. Use a query to check its effect",
+                    version, caller, problem));
+}
+
+bool Interfaces::has_original_encoding(const pb::MachineCall& call) const try {
+    if (has_unknown_version(call)) return true;
+    const schema::Method* first = find_method(first_version_, call.method());
+    const schema::Method* own = find_method(call.version(), call.method());
+    return !first || !own || !is_ambiguous(call.arguments(), *first, *own);
+} catch (const EncodingError&) {
+    return true;
+}
+
+uint64_t Interfaces::hash_call(const pb::MachineCall& call) const {
+    try {
+        const schema::Method* method = find_method(call.version(), call.method());
+        if (method) return hash_meaning(list_arguments(call, *method), *method);
+    } catch (const EncodingError&) {
+        // Such a call does not run.
+    }
+    return KeptResults::hash_encoding(call.method(), call.arguments());
+}
+
+std::vector<uint64_t> Interfaces::list_former_hashes(const pb::MachineCall& call) const {
+    std::vector<uint64_t> hashes;
+    const auto add = [&hashes](const schema::Method& method, const auto& make_arguments) {
+        try {
+            const std::string arguments = make_arguments();
+            hashes.push_back(hash_meaning(arguments, method));
+            for (const std::string& spelling : list_spellings(arguments, method))
+                hashes.push_back(KeptResults::hash_encoding(method.name, spelling));
+        } catch (const EncodingError&) {
+            // The command had no equivalent in that version.
+        }
+    };
+    const schema::Method* source = find_method(call.version(), call.method());
+    const auto add_version = [&](uint32_t version) {
+        const schema::Method* other = find_method(version, call.method());
+        if (!other) return;
+        if (has_unknown_version(call)) add(*other, [&] { return list_arguments(call, *other); });
+        if (!source) return;
+        add(*other, [&] {
+            return translate_arguments(list_arguments(call, *source), *source, *other,
+                                       call.version() && call.version() < version);
+        });
+    };
+    for (const auto& earlier : earlier_) add_version(earlier.first);
+    add_version(versions_.group_version());
+    return hashes;
+}
+
+}  // namespace assent::machine
