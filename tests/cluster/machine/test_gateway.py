@@ -479,6 +479,7 @@ def test_command_waits_for_the_end_of_a_switch():
         for marker in markers:
             marker.touch()
         tenants.deploy(1, "Migrating")
+        pool.submit(tenants.run_ctl, 1, "machine", "upgrade")
         tenants.wait_logged(1, "rehearsing")
         assert gateway.post("add", ["wait"]) == (200, 1)
         markers[0].unlink()

@@ -190,7 +190,7 @@ TEST(MachineUpgrade, OldClientNeverReceivesTheDefaultOfADroppedField) {
     TestCluster<New, Old> cluster;
     cluster.add_old_client().call(&Old::get);
     cluster.upgrade();
-    EXPECT_MESSAGE(assent::NoResult, cluster.add_old_client().call(&Old::get), "dropped a field");
+    EXPECT_MESSAGE(assent::Unsupported, cluster.add_old_client().call(&Old::get), "is missing");
 }
 
 template <typename Unit, uint32_t kVersion, typename Old = void> struct Timeout {

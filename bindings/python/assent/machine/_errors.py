@@ -25,7 +25,7 @@ class Invalid(CallError):
 
 
 class Unsupported(CallError):
-    """The command needs a version that not all voters run, so it did not run."""
+    """The call does not fit the group's version of the application, so it did not run."""
 
     exit_code = 78
 
