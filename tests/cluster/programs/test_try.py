@@ -170,6 +170,28 @@ def test_printed_command_reaches_the_gateway():
         installation.wait_until_no_process_is_left()
 
 
+@pytest.mark.parametrize("isolation", ["namespaces", "loopback"])
+@pytest.mark.time_limit(240)
+def test_reset_deletes_the_data_and_keeps_the_addresses(isolation):
+    with temporary_installation() as installation:
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            port = str(probe.getsockname()[1])
+        allocator = f"{installation.prefix}/share/doc/assent/examples/allocator/allocator.py"
+        argv = f"assent-try --group pool --nodes 2 --isolation {isolation} --gateway {port} --"
+        serve = ("python3", allocator, "-s", "{socket}", "serve", "{dir}")
+        cluster = TrialCluster(installation, CURRENT_USER, *argv.split(), *serve)
+        key = pathlib.Path(cluster.get_path(1, "../gateway.keys")).read_text().strip()
+        curl = ("curl", "--oauth2-bearer", key, f"http://127.0.0.1:{port}/v1/pool/list")
+        for subcommand in ("kill", "pause"):
+            assert cluster.ctl(1, "call", "pool", "allocate", '["alice", 600]').returncode == 0
+            assert installation.run(CURRENT_USER, "assent-try", subcommand, "2").returncode == 0
+            result = installation.run(CURRENT_USER, "assent-try", "reset", timeout=100)
+            assert result.returncode == 0, cluster.read_log()
+            assert "{}" in installation.run(CURRENT_USER, *curl).stdout, cluster.read_log()
+        cluster.stop(signal.SIGINT)
+        installation.wait_until_no_process_is_left()
+
+
 @pytest.mark.time_limit(240)
 def test_selects_the_first_mode_that_works_for_one_node():
     require_user_namespaces()
