@@ -19,6 +19,7 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 	bindings/python/assent/machine/_perturb.py \
 	bindings/python/assent/machine/_replica.py \
 	bindings/python/assent/machine/_types.py \
+	bindings/python/assent/machine/_task.py \
 	bindings/python/assent/machine/_test_task.py \
 	bindings/python/assent/machine/_watch.py \
 	bindings/python/assent/machine/testing.py

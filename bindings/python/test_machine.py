@@ -549,7 +549,7 @@ class ReplicaTest(unittest.TestCase):
             running.remove(mastership.fencing_number)
             raise RuntimeError("the task is restarted unless it was cancelled")
 
-        self.enterContext(mock.patch("assent.machine._replica._TASK_RETRY_SECONDS", 0))
+        self.enterContext(mock.patch("assent.machine._task._RETRY_SECONDS", 0))
         with am.Replica(Bank, "bank", self.directory, address=self.address, while_master=work) as r:
             report_mastership = r._options.mastership
             report_mastership(None, 1)
@@ -568,6 +568,43 @@ class ReplicaTest(unittest.TestCase):
             may_return.release()
         self.assertTrue(last.cancelled.is_set())
         self.assertEqual(running, [])
+
+    def test_cancellation_ends_every_wait_of_the_task(self) -> None:
+        def poll_forever(client: Any) -> None:
+            with client.watch("any") as watch:
+                while True:
+                    watch.get()
+
+        waits: list[tuple[Callable[[Any], object], type]] = [
+            (lambda client: list(client.watch("any")), list),
+            (poll_forever, am.Fenced),
+            (lambda client: client.wait_until(bool, 600, "any"), am.Fenced),
+            (lambda client: client.call("any"), am.Fenced),
+            (lambda client: client.join(), am.Fenced),
+        ]
+        events: queue.Queue[object] = queue.Queue()
+        is_waiting, original = threading.Event(), _native.call_for_reply
+
+        def announce_wait(*arguments: Any) -> Any:
+            is_waiting.set()
+            return original(*arguments)
+
+        def work(master: am.Mastership[Bank]) -> None:
+            for _ in range(2):
+                try:
+                    events.put(waits[master.fencing_number - 1][0](master.client))
+                except am.Error as error:
+                    events.put(error)
+
+        self.enterContext(mock.patch.object(_native, "call_for_reply", announce_wait))
+        with am.Replica(Bank, "bank", self.directory, address=self.address, while_master=work) as r:
+            for number, (_, outcome) in enumerate(waits, 1):
+                is_waiting.clear()
+                r._options.mastership(None, number)
+                self.assertTrue(is_waiting.wait(20))
+                r._options.mastership(None, 0)
+                self.assertIsInstance(events.get(timeout=20), outcome)
+                self.assertIsInstance(events.get(timeout=20), am.Fenced)
 
     def test_call_without_a_daemon_is_not_done(self) -> None:
         with am.Client(Bank, "bank", address=self.address, timeout=0.05) as client:
@@ -607,8 +644,7 @@ class Sample:
     shared: ClassVar[list[int]] = []
 
     @am.on_load
-    def reset_count(self) -> None:
-        self.count = 0
+    def create_logger(self) -> None:
         self.logger = logging.getLogger("sample")
 
     @command
@@ -631,7 +667,7 @@ class Sample:
 
     @command
     def increment(self) -> None:
-        self.count += 1
+        self.count = 1
 
     @command
     def append_to_class(self) -> None:
@@ -717,7 +753,7 @@ class KitTest(unittest.TestCase):
         self.assertRaisesRegex(Divergence, r"^command 2, evaluate\(0\)", sample.advance, 1)
 
     def test_attributes_outside_the_checkpoint_are_named(self) -> None:
-        self.check("^command 2, increment.*self.count is 1.*missing from the", Sample.increment)
+        self.check("^command 2, increment.*self.count is set.*missing from the", Sample.increment)
         self.check("^command 2.*Sample.shared.*missing from the", Sample.append_to_class)
         self.check(r"^command 2.*Sample.left\[0\]: expected int", Sample.store_wrong_type)
         TestCluster(Sample, caches=["count"]).call(Sample.increment)

@@ -4,9 +4,11 @@
 from __future__ import annotations
 
 import contextlib
+import heapq
 import itertools
 import os
 import signal
+import subprocess
 import sys
 import time
 import unittest
@@ -269,6 +271,42 @@ class MethodsTest(unittest.TestCase):
         cluster.restart()
         self.assertEqual(cluster.state.names, {"192.0.2.1": "www"})
 
+    def test_index_is_judged_by_its_effects(self) -> None:
+        @dataclass
+        class Queue:
+            jobs: set[int] = field(default_factory=set)
+
+            @am.on_load
+            def build_heap(self) -> None:
+                self.heap = sorted(self.jobs)
+
+            @command
+            def add(self, job: int, is_indexed: bool = True) -> None:
+                self.jobs.add(job)
+                if is_indexed:
+                    heapq.heappush(self.heap, job)
+
+            @command
+            def take(self) -> None:
+                self.jobs.remove(heapq.heappop(self.heap))
+
+            @query
+            def peek(self) -> int:
+                return self.heap[0]
+
+        for method in ("take", "peek"):
+            cluster = TestCluster(Queue)
+            for job in (3, 2, 1):
+                cluster.call(Queue.add, job)
+            cluster.restart(2)
+            cluster.call(method)
+            cluster.call(Queue.add, 0, is_indexed=False)
+            self.assertRaisesRegex(Divergence, "self.heap.*@on_load", cluster.call, method)
+
+
+class Cron2(Cron):
+    VERSION, PREVIOUS = 2, Cron
+
 
 class MasterTaskTest(unittest.TestCase):
     def setUp(self) -> None:
@@ -304,6 +342,43 @@ class MasterTaskTest(unittest.TestCase):
         self.cluster.call(Cron.start)
         self.cluster.advance(30)
         self.assertEqual(self.effects, [1, 2, 3])
+
+    def test_cancellation_is_not_a_timeout_and_fences_queries(self) -> None:
+        def wait(master: am.Mastership[Cron]) -> None:
+            self.assertRaises(am.Fenced, master.client.wait_until, bool, 60, Cron.count)
+            self.assertRaises(am.Fenced, master.client.call, Cron.count)
+            self.assertRaises(am.Fenced, master.client.watch, Cron.count)
+            self.effects.append(master.fencing_number)
+
+        self.cluster.while_master(wait)
+        self.cluster.fail_over()
+        self.assertEqual(self.effects, [1])
+
+    def test_each_version_runs_its_own_or_an_inherited_task(self) -> None:
+        def old(master: am.Mastership[Cron]) -> None:
+            self.effects.append(1)
+            master.cancelled.wait()
+
+        cases: list[tuple[Any, list[int]]] = [
+            ({}, [1, 1]),
+            ({Cron2: None}, [1]),
+            ({Cron2: lambda _: self.effects.append(2)}, [1, 2]),
+        ]
+        for new, expected in cases:
+            cluster, self.effects = TestCluster(Cron), []
+            cluster.while_master({Cron: old, **new})
+            cluster.restart(machine=Cron2)
+            self.assertEqual(self.effects, [1])
+            cluster.upgrade()
+            self.assertEqual(self.effects, expected)
+            self.assertRaisesRegex(am.Fatal, r"Cron: \.\.\., ", cluster.while_master, old)
+
+    def test_forgotten_handler_exits_with_78(self) -> None:
+        code = "from test_mistakes import *; am.Replica(Cron2, 'g', '/dev/null', on_ready=print)"
+        directory = os.path.dirname(os.path.abspath(__file__))
+        result = subprocess.run([sys.executable, "-Bc", code], cwd=directory, capture_output=True)
+        self.assertIn(b"Pass on_ready={test_mistakes.Cron: ..., ", result.stderr)
+        self.assertEqual(result.returncode, 78)
 
 
 class InterruptTest(unittest.TestCase):

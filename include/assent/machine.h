@@ -482,6 +482,22 @@ cs_error_t assent_replica_dispatch(assent_replica_t* replica, int timeout_ms);
 void assent_replica_stop(assent_replica_t* replica);
 
 /**
+ * @brief Report that a run of the master's task begins.
+ *
+ * The replica reports a fault while the run outlasts `fencing_number` by more than 10 seconds. Any
+ * thread may call this function, but runs must not overlap.
+ */
+void assent_replica_task_begin(assent_replica_t* replica, uint64_t fencing_number);
+
+/**
+ * @brief Report that the run of the master's task has ended.
+ *
+ * Unless `error` is NULL, the replica reports it as a fault until the task recovers or the
+ * mastership ends. Any thread may call this function.
+ */
+void assent_replica_task_end(assent_replica_t* replica, const char* error);
+
+/**
  * @brief Leave the group and free a replica.
  *
  * The function takes up to half a second to report the departure, and may run callbacks meanwhile.
@@ -711,6 +727,16 @@ cs_error_t assent_client_finish(assent_client_t* client, uint64_t ticket, int ti
  * The command may still run. An unknown ticket is ignored. No thread may be waiting for the ticket.
  */
 void assent_client_abandon(assent_client_t* client, uint64_t ticket);
+
+/**
+ * @brief End all waits of the client of a cancelled task.
+ *
+ * Outstanding calls end with `ASSENT_CALL_FENCED`, or with `ASSENT_CALL_OUTCOME_UNKNOWN` if they are
+ * commands that were already sent. All other waits, and all later calls, joins and watches, fail
+ * with `CS_ERR_INTERRUPT`. So does assent_client_dispatch(), after it has delivered the results of
+ * the calls. The descriptor stays readable. Any thread and any callback may call this function.
+ */
+void assent_client_cancel(assent_client_t* client);
 
 /**
  * @brief Free a client.

@@ -500,9 +500,9 @@ struct ReplicaOptions {
 template <typename T> class Mastership {
   public:
     // @private
-    Mastership(Replica<T>& replica, uint64_t fencing_number, std::stop_token stop_token)
+    Mastership(assent_replica_t* replica, uint64_t fencing_number, std::stop_token stop_token)
         : fencing_number_(fencing_number), stop_token_(std::move(stop_token)),
-          client_(replica, {.fencing_number = fencing_number}) {}
+          client_(replica, "", {.fencing_number = fencing_number}) {}
     // @private The test kit uses this constructor.
     Mastership(detail::Simulation& simulation, uint64_t fencing_number, std::stop_token stop_token)
         : fencing_number_(fencing_number), stop_token_(std::move(stop_token)), client_(simulation),
@@ -512,7 +512,9 @@ template <typename T> class Mastership {
     // master before the task is cancelled, so pass the number to every resource that the task
     // changes, and let the resource reject lower numbers than the highest that it has seen.
     uint64_t fencing_number() const { return fencing_number_; }
-    // Returns a client whose commands fail with Fenced once another task has started.
+    // Returns a client whose commands fail with Fenced once another task has started. When the task
+    // is cancelled, dispatch() returns, and all other waits and all later calls throw Fenced. A
+    // command that is in flight throws OutcomeUnknown.
     Client<T>& client() { return client_; }
     // Returns the token through which the task is cancelled.
     const std::stop_token& stop_token() const { return stop_token_; }
@@ -524,10 +526,15 @@ template <typename T> class Mastership {
     std::stop_token stop_token_;
     Client<T> client_;
     detail::Simulation* simulation_ = nullptr;
+    std::stop_callback<std::function<void()>> canceller_{stop_token_,
+                                                         [connection = client_.connection_] {
+                                                             connection->cancel();
+                                                         }};
 };
 
 // This node's replica of the state machine T. It applies commands, answers queries, runs timers,
 // writes checkpoints and transfers snapshots. Only one thread may use it, except for stop().
+// If the program does not catch a Fatal of its replica, it exits with the exception's exit code.
 template <typename T> class Replica {
   public:
     // Locks the directory and loads its checkpoint, without waiting for the daemon. Throws Fatal.
@@ -552,21 +559,26 @@ template <typename T> class Replica {
     bool dispatch(std::chrono::milliseconds timeout = {});
 
     // Runs `task` in its own thread each time that this replica has become master and caught up,
-    // and cancels it when that ends. Two runs never overlap. If the task throws, the replica logs
-    // the exception and starts the task again after a second. Call this function at most once,
-    // before run(). The task must reach the state only through Mastership::client().
-    void while_master(std::function<void(Mastership<T>&)> task);
+    // and cancels it when that ends or the version changes. Two runs never overlap. If the task
+    // throws, the replica reports a fault and starts the task again after a second. The task must
+    // reach the state only through Mastership::client().
+    //
+    // This function and the next two set the handler for the class V and the versions that inherit
+    // from V. Call them before run(), which throws Fatal if only some of T and its predecessors
+    // have a handler. Pass nullptr for a class that needs none.
+    template <typename V = T> void while_master(detail::Handler<Mastership<V>> task);
 
     // Calls `handler` when the state may be used: after the replay at startup, and again after a
-    // snapshot has replaced the state. Rebuild everything that you derive from the state there.
-    void on_ready(std::function<void(const T&)> handler);
+    // snapshot or an upgrade has replaced it. Rebuild everything that you derive from it there.
+    template <typename V = T> void on_ready(detail::Handler<const V> handler);
     // Calls `handler` after one or more writes have been applied, but never during a replay. Both
     // handlers run in dispatch(), which rethrows their exceptions, and they delay the replica.
-    void on_change(std::function<void(const T&)> handler);
+    template <typename V = T> void on_change(detail::Handler<const V> handler);
 
-    // Returns this replica's object, which may be out of date. The reference and the references to
-    // its parts are valid only until the replica is dispatched again.
-    const T& state() const;
+    // Returns this replica's object, which may be out of date. Throws std::logic_error unless V is
+    // the class of the group's version. The reference and the references to its parts are valid
+    // only until the replica is dispatched again.
+    template <typename V = T> const V& state() const;
     // Unstable: returns the handle for the functions of `<assent/machine.h>`.
     assent_replica_t* handle() const;
 

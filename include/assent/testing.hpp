@@ -155,11 +155,8 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     // function of the cluster returns when the task waits in Mastership::wait_for() or in its
     // client, which use the simulated time. That function also rethrows the task's exceptions. The
     // variables that the task uses must outlive the cluster.
-    void while_master(std::function<void(Mastership<T>&)> task) {
-        task_.start([this, task = std::move(task)](uint64_t number, const std::stop_token& token) {
-            Mastership<T> mastership(task_, number, token);
-            task(mastership);
-        });
+    template <typename V = T> void while_master(detail::Handler<Mastership<V>> task) {
+        task_.start<T, V>(std::move(task));
     }
     // Cancels the task, and starts it again with a higher fencing number.
     void fail_over() { task_.fail_over(); }

@@ -131,14 +131,18 @@ void report(const std::string& line) { std::cout << line + "\n" << std::flush; }
 template <typename T> void run_master_task(assent::Mastership<T>& mastership) {
     const std::string number = to_string(mastership.fencing_number());
     const size_t count = mastership.client().call_local(&Journal::get_lines).size();
+    report(std::is_same_v<T, Journal> ? "running version 1" : "running version 2");
     report("task started " + number + " " + to_string(count));
     try {
         mastership.client().call(&Journal::append, "task " + number);
     } catch (const assent::Error& error) {
         report(std::string("the task's command failed: ") + error.what());
     }
-    mastership.wait_for(1h);
-    report("task cancelled " + number);
+    try {
+        mastership.client().wait_until([](uint64_t) { return false; }, 1h, &Journal::get_sender);
+    } catch (const assent::Fenced&) {
+        report("task cancelled " + number);
+    }
 }
 
 // No call has a timeout, so the loop stalls if a descriptor fails to become readable.
@@ -162,9 +166,11 @@ template <typename T> void run_own_loop(assent::Replica<T>& replica) {
 template <typename T> void serve(const std::vector<std::string>& words) {
     assent::Replica<T> replica(
         {.group = words.at(1), .directory = words.at(2), .member_timeout = kMemberTimeout});
-    replica.while_master(run_master_task<T>);
-    replica.on_ready([](const T& state) { report("ready " + to_string(state.lines.size())); });
-    replica.on_change([](const T& state) {
+    replica.template while_master<Journal>(run_master_task<Journal>);
+    if constexpr (!std::is_same_v<T, Journal>) replica.while_master(run_master_task<T>);
+    replica.template on_ready<Journal>(
+        [](const Journal& state) { report("ready " + to_string(state.lines.size())); });
+    replica.template on_change<Journal>([](const Journal& state) {
         if (!state.lines.empty() && state.lines.back() == "seen") report("changed to seen");
     });
     words[0] == "poll" ? run_own_loop(replica) : replica.run_until_signal();

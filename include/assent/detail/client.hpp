@@ -112,6 +112,8 @@ ResultCallback make_watch_callback(Changed changed, const Description* descripti
                const assent_result_t& result) { (*shared)(Result<R>(result, description)); };
 }
 
+[[noreturn]] inline void throw_cancelled() { throw Fenced("the master's task has been cancelled"); }
+
 // Replaces the daemon and the clock for the master's task in a TestCluster.
 class Simulation {
   public:
@@ -122,7 +124,7 @@ class Simulation {
     virtual void call(const Call& call, const ResultCallback& done) = 0;
     virtual void call_async(const Call& call, ResultCallback done) = 0;
     virtual Watch watch(const Call& call, ResultCallback changed) = 0;
-    virtual void dispatch(int timeout_ms) = 0;
+    virtual cs_error_t dispatch(int timeout_ms) = 0;
     // Waits until `is_done` returns true, the simulated `duration` has passed or the task is
     // cancelled. Returns false if the task is cancelled.
     virtual bool wait_for(std::chrono::milliseconds duration,
@@ -178,6 +180,11 @@ class Connection : public std::enable_shared_from_this<Connection> {
         return (*successor_)->current();
     }
 
+    // See assent_client_cancel(). A simulation knows by itself that its task is cancelled.
+    void cancel() {
+        if (!simulation_) assent_client_cancel(handle_);
+    }
+
     int fd() const { return simulation_ ? -1 : assent_client_fd_get(handle_); }
     uint64_t id() const { return simulation_ ? simulation_->id() : assent_client_id_get(handle_); }
 
@@ -226,10 +233,11 @@ class Connection : public std::enable_shared_from_this<Connection> {
     R wait_until(const Call& call, Predicate& is_wanted, std::chrono::milliseconds timeout) {
         if (simulation_) {
             std::optional<R> value;
-            simulation_->wait_for(timeout, [&] {
+            const bool is_running = simulation_->wait_for(timeout, [&] {
                 if (!is_wanted(std::as_const(value.emplace(this->call<R>(call))))) value.reset();
                 return value.has_value();
             });
+            if (!is_running) throw_cancelled();
             if (!value) throw_timeout(call, timeout);
             return std::move(*value);
         }
@@ -254,8 +262,10 @@ class Connection : public std::enable_shared_from_this<Connection> {
     }
 
     void dispatch(int timeout_ms) {
-        simulation_ ? simulation_->dispatch(timeout_ms)
-                    : check(assent_client_dispatch(handle_, timeout_ms));
+        const cs_error_t error = simulation_ ? simulation_->dispatch(timeout_ms)
+                                             : assent_client_dispatch(handle_, timeout_ms);
+        // The first return lets a task test its stop token. A loop that does not would then spin.
+        if (error != CS_ERR_INTERRUPT || std::exchange(has_seen_cancellation_, true)) check(error);
         if (callback_error_) std::rethrow_exception(std::exchange(callback_error_, nullptr));
     }
 
@@ -302,6 +312,7 @@ class Connection : public std::enable_shared_from_this<Connection> {
     };
 
     static void check(cs_error_t error) {
+        if (error == CS_ERR_INTERRUPT) throw_cancelled();
         if (error != CS_OK) throw NotDone(assent_error_detail());
     }
 
@@ -390,7 +401,8 @@ class Connection : public std::enable_shared_from_this<Connection> {
     std::mutex mutex_;
     std::list<std::unique_ptr<Pending>> pending_;
     std::map<uint64_t, ResultCallback> watches_;
-    // Only the thread that dispatches uses this field.
+    // Only the thread that dispatches uses these fields.
+    bool has_seen_cancellation_ = false;
     std::exception_ptr callback_error_;
 };
 

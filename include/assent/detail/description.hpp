@@ -62,6 +62,9 @@ template <typename M>
 concept Method = std::is_member_function_pointer_v<M>;
 template <typename T>
 concept HasPrevious = Struct<typename T::Previous>;
+
+// A function that takes a reference to an Argument, or nullptr. It does not take part in deduction.
+template <typename Argument> using Handler = std::type_identity_t<std::function<void(Argument&)>>;
 template <typename M, typename T>
 concept MethodOf = Method<M> && std::is_base_of_v<typename Signature<M>::Class, T>;
 template <typename M> using ResultOf = typename Signature<M>::Result;

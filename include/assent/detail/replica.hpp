@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <condition_variable>
 #include <cstdio>
+#include <cstdlib>
 #include <thread>
 
 namespace assent {
@@ -25,18 +26,116 @@ inline bool wait_unless_stopped(const std::stop_token& token, std::chrono::milli
     return !token.stop_requested();
 }
 
+// Makes an uncaught Fatal end the process with its exit code instead of SIGABRT, so that systemd
+// does not keep restarting a program that does not fit its data.
+inline void install_terminate_handler() {
+    static const std::terminate_handler previous = std::set_terminate([] {
+        try {
+            if (std::current_exception()) throw;
+        } catch (const Fatal& error) {
+            std::fprintf(stderr, "assent: %s\n", error.what());
+            std::_Exit(error.exit_code());
+        } catch (...) {
+            // The previous handler reports all other exceptions.
+        }
+        previous();
+    });
+}
+
+// One kind of handler for each class of a program.
+template <typename Function> class Handlers {
+  public:
+    // `name` is that of the function with which the author sets a handler.
+    explicit Handlers(std::string name) : name_(std::move(name)) {}
+
+    // Sets the handler of V for each class that inherits from V, among T and its predecessors.
+    // `make` receives a null pointer to such a class, and returns its Function.
+    template <typename T, typename V, typename Make> void set(const Make& make) {
+        Entry& entry = entries_[description_of<T>().version];
+        if constexpr (std::is_base_of_v<V, T>) {
+            const uint32_t owner = description_of<V>().version;
+            if (owner >= entry.owner) entry = {owner, make(static_cast<T*>(nullptr))};
+        }
+        if constexpr (HasPrevious<T>) set<typename T::Previous, V>(make);
+    }
+
+    // Returns the handler of a version, which may be empty.
+    Function find(uint32_t version) const {
+        return entries_.contains(version) ? entries_.at(version).function : nullptr;
+    }
+
+    // Throws Fatal if handlers were set for only some of the classes.
+    void require_complete() const {
+        for (const auto& [version, entry] : entries_) {
+            if (entry.owner) continue;
+            throw Fatal(name_ + "() has no function for version " + std::to_string(version) +
+                            ", but each version runs only its own code. Also call " + name_ +
+                            "<Class>(function) with the class of that version, or pass nullptr if "
+                            "it needs no function",
+                        78);
+        }
+    }
+
+  private:
+    struct Entry {
+        // The version of the class for which the handler was written, or 0 if none was set.
+        uint32_t owner = 0;
+        Function function{};
+    };
+
+    std::string name_;
+    std::map<uint32_t, Entry> entries_;
+};
+
+using Task = std::function<void(uint64_t fencing_number, const std::stop_token&)>;
+
+// `backend` is the first argument for the constructor of Mastership.
+template <typename V, typename Backend>
+Task make_task(Backend backend, std::function<void(Mastership<V>&)> task) {
+    if (!task) return nullptr;
+    const auto shared = std::make_shared<decltype(task)>(std::move(task));
+    return [backend, shared](uint64_t number, const std::stop_token& token) {
+        Mastership<V> mastership(backend, number, token);
+        (*shared)(mastership);
+    };
+}
+
+// Runs the task of one mastership, in a replica or in a TestCluster.
+class TaskRunner {
+  protected:
+    ~TaskRunner() = default;
+
+    // Runs `task` until it returns or is cancelled, and restarts it after exceptions.
+    void run_task(const Task& task, uint64_t number, const std::stop_token& token) {
+        while (!token.stop_requested()) {
+            begin_run(number);
+            try {
+                task(number, token);
+                return end_run(false);
+            } catch (...) {
+                end_run(!token.stop_requested());
+            }
+            pause(token, std::chrono::seconds(1));
+        }
+    }
+
+  private:
+    virtual void begin_run(uint64_t number) = 0;
+    // If the task has thrown an exception, that is the current exception.
+    virtual void end_run(bool has_failed) = 0;
+    virtual void pause(const std::stop_token& token, std::chrono::milliseconds duration) = 0;
+};
+
 // Starts and cancels a task as the fencing number changes. A thread of its own does this, because
 // requesting a stop runs the task's stop callbacks, and waiting for the task may take long. Neither
 // may block the replica.
-class TaskSupervisor {
+class TaskSupervisor final : TaskRunner {
   public:
-    using Task = std::function<void(uint64_t fencing_number, const std::stop_token&)>;
     using Report = std::function<void(const char* message, bool was_cancelled)>;
 
-    // `report` receives the exceptions of the task. `finished` runs after finish() has been called
-    // and the task has ended.
-    TaskSupervisor(Task task, Report report, std::function<void()> finished)
-        : task_(std::move(task)), report_(std::move(report)), finished_(std::move(finished)) {
+    // `report` receives the exceptions of the task.
+    TaskSupervisor(assent_replica_t* replica, Report report)
+        : replica_(replica), report_(std::move(report)) {
         sem_init(&changed_, 0, 0);
         thread_ = std::thread([this] { supervise(); });
     }
@@ -46,21 +145,21 @@ class TaskSupervisor {
         sem_destroy(&changed_);
     }
 
-    // Cancels the current run, and starts another afterwards unless `number` is 0.
-    void set_fencing_number(uint64_t number) {
-        wanted_number_ = number;
+    // If `number` is new, cancels the current run, and then starts `task` unless `number` is 0.
+    void set_task(uint64_t number, Task task) {
+        const std::lock_guard lock(mutex_);
+        wanted_number_ = task ? number : 0;
+        wanted_task_ = std::move(task);
         sem_post(&changed_);
     }
 
-    // Cancels the current run and prevents further ones. This function is async-signal-safe.
+    // Cancels the current run and then stops the replica. This function is async-signal-safe.
     void finish() {
         is_finishing_ = true;
         sem_post(&changed_);
     }
 
   private:
-    static constexpr std::chrono::seconds kRestartDelay{1};
-
     void supervise() {
         std::jthread run;
         uint64_t running_number = 0;
@@ -70,29 +169,31 @@ class TaskSupervisor {
             } else if (run.joinable()) {
                 run = {};  // Requests a stop and waits for the thread.
                 running_number = 0;
-            } else if ((running_number = wanted_number_) != 0) {
-                run = std::jthread([this, running_number](const std::stop_token& token) {
-                    run_task(running_number, token);
-                });
+            } else if (const std::lock_guard lock(mutex_); (running_number = wanted_number_) != 0) {
+                run = std::jthread(
+                    [this, running_number, task = wanted_task_](const std::stop_token& token) {
+                        run_task(task, running_number, token);
+                    });
             }
         }
         run = {};
-        finished_();
+        assent_replica_stop(replica_);
     }
 
-    void run_task(uint64_t number, const std::stop_token& token) {
-        do {
-            try {
-                return task_(number, token);
-            } catch (...) {
-                report_(current_exception_message(), token.stop_requested());
-            }
-        } while (wait_unless_stopped(token, kRestartDelay));
+    void begin_run(uint64_t number) override { assent_replica_task_begin(replica_, number); }
+    void end_run(bool has_failed) override {
+        if (std::current_exception()) report_(current_exception_message(), !has_failed);
+        assent_replica_task_end(replica_, has_failed ? current_exception_message() : nullptr);
+    }
+    void pause(const std::stop_token& token, std::chrono::milliseconds duration) override {
+        wait_unless_stopped(token, duration);
     }
 
-    Task task_;
+    assent_replica_t* replica_;
     Report report_;
-    std::function<void()> finished_;
+    // Keeps `wanted_task_` and `wanted_number_` consistent.
+    std::mutex mutex_;
+    Task wanted_task_;
     std::atomic<uint64_t> wanted_number_ = 0;
     std::atomic<bool> is_finishing_ = false;
     sem_t changed_;
@@ -104,6 +205,7 @@ class Server {
   public:
     Server(ReplicaOptions options, std::unique_ptr<Instance> instance)
         : options_(std::move(options)), instance_(std::move(instance)) {
+        install_terminate_handler();
         instance_->server = this;
         const assent_replica_options_t converted = {
             sizeof converted,
@@ -116,8 +218,8 @@ class Server {
             static_cast<uint32_t>(clamp_ms(options_.member_timeout, 1)),
             options_.log ? &on_log : nullptr,
             &on_mastership,
-            &run_handler<&Server::ready_handler>,
-            &run_handler<&Server::change_handler>};
+            &run_handler<&Server::ready_handlers>,
+            &run_handler<&Server::change_handlers>};
         check(assent_replica_open(&converted, &instance_->type(), instance_.get(), &handle_));
     }
     Server(const Server&) = delete;
@@ -130,6 +232,10 @@ class Server {
     const Instance& instance() const { return *instance_; }
 
     bool dispatch(int timeout_ms) {
+        tasks.require_complete();
+        ready_handlers.require_complete();
+        change_handlers.require_complete();
+        if (!std::exchange(has_started_, true)) update_task();
         const cs_error_t error = assent_replica_dispatch(handle_, timeout_ms);
         if (handler_error_) std::rethrow_exception(std::exchange(handler_error_, nullptr));
         if (error == CS_OK) return true;
@@ -138,24 +244,23 @@ class Server {
         return false;
     }
 
-    // The replica keeps serving until the task has ended, because the task may be waiting for it.
+    // The replica keeps serving until the task has ended, so that the group does not wait for it.
     void stop() { supervisor_ ? supervisor_->finish() : assent_replica_stop(handle_); }
 
-    void set_task(TaskSupervisor::Task task) {
-        if (supervisor_) throw std::logic_error("while_master() was called twice");
-        supervisor_ = std::make_unique<TaskSupervisor>(
-            std::move(task),
-            [this](const char* message, bool was_cancelled) {
-                report_task_error(message, was_cancelled);
-            },
-            [this] { assent_replica_stop(handle_); });
-        supervisor_->set_fencing_number(fencing_number_);
+    void start_supervisor() {
+        if (!supervisor_)
+            supervisor_ =
+                std::make_unique<TaskSupervisor>(handle_,
+                                                 std::bind_front(&Server::report_task_error, this));
+        update_task();
     }
 
     void end_task() { supervisor_.reset(); }
 
-    std::function<void()> ready_handler;
-    std::function<void()> change_handler;
+    using StateHandlers = Handlers<std::function<void(const void* object)>>;
+    Handlers<Task> tasks{"while_master"};
+    StateHandlers ready_handlers{"on_ready"};
+    StateHandlers change_handlers{"on_change"};
 
   private:
     // The priorities of syslog(3), whose macros would collide with names in the author's code.
@@ -177,8 +282,16 @@ class Server {
         std::fprintf(stderr, "assent: %s\n", message);
     }
 
+    uint32_t version() const { return instance_->description().version; }
+
+    // Before the first dispatch(), the program may still be setting its tasks.
+    void update_task() {
+        if (supervisor_ && has_started_)
+            supervisor_->set_task(fencing_number_, tasks.find(version()));
+    }
+
     void report_task_error(const char* message, bool was_cancelled) const {
-        const std::string text = was_cancelled ? "the master's task failed after it was cancelled: "
+        const std::string text = was_cancelled ? "the master's task ended with an exception: "
                                                : "the master's task failed and will be restarted: ";
         log(was_cancelled ? kLogInfo : kLogError, (text + message).c_str());
     }
@@ -190,13 +303,14 @@ class Server {
     static void on_mastership(void* instance, uint64_t fencing_number) {
         Server& self = *static_cast<Instance*>(instance)->server;
         self.fencing_number_ = fencing_number;
-        if (self.supervisor_) self.supervisor_->set_fencing_number(fencing_number);
+        self.update_task();
     }
 
     template <auto kHandler> static void run_handler(void* instance) noexcept {
         Server& self = *static_cast<Instance*>(instance)->server;
         try {
-            if (self.*kHandler) (self.*kHandler)();
+            if (const auto handler = (self.*kHandler).find(self.version()))
+                handler(self.instance_->object());
         } catch (...) {
             if (!self.handler_error_) self.handler_error_ = std::current_exception();
         }
@@ -206,9 +320,21 @@ class Server {
     std::unique_ptr<Instance> instance_;
     assent_replica_t* handle_ = nullptr;
     uint64_t fencing_number_ = 0;
+    bool has_started_ = false;
     std::unique_ptr<TaskSupervisor> supervisor_;
     std::exception_ptr handler_error_;
 };
+
+template <typename T, typename V>
+void set_state_handler(Server::StateHandlers& handlers, std::function<void(const V&)> handler) {
+    // All copies share the handler, because it may have mutable captures.
+    const auto shared = std::make_shared<detail::Handler<const V>>(std::move(handler));
+    handlers.set<T, V>([&]<typename Class>(Class*) {
+        return [shared](const void* object) {
+            if (*shared) (*shared)(*static_cast<const Class*>(object));
+        };
+    });
+}
 
 // Stops a server at SIGINT or SIGTERM for as long as this object exists.
 class StopAtSignal {
@@ -277,24 +403,28 @@ template <typename T> bool Replica<T>::dispatch(std::chrono::milliseconds timeou
     return server_->dispatch(detail::clamp_ms(timeout, 0));
 }
 
-template <typename T> void Replica<T>::while_master(std::function<void(Mastership<T>&)> task) {
-    server_->set_task(
-        [this, task = std::move(task)](uint64_t number, const std::stop_token& token) {
-            Mastership<T> mastership(*this, number, token);
-            task(mastership);
-        });
+template <typename T>
+template <typename V>
+void Replica<T>::while_master(detail::Handler<Mastership<V>> task) {
+    server_->tasks.set<T, V>(
+        [made = detail::make_task<V>(handle(), std::move(task))](void*) { return made; });
+    server_->start_supervisor();
 }
 
-template <typename T> void Replica<T>::on_ready(std::function<void(const T&)> handler) {
-    server_->ready_handler = [this, handler = std::move(handler)] { handler(state()); };
+template <typename T>
+template <typename V>
+void Replica<T>::on_ready(detail::Handler<const V> handler) {
+    detail::set_state_handler<T, V>(server_->ready_handlers, std::move(handler));
 }
 
-template <typename T> void Replica<T>::on_change(std::function<void(const T&)> handler) {
-    server_->change_handler = [this, handler = std::move(handler)] { handler(state()); };
+template <typename T>
+template <typename V>
+void Replica<T>::on_change(detail::Handler<const V> handler) {
+    detail::set_state_handler<T, V>(server_->change_handlers, std::move(handler));
 }
 
-template <typename T> const T& Replica<T>::state() const {
-    return server_->instance().template object_as<T>();
+template <typename T> template <typename V> const V& Replica<T>::state() const {
+    return server_->instance().template object_as<V>();
 }
 
 template <typename T> assent_replica_t* Replica<T>::handle() const { return server_->handle(); }

@@ -6,7 +6,7 @@ namespace assent::detail {
 
 // The task has its own thread, but it runs only while the test's thread waits for it, so a test is
 // deterministic.
-class TestTask final : public Simulation {
+class TestTask final : public Simulation, TaskRunner {
   public:
     explicit TestTask(TestReplicas& replicas) : replicas_(replicas) {}
     ~TestTask() override {
@@ -17,20 +17,28 @@ class TestTask final : public Simulation {
 
     // ---- Functions for the test's thread
 
-    void start(TaskSupervisor::Task task) {
-        if (task_) throw std::logic_error("while_master() was called twice");
-        task_ = std::move(task);
-        replicas_.after_write = [this] { resume(); };
-        fail_over();
+    template <typename T, typename V> void start(std::function<void(Mastership<V>&)> handler) {
+        const Task task = make_task<V>(std::ref<Simulation>(*this), std::move(handler));
+        tasks_.set<T, V>([&]<typename Class>(Class*) {
+            if (description_of<Class>().version == get_version()) stop_.request_stop();
+            return task;
+        });
+        replicas_.after_write = [this] {
+            tasks_.require_complete();
+            resume();
+        };
+        if (stop_.stop_requested()) resume();
     }
     void fail_over() {
-        if (!task_) throw std::logic_error("call while_master() before fail_over()");
+        if (!replicas_.after_write)
+            throw std::logic_error("call while_master() before fail_over()");
         stop_.request_stop();
         resume();
     }
     void fail_over_before(std::string command) { fenced_command_ = std::move(command); }
 
     void advance(uint64_t duration_us) {
+        tasks_.require_complete();
         const uint64_t end_us = replicas_.time_us() + duration_us;
         for (;;) {
             if (replicas_.advance_towards(std::min(end_us, wake_us_))) continue;
@@ -43,6 +51,7 @@ class TestTask final : public Simulation {
 
     uint64_t id() const override { return caller_.id; }
     void join() override {
+        require_uncancelled();
         has_joined_ = true;
         replicas_.report_event(ASSENT_CLIENT_JOINED, caller_.id, caller_.node);
     }
@@ -55,7 +64,9 @@ class TestTask final : public Simulation {
         deliveries_.push_back(std::make_shared<Delivery>(Delivery{std::move(done), result}));
     }
     Watch watch(const Call& call, ResultCallback changed) override {
+        require_uncancelled();
         const auto delivery = std::make_shared<Delivery>(Delivery{std::move(changed)});
+        delivery->is_watch = true;
         const auto query = replicas_.observe_query(call, caller_);
         query->callback = [this, delivery](const assent_result_t& result) {
             StepResult::receive(&result, &delivery->result);
@@ -67,7 +78,7 @@ class TestTask final : public Simulation {
         replicas_.watches_.push_back(query);
         return Watch([query, delivery] { query->is_cancelled = delivery->is_cancelled = true; });
     }
-    void dispatch(int timeout_ms) override {
+    cs_error_t dispatch(int timeout_ms) override {
         wait_for(std::chrono::milliseconds(timeout_ms), [this] { return !deliveries_.empty(); });
         for (size_t count = deliveries_.size(); count > 0 && !deliveries_.empty(); --count) {
             const Delivery delivery = *deliveries_.front();
@@ -75,8 +86,10 @@ class TestTask final : public Simulation {
             deliveries_.pop_front();
             assent_result_t view = delivery.result.view(replicas_.index_);
             view.flags |= delivery.flags;
+            if (delivery.is_watch && stop_.stop_requested()) continue;
             if (!delivery.is_cancelled) delivery.callback(view);
         }
+        return stop_.stop_requested() ? CS_ERR_INTERRUPT : CS_OK;
     }
     bool wait_for(std::chrono::milliseconds duration,
                   const std::function<bool()>& is_done) override {
@@ -103,21 +116,27 @@ class TestTask final : public Simulation {
         StepResult result{};
         uint32_t flags = 0;
         bool is_cancelled = false;
+        bool is_watch = false;
     };
+
+    uint32_t get_version() const { return replicas_.instance().description().version; }
+
+    void require_uncancelled() const {
+        if (stop_.stop_requested()) throw_cancelled();
+    }
 
     StepResult perform(const Call& call) {
         if (is_overdue_) throw Overdue();
         if (fenced_command_ == call.method && stop_.request_stop()) fenced_command_.clear();
-        for (const auto& entry : replicas_.type_.description().methods)
-            if (stop_.stop_requested() && entry->name == call.method &&
-                entry->kind != ASSENT_METHOD_QUERY)
-                return {ASSENT_CALL_FENCED, 108, "", "", "mastership has changed"};
+        if (stop_.stop_requested())
+            return {ASSENT_CALL_FENCED, 108, "", "", "the master's task has been cancelled"};
         return replicas_.run_call(call, caller_);
     }
 
     // Runs the task until it waits, and replaces a task that has been cancelled.
     void resume() {
         if (has_turn_) return;
+        if (std::exchange(version_, get_version()) != get_version()) stop_.request_stop();
         if (thread_.joinable()) give_turn();
         while (stop_.stop_requested() && !is_overdue_) {
             stop_ = {};
@@ -146,7 +165,8 @@ class TestTask final : public Simulation {
 
     void run() {
         try {
-            while (!run_once() && wait_for(std::chrono::seconds(1), nullptr)) continue;
+            if (const Task task = tasks_.find(version_))
+                run_task(task, fencing_number_, stop_.get_token());
         } catch (...) {
             error_ = std::current_exception();
         }
@@ -155,24 +175,21 @@ class TestTask final : public Simulation {
         turn_changed_.notify_all();
     }
 
-    // Returns false if the task has thrown an exception.
-    bool run_once() {
-        caller_ = {replicas_.make_client_id(), 1, "user:test"};
-        bool has_returned = false;
-        try {
-            task_(fencing_number_, stop_.get_token());
-            has_returned = true;
-        } catch (...) {
-            if (!stop_.stop_requested()) error_ = std::current_exception();
-        }
+    void begin_run(uint64_t) override { caller_ = {replicas_.make_client_id(), 1, "user:test"}; }
+    void end_run(bool has_failed) override {
+        if (has_failed) error_ = std::current_exception();
         deliveries_.clear();
         if (std::exchange(has_joined_, false))
             replicas_.report_event(ASSENT_CLIENT_LEFT, caller_.id, caller_.node);
-        return has_returned;
+    }
+    void pause(const std::stop_token&, std::chrono::milliseconds duration) override {
+        wait_for(duration, nullptr);
     }
 
     TestReplicas& replicas_;
-    TaskSupervisor::Task task_;
+    Handlers<Task> tasks_{"while_master"};
+    // The version for which the task has last started.
+    uint32_t version_ = 0;
     TestCaller caller_;
     bool has_joined_ = false;
     uint64_t fencing_number_ = 0;

@@ -100,6 +100,15 @@ void CallBatcher::send() {
     }
 }
 
+void CallBatcher::cancel(const std::string& reason) {
+    fail_batch(lanes_[kCommands], ASSENT_CALL_OUTCOME_UNKNOWN, reason);
+    for (Lane& lane : lanes_) {
+        fail_batch(lane, ASSENT_CALL_FENCED, reason);
+        for (CallPtr& call : std::exchange(lane.queued, {}))
+            fail_call(std::move(call), ASSENT_CALL_FENCED, reason);
+    }
+}
+
 // The calls of a request time out together, so their deadlines must be similar.
 void CallBatcher::take_batch(Lane& lane, lib::Time now) {
     size_t bytes = 0;
@@ -170,6 +179,7 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     Lane& lane = *static_cast<Lane*>(user);
     CallBatcher& self = *lane.owner;
     const std::lock_guard lock(self.mutex_);
+    if (lane.sent.empty()) return;  // See cancel().
     if (reply->outcome == ASSENT_CONFIRMED) {
         self.own_index_ = lane.confirmed_index = reply->index;
         self.own_cluster_ = self.read_cluster();
@@ -237,6 +247,7 @@ void CallBatcher::await_resumption(Lane& lane) {
 void CallBatcher::on_resumption(assent_handle_t, const assent_reply_t* reply, void* user) {
     Lane& lane = *static_cast<Lane*>(user);
     const std::lock_guard lock(lane.owner->mutex_);
+    if (lane.sent.empty()) return;  // See cancel().
     if (reply->error == CS_OK || can_resend_after_pause(lane.sent.back()->deadline))
         return lane.owner->requeue_batch(lane);
     lane.owner->fail_batch(lane, ASSENT_CALL_NOT_DONE, lane.last_failure = kCommandsArePaused);

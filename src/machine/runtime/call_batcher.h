@@ -72,6 +72,8 @@ class CallBatcher {
     bool can_send() const;
     // Submits a request for each idle lane that has calls.
     void send();
+    // Fails all calls with `reason`, and ignores their replies. No call may be added afterwards.
+    void cancel(const std::string& reason);
     // Makes later commands conditional on the membership that began at `index` in `cluster`.
     void mark_joined(uint64_t index, assent_cluster_id_t cluster);
     // Fills in the kind and the flags of a call whose kind is unspecified, provided that a replica

@@ -31,6 +31,7 @@ machine_sources = \
 	src/machine/runtime/state_machine.cc src/machine/runtime/state_machine.h \
 	src/machine/runtime/switch_attempt.cc src/machine/runtime/switch_attempt.h \
 	src/machine/runtime/switch_voter.cc src/machine/runtime/switch_voter.h \
+	src/machine/runtime/task_monitor.h \
 	src/machine/runtime/timers.h \
 	src/machine/runtime/versions.cc src/machine/runtime/versions.h
 

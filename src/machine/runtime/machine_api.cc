@@ -259,6 +259,14 @@ cs_error_t assent_replica_dispatch(assent_replica_t* replica, int timeout_ms) {
 
 void assent_replica_stop(assent_replica_t* replica) { replica->stop(); }
 
+void assent_replica_task_begin(assent_replica_t* replica, uint64_t fencing_number) {
+    replica->task_monitor().begin_run(fencing_number, assent::lib::Clock::now());
+}
+
+void assent_replica_task_end(assent_replica_t* replica, const char* error) {
+    (void)run_api_call([&] { replica->task_monitor().end_run(error, assent::lib::Clock::now()); });
+}
+
 void assent_replica_close(assent_replica_t* replica) { delete replica; }
 
 // ---- Clients
@@ -376,6 +384,10 @@ cs_error_t assent_client_finish(assent_client_t* client, uint64_t ticket, int ti
 
 void assent_client_abandon(assent_client_t* client, uint64_t ticket) {
     (void)run_api_call([&] { client->abandon(ticket); });
+}
+
+void assent_client_cancel(assent_client_t* client) {
+    (void)run_api_call([&] { client->cancel(); });
 }
 
 void assent_client_close(assent_client_t* client) { delete client; }

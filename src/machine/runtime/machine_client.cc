@@ -12,6 +12,7 @@ namespace {
 constexpr size_t kMaxOutstandingCalls = 65'536;
 constexpr size_t kMaxOutstandingBytes = 64 << 20;
 constexpr uint32_t kDefaultCallTimeoutMs = 5'000;
+constexpr const char* kTaskIsCancelled = "the master's task has been cancelled";
 
 void deliver_result(const PendingCall& call, assent_result_fn_t done, void* user) {
     assent_result_t result = view_result(call.result, call.index);
@@ -83,9 +84,21 @@ assent_model_v1_data_t MachineClient::make_model() const {
     return model;
 }
 
+void MachineClient::cancel() {
+    const Lock lock(mutex_);
+    is_cancelled_ = true;
+    batcher_.cancel(kTaskIsCancelled);
+    announce_changes();
+}
+
+void MachineClient::require_uncancelled() const {
+    if (is_cancelled_) throw FatalError(kTaskIsCancelled, CS_ERR_INTERRUPT);
+}
+
 // ---- Calls
 
 bool MachineClient::try_local_query(PendingCall& call) {
+    require_uncancelled();
     const bool is_local = replica_ && call.level == ASSENT_READ_LOCAL;
     uint64_t min_index = 0;
     if (call.kind == ASSENT_METHOD_UNSPECIFIED || is_local) {
@@ -101,6 +114,7 @@ bool MachineClient::try_local_query(PendingCall& call) {
 }
 
 void MachineClient::enqueue(CallPtr call) {
+    require_uncancelled();
     call->deadline = lib::Clock::now() + timeout_;
     batcher_.add(std::move(call));
 }
@@ -158,6 +172,7 @@ uint64_t MachineClient::begin_call(const assent_call_t& call) {
 }
 
 uint64_t MachineClient::begin_join(uint32_t timeout_ms) {
+    require_uncancelled();
     require_outside_callback();
     const auto pending = std::make_shared<PendingCall>();
     const auto listener = [this, pending](assent_handle_t handle,
@@ -189,6 +204,7 @@ void MachineClient::finish(uint64_t ticket, lib::Time until, assent_result_fn_t 
     if (found == tickets_.end()) throw FatalError("the ticket is unknown", CS_ERR_NOT_EXIST);
     const CallPtr call = found->second.call;
     if (!call->is_finished) wait(lock, until, [&call] { return call->is_finished; });
+    if (!call->is_finished) require_uncancelled();
     if (!call->is_finished) throw FatalError("the call has no result yet", CS_ERR_TIMEOUT);
     lock.unlock();
     abandon(ticket);
@@ -217,6 +233,7 @@ void MachineClient::complete_call(const CallPtr& call) {
 uint64_t MachineClient::watch(const assent_call_t& call, assent_result_fn_t changed, void* user) {
     require_outside_callback();
     const Lock lock(mutex_);
+    require_uncancelled();
     const uint64_t id = watches_.add(encode_call(call), changed, user);
     announce_changes();
     return id;
@@ -228,6 +245,7 @@ void MachineClient::wait_for_change(uint64_t watch, lib::Time until, assent_resu
     Lock lock(mutex_);
     watches_.request_change(watch);
     wait(lock, until, [&] { return watches_.has_change(watch) || !watches_.is_active(watch); });
+    require_uncancelled();
     if (!watches_.is_active(watch)) throw FatalError("the watch has ended", CS_ERR_NOT_EXIST);
     const std::optional<ClientWatches::Change> change = watches_.take_change(watch);
     if (!change) {
@@ -249,7 +267,7 @@ void MachineClient::unwatch(uint64_t watch) {
 // Watches that become due during these callbacks are left for the next dispatch.
 void MachineClient::deliver_changes(Lock& lock) {
     std::deque<uint64_t>& due = watches_.due_callbacks();
-    for (size_t count = due.size(); count > 0; --count) {
+    for (size_t count = due.size(); count > 0 && !is_cancelled_; --count) {
         const std::optional<ClientWatches::Change> change = watches_.take_change(due.front());
         due.pop_front();
         if (!change) continue;
@@ -264,7 +282,7 @@ void MachineClient::deliver_changes(Lock& lock) {
 
 template <typename Predicate>
 void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
-    while (!is_done()) {
+    while (!is_done() && !is_cancelled_) {
         if (batcher_.can_send()) {
             batcher_.send();
             announce_changes();
@@ -316,7 +334,7 @@ void MachineClient::announce_changes() {
     if (is_polling_) poller_wakeup_.signal();
     // A dispatch updates the descriptor once, when it ends.
     if (is_descriptor_used_ && !is_dispatching_)
-        borrowed_.reactor->set_readable(!finished_calls_.empty() ||
+        borrowed_.reactor->set_readable(is_cancelled_ || !finished_calls_.empty() ||
                                         !watches_.due_callbacks().empty() || batcher_.can_send());
 }
 
@@ -357,6 +375,7 @@ void MachineClient::dispatch(lib::Time until) {
     deliver_changes(lock);
     // Sending only now lets the calls that the callbacks have started share one request.
     batcher_.send();
+    if (finished_calls_.empty()) require_uncancelled();
 }
 
 int MachineClient::get_fd() {

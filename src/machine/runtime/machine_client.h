@@ -42,6 +42,7 @@ class MachineClient {
     uint64_t watch(const assent_call_t& call, assent_result_fn_t changed, void* user);
     void wait_for_change(uint64_t watch, lib::Time until, assent_result_fn_t done, void* user);
     void unwatch(uint64_t watch);
+    void cancel();
 
   private:
     using Lock = std::unique_lock<std::mutex>;
@@ -51,6 +52,8 @@ class MachineClient {
         std::unique_ptr<MemberThread> member_thread{};
     };
 
+    // Throws FatalError with CS_ERR_INTERRUPT after cancel().
+    void require_uncancelled() const;
     // Stores a ticket and returns its number. The caller holds the lock.
     uint64_t add_ticket(Ticket&& ticket);
     assent_model_v1_data_t make_model() const;
@@ -62,7 +65,8 @@ class MachineClient {
     // Sends `call` and waits until it is finished.
     void complete_call(const CallPtr& call);
 
-    // Sends calls and receives replies until `is_done` returns true or the time `until` has come.
+    // Sends calls and receives replies until `is_done` returns true, the time `until` has come or
+    // the client is cancelled.
     template <typename Predicate> void wait(Lock& lock, lib::Time until, Predicate is_done);
     // Waits until `until` for I/O and performs it. No other thread may be polling.
     void poll(Lock& lock, lib::Time until);
@@ -91,6 +95,8 @@ class MachineClient {
     // The number and size of the asynchronous calls, including those in `finished_calls_`.
     size_t outstanding_calls_ = 0;
     size_t outstanding_bytes_ = 0;
+    // This flag may also be read without the lock.
+    std::atomic<bool> is_cancelled_ = false;
     bool is_dispatching_ = false;
     bool is_polling_ = false;
     // `poller_wakeup_` wakes the thread that is polling, and `changed_` wakes the others.

@@ -253,6 +253,7 @@ lib::Time Replica::tick_components(lib::Time now) {
 void Replica::report_mastership(uint64_t fencing_number) {
     const uint64_t previous = std::exchange(reported_fencing_number_, fencing_number);
     if (!on_mastership_ || previous == fencing_number) return;
+    task_monitor_.set_fencing_number(fencing_number, lib::Clock::now());
     if (previous) on_mastership_(object_, 0);
     if (fencing_number) on_mastership_(object_, fencing_number);
 }
@@ -298,7 +299,10 @@ lib::Time Replica::publish_report(lib::Time now) {
                            counters.errors, uint64_t(counters.duration.count() / 1000)});
         hash += counters.calls;
     }
-    const std::vector<assent_fault_t> faults = list_faults();
+    std::vector<assent_fault_t> faults = list_faults();
+    const std::string task_fault = task_monitor_.describe_fault(now);
+    if (!task_fault.empty())
+        faults.insert(faults.begin(), {ASSENT_FAULT_TASK_FAILED, task_fault.c_str(), 0, 1});
     for (const assent_fault_t& fault : faults) hash = hash_bytes(fault.message, hash + fault.count);
     assent_report_t report{};
     report.size = sizeof report;

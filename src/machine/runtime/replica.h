@@ -24,6 +24,7 @@
 #include "machine/runtime/revision_voter.h"
 #include "machine/runtime/state_machine.h"
 #include "machine/runtime/switch_voter.h"
+#include "machine/runtime/task_monitor.h"
 
 namespace assent::machine {
 
@@ -40,6 +41,7 @@ class Replica {
     const std::string& group() const { return group_; }
     const std::string& address() const { return address_; }
     int fd() const { return reactor_.fd(); }
+    TaskMonitor& task_monitor() { return task_monitor_; }
 
     // Waits until `until` for work and performs it.
     void dispatch(lib::Time until);
@@ -152,6 +154,7 @@ class Replica {
     ResultAudit result_audit_;
     ResultCache result_cache_;
     ParkedWatches watches_;
+    TaskMonitor task_monitor_;
     // Why `machine_` is undefined and must be replaced with a snapshot, or empty.
     std::string state_loss_;
     // The history of the last confirmed write.

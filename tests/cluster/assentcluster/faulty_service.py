@@ -88,10 +88,18 @@ class Faulty:
         return self.count
 
 
-def print_fencing_number(mastership):
+def run_task(mastership):
     print("fencing number", mastership.fencing_number, flush=True)
+    # A test selects the task's fault by setting a timer with that name.
+    for timers in mastership.client.watch(Faulty.list_timers):
+        if not timers.error and "fail the task" in timers.value:
+            raise OSError("the mailer is missing")
+        if not timers.error and "hang the task" in timers.value:
+            print("the task hangs", flush=True)
+            signal.pause()
+    print("the watch has ended", flush=True)
 
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(levelname)s %(message)s")
-    Replica(Faulty, "kv", sys.argv[1], while_master=print_fencing_number).run()
+    Replica(Faulty, "kv", sys.argv[1], while_master=run_task).run()

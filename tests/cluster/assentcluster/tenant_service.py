@@ -17,17 +17,7 @@ from ipaddress import IPv4Address
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
-from assent.machine import (
-    Context,
-    Error,
-    Json,
-    Refused,
-    Replica,
-    command,
-    on_create,
-    on_upgrade,
-    query,
-)
+from assent.machine import Context, Json, Refused, Replica, command, on_create, on_upgrade, query
 
 REPLICA_PROCESS = os.getpid()
 
@@ -412,15 +402,11 @@ class Sizes2Alone(Sizes2):
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(levelname)s %(message)s")
-    try:
-        Replica(
-            globals()[sys.argv[2]],
-            "kv",
-            sys.argv[1],
-            on_ready=lambda state: logging.info("ready with %d", state.total()),
-            on_change=lambda state: logging.info("changed to %d", state.total()),
-            checkpoint_bytes=int(os.environ.get("CHECKPOINT_BYTES", 64 << 20)),
-        ).run()
-    except Error as error:
-        logging.error("%s", error)
-        sys.exit(error.exit_code)
+    Replica(
+        globals()[sys.argv[2]],
+        "kv",
+        sys.argv[1],
+        on_ready={object: lambda state: logging.info("ready with %d", state.total())},
+        on_change={object: lambda state: logging.info("changed to %d", state.total())},
+        checkpoint_bytes=int(os.environ.get("CHECKPOINT_BYTES", 64 << 20)),
+    ).run()

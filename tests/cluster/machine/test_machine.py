@@ -530,7 +530,13 @@ def check_rolling_upgrade(service):
             service.replicas[host.node], "assent: group kv: attached to assentd with version 2"
         )
         service.wait_settled()
+
+    def has_new_task_run():
+        return any(find_output(each, "running version 2") for each in service.replicas.values())
+
+    assert not has_new_task_run()
     assert cluster[1].ctl("machine", "upgrade", timeout=DEADLINE_S).json["version"] == 2
+    wait_for(has_new_task_run, DEADLINE_S, "the task of version 2")
     assert cluster[1].ctl("call", GROUP, "count").json["result"] == 1
 
     host = cluster.others(service.wait_settled().node)[0]

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from assentcluster import small_disk, wait_for
-from assentcluster.corosync_conf import SMALL_LEDGER
+from assentcluster.corosync_conf import SMALL_LEDGER, STEADY_MASTER
 from assentcluster.etcd import logged
 from assentcluster.faulty_replicas import start_faulty_service
 from assentcluster.shim import Shim
@@ -75,6 +75,29 @@ def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
         service.replicas.by_node[follower.node].kill()
         wait_for(lambda: client.call("count_members") == 2, 30, "the replica's removal")
         assert client.call("get_count") == 0
+
+
+@pytest.mark.parametrize("has_arbiter", [False, True])
+@pytest.mark.time_limit(180)
+def test_task_ends_with_its_mastership_and_reports_its_faults(has_arbiter):
+    with start_faulty_service(has_arbiter=has_arbiter, assent=STEADY_MASTER) as service:
+        old, new, client = (
+            service.cluster.wait_master(),
+            service.find_follower(),
+            service.clients[1],
+        )
+        client.call("start_timer", "fail the task", 3600)
+        wait_for(lambda: "task-failed" in service.list_findings(old), 30, "the finding")
+        assert "OSError: the mailer is missing" in old.ctl("check").out
+        client.call("start_timer", "fail the task", 0)
+        wait_for(lambda: "task-failed" not in service.list_findings(old), 30, "the recovery")
+
+        assert old.ctl("master", "move", new.node).rc == 0
+        wait_for(lambda: service.search_logs("the watch has ended"), 30, "the task's end")
+        client.call("start_timer", "hang the task", 3600)
+        wait_for(lambda: service.search_logs("the task hangs"), 30, "the new master's task")
+        assert new.ctl("master", "move", old.node).rc == 0
+        wait_for(lambda: "has not returned" in new.ctl("check").out, 30, "the finding")
 
 
 @pytest.mark.time_limit(180)

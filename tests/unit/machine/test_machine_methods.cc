@@ -349,51 +349,112 @@ TEST(DiskReserve, OnlyMarkedCommandHasTheFlagInCallsAndInTheType) {
     }
 }
 
-TEST(MasterTask, CancellationDoesNotBlockAndRunsDoNotOverlap) {
+TEST_F(MachineWithoutDaemon, CancellationDoesNotBlockAndTasksDoNotOverlap) {
+    assent::Replica<Journal> replica(options);
     Trace trace;
     std::promise<void> release;
     const std::shared_future<void> released = release.get_future();
-    assent::detail::TaskSupervisor supervisor(
-        [&](uint64_t number, const std::stop_token& token) {
-            std::promise<void> cancelling;
-            const std::stop_callback slow(token, [&] {
-                trace.add("cancel");
-                cancelling.set_value();
-                released.wait_for(60s);
-            });
-            trace.add("start " + std::to_string(number));
-            while (assent::detail::wait_unless_stopped(token, std::chrono::milliseconds::max()))
-                continue;
-            // The wait can end before the callback starts, and a return would then unregister it.
-            cancelling.get_future().wait_for(60s);
-        },
-        [&](const char* message, bool) { trace.add(message); }, [&] { trace.add("finished"); });
+    const auto task = [&](uint64_t number, const std::stop_token& token) {
+        std::promise<void> cancelling;
+        const std::stop_callback slow(token, [&] {
+            trace.add("cancel");
+            cancelling.set_value();
+            released.wait_for(60s);
+        });
+        trace.add("start " + std::to_string(number));
+        while (assent::detail::wait_unless_stopped(token, std::chrono::milliseconds::max()))
+            continue;
+        // The wait can end before the callback starts, and a return would then unregister it.
+        cancelling.get_future().wait_for(60s);
+    };
+    assent::detail::TaskSupervisor supervisor(replica.handle(), [&](const char* message, bool) {
+        trace.add(message);
+    });
 
-    supervisor.set_fencing_number(5);
+    supervisor.set_task(5, task);
     trace.wait_for(1);
-    supervisor.set_fencing_number(6);
+    supervisor.set_task(6, task);
     trace.wait_for(2);
-    supervisor.set_fencing_number(0);
-    supervisor.set_fencing_number(7);
+    supervisor.set_task(0, task);
+    supervisor.set_task(7, task);
     trace.add("release");
     release.set_value();
     trace.wait_for(4);
     supervisor.finish();
+    replica.run();
+    trace.add("finished");
     EXPECT_EQ(trace.wait_for(6),
               (Lines{"start 5", "cancel", "release", "start 7", "cancel", "finished"}));
 }
 
-TEST(MasterTask, ExceptionIsReportedAndTaskRestarts) {
+TEST_F(MachineWithoutDaemon, ExceptionIsReportedAndTaskRestarts) {
+    assent::Replica<Journal> replica(options);
     Trace trace;
     int runs = 0;
-    assent::detail::TaskSupervisor supervisor(
-        [&](uint64_t, const std::stop_token&) {
-            if (++runs == 1) throw std::runtime_error("broken");
-            trace.add("restarted");
-        },
-        [&](const char* message, bool) { trace.add(message); }, [] {});
-    supervisor.set_fencing_number(1);
+    const auto task = [&](uint64_t, const std::stop_token&) {
+        if (++runs == 1) throw std::runtime_error("broken");
+        trace.add("restarted");
+    };
+    assent::detail::TaskSupervisor supervisor(replica.handle(), [&](const char* message, bool) {
+        trace.add(message);
+    });
+    supervisor.set_task(1, task);
     EXPECT_EQ(trace.wait_for(2), (Lines{"broken", "restarted"}));
+}
+
+TEST_F(MachineWithoutDaemon, CancellationEndsCallsAndWaits) {
+    assent::Replica<Journal> replica(options);
+    std::stop_source stop;
+    assent::Mastership<Journal> master(replica.handle(), 1, stop.get_token());
+    auto& client = master.client();
+    std::vector<assent_call_status_t> statuses;
+    const auto record = [&](const assent::Result<void>& result) {
+        statuses.push_back(result.status());
+    };
+    client.call_async(record, &Journal::note, "sent");
+    client.dispatch();
+    client.call_async(record, &Journal::note, "queued");
+    const std::jthread canceller([&] { stop.request_stop(); });
+    EXPECT_THROW(client.wait_until([](size_t) { return true; }, 1min, &Journal::get_size),
+                 assent::Fenced);
+    client.wait();
+    EXPECT_EQ(statuses, (std::vector{ASSENT_CALL_OUTCOME_UNKNOWN, ASSENT_CALL_FENCED}));
+    EXPECT_THROW(client.dispatch(1min), assent::Fenced);
+    EXPECT_THROW(client.call_local(&Journal::get_size), assent::Fenced);
+}
+
+struct Journal2 : Journal {
+    static constexpr uint32_t version = 2;
+    using Previous = Journal;
+    static void describe(assent::Methods<Journal2>& methods) { methods.inherit<Journal>(); }
+};
+
+TEST_F(MachineWithoutDaemon, ForgottenHandlerExitsWith78) {
+    const auto serve = [this] {
+        assent::Replica<Journal2> replica(options);
+        replica.on_ready([](const Journal2&) {});
+        replica.dispatch();
+    };
+    // GoogleTest would catch the exception in its own thread.
+    EXPECT_EXIT(std::thread(serve).join(), testing::ExitedWithCode(78), "version 1.*on_ready<");
+}
+
+TEST(MasterTask, EachVersionRunsItsOwnOrAnInheritedTask) {
+    for (const bool has_own_task : {false, true}) {
+        Lines runs;
+        assent::TestCluster<Journal2, Journal> cluster;
+        if (has_own_task) {
+            cluster.while_master([&](auto&) { runs.push_back("new"); });
+            EXPECT_THROW(cluster.advance(1s), assent::Fatal);
+        }
+        cluster.while_master<Journal>([&](auto& master) {
+            runs.push_back("old");
+            master.wait_for(1h);
+        });
+        EXPECT_EQ(runs, Lines{"old"});
+        cluster.upgrade();
+        EXPECT_EQ(runs, (Lines{"old", has_own_task ? "new" : "old"}));
+    }
 }
 
 }  // namespace methods_test

@@ -182,6 +182,28 @@ TEST(MasterTask, WaitsForChangesAndRestartsAfterException) {
     EXPECT_EQ(seen, (std::vector{2, 3}));
 }
 
+// Waits until the task is cancelled, and checks that no later wait can hang or spin.
+void expect_waits_to_end(Master& master) {
+    auto& client = master.client();
+    const assent::Watch watch = client.watch([](assent::Result<int>) {}, &Cron::count);
+    EXPECT_THROW(client.wait_until([](int) { return false; }, 1h, &Cron::count), assent::Fenced);
+    client.dispatch(1h);
+    EXPECT_THROW(client.dispatch(1h), assent::Fenced);
+    EXPECT_THROW(client.call(&Cron::count), assent::Fenced);
+    EXPECT_THROW(client.join(), assent::Fenced);
+}
+
+TEST(MasterTask, CancellationEndsAllWaits) {
+    int completed_runs = 0;
+    Cluster cluster;
+    cluster.while_master([&](Master& master) {
+        expect_waits_to_end(master);
+        ++completed_runs;
+    });
+    cluster.fail_over();
+    EXPECT_EQ(completed_runs, 1);
+}
+
 TEST(ClientAfterFork, ReconnectsWithAnotherId) {
     std::optional<assent::Client<Cron>> client;
     client.emplace("cron", assent::ClientOptions{.address = "/nonexistent", .timeout = 1ms});

@@ -44,7 +44,8 @@ from ._errors import (
     Rejected,
     Unsupported,
 )
-from ._replica import Mastership, Replica
+from ._replica import Replica
+from ._task import Mastership
 from ._types import Json, register_type
 from ._watch import AsyncWatch, Result, Watch
 

@@ -17,7 +17,7 @@ from . import _native
 from ._codec import Codec, Mismatch, Untyped, Use, is_from_newer_version, parse
 from ._context import Context
 from ._definition import get_method, get_version
-from ._errors import Invalid, NoResult, NotDone, OutcomeUnknown, make_error
+from ._errors import Invalid, NoResult, NotDone, OutcomeUnknown, TaskCancelled, make_error
 from ._native import Kind, Reply, Status
 from ._watch import AsyncWatch, Mailbox, Watch
 
@@ -96,6 +96,13 @@ class Request:
             raise NoResult(f"{self.name} ran, but its result is invalid: {error}") from None
         finally:
             is_from_newer_version.reset(token)
+
+
+def _check(error: int) -> None:
+    if error == _native.ERROR_INTERRUPT:
+        raise TaskCancelled
+    if error != assent.ErrorCode.OK:
+        raise NotDone(_native.get_error_detail())
 
 
 def _make_timeout_error(method: Any, timeout: float) -> NotDone:
@@ -287,7 +294,7 @@ class Caller(Generic[_S]):
                     return change.value
                 if watch._clock() > deadline:
                     break
-        raise _make_timeout_error(method, timeout)
+        raise TaskCancelled() if watch._is_task_cancelled else _make_timeout_error(method, timeout)
 
 
 class LocalReplica(Protocol):
@@ -405,11 +412,13 @@ class Connection(Generic[_S]):
         wait_ms = _WAIT_MS if threading.current_thread() is threading.main_thread() else -1
 
         def wait(handle: int) -> Reply | None:
-            if not ticket.value and begin(handle, argument, ticket) != assent.ErrorCode.OK:
-                raise NotDone(_native.get_error_detail())
+            if not ticket.value:
+                _check(begin(handle, argument, ticket))
             error, reply = _native.call_for_reply(
                 self._library.client_finish, handle, ticket, wait_ms
             )
+            if error == _native.ERROR_INTERRUPT:
+                raise TaskCancelled
             if reply is None and error == assent.ErrorCode.OK:
                 raise OutcomeUnknown("the result was lost, because copying it raised an exception")
             if reply is None and error != assent.ErrorCode.TIMEOUT:
@@ -433,9 +442,12 @@ class Connection(Generic[_S]):
     def _start_watch(self, request: Request, callback: Any) -> int:
         watch = ctypes.c_uint64()
         arguments = (self._library.client_watch, request.call, callback, None, watch)
-        if _native.call_deferring_signals(self._use_handle, *arguments) != assent.ErrorCode.OK:
-            raise NotDone(_native.get_error_detail())
+        _check(_native.call_deferring_signals(self._use_handle, *arguments))
         return watch.value
+
+    def _cancel(self) -> None:
+        with suppress(NotDone):
+            self._use_handle(self._library.client_cancel)
 
     def _stop_watch(self, watch: int) -> None:
         with suppress(NotDone):
@@ -514,8 +526,8 @@ class Client(Connection[_S], Caller[_S]):
             raise
         if error == assent.ErrorCode.NOT_EXIST:
             raise EOFError
-        if error not in (assent.ErrorCode.OK, assent.ErrorCode.TIMEOUT):
-            raise NotDone(_native.get_error_detail())
+        if error != assent.ErrorCode.TIMEOUT:
+            _check(error)
         return reply
 
     def join(self, timeout: float = 3.0) -> None:

@@ -44,6 +44,13 @@ class Fenced(CallError):
     exit_code = 108
 
 
+class TaskCancelled(Fenced):
+    """The error of a cancelled task's client. Programs know it only as Fenced."""
+
+    def __init__(self) -> None:
+        super().__init__("the master's task has been cancelled")
+
+
 class NotDone(CallError):
     """The call did not reach the replicas and had no effect. `cause` gives the reason."""
 
@@ -56,7 +63,7 @@ class OutcomeUnknown(CallError):
 
 class Fatal(Error):
     """A replica cannot start or continue. `error` is an assent.ErrorCode. `exit_code` is 78 if the
-    program is too old for the group, and 1 otherwise. A command may raise this to stop its replica
+    program does not fit the group, and 1 otherwise. A command may raise this to stop its replica
     after a failure that the other replicas may not share.
     """
 

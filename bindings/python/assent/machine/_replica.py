@@ -7,85 +7,96 @@ import ctypes
 import logging
 import os
 import signal
+import sys
 import threading
 import time
-from dataclasses import dataclass
+from traceback import format_exception_only
 from typing import Any, Callable, Generic, Iterator, TypeVar
 
 import assent
 
 from . import _native
 from ._client import Client, Connection
-from ._errors import Fatal
+from ._errors import Fatal, Fenced
 from ._host import Host, logger
+from ._task import Handler, Mastership, PerClass, Task, assign_handlers
 
 _S = TypeVar("_S")
 
 # The logging levels for the priorities of syslog(3).
 _LEVELS = [logging.CRITICAL] * 3 + [logging.ERROR, logging.WARNING] + [logging.INFO] * 2
-_TASK_RETRY_SECONDS = 1.0
 _TASK_EXIT_SECONDS = 5.0
 _TASK_POLL_SECONDS = 0.005
 # A signal that another thread receives does not end a wait in the library, so waits are short.
 _WAIT_MS = 500
 
 
-@dataclass(frozen=True)
-class Mastership(Generic[_S]):
-    """The argument of a master task.
-
-    Another node may become master before `cancelled` is set. Pass `fencing_number` to every
-    external resource that the task changes, and make the resource reject lower numbers.
+class _ExitHook:
+    """A sys.excepthook that gives the process the exit code of an uncaught Fatal, so that systemd
+    does not keep restarting a program that does not fit its data.
     """
 
-    fencing_number: int
-    """Higher than all earlier numbers in the group."""
-    cancelled: threading.Event
-    """Set when this replica is no longer master, or is closed. The task must then return."""
-    client: Client[_S]
-    """A client whose commands raise Fenced once a newer master exists."""
+    def __init__(self) -> None:
+        self._previous = sys.excepthook
+
+    def __call__(self, kind: type[BaseException], error: BaseException, traceback: Any) -> None:
+        self._previous(kind, error, traceback)
+        if isinstance(error, Fatal) and not (sys.flags.inspect or hasattr(sys, "ps1")):
+            sys.exit(error.exit_code)
 
 
-class _TaskRunner(Generic[_S]):
-    """Runs the master task in one thread, so that two runs never overlap."""
+class _ReplicaTask(Task):
+    def __init__(self, replica: Replica[Any], function: Handler, number: int) -> None:
+        super().__init__(function, number)
+        self._replica, self._machine = replica, replica._host.definition.cls
 
-    def __init__(self, replica: Replica[_S], task: Callable[[Mastership[_S]], object]) -> None:
-        self._replica, self._task = replica, task
+    def _begin_run(self) -> Client[Any]:
+        self._replica._call_if_open(_native.library().replica_task_begin, self._number)
+        return Client(self._machine, replica=self._replica, fencing_number=self._number)
+
+    def _end_run(self, error: BaseException | None) -> None:
+        failure = None
+        if error is not None and not self.is_set():
+            logger.error("the master task raised an exception", exc_info=error)
+            lines = format_exception_only(type(error), error)
+            failure = _native.encode_text("".join(lines).strip())
+        elif error is not None and not isinstance(error, Fenced):
+            logger.info("the master task failed after it was cancelled", exc_info=error)
+        self._replica._call_if_open(_native.library().replica_task_end, failure)
+
+
+class _TaskRunner:
+    """Runs the tasks of all masterships in one thread, so that they never overlap."""
+
+    def __init__(self) -> None:
         self._changed = threading.Condition()
-        # The fencing number for which the task has yet to start, or 0.
-        self._next_number = 0
-        self._cancelled = threading.Event()
+        self._task: Task | None = None
         self._is_stopped = False
         self.thread = threading.Thread(target=self._run, name="assent master task", daemon=True)
 
-    def set_fencing_number(self, number: int) -> None:
+    def replace_task(self, task: Task | None) -> None:
         with self._changed:
-            self._cancelled.set()
-            self._next_number = number
+            if self._task:
+                self._task.set()
+            self._task = task
             self._changed.notify()
 
     def stop(self) -> None:
         with self._changed:
             self._is_stopped = True
-            self.set_fencing_number(0)
+            self.replace_task(None)
 
     def _run(self) -> None:
+        task = None
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._next_number or self._is_stopped)
+                while self._task is task and not self._is_stopped:
+                    self._changed.wait()
                 if self._is_stopped:
                     return
-                number, self._next_number = self._next_number, 0
-                cancelled = self._cancelled = threading.Event()
-            while not cancelled.is_set():
-                try:
-                    with self._replica._open_fenced_client(number) as client:
-                        self._task(Mastership(number, cancelled, client))
-                    break
-                except BaseException:
-                    level = logging.INFO if cancelled.is_set() else logging.ERROR
-                    logger.log(level, "the master task raised an exception", exc_info=True)
-                    cancelled.wait(_TASK_RETRY_SECONDS)
+                task = self._task
+            if task:
+                task.run()
 
 
 class Replica(Generic[_S]):
@@ -102,9 +113,9 @@ class Replica(Generic[_S]):
         directory: str | os.PathLike[str],
         *,
         address: str | None = None,
-        while_master: Callable[[Mastership[_S]], object] | None = None,
-        on_ready: Callable[[_S], object] | None = None,
-        on_change: Callable[[_S], object] | None = None,
+        while_master: Callable[[Mastership[_S]], object] | PerClass | None = None,
+        on_ready: Callable[[_S], object] | PerClass | None = None,
+        on_change: Callable[[_S], object] | PerClass | None = None,
         signal_readiness: bool = True,
         delegate_lease: bool = False,
         checkpoint_bytes: int = 64 << 20,
@@ -119,12 +130,20 @@ class Replica(Generic[_S]):
         a replica that is silent for `member_timeout` seconds. Raises Fatal.
 
         `on_ready` receives the object when it may be used: after the replay at startup, and again
-        after a snapshot has replaced it. `on_change` receives it after one or more writes, but
-        never during a replay. Neither may change the object. They delay the replica, and their
-        exceptions stop it. With `signal_readiness`, the replica tells systemd when it is ready.
+        after a snapshot or an upgrade has replaced it. `on_change` receives it after one or more
+        writes, but never during a replay. Neither may change the object. They delay the replica,
+        and their exceptions stop it. With `signal_readiness`, the replica notifies systemd when it
+        is ready.
+
+        If the class has a PREVIOUS, give each of the three functions as a dict from the classes to
+        their functions or None. A class that has no entry uses that of its base class.
+
+        If the program does not catch Fatal, it exits with the exception's `exit_code`.
         """
-        self._machine = machine
+        if not isinstance(sys.excepthook, _ExitHook):
+            sys.excepthook = _ExitHook()
         self._host = Host(machine)
+        self._tasks = assign_handlers("while_master", while_master, self._host.program)
         self._library = _native.library()
         # Protects the set of clients, and the handle against close().
         self._lock = threading.RLock()
@@ -133,7 +152,7 @@ class Replica(Generic[_S]):
         self._process = os.getpid()
         self._clients: set[Connection[_S]] = set()
         self._is_closing = False
-        self._runner = _TaskRunner(self, while_master) if while_master else None
+        self._runner = _TaskRunner() if while_master else None
         self._options = _native.ReplicaOptions(
             size=ctypes.sizeof(_native.ReplicaOptions),
             flags=_native.DELEGATE_LEASE * delegate_lease
@@ -146,12 +165,11 @@ class Replica(Generic[_S]):
             log=_native.LogFn(self._guard(self._log)),
         )
         if self._runner:
-            callback = self._guard(self._runner.set_fencing_number)
-            self._options.mastership = _native.MastershipFn(callback)
+            self._options.mastership = _native.MastershipFn(self._guard(self._replace_task))
         if on_ready:
-            self._options.ready = self._make_state_callback(on_ready)
+            self._options.ready = self._make_state_callback("on_ready", on_ready)
         if on_change:
-            self._options.changed = self._make_state_callback(on_change)
+            self._options.changed = self._make_state_callback("on_change", on_change)
         self._handle = ctypes.c_void_p()
         try:
             self._host.check(
@@ -179,8 +197,19 @@ class Replica(Generic[_S]):
 
         return run
 
-    def _make_state_callback(self, handler: Callable[[_S], object]) -> Any:
-        return _native.StateFn(self._guard(lambda: handler(self._host.object)))
+    def _make_state_callback(self, option: str, given: Handler | PerClass) -> Any:
+        handlers = assign_handlers(option, given, self._host.program)
+
+        def run() -> None:
+            if handler := handlers[self._host.definition.cls]:
+                handler(self._host.object)
+
+        return _native.StateFn(self._guard(run))
+
+    def _replace_task(self, number: int) -> None:
+        function = self._tasks[self._host.definition.cls] if number else None
+        if self._runner:
+            self._runner.replace_task(_ReplicaTask(self, function, number) if function else None)
 
     @staticmethod
     def _log(priority: int, message: bytes) -> None:
@@ -203,8 +232,10 @@ class Replica(Generic[_S]):
             client._open(options)
             self._clients.add(client)
 
-    def _open_fenced_client(self, fencing_number: int) -> Client[_S]:
-        return Client(self._machine, replica=self, fencing_number=fencing_number)
+    def _call_if_open(self, function: Callable[..., object], *arguments: object) -> None:
+        with self._lock:
+            if self._handle:
+                function(self._handle, *arguments)
 
     def _forget_client(self, client: Connection[_S]) -> None:
         with self._lock:
@@ -233,6 +264,8 @@ class Replica(Generic[_S]):
     def _dispatch(self, timeout_ms: int) -> bool:
         error = self._call_dispatch(timeout_ms)
         if error == _native.ERROR_INTERRUPT:
+            if runner := self._runner:
+                runner.stop()
             if self._host.fatal_error is not None:
                 raise self._host.fatal_error
             return False
@@ -286,9 +319,7 @@ class Replica(Generic[_S]):
 
     def stop(self) -> None:
         """Makes run() or serve() return. Any thread and any signal handler may call this method."""
-        with self._lock:
-            if self._handle:
-                self._library.replica_stop(self._handle)
+        self._call_if_open(self._library.replica_stop)
 
     def close(self) -> None:
         """Cancels the master task and waits up to 5 seconds for it. Then closes the clients that
@@ -318,7 +349,7 @@ class Replica(Generic[_S]):
             if time.monotonic() > deadline:
                 logger.warning("the master task has not returned, although it was cancelled")
                 return
-            # The task may be waiting for a command that this replica has yet to apply.
+            # The group must not wait for this replica while the task finishes.
             _native.call_deferring_signals(self._call_dispatch, 0)
             yield runner.thread
 

@@ -7,9 +7,9 @@ import threading
 from typing import Any, Callable, cast
 
 from ._client import Caller, Client, Request
-from ._errors import Fenced
+from ._errors import TaskCancelled
 from ._native import Reply
-from ._replica import _TASK_RETRY_SECONDS, Mastership
+from ._task import Handler, Task
 from ._watch import Watch
 
 __tracebackhide__ = True
@@ -17,16 +17,14 @@ __tracebackhide__ = True
 _MAX_TURN_SECONDS = 60.0
 
 
-class TaskRun(threading.Event):
-    """The task during one mastership, and the event that cancels it. The task has its own thread,
-    but runs only while the test's thread waits in resume(), so a test is deterministic.
+class TaskRun(Task):
+    """A task that has its own thread, but runs only while the test's thread waits in resume(), so
+    that a test is deterministic.
     """
 
-    def __init__(
-        self, cluster: Any, task: Callable[[Mastership[Any]], object], number: int
-    ) -> None:
-        super().__init__()
-        self.cluster, self.task, self._number = cluster, task, number
+    def __init__(self, cluster: Any, function: Handler, number: int) -> None:
+        super().__init__(function, number)
+        self.cluster = cluster
         # The simulated time at which the task's wait ends.
         self.wake_us = math.inf
         self._error: BaseException | None = None
@@ -64,27 +62,23 @@ class TaskRun(threading.Event):
         """Returns the first true result of `poll`, or None at the timeout or the cancellation."""
         self.exit_if_abandoned()
         end_us = self.cluster._time_us + math.ceil(min(round(seconds * 1e6, 3), 2**62))
-        while not (result := poll()) and not self.is_set() and self.cluster._time_us < end_us:
+        result = None
+        while not self.is_set() and not (result := poll()) and self.cluster._time_us < end_us:
             self.wake_us = end_us
             self._test_turn.release()
             self._task_turn.acquire()
         return result
 
+    def _begin_run(self) -> Client[Any]:
+        return cast(Client[Any], _TaskClient(self, self.cluster.add_client()))
+
+    def _end_run(self, error: BaseException | None) -> None:
+        if not self.is_set() or isinstance(error, AssertionError):
+            self._error = error
+
     def _run(self) -> None:
         self._task_turn.acquire()
-        while not self.is_set():
-            client = self.cluster.add_client()
-            try:
-                try:
-                    fenced = cast(Client[Any], _TaskClient(self, client))
-                    self.task(Mastership(self._number, self, fenced))
-                    break
-                finally:
-                    client.close()
-            except BaseException as error:
-                if not self.is_set() or isinstance(error, AssertionError):
-                    self._error = error
-            self.wait(_TASK_RETRY_SECONDS)
+        self.run()
         self._has_ended = True
         self._test_turn.release()
 
@@ -93,21 +87,33 @@ class _TaskClient(Caller[Any]):
     def __init__(self, run: TaskRun, client: Any) -> None:
         self._run, self._client = run, client
         self.id, self._class = client.id, client._class
+        self._is_cancelled = False
+
+    def _cancel(self) -> None:
+        self._is_cancelled = True
+
+    def _require_uncancelled(self) -> None:
+        self._run.exit_if_abandoned()
+        if self._is_cancelled:
+            raise TaskCancelled
+
+    def close(self) -> None:
+        self._client.close()
 
     def join(self, timeout: float = 3.0) -> None:
+        self._require_uncancelled()
         self._client.join()
 
     def _perform(self, request: Request) -> Any:
         run, cluster = self._run, self._run.cluster
-        run.exit_if_abandoned()
         if cluster._fenced_command == request.name and not run.is_set():
             cluster._fenced_command = None
             run.set()
-        if run.is_set() and not cluster._is_query(request.name):
-            raise Fenced("the fencing number is no longer current, because mastership has changed")
+        self._require_uncancelled()
         return self._client._perform(request)
 
     def _watch(self, request: Request) -> Watch[Any]:
+        self._require_uncancelled()
         inner: Watch[Any] = self._client._watch(request)
 
         def poll() -> Reply | None:
@@ -118,6 +124,7 @@ class _TaskClient(Caller[Any]):
 
         def fetch(seconds: float) -> Reply:
             reply: Reply | None = self._run.wait_for(poll, seconds)
+            self._require_uncancelled()
             if reply is None:
                 raise EOFError
             return reply

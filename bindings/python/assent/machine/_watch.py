@@ -8,7 +8,7 @@ import time
 from typing import Callable, Generic, TypeVar
 
 from . import _native
-from ._errors import CallError
+from ._errors import CallError, TaskCancelled
 from ._native import Reply
 
 _R = TypeVar("_R")
@@ -87,6 +87,7 @@ class Watch(_BaseWatch[_R]):
         """`fetch` waits up to the given seconds, and raises EOFError if no reply can follow."""
         super().__init__(decode, cancel)
         self._fetch, self._clock = fetch, clock
+        self._is_task_cancelled = False
 
     def get(self, timeout: float = math.inf) -> Result[_R] | None:
         """Returns the next result, or None after `timeout` seconds or at the end of the watch."""
@@ -95,6 +96,12 @@ class Watch(_BaseWatch[_R]):
             try:
                 reply = self._fetch(max(deadline - self._clock(), 0))
             except EOFError:
+                break
+            except TaskCancelled:
+                # A loop that ignores the end of the watch would otherwise spin.
+                if self._is_task_cancelled:
+                    raise
+                self._is_task_cancelled = True
                 break
             if reply is not None:
                 return self._make_result(reply)

@@ -24,7 +24,7 @@ import weakref
 from collections import Counter, deque
 from datetime import timedelta
 from itertools import combinations
-from typing import Any, Callable, Collection, Sequence, TypeVar
+from typing import Any, Callable, Collection, Mapping, Sequence, TypeVar
 
 import assent
 
@@ -37,7 +37,7 @@ from ._errors import Failed, NotDone
 from ._host import Failure, Host
 from ._native import Kind, Reply, Status
 from ._perturb import Environment
-from ._replica import Mastership
+from ._task import Mastership, PerClass, assign_handlers
 from ._test_task import TaskRun
 from ._watch import Mailbox, Watch
 
@@ -105,8 +105,14 @@ def _get_attributes(record: Any) -> dict[str, Any]:
 class _Image:
     """A copy of an object as a table from paths, such as "self.leases['bob']", to values."""
 
-    def __init__(self, root: Any, caches: Collection[str], name: str = "self") -> None:
+    def __init__(
+        self, root: Any, caches: Collection[str], name: str = "self", has_on_load: bool = False
+    ) -> None:
         self.values: dict[str, str] = {}
+        # The attributes that an @on_load method may have built. Their values are not compared,
+        # because an index such as a heap can have several correct forms.
+        self.derived: dict[str, str] = {}
+        self._has_on_load = has_on_load
         # Describes the places that refer to the same mutable object.
         self.aliases: list[str] = []
         self._caches = caches
@@ -123,8 +129,14 @@ class _Image:
         ancestors += (id(value),)
         if is_record:
             self.values[path] = "an object"
+            fields = getattr(value, "__dataclass_fields__", None)
             for name, item in _get_attributes(value).items():
-                if name not in self._caches:
+                if name in self._caches:
+                    continue
+                if self._has_on_load and fields is not None and name not in fields:
+                    self.values[f"{path}.{name}"] = "set"
+                    self.derived.update(_Image(item, self._caches, f"{path}.{name}").values)
+                else:
                     self._add(f"{path}.{name}", item, ancestors)
         elif isinstance(value, dict):
             self.values[path] = "a dict"
@@ -188,7 +200,7 @@ class _Replica(Host):
         weakref.finalize(self, self._library.machine_destroy, self.handle)
 
     def take_image(self) -> _Image:
-        return _Image(self.object, self._caches)
+        return _Image(self.object, self._caches, has_on_load=bool(self.definition.load_handler))
 
     def _describe_class(self) -> dict[str, str]:
         return {
@@ -376,6 +388,9 @@ class TestCluster(Caller[_S]):
         # The values of the wrong type that a backup has brought, counted by their classes.
         self._mistyped: Counter[type] = Counter()
         self._task_run: TaskRun | None = None
+        # The argument of while_master(), and the class for which the task has last started.
+        self._tasks: PerClass | None = None
+        self._task_class: type | None = None
         self._fencing_number = 0
         self._fenced_command: str | None = None
         self._client = self.add_client()
@@ -456,20 +471,20 @@ class TestCluster(Caller[_S]):
             "Check for a timer that sets itself without a delay, or advance in smaller steps."
         )
 
-    def while_master(self, task: Callable[[Mastership[_S]], object]) -> None:
+    def while_master(self, task: Callable[[Mastership[_S]], object] | PerClass) -> None:
         """Starts `task` as the master's Replica would, in place of any earlier task.
 
         The task and the test take turns. Each method of the cluster returns when the task waits in
         `cancelled.wait()` or in a watch, which use the simulated time. That method also raises the
-        task's exceptions.
+        task's exceptions. A dict gives the task of each class, including those of later upgrades.
         """
         self.stop_master_task()
-        self._fencing_number += 1
-        self._task_run = TaskRun(self, task, self._fencing_number)
+        self._tasks = task if isinstance(task, Mapping) else {self._replicas[0].cls: task}
         self._resume_task()
 
     def stop_master_task(self) -> None:
         """Cancels the task, and waits until it has returned."""
+        self._tasks = self._task_class = None
         run, self._task_run = self._task_run, None
         if run:
             run.set()
@@ -477,9 +492,9 @@ class TestCluster(Caller[_S]):
 
     def fail_over(self) -> None:
         """Cancels the task, and starts it again with a higher fencing number."""
-        if not self._task_run:
+        if self._tasks is None:
             raise RuntimeError("call while_master() before fail_over()")
-        self.while_master(self._task_run.task)
+        self.while_master(self._tasks)
 
     def fail_over_before(self, command: Callable[..., object]) -> None:
         """Causes one failover when the task next calls `command`. That call raises Fenced, so the
@@ -490,6 +505,16 @@ class TestCluster(Caller[_S]):
         self._fenced_command = command.__name__
 
     def _resume_task(self) -> None:
+        if self._tasks is None:
+            return
+        first = self._replicas[0]
+        function = assign_handlers("while_master", self._tasks, first.program)[first.definition.cls]
+        if self._task_class is None:
+            self._task_class = first.definition.cls
+            self._fencing_number += 1
+            self._task_run = TaskRun(self, function, self._fencing_number) if function else None
+        elif self._task_class is not first.definition.cls:
+            return self.fail_over()
         run = self._task_run
         if run and run.thread is not threading.current_thread():
             run.resume()
@@ -497,9 +522,6 @@ class TestCluster(Caller[_S]):
                 raise self._divergence
             if run.is_set():
                 self.fail_over()
-
-    def _is_query(self, name: str) -> bool:
-        return any(_has_query(replica, name) for replica in self._replicas)
 
     def join_node(self, node: int) -> None:
         """Reports that the replica of `node` has joined. Initially, no node is a member."""
@@ -721,8 +743,7 @@ class TestCluster(Caller[_S]):
                     self._fail(title, problem + reply.message, [cause])
             for _, execution in runs:
                 self._check_rules(title, execution)
-            # The result of a query may differ, because only one replica provides it.
-            if execution.kind is not Kind.QUERY:
+            if execution.kind is not Kind.QUERY or _depends_on_restart([run for _, run in runs]):
                 for first, second in combinations(runs, 2):
                     self._compare_executions(title, first, second)
         return title
@@ -768,6 +789,7 @@ class TestCluster(Caller[_S]):
             causes = list(dict.fromkeys(run.uses + other_run.uses))
             if one.definition.cls is not other.definition.cls:
                 causes.append(_VERSION_CAUSE)
+            causes = causes or _blame_index(run, other_run)
             causes = causes or run.before.aliases[:1] or [_GENERAL_CAUSES]
             self._report_difference(title, one, other, difference, causes)
 
@@ -809,6 +831,23 @@ class TestCluster(Caller[_S]):
                 "or build it in a method with @on_load)"
             )
             self._fail(title, problem, [cause])
+
+
+def _blame_index(one: _Execution, other: _Execution) -> list[str]:
+    difference = _find_difference(one.before.derived, other.before.derived)
+    cause = "{} was {} and {}, so the commands and the @on_load method build it differently"
+    return [cause.format(*difference)] if difference else []
+
+
+def _depends_on_restart(runs: list[_Execution]) -> bool:
+    """Returns whether only a restart can explain different results of a query. Other differences
+    are harmless, because only one replica provides the result.
+    """
+    return (
+        bool(_blame_index(runs[0], runs[-1]))
+        and not any(run.uses for run in runs)
+        and all(run.outcome == runs[0].outcome for run in runs[:-1])
+    )
 
 
 def _raise_failure(executions: list[_Execution]) -> None:
