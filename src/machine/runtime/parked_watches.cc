@@ -1,5 +1,7 @@
 #include "machine/runtime/parked_watches.h"
 
+#include <algorithm>
+
 #include "machine/runtime/framing.h"
 #include "machine/runtime/hash.h"
 #include "machine/runtime/handle_helpers.h"
@@ -11,12 +13,14 @@ namespace {
 
 constexpr size_t kMaxParkedWatches = 32'768;
 constexpr size_t kMaxParkedBytes = 64 << 20;
+// Further methods share one lane for each cost.
+constexpr size_t kMaxLanes = 256;
 // A query with more topics counts as depending on everything.
 constexpr size_t kMaxTopicsPerWatch = 256;
 // The limits for the results that are kept for sharing, and for the replies from one result.
 constexpr size_t kMaxEvaluationBytes = 16 << 20;
 constexpr size_t kMaxBurstBytes = 16 << 20;
-// Watches run in slices. They take at most a quarter of the replica's time, and at most a tenth
+// Watches run in slices. They take about a quarter of the replica's time, and about a tenth
 // while writes follow each other within kMaxWriteGap.
 constexpr std::chrono::milliseconds kSliceDuration{2};
 constexpr int kIdlePausePerSlice = 3;
@@ -61,6 +65,9 @@ void ParkedWatches::start(uint64_t token, const pb::MachineQuery& query, Sender 
     watch.prefix_lengths = {extend_identity(call.method(), call.arguments()),
                             extend_identity(watch.sender.principal, call.on_behalf_of()),
                             extend_identity(encode_u64(watch.client), call.idempotency_key())};
+    watch.call_hash =
+        hash_bytes(std::string_view(watch.identity).substr(0, watch.prefix_lengths[0]));
+    expiries_.emplace(watch.expiry(), token);
     watch.bytes = query.ByteSizeLong() + watch.identity.size();
     total_bytes_ += watch.bytes;
     tokens_[{watch.client, watch.id}] = token;
@@ -87,11 +94,14 @@ const ParkedWatches::Evaluations::value_type& ParkedWatches::evaluate(uint64_t t
     }
     pb::MachineReply reply;
     Dependencies dependencies;
+    const lib::Time start = lib::Clock::now();
     {
         const QueryScope scope(handle_, token);
         machine_.run_query(watch.call, watch.client, watch.sender, *reply.add_results(),
                            &dependencies);
     }
+    if (costs_.size() >= 2 * kMaxParkedWatches) costs_.clear();
+    costs_[watch.call_hash] = lib::Clock::now() - start < kSliceDuration ? Cost::low : Cost::high;
     reply.set_result_hash(hash_result(reply.results(0), history_));
     reply.set_history(history_);
     Evaluation evaluation{reply.result_hash(), reply.SerializeAsString(), {}};
@@ -109,8 +119,8 @@ void ParkedWatches::forget_evaluations() {
     evaluation_bytes_ = 0;
 }
 
-size_t ParkedWatches::serve_next() {
-    const uint64_t first = scheduled_.begin()->second;
+size_t ParkedWatches::serve_next(const Lane& lane) {
+    const uint64_t first = lane.scheduled.begin()->second;
     const auto& [prefix, evaluation] = evaluate(first, watches_.at(first));
     size_t replies = serve(first, evaluation);
     auto next = scheduled_by_identity_.lower_bound({prefix, 0});
@@ -131,7 +141,11 @@ bool ParkedWatches::serve(uint64_t token, const Evaluation& evaluation) {
     unschedule(token, watch);
     unsubscribe(token, watch);
     watch.topics = evaluation.topics;
-    watch.has_run = true;
+    if (!watch.has_run) {
+        expiries_.erase({watch.expiry(), token});
+        watch.has_run = true;
+        expiries_.emplace(watch.expiry(), token);
+    }
     subscribe(token, watch);
     return false;
 }
@@ -154,26 +168,33 @@ void ParkedWatches::remove(std::map<uint64_t, Watch>::iterator watch) {
     unsubscribe(watch->first, watch->second);
     unschedule(watch->first, watch->second);
     tokens_.erase({watch->second.client, watch->second.id});
+    expiries_.erase({watch->second.expiry(), watch->first});
     total_bytes_ -= watch->second.bytes;
     watches_.erase(watch);
 }
 
 void ParkedWatches::schedule(uint64_t token) {
     Watch& watch = watches_.at(token);
-    if (watch.turn) return;
-    scheduled_[watch.turn = ++last_turn_] = token;
+    if (watch.lane) return;
+    const auto known = costs_.find(watch.call_hash);
+    std::pair key(known == costs_.end() ? Cost::unknown : known->second,
+                  hash_bytes(watch.call.method()));
+    if (lanes_.size() >= kMaxLanes && !lanes_.contains(key)) key.second = 0;
+    watch.lane = &lanes_[key];
+    watch.lane->scheduled[watch.turn = ++last_turn_] = token;
     scheduled_by_identity_.emplace(watch.identity, token);
 }
 
 void ParkedWatches::unschedule(uint64_t token, Watch& watch) {
-    scheduled_.erase(std::exchange(watch.turn, 0));
+    if (watch.lane) std::exchange(watch.lane, nullptr)->scheduled.erase(watch.turn);
     scheduled_by_identity_.erase({watch.identity, token});
 }
 
+// A scheduled watch is unsubscribed until it has run, so further writes cost nothing for it.
 void ParkedWatches::observe_write() {
     forget_evaluations();
     busy_until_ = lib::Clock::now() + kMaxWriteGap;
-    is_general_outdated_ = !general_.empty();
+    while (!general_.empty()) schedule(general_.extract(general_.begin()).value());
     for (const uint64_t topic : machine_.notified_topics()) {
         for (auto it = subscriptions_.lower_bound({topic, 0});
              it != subscriptions_.end() && it->first == topic; it = subscriptions_.erase(it))
@@ -194,36 +215,43 @@ void ParkedWatches::clear() {
     while (!watches_.empty()) remove(watches_.begin());
 }
 
-lib::Time ParkedWatches::next_slice() const {
-    return std::max(idle_pause_end_, std::min(busy_pause_end_, busy_until_));
+lib::Time ParkedWatches::next_slice(const Lane& lane) const {
+    return std::max(lane.idle_pause_end, std::min(lane.busy_pause_end, busy_until_));
 }
 
+// Only one slice runs, so that writes and cheap watches wait for at most one slow query.
 lib::Time ParkedWatches::tick(lib::Time now) {
-    while (!watches_.empty() && watches_.begin()->second.expiry() <= now)
-        answer_unchanged(watches_.begin());
-    if (now >= next_slice()) run_scheduled(now);
-    const lib::Time expiry = watches_.empty() ? lib::kNever : watches_.begin()->second.expiry();
-    return scheduled_.empty() && !is_general_outdated_ ? expiry : std::min(expiry, next_slice());
+    while (!expiries_.empty() && expiries_.begin()->first <= now)
+        answer_unchanged(watches_.find(expiries_.begin()->second));
+    const auto is_due = [&](const auto& entry) { return next_slice(entry.second) <= now; };
+    std::erase_if(lanes_, [&](const auto& entry) {
+        return entry.second.scheduled.empty() && is_due(entry);
+    });
+    if (const auto due = std::ranges::find_if(lanes_, is_due); due != lanes_.end())
+        run_slice(due->second, now);
+    lib::Time next = expiries_.empty() ? lib::kNever : expiries_.begin()->first;
+    for (const auto& [key, lane] : lanes_)
+        if (!lane.scheduled.empty()) next = std::min(next, std::max(now, next_slice(lane)));
+    return next;
 }
 
-// A scheduled watch is unsubscribed until it has run, so further writes cost nothing for it.
-void ParkedWatches::run_scheduled(lib::Time now) {
-    if (std::exchange(is_general_outdated_, false)) {
-        while (!general_.empty()) schedule(general_.extract(general_.begin()).value());
-    }
-    if (scheduled_.empty()) return;
+void ParkedWatches::run_slice(Lane& lane, lib::Time now) {
     // A temporary failure of a query, such as a lack of memory, must not last until the next write.
     if (now >= evaluations_expiry_) {
         forget_evaluations();
         evaluations_expiry_ = now + std::chrono::milliseconds(kMaxWatchWaitMs);
     }
-    lib::Time end = now;
+    const lib::Time start = lib::Clock::now();
+    lib::Time end = start;
     int replies = 0;
-    for (; !scheduled_.empty() && end - now < kSliceDuration; end = lib::Clock::now())
-        replies += int(serve_next());
-    const lib::Clock::duration cost = end - now + replies * kReplyCost;
-    idle_pause_end_ = end + kIdlePausePerSlice * (end - now);
-    busy_pause_end_ = end + std::min(kBusyPausePerSlice * cost, kMaxBusyPause);
+    for (; !lane.scheduled.empty() && end - start < kSliceDuration; end = lib::Clock::now())
+        replies += int(serve_next(lane));
+    // The lanes that are pausing divide the time, so that more methods do not take more of it.
+    int shares = 1;
+    for (const auto& [key, other] : lanes_) shares += &other != &lane && other.busy_pause_end > end;
+    const lib::Clock::duration cost = end - start + replies * kReplyCost;
+    lane.idle_pause_end = end + shares * kIdlePausePerSlice * (end - start);
+    lane.busy_pause_end = end + shares * std::min(kBusyPausePerSlice * cost, kMaxBusyPause);
 }
 
 }  // namespace assent::machine
