@@ -171,7 +171,7 @@ typedef struct {
     /**
      * The master's wall-clock time since 1970. It stands still while the master's clock is up to a
      * minute behind an earlier value, and follows a larger correction backwards. In a query, it is
-     * the time of the last write.
+     * 0, because the time of an idle group stands still.
      */
     uint64_t time_us;
     /** The index of the write in the ledger. Several commands may share one write. */
@@ -347,6 +347,13 @@ cs_error_t assent_periodic_timer_set(const assent_context_t* context, const char
  */
 cs_error_t assent_timer_cancel(const assent_context_t* context, const char* name,
                                size_t name_length);
+
+/**
+ * @brief Test whether a timer is set.
+ *
+ * Returns 1 or 0, also in a query. A timer that runs once is removed before its command starts.
+ */
+int assent_timer_exists(const assent_context_t* context, const char* name, size_t name_length);
 
 /**
  * @brief Declare that the result of the running query depends on a topic.

@@ -124,8 +124,8 @@ class Context {
     Context(const Context&) = delete;
 
     // Returns the master's time, which decreases only if a clock is corrected by more than a
-    // minute. A query sees the time of the last write.
-    Time now() const { return Time(std::chrono::microseconds(values_.time_us)); }
+    // minute. Throws std::logic_error in a query; let a timer perform any expiry.
+    Time now() const;
     // Returns the ID of the calling client, or 0 in a timer.
     uint64_t sender() const { return read_caller(ASSENT_SAME_CLIENT).sender; }
     // Returns the authenticated caller: "user:NAME" on the local socket, "key:ID" over TCP, or ""
@@ -161,6 +161,10 @@ class Context {
                             M method, const Arguments&... arguments);
     // Cancels a timer, and returns whether it was set.
     bool cancel_timer(std::string_view name);
+    // Returns whether a timer is set. A timer that runs once is removed before its command starts.
+    bool has_timer(std::string_view name) const {
+        return assent_timer_exists(&values_, name.data(), name.size()) != 0;
+    }
 
     // Makes a watch repeat this query only after a command has passed one of the query's topics to
     // notify(). A query without topics is repeated after every command.

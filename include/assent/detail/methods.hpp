@@ -86,6 +86,14 @@ void Context::schedule(decltype(&assent_timer_set) set, std::string_view name, u
                                    entry->name.c_str(), bytes.data(), bytes.size()));
 }
 
+inline Time Context::now() const {
+    if (!values_.time_us)
+        throw std::logic_error(
+            "a query cannot read the time, because the time of an idle group stands still. Set a "
+            "timer in a command, and test it with has_timer()");
+    return Time(std::chrono::microseconds(values_.time_us));
+}
+
 inline bool Context::cancel_timer(std::string_view name) {
     const cs_error_t error = assent_timer_cancel(&values_, name.data(), name.size());
     if (error == CS_ERR_NOT_EXIST) return false;

@@ -208,6 +208,11 @@ cs_error_t assent_timer_cancel(const assent_context_t* context, const char* name
     return catch_exceptions([] { return set_error(CS_ERR_NOT_EXIST, "no timer has this name"); });
 }
 
+int assent_timer_exists(const assent_context_t* context, const char* name, size_t name_length) {
+    const Timers& timers = *static_cast<const CallContext*>(context)->timers;
+    return timers.by_name().contains(std::string_view(name, name_length));
+}
+
 // A lack of memory only delays the watch until its next periodic run.
 void assent_topic_depend(const assent_context_t* context, const char* topic, size_t length) {
     (void)run_api_call([&] {

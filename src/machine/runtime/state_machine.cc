@@ -129,6 +129,7 @@ CallContext StateMachine::make_context(uint64_t client, uint32_t node) const {
     context.sender = client;
     context.sender_node = node;
     context.is_sender_member = members_.contains(client);
+    context.timers = &timers_;
     context.members = member_views_.data();
     context.member_count = member_views_.size();
     return context;
@@ -170,6 +171,7 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
         std::string buffer;
         context.principal = select_principal(call, sender, buffer).c_str();
         context.dependencies = dependencies;
+        context.time_us = 0;
         if (dependencies && methods()[*method].flags() & ASSENT_METHOD_SHARE_WATCHES)
             dependencies->scope = ASSENT_ANY_CALLER;
         uint64_t seed_state = time_us_ ^ client;

@@ -75,6 +75,7 @@ class StateMachine;
 struct CallContext : assent_context_t {
     // The machine whose timers the callback may change, or null in a query.
     StateMachine* machine = nullptr;
+    const Timers* timers = nullptr;
     // Collects the dependencies of a watch, or is null.
     Dependencies* dependencies = nullptr;
 };

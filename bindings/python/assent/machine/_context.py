@@ -65,17 +65,25 @@ class Context:
         _native.library().caller_depend(self._get_address(), scope)
         return self._get_values()
 
+    def _get_time_us(self) -> int:
+        if time_us := self._get_values().time_us:
+            return int(time_us)
+        raise RuntimeError(
+            "a query cannot read the time, because the time of an idle group stands still. Set a "
+            "timer in a command, and test it with has_timer()"
+        )
+
     @property
     def now(self) -> float:
         """The master's time in seconds since 1970. It decreases only if a clock is corrected by
-        more than a minute. In a query, it is the time of the last write.
+        more than a minute. Raises RuntimeError in a query; let a timer perform any expiry.
         """
-        return int(self._get_values().time_us) / 1_000_000
+        return self._get_time_us() / 1_000_000
 
     @property
     def time(self) -> datetime:
         """The same time as `now`, as a datetime in UTC."""
-        return EPOCH + timedelta(microseconds=self._get_values().time_us)
+        return EPOCH + timedelta(microseconds=self._get_time_us())
 
     @property
     def principal(self) -> str:
@@ -238,6 +246,11 @@ class Context:
         self._check(error)
         self._timer_changes[name] = None
         return True
+
+    def has_timer(self, name: str) -> bool:
+        """Returns whether a timer is set. A timer that runs once is removed before it runs."""
+        key = _encode_name(name)
+        return bool(_native.library().timer_exists(self._get_address(), key, len(key)))
 
     def depends_on(self, topic: str) -> None:
         """Makes a watch repeat this query only after a command has passed one of the query's topics

@@ -212,6 +212,7 @@ def library() -> SimpleNamespace:
         "timer_set": (c_int, pointer, text, size, c_uint64, text, text, size),
         "periodic_timer_set": (c_int, pointer, text, size, c_uint64, text, text, size),
         "timer_cancel": (c_int, pointer, text, size),
+        "timer_exists": (c_int, pointer, text, size),
         "topic_depend": (None, pointer, text, size),
         "topic_notify": (None, pointer, text, size),
         "caller_depend": (None, pointer, c_int),
