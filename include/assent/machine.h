@@ -639,11 +639,12 @@ cs_error_t assent_client_dispatch(assent_client_t* client, int timeout_ms);
 /**
  * @brief Follow the result of a query.
  *
- * The first result is linearizable. Each later one differs from its predecessor, and comes from a
- * newer state unless it has the flag `ASSENT_RESULT_RESTORED`. A receiver that is slow misses
+ * The first result is linearizable. Another follows after each change and after the client's own
+ * commands. None is older unless it has the flag `ASSENT_RESULT_RESTORED`. A slow receiver misses
  * intermediate results, but always receives the latest one. Errors of the query are results too.
  * The watch continues through outages and failovers, and ends only with `ASSENT_RESULT_FINAL`.
  * It reports an outage with `ASSENT_RESULT_CONTACT_LOST` and `ASSENT_RESULT_CONTACT_REGAINED`.
+ * While the client is expelled, each watch reports `ASSENT_CALL_FENCED` once, and then continues.
  *
  * If `changed` is not NULL, assent_client_dispatch() passes the results to it. Otherwise, fetch
  * them with assent_client_watch_wait(). The ID of the watch is stored in `*watch`.
@@ -667,6 +668,17 @@ cs_error_t assent_client_watch(assent_client_t* client, const assent_call_t* cal
  */
 cs_error_t assent_client_watch_wait(assent_client_t* client, uint64_t watch, int timeout_ms,
                                     assent_result_fn_t done, void* user);
+
+/**
+ * @brief Request the next result of a watch that has no callback.
+ *
+ * assent_client_dispatch() passes that result to `done`. The function does nothing if a request is
+ * outstanding or the watch has ended.
+ *
+ * @retval CS_OK Success.
+ */
+cs_error_t assent_client_watch_request(assent_client_t* client, uint64_t watch,
+                                       assent_result_fn_t done, void* user);
 
 /**
  * @brief Stop and free a watch.

@@ -434,8 +434,9 @@ template <typename T = void> class Client {
                                const Arguments&... arguments);
 
     // Makes dispatch() call `changed` with the Result of a query: first with the current one, and
-    // then whenever it changes. A slow receiver misses intermediate results, but never the latest.
-    // The watch continues through failovers. Throws NotDone if the client has 4000 watches.
+    // then after each change and after this client's own commands. A slow receiver misses
+    // intermediate results, but never the latest. The watch continues through failovers. Throws
+    // NotDone if the client has 4000 watches.
     template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
     Watch watch(Changed changed, M query, const Arguments&... arguments);
     template <typename R, typename Changed, typename... Arguments>
@@ -462,7 +463,8 @@ template <typename T = void> class Client {
     int fd() const;
 
     // Makes this client a member until it is destroyed, or until the master has not heard from it
-    // for `timeout`. After that, commands fail with Fenced until the client joins again.
+    // for `timeout`. After that, each watch reports Fenced once, and commands and wait_until()
+    // throw Fenced until the client joins again.
     void join(std::chrono::milliseconds timeout = std::chrono::seconds(3));
     // Returns the value that Context::sender() has in this client's calls.
     uint64_t id() const;

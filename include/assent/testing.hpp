@@ -81,7 +81,8 @@ template <typename T> class TestClient {
             detail::make_idempotent_call<T>(key, command, arguments...));
     }
 
-    // Calls `changed` with the current Result, and again at the end of each step that changes it.
+    // Calls `changed` with the current Result, and again at the end of each step that changes it
+    // or is a command of this client.
     template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
     Watch watch(Changed changed, M query, const Arguments&... arguments) {
         return replicas_->watch<detail::ResultOf<M>>(detail::make_watched_call<T>(query,
@@ -93,6 +94,8 @@ template <typename T> class TestClient {
     void join() { replicas_->report_event(ASSENT_CLIENT_JOINED, id(), caller_.node); }
     // Reports that this client has left.
     void leave() { replicas_->report_event(ASSENT_CLIENT_LEFT, id(), caller_.node); }
+    // Ends the membership. The client then receives Fenced until it joins again.
+    void expel() { replicas_->expel(caller_); }
 
     // Returns the value that Context::sender() has in this client's calls.
     uint64_t id() const { return caller_.id; }

@@ -212,14 +212,24 @@ class TestReplicas {
     Watch watch(const Call& call, const TestCaller& caller, Changed changed) {
         const auto watched = observe_query(call, caller);
         watched->callback = make_watch_callback<R>(std::move(changed), &type_.description());
-        watched->callback(watched->result.view(index_));
+        Watch owner([watched] { watched->is_cancelled = true; });
+        watched->is_due = true;
+        watched->is_expulsion_due = expelled_.contains(caller.id);
         watches_.push_back(watched);
-        return Watch([watched] { watched->is_cancelled = true; });
+        deliver(*watched);
+        return owner;
+    }
+
+    void expel(const TestCaller& caller) {
+        expelled_.insert(caller.id);
+        announce_membership(caller.id);
+        report_event(ASSENT_CLIENT_LEFT, caller.id, caller.node);
     }
 
     void report_event(assent_event_t event, uint64_t client, uint32_t node) {
         const bool is_node = event == ASSENT_NODE_JOINED || event == ASSENT_NODE_LEFT;
         const bool is_join = event == ASSENT_NODE_JOINED || event == ASSENT_CLIENT_JOINED;
+        if (is_join && expelled_.erase(client)) announce_membership(client);
         assent_step_t step = make_step(client, node);
         step.event = event;
         throw_if_failed(
@@ -282,6 +292,14 @@ class TestReplicas {
         TopicLog topics{};
         ResultCallback callback{};
         bool is_cancelled = false;
+        // The client's commands since the last delivery.
+        std::string reaction{};
+        uint32_t flags = 0;
+        bool is_due = false;
+        bool is_expulsion_due = false;
+        bool is_delivering = false;
+        // The reactions that have caused a repetition since the last change.
+        std::set<std::string> reactions{};
     };
 
     assent_step_t make_step(uint64_t client, uint32_t node) {
@@ -337,7 +355,9 @@ class TestReplicas {
         assent_step_t step = make_step(caller.id, caller.node);
         step.call = &view;
         step.principal = caller.principal.c_str();
-        if (view.kind == ASSENT_METHOD_COMMAND) return run_write(step, print_call(call));
+        if (view.kind == ASSENT_METHOD_COMMAND)
+            return expelled_.contains(caller.id) ? make_expulsion()
+                                                 : run_write(step, print_call(call));
         const StepResult result = run_query(step, print_call(call));
         constexpr size_t kMaxCheckedQueries = 32;
         if (!machines_[kReference]->topics.empty() && watches_.size() < kMaxCheckedQueries)
@@ -363,7 +383,6 @@ class TestReplicas {
     // `notified` is null if a real replica would repeat every watch.
     void repeat_watches(const TopicLog* notified, uint32_t flags) {
         std::erase_if(watches_, [](const auto& query) { return query->is_cancelled; });
-        std::vector<std::shared_ptr<WatchedQuery>> changed;
         for (const auto& query : watches_) {
             const Call call{query->method.c_str(), ASSENT_METHOD_QUERY, query->arguments};
             const auto current = observe_query(call, query->caller);
@@ -376,17 +395,60 @@ class TestReplicas {
                      "the result of " + print_call(call) + " changed from " +
                          query->result.print() + " to " + current->result.print() +
                          ", but its topic '" + *query->topics.begin() + "' was not notified");
-            if (query->callback && (flags || current->result != query->result))
-                changed.push_back(query);
+            query->is_due |= flags || current->result != query->result;
+            query->flags |= flags;
             query->result = current->result;
             query->topics = current->topics;
         }
         // A callback may make further calls, and may start or cancel watches.
-        for (const auto& query : changed) {
-            const StepResult result = query->result;
-            assent_result_t view = result.view(index_);
-            view.flags |= flags;
-            if (!query->is_cancelled) query->callback(view);
+        for (const auto& query : std::vector(watches_)) deliver(*query);
+    }
+
+    // A real client slows down an endless series of repetitions, whereas the kit ends it.
+    void deliver(WatchedQuery& query) try {
+        if (!query.callback || std::exchange(query.is_delivering, true)) return;
+        while (!query.is_cancelled) {
+            if (std::exchange(query.is_expulsion_due, false)) {
+                query.callback(make_expulsion().view(0));
+                continue;
+            }
+            const std::string reaction = std::exchange(query.reaction, {});
+            if (std::exchange(query.is_due, false)) {
+                query.reactions.clear();
+            } else if (reaction.empty() || !query.reactions.insert(reaction).second) {
+                break;
+            }
+            StepResult result = query.result;
+            result.flags |= std::exchange(query.flags, 0);
+            query.callback(result.view(index_));
+        }
+        query.is_delivering = false;
+    } catch (...) {
+        query.is_delivering = false;
+        throw;
+    }
+
+    // A command that has returned something never counts as equal to an earlier one.
+    void record_command(const assent_step_t& step, const StepResult& result) {
+        // These are the encodings of nil, false, 0, and an empty string, array and map.
+        constexpr std::string_view kEmptyValues("\xc0\xc2\x00\xa0\x90\x80", 6);
+        std::string command = step.call->method;
+        command.append(static_cast<const char*>(step.call->arguments), step.call->length);
+        if (result.value.find_first_not_of(kEmptyValues) != std::string::npos)
+            command += std::to_string(index_);
+        for (const auto& query : watches_)
+            if (query->callback && query->caller.id == step.client) query->reaction += command;
+    }
+
+    static StepResult make_expulsion() {
+        return {ASSENT_CALL_FENCED, 108, "", "", "the membership has ended. Join again"};
+    }
+
+    void announce_membership(uint64_t client) {
+        for (const auto& query : watches_) {
+            if (query->caller.id != client) continue;
+            query->is_due = true;
+            query->is_expulsion_due = expelled_.contains(client);
         }
     }
 
@@ -432,6 +494,7 @@ class TestReplicas {
         compare_replicas(results);
         if (old_machine_) check_versions(step, result);
         run_probes(step);
+        if (step.call) record_command(step, result);
         repeat_watches(step.upgrades ? nullptr : &notified, 0);
         if (after_write) after_write();
         return result;
@@ -610,6 +673,7 @@ class TestReplicas {
     uint64_t time_us_ = 1'577'836'800'000'000;  // 2020-01-01
     uint64_t index_ = 0;
     std::vector<std::shared_ptr<WatchedQuery>> watches_;
+    std::set<uint64_t> expelled_;
     // The number of steps so far, not counting queries, and the description of the last one.
     uint64_t step_count_ = 0;
     std::string step_name_ = "their start";

@@ -348,6 +348,14 @@ cs_error_t assent_client_watch_wait(assent_client_t* client, uint64_t watch, int
     });
 }
 
+cs_error_t assent_client_watch_request(assent_client_t* client, uint64_t watch,
+                                       assent_result_fn_t done, void* user) {
+    return run_api_call([&] {
+        require_pointers(client, done);
+        client->request_change(watch, done, user);
+    });
+}
+
 void assent_client_unwatch(assent_client_t* client, uint64_t watch) {
     (void)run_api_call([&] { client->unwatch(watch); });
 }

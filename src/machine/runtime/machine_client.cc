@@ -121,6 +121,7 @@ void MachineClient::enqueue(CallPtr call) {
 
 void MachineClient::handle_finished(CallPtr call) {
     call->is_finished = true;
+    if (call->kind != ASSENT_METHOD_QUERY) watches_.observe_command(call->call, call->result);
     if (call->done) finished_calls_.push_back(std::move(call));
 }
 
@@ -184,17 +185,31 @@ uint64_t MachineClient::begin_join(uint32_t timeout_ms) {
         const Lock lock(mutex_);
         if (event.kind == ASSENT_EVENT_JOINED) {
             batcher_.mark_joined(call.index = event.index, state.cluster);
+            membership_ = pending;
+            expulsion_.clear();
+        } else if (call.is_finished) {
+            if (pending != membership_ || event.error == CS_OK) return;
+            expulsion_ = event.reason;
         } else {
             set_failure(call.result, ASSENT_CALL_NOT_DONE, event.reason);
             call.daemon_code = event.exit_code;
             call.daemon_cause = event.cause;
         }
         call.is_finished = true;
-        announce_changes();
+        report_membership();
     };
-    Ticket ticket{pending, std::make_unique<MemberThread>(make_model(), id_, timeout_ms, listener)};
+    Ticket ticket{pending};
     const Lock lock(mutex_);
-    return add_ticket(std::move(ticket));
+    ticket.member_thread = std::make_unique<MemberThread>(make_model(), id_, timeout_ms, listener);
+    const uint64_t number = add_ticket(std::move(ticket));
+    last_join_ = pending;
+    return number;
+}
+
+// A member that joins again ends the session of its previous join, but remains a member.
+void MachineClient::report_membership() {
+    if (last_join_ && last_join_->is_finished) watches_.set_expulsion(expulsion_);
+    announce_changes();
 }
 
 void MachineClient::finish(uint64_t ticket, lib::Time until, assent_result_fn_t done, void* user) {
@@ -219,6 +234,7 @@ void MachineClient::abandon(uint64_t number) {
     if (ticket.member_thread && ticket.call->is_finished &&
         ticket.call->result.status() == ASSENT_CALL_OK)
         member_thread_.swap(ticket.member_thread);
+    if (ticket.member_thread && !std::exchange(ticket.call->is_finished, true)) report_membership();
 }
 
 // The wait needs no limit of its own, because every request has a timeout.
@@ -243,11 +259,11 @@ void MachineClient::wait_for_change(uint64_t watch, lib::Time until, assent_resu
                                     void* user) {
     require_outside_callback();
     Lock lock(mutex_);
-    watches_.request_change(watch);
-    wait(lock, until, [&] { return watches_.has_change(watch) || !watches_.is_active(watch); });
+    wait(lock, until, [&] { return watches_.request_change(watch) || !watches_.is_active(watch); });
     require_uncancelled();
     if (!watches_.is_active(watch)) throw FatalError("the watch has ended", CS_ERR_NOT_EXIST);
-    const std::optional<ClientWatches::Change> change = watches_.take_change(watch);
+    const std::optional<ClientWatches::Change> change =
+        watches_.request_change(watch) ? watches_.take_change(watch) : std::nullopt;
     if (!change) {
         const std::string outage = watches_.describe_outage(watch);
         throw FatalError("the query had no new result in time" +
@@ -256,6 +272,12 @@ void MachineClient::wait_for_change(uint64_t watch, lib::Time until, assent_resu
     }
     lock.unlock();
     deliver_change(*change, done, user);
+}
+
+void MachineClient::request_change(uint64_t watch, assent_result_fn_t done, void* user) {
+    const Lock lock(mutex_);
+    watches_.request_callback(watch, done, user);
+    announce_changes();
 }
 
 void MachineClient::unwatch(uint64_t watch) {
@@ -268,13 +290,14 @@ void MachineClient::unwatch(uint64_t watch) {
 void MachineClient::deliver_changes(Lock& lock) {
     std::deque<uint64_t>& due = watches_.due_callbacks();
     for (size_t count = due.size(); count > 0 && !is_cancelled_; --count) {
-        const std::optional<ClientWatches::Change> change = watches_.take_change(due.front());
+        const uint64_t id = due.front();
         due.pop_front();
-        if (!change) continue;
+        if (!watches_.has_callback(id) || !watches_.request_change(id)) continue;
+        const std::optional<ClientWatches::Change> change = watches_.take_change(id);
         lock.unlock();
         deliver_change(*change, change->callback, change->user);
         lock.lock();
-        watches_.request_change(change->watch);
+        if (watches_.has_callback(id)) watches_.request_change(id);
     }
 }
 
@@ -283,6 +306,7 @@ void MachineClient::deliver_changes(Lock& lock) {
 template <typename Predicate>
 void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
     while (!is_done() && !is_cancelled_) {
+        tick_watches();
         if (batcher_.can_send()) {
             batcher_.send();
             announce_changes();
@@ -311,6 +335,7 @@ void MachineClient::poll(Lock& lock, lib::Time until) {
                     {poller_wakeup_.fd(), POLLIN, 0},
                     {replica_fd, POLLIN, 0}};
     is_polling_ = true;
+    until = std::min(until, next_tick_);
     lock.unlock();
     // Dispatching the handle does not block, so a caller that will not wait needs no poll().
     const int timeout_ms = lib::milliseconds_until(until);
@@ -329,7 +354,19 @@ void MachineClient::poll(Lock& lock, lib::Time until) {
     require_ok(error);
 }
 
+void MachineClient::tick_watches() {
+    if (next_tick_ != lib::kNever && next_tick_ <= lib::Clock::now()) {
+        borrowed_.reactor->run_ready();
+        next_tick_ = lib::kNever;
+    }
+    const lib::Time next = watches_.tick();
+    if (next >= next_tick_) return;
+    borrowed_.reactor->wake_at(next_tick_ = next);
+    if (is_polling_) poller_wakeup_.signal();
+}
+
 void MachineClient::announce_changes() {
+    tick_watches();
     changed_.notify_all();
     if (is_polling_) poller_wakeup_.signal();
     // A dispatch updates the descriptor once, when it ends.

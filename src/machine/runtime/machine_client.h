@@ -41,6 +41,7 @@ class MachineClient {
     void abandon(uint64_t ticket);
     uint64_t watch(const assent_call_t& call, assent_result_fn_t changed, void* user);
     void wait_for_change(uint64_t watch, lib::Time until, assent_result_fn_t done, void* user);
+    void request_change(uint64_t watch, assent_result_fn_t done, void* user);
     void unwatch(uint64_t watch);
     void cancel();
 
@@ -62,6 +63,8 @@ class MachineClient {
     bool try_local_query(PendingCall& call);
     void enqueue(CallPtr call);
     void handle_finished(CallPtr call);
+    // Passes `expulsion_` to the watches, unless a join is in progress.
+    void report_membership();
     // Sends `call` and waits until it is finished.
     void complete_call(const CallPtr& call);
 
@@ -71,6 +74,7 @@ class MachineClient {
     // Waits until `until` for I/O and performs it. No other thread may be polling.
     void poll(Lock& lock, lib::Time until);
     void deliver_changes(Lock& lock);
+    void tick_watches();
     // Wakes the waiting threads and updates the descriptor, after calls have started or finished.
     void announce_changes();
 
@@ -104,6 +108,12 @@ class MachineClient {
     std::condition_variable changed_;
     // The descriptor is updated only after get_fd(), because that costs system calls.
     bool is_descriptor_used_ = false;
+    // The time for which the descriptor's timer is set.
+    lib::Time next_tick_ = lib::kNever;
+    // The last join that has begun, the last that has succeeded, and why its membership has ended.
+    CallPtr last_join_;
+    CallPtr membership_;
+    std::string expulsion_;
     // Exists once the client has joined.
     std::unique_ptr<MemberThread> member_thread_;
     std::map<uint64_t, Ticket> tickets_;

@@ -5,8 +5,8 @@
 namespace assent::machine {
 
 MemberThread::MemberThread(const assent_model_v1_data_t& model, uint64_t client,
-                           uint32_t timeout_ms, JoinListener on_joined)
-    : handle_(open_handle(model, nullptr)), on_joined_(std::move(on_joined)) {
+                           uint32_t timeout_ms, JoinListener listener)
+    : handle_(open_handle(model, nullptr)), listener_(std::move(listener)) {
     assent_join_options_t options{};
     options.size = sizeof options;
     options.flags = ASSENT_JOIN_KEEPALIVE;
@@ -31,8 +31,8 @@ void MemberThread::leave() {
 void MemberThread::handle_event(assent_handle_t handle, const assent_member_event_t* event,
                                 void* user) {
     MemberThread& self = *static_cast<MemberThread*>(user);
-    if (const JoinListener listener = std::exchange(self.on_joined_, nullptr))
-        listener(handle, *event);
+    if (event->kind == ASSENT_EVENT_JOINED || event->kind == ASSENT_EVENT_ENDED)
+        self.listener_(handle, *event);
     if (event->kind == ASSENT_EVENT_ENDED) self.handle_.finalize();
 }
 

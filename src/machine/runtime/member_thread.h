@@ -11,12 +11,12 @@ namespace assent::machine {
 
 class MemberThread {
   public:
-    // Receives the event that reports the join or its failure. It runs once, in the new thread.
+    // Receives the event that reports the join, and the last event. It runs in the new thread.
     using JoinListener = std::function<void(assent_handle_t, const assent_member_event_t&)>;
 
     // `model` names the group and the daemons. `timeout_ms` is the member's timeout, or 0.
     MemberThread(const assent_model_v1_data_t& model, uint64_t client, uint32_t timeout_ms,
-                 JoinListener on_joined);
+                 JoinListener listener);
     // Stops the keepalives without leaving, so that another object can take over the membership.
     ~MemberThread();
 
@@ -27,7 +27,7 @@ class MemberThread {
     static void handle_event(assent_handle_t, const assent_member_event_t* event, void* self);
 
     const OwnedHandle handle_;
-    JoinListener on_joined_;
+    const JoinListener listener_;
     std::thread thread_;
 };
 

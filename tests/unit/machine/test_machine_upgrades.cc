@@ -275,7 +275,8 @@ TEST(MachineWatch, ReportsOnlyChangesUntilItIsCancelled) {
     TestCluster<Counters> cluster;
     std::vector<size_t> sizes;
     assent::Watch watch =
-        cluster.watch([&](auto result) { sizes.push_back(result.value()); }, &Counters::size);
+        cluster.add_client().watch([&](auto result) { sizes.push_back(result.value()); },
+                                   &Counters::size);
     for (const char* name : {"a", "a", "b"}) cluster.call(&Counters::add, name, false);
     watch.cancel();
     cluster.call(&Counters::add, "c", false);

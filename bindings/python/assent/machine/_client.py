@@ -60,7 +60,7 @@ class Request:
             raise Invalid(f"invalid arguments for {self.name}: {error}") from None
         if kind is _INTERNAL:
             raise Invalid(f"cannot call {self.name}, because it is internal")
-        name = self.name.encode()
+        name, self.data = self.name.encode(), data
         self.call = _native.Call(_CALL_SIZE, kind, name, data, len(data), 0, version, flags)
 
     def make_local(self) -> Request:
@@ -439,9 +439,9 @@ class Connection(Generic[_S]):
                 with suppress(NotDone):
                     self._use_handle(self._library.client_abandon, ticket)
 
-    def _start_watch(self, request: Request, callback: Any) -> int:
+    def _start_watch(self, request: Request) -> int:
         watch = ctypes.c_uint64()
-        arguments = (self._library.client_watch, request.call, callback, None, watch)
+        arguments = (self._library.client_watch, request.call, _native.ResultFn(0), None, watch)
         _check(_native.call_deferring_signals(self._use_handle, *arguments))
         return watch.value
 
@@ -503,7 +503,7 @@ class Client(Connection[_S], Caller[_S]):
         return request.decode(self._wait_for_reply(begin, request.call))
 
     def _watch(self, request: Request) -> Watch[Any]:
-        watch, process = self._start_watch(request, _native.ResultFn(0)), os.getpid()
+        watch, process = self._start_watch(request), os.getpid()
 
         def cancel() -> None:
             if os.getpid() == process:
@@ -533,7 +533,8 @@ class Client(Connection[_S], Caller[_S]):
     def join(self, timeout: float = 3.0) -> None:
         """Makes the client a member, and returns after the replicas have handled the join. They
         handle its departure when the client is closed, or has been unreachable for `timeout`
-        seconds (0.5 to 3600). Commands then raise Fenced until the client joins again.
+        seconds (0.5 to 3600). Each watch then reports Fenced once, and commands and wait_until()
+        raise Fenced until the client joins again.
         """
         self._join(timeout)
 
@@ -574,6 +575,10 @@ class AsyncClient(Connection[_S]):
                 future.set_result(request.decode_value(result.data[: result.length], result.flags))
             except BaseException as error:
                 future.set_exception(error)
+
+    def _request_change(self, watch: int) -> None:
+        function = self._library.client_watch_request
+        assent._check(self._use_handle(function, watch, self._change_callback, None))
 
     def _receive_change(self, pointer: Any, _user: None) -> None:
         if mailbox := self._mailboxes.get(pointer[0].watch):
@@ -709,9 +714,10 @@ class AsyncClient(Connection[_S]):
     def watch(self, method: Any, /, *args: Any, **kwargs: Any) -> AsyncWatch[Any]:
         """Starts following the result of a query. Raises NotDone beyond 4000 watches."""
         request = Request(method, args, kwargs, self._class).make_watched()
-        watch = self._start_watch(request, self._change_callback)
+        watch = self._start_watch(request)
         mailbox = self._mailboxes[watch] = Mailbox()
-        return AsyncWatch(request.decode, functools.partial(self._stop_watch, watch), mailbox)
+        cancel = functools.partial(self._stop_watch, watch)
+        return AsyncWatch(request.decode, cancel, mailbox, lambda: self._request_change(watch))
 
     @overload
     async def wait_until(

@@ -230,6 +230,7 @@ def library() -> SimpleNamespace:
         "client_dispatch": (c_int, pointer, c_int),
         "client_watch": (c_int, pointer, POINTER(Call), *done, POINTER(c_uint64)),
         "client_watch_wait": (c_int, pointer, c_uint64, c_int, *done),
+        "client_watch_request": (c_int, pointer, c_uint64, *done),
         "client_unwatch": (None, pointer, c_uint64),
         "client_call_begin": (c_int, pointer, POINTER(Call), POINTER(c_uint64)),
         "client_join_begin": (c_int, pointer, c_uint32, POINTER(c_uint64)),

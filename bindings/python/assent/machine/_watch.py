@@ -72,6 +72,7 @@ class _BaseWatch(Generic[_R]):
 class Watch(_BaseWatch[_R]):
     """Iterates over the results of a query: first the current one, and then each changed one.
 
+    A result also follows the client's own commands, even if it is unchanged.
     A slow reader misses intermediate results, but never the latest one. The watch continues through
     failovers. The iteration ends when any thread closes the watch or its client, and raises a
     CallError if the watch cannot continue.
@@ -154,10 +155,10 @@ class AsyncWatch(_BaseWatch[_R]):
     """Like Watch, but for `async for` in the event loop of its client."""
 
     def __init__(
-        self, decode: Callable[[Reply], _R], cancel: Callable[[], object], mailbox: Mailbox
+        self, decode: Callable[[Reply], _R], cancel: Callable[[], object], mailbox: Mailbox, request: Callable[[], None]
     ) -> None:
         super().__init__(decode, cancel)
-        self._mailbox = mailbox
+        self._mailbox, self._request = mailbox, request
 
     def __aiter__(self) -> AsyncWatch[_R]:
         return self
@@ -166,6 +167,7 @@ class AsyncWatch(_BaseWatch[_R]):
         while not self._mailbox.is_closed:
             if reply := self._mailbox.take():
                 return self._make_result(reply)
+            self._request()
             await self._mailbox.changed.wait()
         raise StopAsyncIteration
 

@@ -51,6 +51,9 @@ _MAX_TIMER_STEPS = 100_000
 _MAX_CHECKED_QUERIES = 32
 _CONTAINERS = (list, tuple, deque, set, frozenset, dict)
 _ABSENT = "absent"
+# The encodings of None, False, 0, "", [] and {}.
+_EMPTY_VALUES = b"\xc0\xc2\x00\xa0\x90\x80"
+_EXPELLED = Reply(Status.FENCED, 108, b"", "", "the membership has ended. Join again", 0, 0, 0)
 _GENERAL_CAUSES = (
     "the method depends on something other than the state, its arguments and the context, such as "
     "the clock, a random number, an address, a global variable or a file"
@@ -334,6 +337,10 @@ class _WatchedQuery:
     reply: Reply
     topics: set[str]
     mailbox: Mailbox | None = None
+    # The client's commands since the last delivery, and between the last two deliveries.
+    reaction: list[object] = dataclasses.field(default_factory=list)
+    last_reaction: list[object] | None = None
+    is_expulsion_due: bool = False
 
 
 def _get_outcome(reply: Reply) -> tuple[int, bytes, str]:
@@ -617,7 +624,13 @@ class TestCluster(Caller[_S]):
         # As in a cluster, a query needs only one replica that has the method.
         answering = [replica for replica in self._replicas if _has_query(replica, request.name)]
         if not answering:
-            return request.decode(self._run_write(step, None))
+            reply = _EXPELLED
+            try:
+                if not client._is_expelled:
+                    reply = self._run_write(step, None)
+            finally:
+                self._record_command(client, request, reply)
+            return request.decode(reply)
         _, reply = self._run_step(step, answering)
         _raise_failure(answering[0].executions)
         if answering[0].topics and len(self._watches) < _MAX_CHECKED_QUERIES:
@@ -661,14 +674,40 @@ class TestCluster(Caller[_S]):
         query = self._observe(request, client)
         mailbox = query.mailbox = Mailbox()
         mailbox.put(query.reply)
+        query.is_expulsion_due = client._is_expelled
         self._watches.append(query)
 
         def fetch(_timeout: float) -> Reply:
+            if query.is_expulsion_due:
+                query.is_expulsion_due = False
+                return _EXPELLED
+            reaction, query.reaction = query.reaction, []
             if reply := mailbox.take():
+                query.last_reaction = None
                 return reply
+            # A real client slows down an endless series of repetitions, whereas the kit ends it.
+            if reaction and reaction != query.last_reaction:
+                query.last_reaction = reaction
+                return query.reply
+            query.last_reaction = None
             raise EOFError
 
         return Watch(request.decode, lambda: self._watches.remove(query), fetch)
+
+    def _record_command(self, client: TestClient[Any], request: Request, reply: Reply) -> None:
+        """A command that has returned something never counts as equal to an earlier one."""
+        is_fruitless = not reply.data.strip(_EMPTY_VALUES)
+        for query in self._watches:
+            if query.client is client and query.mailbox:
+                query.reaction.append((request.name, request.data) if is_fruitless else object())
+
+    def _set_expelled(self, client: TestClient[Any], is_expelled: bool) -> None:
+        if client._is_expelled != is_expelled:
+            client._is_expelled = is_expelled
+            for query in self._watches:
+                if query.client is client:
+                    query.is_expulsion_due = is_expelled
+                    query.reaction.append(object())
 
     def _repeat_watches(self, title: str, notified: set[str] | None, flags: int = 0) -> None:
         """`notified` is None if a real replica would repeat every watch."""
@@ -876,6 +915,7 @@ class TestClient(Caller[_S]):
         self._own_version = version
         self._cluster, self._node, self._principal = cluster, node, principal
         self._is_member = False
+        self._is_expelled = False
         self._is_closed = False
 
     @property
@@ -896,7 +936,15 @@ class TestClient(Caller[_S]):
             raise NotDone("the client is closed")
         if not self._is_member:
             self._is_member = True
+            self._cluster._set_expelled(self, False)
             self._cluster._step(self.id, self._node, event=Event.CLIENT_JOINED)
+
+    def expel(self) -> None:
+        """Ends the membership. The client then receives Fenced until it joins again."""
+        if self._is_member:
+            self._is_member = False
+            self._cluster._set_expelled(self, True)
+            self._cluster._step(self.id, self._node, event=Event.CLIENT_LEFT)
 
     def close(self) -> None:
         """Closes the client, and reports its departure if it has joined."""
