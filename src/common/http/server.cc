@@ -94,10 +94,15 @@ void Exchange::start_stream(Response response, std::function<void()> on_sent,
     if (!is_open()) return;
     unsent_ = std::move(response.body);
     on_sent_ = std::move(on_sent);
+    watch_connection(std::move(on_abandoned));
+    respond(std::move(response));
+}
+
+void Exchange::watch_connection(std::function<void()> on_abandoned) {
+    if (!is_open()) return;
     on_abandoned_ = std::move(on_abandoned);
     // After a failure, a later write reveals that the client has closed the connection.
     add_to_poller(server_.poller_, get_socket(connection_), EPOLLRDHUP | EPOLLONESHOT, this);
-    respond(std::move(response));
 }
 
 void Exchange::append(std::string_view bytes) {
@@ -150,6 +155,7 @@ struct Server::Callbacks {
                 self.options_.describe_error(500, fmt::format("internal error: {}", error.what()));
         }
         if (exchange.response_) return queue_response(exchange);
+        if (exchange.is_abandoned_) return MHD_NO;
         if (!is_new) exchange.suspend();
         return MHD_YES;
     } catch (const std::exception&) {
@@ -234,7 +240,7 @@ struct Server::Callbacks {
         Server& self = *static_cast<Server*>(server);
         auto* exchange = static_cast<Exchange*>(std::exchange(*state, nullptr));
         exchange->connection_ = nullptr;
-        if (exchange->on_sent_)
+        if (exchange->on_abandoned_)
             ::epoll_ctl(self.poller_.get(), EPOLL_CTL_DEL, get_socket(connection), nullptr);
         exchange->on_sent_ = exchange->on_abandoned_ = nullptr;
         self.buffered_bytes_ -= exchange->request_.body.size();
@@ -310,7 +316,7 @@ void Server::close_abandoned_streams() {
         auto* exchange = static_cast<Exchange*>(events[i].data.ptr);
         if (!exchange) continue;
         exchange->is_abandoned_ = true;
-        if (exchange->has_asked_) exchange->on_abandoned_();
+        if (exchange->has_asked_ || !exchange->on_sent_) exchange->on_abandoned_();
         exchange->resume();
     }
 }

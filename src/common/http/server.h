@@ -53,6 +53,8 @@ class Exchange {
     bool is_open() const { return connection_; }
 
     void respond(Response response);
+    // Ends the exchange and calls `on_abandoned` if the client closes the connection while it waits.
+    void watch_connection(std::function<void()> on_abandoned);
     // Like respond(), but the body continues. `on_sent` is called whenever everything has been
     // sent, and must lead to a call of append() or finish(). It is released when the exchange ends.
     // `on_abandoned` is called if the client closes the connection while the stream waits for data.

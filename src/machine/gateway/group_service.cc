@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <charconv>
+
 #include "machine/calls/json.h"
 #include "machine/runtime/protocol.h"
 #include "machine/gateway/openapi.h"
@@ -28,6 +31,11 @@ Result<std::string> encode_request_arguments(const http::Request& request,
     return calls::encode_arguments(request.body, *method.types);
 }
 
+bool is_empty_result(const calls::Outcome& outcome) {
+    constexpr std::string_view kEmpty[] = {"null", "false", "0", "0.0", R"("")", "[]", "{}"};
+    return outcome.status == ASSENT_CALL_OK && std::ranges::count(kEmpty, outcome.result);
+}
+
 }  // namespace
 
 struct GroupService::Watch {
@@ -44,9 +52,17 @@ GroupService::GroupService(lib::Reactor& reactor, const std::string& socket, std
 }
 
 lib::Time GroupService::tick(lib::Time now) {
+    while (!waits_.empty() && waits_.begin()->first <= now) {
+        const auto watch = waits_.extract(waits_.begin()).value().second;
+        cancel_read(*watch);
+        watch->visit.exchange->respond(make_response(
+            {ASSENT_CALL_NOT_DONE, pb::TIMED_OUT,
+             "the query did not return a non-empty result in time. Repeat the request"}));
+    }
     for (lib::Client* client : {&calls_, &watches_}) client->tick(now);
     for (lib::Client* client : {&calls_, &watches_}) client->flush(now);
-    return std::min(calls_.next_tick(), watches_.next_tick());
+    return std::min({calls_.next_tick(), watches_.next_tick(),
+                     waits_.empty() ? lib::kNever : waits_.begin()->first});
 }
 
 void GroupService::serve(Visit visit) {
@@ -109,7 +125,8 @@ void GroupService::dispatch(const Visit& visit) {
     if (visit.name == "openapi.json")
         return exchange.respond({200, kJsonType, generate_openapi(group_, *description_)});
     const calls::Method* method = description_->find_method(visit.name);
-    const bool has_watch_path = !method && visit.name.ends_with(kWatchSuffix);
+    const bool is_wait = !method && visit.name.ends_with(kWaitSuffix);
+    const bool has_watch_path = is_wait || (!method && visit.name.ends_with(kWatchSuffix));
     if (has_watch_path)
         method = description_->find_method(visit.name.substr(0, visit.name.rfind('/')));
     if (!method)
@@ -140,10 +157,11 @@ void GroupService::dispatch(const Visit& visit) {
         return call(visit, std::move(encoded), *method);
     if (watches_.requests.outstanding() >= kMaxWatchReads)
         return exchange.respond(make_refusal(503, "the gateway has too many watches. Retry later"));
-    read_change(
+    const auto watch =
         std::make_shared<Watch>(Watch{visit,
                                       {std::move(encoded), *method},
-                                      has_watch_path ? EventStyle::wrapped : EventStyle::named}));
+                                      has_watch_path ? EventStyle::wrapped : EventStyle::named});
+    is_wait ? start_wait(watch) : read_change(watch);
 }
 
 void GroupService::call(const Visit& visit, pb::MachineCall call, const calls::Method& method) {
@@ -203,6 +221,45 @@ void GroupService::send_change(const std::shared_ptr<Watch>& watch, const pb::Re
     exchange.start_stream(
         {200, kEventStreamType, text, {{"X-Accel-Buffering", "no"}}},
         [this, watch] { read_change(watch); }, [this, watch] { cancel_read(*watch); });
+}
+
+void GroupService::start_wait(const std::shared_ptr<Watch>& watch) {
+    http::Exchange& exchange = *watch->visit.exchange;
+    const std::string text = exchange.request()
+                                 .find_header("assent-timeout")
+                                 .value_or(std::to_string(kDefaultWaitSeconds));
+    const char* const end = text.data() + text.size();
+    unsigned seconds = 0;
+    if (std::from_chars(text.data(), end, seconds).ptr != end || !seconds ||
+        seconds > kMaxWaitSeconds)
+        return exchange.respond(make_refusal(
+            400, fmt::format("invalid header Assent-Timeout: expected 1 to {} whole seconds",
+                             kMaxWaitSeconds)));
+    watch->visit.deadline = lib::Clock::now() + std::chrono::seconds(seconds);
+    waits_.emplace(watch->visit.deadline, watch);
+    exchange.watch_connection([this, watch] {
+        if (end_wait(watch)) cancel_read(*watch);
+    });
+    read_until_wanted(watch);
+}
+
+// An outage ends the wait, because the client can then try the gateway on another node.
+void GroupService::read_until_wanted(const std::shared_ptr<Watch>& watch) {
+    const auto handle_reply = [this, watch](pb::Reply&& reply) {
+        if (!waits_.contains({watch->visit.deadline, watch})) return;
+        std::optional<calls::WatchCursor::Change> change = watch->cursor.consume_reply(reply);
+        if (auto refusal = watch->visit.find_refusal()) change = {std::move(*refusal)};
+        if (!change || is_empty_result(change->outcome)) return read_until_wanted(watch);
+        end_wait(watch);
+        watch->visit.exchange->respond(make_response(change->outcome));
+    };
+    constexpr std::chrono::milliseconds kTimeout(machine::kWatchReadTimeoutMs);
+    watches_.requests.submit(watch->cursor.make_request(), lib::Clock::now() + kTimeout,
+                             handle_reply);
+}
+
+bool GroupService::end_wait(const std::shared_ptr<Watch>& watch) {
+    return waits_.erase({watch->visit.deadline, watch});
 }
 
 }  // namespace assent::gateway

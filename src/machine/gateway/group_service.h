@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <set>
 
 #include "machine/calls/requests.h"
 #include "common/http/server.h"
@@ -56,6 +57,10 @@ class GroupService {
     void read_change(const std::shared_ptr<Watch>& watch);
     void cancel_read(const Watch& watch);
     void send_change(const std::shared_ptr<Watch>& watch, const pb::Reply& reply);
+    void start_wait(const std::shared_ptr<Watch>& watch);
+    void read_until_wanted(const std::shared_ptr<Watch>& watch);
+    // Returns false if the wait has already ended.
+    bool end_wait(const std::shared_ptr<Watch>& watch);
 
     const std::string group_;
     // Watches have a session of their own, so that they cannot use up the limits of calls.
@@ -65,6 +70,8 @@ class GroupService {
     lib::Time description_expiry_;
     // The requests that wait for a new description.
     std::vector<Waiter> waiting_;
+    // The unanswered requests with kWaitSuffix, in the order of their deadlines.
+    std::set<std::pair<lib::Time, std::shared_ptr<Watch>>> waits_;
 };
 
 }  // namespace assent::gateway

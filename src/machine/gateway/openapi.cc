@@ -296,6 +296,20 @@ Json describe_call(const calls::Method& method, const Json& errors, TypeDescribe
     return {{"post", operation}};
 }
 
+// Derives the path item of a wait from that of its query.
+Json describe_wait(Json path, const std::string& operation_id) {
+    Json& operation = path.front();
+    operation["operationId"] = operation_id;
+    operation["tags"] = Json::array({"waits"});
+    operation["parameters"].push_back(
+        {{"name", "Assent-Timeout"},
+         {"in", "header"},
+         {"description", "The seconds after which the request fails with the status code 503."},
+         {"schema", {{"type", "integer"}, {"minimum", 1}, {"maximum", kMaxWaitSeconds}}}});
+    operation["responses"]["200"]["description"] = "The first result that is not empty";
+    return path;
+}
+
 // Derives the path item of a watch from that of its query.
 Json describe_watch(Json path, const std::string& operation_id) {
     Json& operation = path.front();
@@ -347,6 +361,10 @@ std::string generate_openapi(const std::string& group, const calls::Description&
         std::string watch_id = "watch_" + name;
         while (description.find_method(watch_id)) watch_id += "_events";
         json["paths"][path + std::string(kWatchSuffix)] = describe_watch(call, watch_id);
+        std::string wait_id = "wait_" + name;
+        while (description.find_method(wait_id)) wait_id += "_result";
+        json["paths"][path + std::string(kWaitSuffix)] =
+            describe_wait(json["paths"][path], wait_id);
     }
     for (const auto& error : errors.items())
         json["components"]["responses"]["Error-" + error.key()] = error.value();

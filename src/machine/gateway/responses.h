@@ -10,6 +10,11 @@ inline constexpr const char* kJsonType = "application/json";
 inline constexpr const char* kEventStreamType = "text/event-stream";
 // Follows the name of a query in the path of its watch.
 inline constexpr std::string_view kWatchSuffix = "/watch";
+// Follows the name of a query in a request that waits until the result is not empty.
+inline constexpr std::string_view kWaitSuffix = "/wait";
+// The default and the maximum of that request's header Assent-Timeout.
+inline constexpr unsigned kDefaultWaitSeconds = 30;
+inline constexpr unsigned kMaxWaitSeconds = 3600;
 
 enum class EventStyle {
     // Every event other than a result has a name.
