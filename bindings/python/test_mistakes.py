@@ -381,6 +381,63 @@ class MasterTaskTest(unittest.TestCase):
         self.assertEqual(result.returncode, 78)
 
 
+@dataclass
+class Backlog:
+    jobs: int = 2
+
+    @command
+    def add(self) -> None:
+        self.jobs += 1
+
+    @command
+    def add_later(self, context: Context) -> None:
+        context.set_timer("add", 2, Backlog.add)
+
+    @command
+    def take(self) -> bool:
+        had_work, self.jobs = self.jobs > 0, max(self.jobs - 1, 0)
+        return had_work
+
+    @query
+    def has_work(self) -> bool:
+        return self.jobs > 0
+
+    @query
+    def is_planned(self, context: Context) -> bool:
+        return context.has_timer("add")
+
+    @query
+    def read_clock(self, context: Context) -> float:
+        return context.now
+
+
+class WorkerTest(unittest.TestCase):
+    def test_watch_repeats_after_own_commands_until_they_are_fruitless(self) -> None:
+        cluster = TestCluster(Backlog)
+        taken = [cluster.call(Backlog.take) for _ in cluster.watch(Backlog.has_work)]
+        self.assertEqual(taken, [True, True, False, False])
+
+    def test_expelled_member_is_fenced_until_it_joins(self) -> None:
+        worker = TestCluster(Backlog).add_client()
+        worker.join()
+        watch = worker.watch(Backlog.has_work)
+        next(watch)
+        worker.expel()
+        self.assertIsInstance(next(watch).error, am.Fenced)
+        self.assertRaises(am.Fenced, worker.wait_until, bool, 1, Backlog.has_work)
+        self.assertRaises(am.Fenced, worker.call, Backlog.take)
+        worker.join()
+        self.assertTrue(next(watch).value and worker.call(Backlog.take))
+
+    def test_query_sees_timers_but_no_clock(self) -> None:
+        cluster = TestCluster(Backlog)
+        self.assertRaisesRegex(am.Failed, "cannot read the time", cluster.call, Backlog.read_clock)
+        cluster.call(Backlog.add_later)
+        self.assertTrue(cluster.call(Backlog.is_planned))
+        cluster.advance(2)
+        self.assertFalse(cluster.call(Backlog.is_planned))
+
+
 class InterruptTest(unittest.TestCase):
     def test_signal_handler_runs_before_the_call_ends(self) -> None:
         self.addCleanup(signal.signal, signal.SIGINT, signal.getsignal(signal.SIGINT))

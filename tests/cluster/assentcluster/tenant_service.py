@@ -113,6 +113,14 @@ class Loaded(Common):
         return context.principal
 
     @query
+    def is_member(self, context: Context, client: int) -> bool:
+        return any(member.id == client for member in context.members)
+
+    @command
+    def do_nothing(self) -> None:
+        pass
+
+    @query
     def read_slowly(self, seconds: float) -> None:
         time.sleep(seconds)
 

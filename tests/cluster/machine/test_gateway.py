@@ -333,6 +333,29 @@ def test_cpp_service_has_descriptions_and_status_codes():
         assert deposit["responses"].keys() == {"200", "402", "422", "default"}
 
 
+def test_wait_ends_with_a_result_a_timeout_or_its_connection():
+    with start_tenants(size=1) as tenants:
+        gateway = Gateway(tenants, 1)
+        request = f"GET /v1/kv/total/wait HTTP/1.1\r\nHost: x\r\nAuthorization: {BEARER}\r\n\r\n"
+        waiting, closed = gateway.connect(request), gateway.connect(request)
+        code, error = gateway.request("get/wait?name=a", "-H", "Assent-Timeout: 1")
+        assert (code, error["cause"]) == (503, "timed_out")
+        for connection in (waiting, closed):
+            connection.settimeout(DEADLINE_S)
+        closed.shutdown(socket.SHUT_WR)
+        assert closed.recv(100) == b""
+        gateway.post("add", {"name": "a", "step": 2})
+        with waiting.makefile("rb") as lines:
+            assert b" 200 " in lines.readline() and b"2\n" in lines
+        assert gateway.post("get/wait", {"name": "a"}) == (200, 2)
+        for timeout in ("0", "3601", "1s", "9" * 30):
+            assert gateway.request("total/wait", "-H", f"Assent-Timeout: {timeout}")[0] == 400
+        expect_error(gateway.request("get/wait"), 400, "invalid")
+        expect_error(gateway.request("add/wait"), 404, "invalid", "not a query")
+        paths = gateway.request("openapi.json")[1]["paths"]
+        assert paths["/v1/kv/get/wait"]["get"]["operationId"] == "wait_get"
+
+
 def test_closed_watches_release_their_connections_and_reads():
     with start_tenants(size=1) as tenants:
         gateway = Gateway(tenants, 1)

@@ -39,7 +39,7 @@ def test_watch_survives_failures_and_reports_a_restore():
         watch, slow, other = (
             client.watch("get", "a"),
             client.watch("total"),
-            client.watch("get", "b"),
+            tenants.open_client(follower.node).watch("get", "b"),
         )
         assert [each.get(DEADLINE_S).value for each in (watch, slow, other)] == [0, 0, 0]
         ctl = cluster.build.program("assentctl")

@@ -204,6 +204,56 @@ TEST(MasterTask, CancellationEndsAllWaits) {
     EXPECT_EQ(completed_runs, 1);
 }
 
+struct Backlog {
+    int jobs = 2;
+    ASSENT_FIELDS(jobs)
+
+    bool take() { return std::exchange(jobs, std::max(jobs - 1, 0)) > 0; }
+    void take_later(assent::Context& context) { context.set_timer("take", 2s, &Backlog::take); }
+    bool has_work() const { return jobs > 0; }
+    bool is_planned(const assent::Context& context) const { return context.has_timer("take"); }
+    assent::Time read_clock(const assent::Context& context) const { return context.now(); }
+
+    static void describe(assent::Methods<Backlog>& methods) {
+        methods.add("take", &Backlog::take);
+        methods.add("take_later", &Backlog::take_later);
+        methods.add("has_work", &Backlog::has_work);
+        methods.add("is_planned", &Backlog::is_planned);
+        methods.add("read_clock", &Backlog::read_clock);
+    }
+};
+
+TEST(Worker, WatchRepeatsAfterOwnCommandsUntilTheyAreFruitless) {
+    assent::TestCluster<Backlog> cluster;
+    std::vector<bool> taken;
+    const assent::Watch watch =
+        cluster.watch([&](auto) { taken.push_back(cluster.call(&Backlog::take)); },
+                      &Backlog::has_work);
+    EXPECT_EQ(taken, (std::vector{true, true, false, false}));
+}
+
+TEST(Worker, ExpelledMemberIsFencedUntilItJoins) {
+    assent::TestCluster<Backlog> cluster;
+    std::vector<assent_call_status_t> seen;
+    cluster.join();
+    const assent::Watch watch =
+        cluster.watch([&](auto result) { seen.push_back(result.status()); }, &Backlog::has_work);
+    cluster.expel();
+    EXPECT_EQ(seen, (std::vector{ASSENT_CALL_OK, ASSENT_CALL_FENCED, ASSENT_CALL_OK}));
+    EXPECT_THROW(cluster.call(&Backlog::take), assent::Fenced);
+    cluster.join();
+    EXPECT_TRUE(cluster.call(&Backlog::take));
+}
+
+TEST(Worker, QuerySeesTimersButNoClock) {
+    assent::TestCluster<Backlog> cluster;
+    EXPECT_THROW(cluster.call(&Backlog::read_clock), assent::Failed);
+    cluster.call(&Backlog::take_later);
+    EXPECT_TRUE(cluster.call(&Backlog::is_planned));
+    cluster.advance(2s);
+    EXPECT_FALSE(cluster.call(&Backlog::is_planned));
+}
+
 TEST(ClientAfterFork, ReconnectsWithAnotherId) {
     std::optional<assent::Client<Cron>> client;
     client.emplace("cron", assent::ClientOptions{.address = "/nonexistent", .timeout = 1ms});

@@ -155,7 +155,11 @@ class AsyncWatch(_BaseWatch[_R]):
     """Like Watch, but for `async for` in the event loop of its client."""
 
     def __init__(
-        self, decode: Callable[[Reply], _R], cancel: Callable[[], object], mailbox: Mailbox, request: Callable[[], None]
+        self,
+        decode: Callable[[Reply], _R],
+        cancel: Callable[[], object],
+        mailbox: Mailbox,
+        request: Callable[[], None],
     ) -> None:
         super().__init__(decode, cancel)
         self._mailbox, self._request = mailbox, request
