@@ -53,7 +53,7 @@ class Exchange {
     bool is_open() const { return connection_; }
 
     void respond(Response response);
-    // Ends the exchange and calls `on_abandoned` if the client closes the connection while it waits.
+    // Ends the exchange and calls `on_abandoned` if the waiting client closes the connection.
     void watch_connection(std::function<void()> on_abandoned);
     // Like respond(), but the body continues. `on_sent` is called whenever everything has been
     // sent, and must lead to a call of append() or finish(). It is released when the exchange ends.

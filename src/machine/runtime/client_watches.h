@@ -131,7 +131,7 @@ class ClientWatches {
     std::deque<uint64_t> due_callbacks_;
     // The sum of the hashes of the client's commands, so that a difference identifies a series.
     uint64_t commands_ = 0;
-    // No parked read needs an interruption before the first time, or may have one before the second.
+    // The earliest times at which a parked read needs an interruption, and may have one.
     lib::Time next_repetition_ = lib::kNever;
     lib::Time next_interruption_;
     std::string expulsion_;
