@@ -242,10 +242,12 @@ uint64_t Interfaces::hash_call(const pb::MachineCall& call) const {
 
 std::vector<uint64_t> Interfaces::list_former_hashes(const pb::MachineCall& call) const {
     std::vector<uint64_t> hashes;
-    const auto add = [&hashes](const schema::Method& method, const auto& make_arguments) {
+    const schema::Method* original = find_method(first_version_, call.method());
+    const auto add = [&](const schema::Method& method, const auto& make_arguments) {
         try {
             const std::string arguments = make_arguments();
             hashes.push_back(hash_meaning(arguments, method));
+            if (&method != original) return;
             for (const std::string& spelling : list_spellings(arguments, method))
                 hashes.push_back(KeptResults::hash_encoding(method.name, spelling));
         } catch (const EncodingError&) {

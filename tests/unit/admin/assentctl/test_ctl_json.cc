@@ -151,7 +151,7 @@ TEST(CallsSchema, RefusalCanChooseOnlyAClientError) {
         detail::SchemaBuilder builder;
         const size_t state = builder.add_type<sample::Disk>(builder);
         const schema::Schema parsed(
-            builder.finish(state, {}, 0, {detail::SchemaNode().set("http_status", code)}));
+            builder.finish(state, {}, {}, {detail::SchemaNode().set("http_status", code)}));
         return parsed.refusals().at(0).http_status;
     };
     EXPECT_EQ(parse_status(404), 404u);
