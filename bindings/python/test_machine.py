@@ -423,7 +423,7 @@ class HostTest(unittest.TestCase):
         library, machine = _native.library(), ctypes.c_void_p()
         host.check(library.machine_create(host.type, None, machine))
         self.addCleanup(library.machine_destroy, machine)
-        request = Request(call[0], call[1:], {}, 1)
+        request = Request(call[0], call[1:], {}, object)
         step = _native.Step(ctypes.sizeof(_native.Step), 1, 1, 1, call=ctypes.pointer(request.call))
         return _native.call_for_reply(library.machine_step, machine, step)
 

@@ -35,7 +35,7 @@ class Interfaces {
     // Stores a refusal in `result` if a call would change its meaning without a translation. The
     // outcome depends on the program, so it must not affect a confirmed command.
     void check_untranslated(const pb::MachineCall& call, pb::MachineResult& result) const;
-    // Adapts a command's result, which has the form of a kept one, to the caller's version. Withholds
+    // Adapts a command's result, in the form of a kept one, to the caller's version. Withholds
     // the value if the caller would misread it.
     void adapt_result(const pb::MachineCall& call, pb::MachineResult& result) const;
 
