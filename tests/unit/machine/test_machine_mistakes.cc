@@ -64,15 +64,15 @@ TEST(Defaults, AllReplicasUseTheDefaultsOfTheGroup) {
 
 struct Salted : Jobs<3> {
     static constexpr uint32_t version = 2;
+    using Previous = Jobs<3>;
     uint64_t salt = std::random_device()();
     ASSENT_FIELDS(jobs, salt)
     static void describe(assent::Methods<Salted>&) {}
 };
 
-TEST(Defaults, StateWithoutVaryingFieldIsRefused) {
-    using namespace assent::detail;
-    expect_error<assent::Fatal>(
-        [] { TestMachine(kTestedType<Jobs<3>>).restart_as(kTestedType<Salted>); }, "'salt'");
+TEST(Defaults, NewFieldWithVaryingInitializerIsReported) {
+    assent::TestCluster<Salted, Jobs<3>> cluster;
+    expect_error<assent::Divergence>([&] { cluster.upgrade(); }, "salt");
 }
 
 struct Cron {
