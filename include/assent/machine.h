@@ -750,7 +750,7 @@ void assent_client_abandon(assent_client_t* client, uint64_t ticket);
 /**
  * @brief End all waits of the client of a cancelled task.
  *
- * Outstanding calls end with `ASSENT_CALL_FENCED`, or with `ASSENT_CALL_OUTCOME_UNKNOWN` if they are
+ * Outstanding calls end with `ASSENT_CALL_FENCED`, or `ASSENT_CALL_OUTCOME_UNKNOWN` if they are
  * commands that were already sent. All other waits, and all later calls, joins and watches, fail
  * with `CS_ERR_INTERRUPT`. So does assent_client_dispatch(), after it has delivered the results of
  * the calls. The descriptor stays readable. Any thread and any callback may call this function.
