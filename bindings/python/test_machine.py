@@ -855,7 +855,7 @@ class Fleet2(ForgetfulFleet):
 
 
 class Fleet3(Fleet2):
-    VERSION, PREVIOUS = 3, Fleet2
+    VERSION, PREVIOUS = 3, Fleet2  # type: ignore[assignment]
 
 
 @dataclass(frozen=True)
@@ -905,7 +905,7 @@ class Indexed:
         self.names.sort()
 
 
-def carry(old_hint: Any, value: Any, new_hint: Any, *discards: str) -> Any:
+def carry(old_hint: Any, value: object, new_hint: Any, *discards: str) -> Any:
     """Returns the value of a field after a switch that changes its type hint."""
     old = make_dataclass("Old", [("item", old_hint, field(default_factory=lambda: value))])
     declarations = {"VERSION": 2, "PREVIOUS": old, "DISCARDS": discards}
@@ -944,6 +944,7 @@ class SwitchTest(unittest.TestCase):
         for change in (
             (int, 1, str),
             (Access2, Access2.RUN, Access1),
+            (Access1, Access1.READ, enum.Flag("Swapped", "WRITE READ")),
             (list[int | None], [], list[int]),
         ):
             self.assertRaisesRegex(am.Fatal, "'item' has another type", carry, *change)
@@ -1059,6 +1060,16 @@ class UpgradeTest(unittest.TestCase):
         self.fleet.upgrade(Fleet3)
         self.assertEqual(self.fleet.call(Fleet2.count), 3)
         self.assertEqual(self.fleet.state, Fleet3([Vm2(1), Vm2(2)], 54))
+
+    def test_migration_in_a_mixin_belongs_to_one_version(self) -> None:
+        class Doubling:
+            @am.on_upgrade
+            def migrate(self: Any, old: Any) -> None:
+                self.quota *= 2
+
+        second = type("Second", (Doubling, Fleet1), {"VERSION": 2, "PREVIOUS": Fleet1})
+        self.fleet.upgrade(type("Third", (second,), {"VERSION": 3, "PREVIOUS": second}))
+        self.assertEqual(self.fleet.state.quota, 8)
 
     def test_only_a_new_group_runs_the_creation_handler(self) -> None:
         cluster = TestCluster(Fleet3)

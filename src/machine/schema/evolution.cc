@@ -108,7 +108,7 @@ class Comparer {
         }
         for (size_t i = 0; i < std::min(older.items.size(), newer.items.size()); ++i)
             add_pair(*older.items[i], *newer.items[i], path + "[]");
-        if (older.kind == Kind::enumeration) compare_enumerators(older, newer, path);
+        if (!older.enumerators.empty()) compare_enumerators(older, newer, path);
         if (older.kind == Kind::structure || older.kind == Kind::variant)
             compare_fields(older, newer, path);
     }

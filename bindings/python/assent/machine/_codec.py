@@ -518,12 +518,12 @@ class _Enum(Codec):
         self.cls = cls
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
+        values = [{"name": member.name, "value": member.value} for member in self.cls]
         if issubclass(self.cls, enum.IntFlag):
-            return {"kind": "int"}
+            return {"kind": "int", "values": values}
         if issubclass(self.cls, enum.Flag):
             bits = (member.value for member in self.cls.__members__.values())
-            return {"kind": "int", "mask": functools.reduce(int.__or__, bits, 0)}
-        values = [{"name": member.name, "value": member.value} for member in self.cls]
+            return {"kind": "int", "mask": functools.reduce(int.__or__, bits, 0), "values": values}
         return {"kind": "enum", "name": self.name, "values": values}
 
     def write(self, value: Any, out: Writer) -> None:

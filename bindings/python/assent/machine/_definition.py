@@ -337,7 +337,8 @@ def get_version(cls: type) -> int:
 def _get_own(cls: type, name: str, default: Any = None) -> Any:
     """Returns an attribute of a class, unless the class inherits it from an earlier version."""
     owner = next((base for base in cls.__mro__ if name in vars(base)), None)
-    is_own = owner and getattr(owner, "VERSION", get_version(cls)) == get_version(cls)
+    earlier = [b for b in cls.__mro__ if getattr(b, "VERSION", 2**32) < get_version(cls)]
+    is_own = owner and not any(owner in base.__mro__ for base in earlier)
     return getattr(cls, name) if is_own else default
 
 
