@@ -1071,6 +1071,16 @@ class UpgradeTest(unittest.TestCase):
         self.fleet.upgrade(type("Third", (second,), {"VERSION": 3, "PREVIOUS": second}))
         self.assertEqual(self.fleet.state.quota, 8)
 
+    def test_override_cannot_expose_an_internal_command(self) -> None:
+        class Exposing(Bank):
+            VERSION, PREVIOUS = 2, Bank
+
+            @command
+            def note(self, context: Context, text: str) -> None:
+                pass
+
+        self.assertRaisesRegex(am.Fatal, "internal command 'note'", TestCluster, Exposing)
+
     def test_only_a_new_group_runs_the_creation_handler(self) -> None:
         cluster = TestCluster(Fleet3)
         cluster.restart()

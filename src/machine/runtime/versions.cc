@@ -30,6 +30,21 @@ bool has_same_fields(const std::string& first_schema, const std::string& second_
     return comparison.conflict.empty() && comparison.changed_field.empty();
 }
 
+// An author who overrides such a command easily forgets to repeat its settings.
+void require_internal_commands_hidden(const MachineClass& older, const MachineClass& newer) {
+    for (const pb::MachineMethod& method : older.methods) {
+        const std::optional<size_t> found = newer.find_method(method.name());
+        if (method.kind() != ASSENT_METHOD_INTERNAL || !found ||
+            newer.methods[*found].kind() != ASSENT_METHOD_COMMAND)
+            continue;
+        throw FatalError(
+            fmt::format("version {} would let clients call the internal command '{}'. Mark it as "
+                        "internal again, and give a command for clients another name",
+                        newer.type.version, method.name()),
+            CS_ERR_NOT_SUPPORTED);
+    }
+}
+
 void remove_node(google::protobuf::RepeatedField<uint32_t>& nodes, uint32_t node) {
     nodes.erase(std::remove(nodes.begin(), nodes.end(), node), nodes.end());
 }
@@ -99,6 +114,7 @@ Versions::Versions(const assent_machine_type_t& newest) {
                             newer->type.version, version, problem),
                 CS_ERR_NOT_SUPPORTED);
         }
+        if (newer) require_internal_commands_hidden(older, *newer);
         newer = &older;
     }
     activate(newest_class().type.version, {});
