@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import time
+import tracemalloc
 import unittest
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field, make_dataclass
@@ -27,6 +28,7 @@ import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
 from assent.machine import Context, _native, command, query  # noqa: E402
 from assent.machine._codec import Mismatch, Tolerance, Use, Writer, make_codec, parse  # noqa: E402
 from assent.machine._defaults import is_constant  # noqa: E402
+from assent.machine._loader import load_state
 from assent.machine.testing import Divergence, TestCluster  # noqa: E402
 
 
@@ -200,6 +202,27 @@ class WrongTypeTest(unittest.TestCase):
             replica.save()
         message = b"Cron.owners['backup']: expected str, got None"
         report.assert_called_once_with(mock.ANY, None, message)
+
+    def test_large_state_is_loaded_without_a_second_copy(self) -> None:
+        hints = [
+            ("recent", deque[int]),
+            ("queues", dict[str, list[Slot]]),
+            ("ids", dict[int, set[int]]),
+        ]
+        cls = make_dataclass("Large", hints)
+        state = cls(deque([1], 5), {"a": [Slot(date.min)] * 10_000}, {n: {n} for n in range(99)})
+        codec: Any = make_codec(cls, Use.STATE, "test")
+        data = codec.encode(state, Use.STATE)
+        tracemalloc.start()
+        loaded = load_state(codec, data)
+        kept, peak = tracemalloc.get_traced_memory()
+        tracemalloc.stop()
+        self.assertEqual((loaded, loaded.recent.maxlen), (state, 5))
+        self.assertLess(peak, 1.5 * kept)
+        self.assertRaises(Mismatch, load_state, codec, data[:-1])
+        state.ids, out = None, Writer(Use.STATE, tolerance=Tolerance())
+        codec.write(state, out)
+        self.assertEqual(load_state(codec, bytes(out.buffer)), state)
 
     def test_new_version_can_permit_none(self) -> None:
         cluster = TestCluster(Cron)

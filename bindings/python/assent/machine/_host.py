@@ -14,10 +14,11 @@ import assent
 
 from . import _native
 from ._carry import plan_fields
-from ._codec import Mismatch, Tolerance, Use, Writer, parse
+from ._codec import Mismatch, Tolerance, Use, Writer
 from ._context import Context
 from ._definition import Definition, Event, Method
 from ._errors import Refused, Fatal
+from ._loader import load_state
 from ._native import Kind, Status, encode_text
 
 logger = logging.getLogger("assent.machine")
@@ -289,7 +290,7 @@ class Host:
         # The old state is freed first, so that two large states never exist at once.
         self.object = self.definition.create_object()
         try:
-            loaded = self.definition.state.read(parse(data[:length], Use.STATE))
+            loaded = load_state(definition.state, data[:length])
         except Mismatch as error:
             error.within(self.definition.cls.__name__)
             raise Failure(Status.FAILED, f"cannot load the state: {error}") from None
