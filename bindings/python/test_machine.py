@@ -1094,6 +1094,11 @@ class UpgradeTest(unittest.TestCase):
             (type("Alone", (Fleet2,), {"VERSION": 3}), am.Fatal, "needs version 1"),
             (type("Same", (Fleet1,), {"PREVIOUS": Fleet1}), TypeError, "must be at least 2"),
             (type("Unmarked", (Fleet1,), unmarked), TypeError, "@on_upgrade"),
+            (
+                type("Plain", (Fleet1,), unmarked | {"count": lambda self: 0}),
+                TypeError,
+                "decorator",
+            ),
         ):
             with self.assertRaisesRegex(error, pattern):
                 self.fleet.restart(1, machine=machine)

@@ -326,6 +326,10 @@ def on_load(function: _F, /) -> _F:
     return cast(_F, function)
 
 
+def _is_marked(member: Any) -> bool:
+    return hasattr(member, "_assent_method") or hasattr(member, "_assent_on_load")
+
+
 def _list_marked_members(cls: type) -> list[tuple[str, Any]]:
     return inspect.getmembers(cls, lambda member: hasattr(member, "_assent_method"))
 
@@ -385,8 +389,12 @@ class Definition:
             raise TypeError(f"{name}.VERSION must be at least {oldest} and fit in 32 bits")
         if isinstance(self.discards, str) or "DISCARDS" in fields:
             raise TypeError(f"{name}.DISCARDS must be a list of names, and must have no type hint")
+        if self.previous and issubclass(self.cls, self.previous.cls):
+            for member, old in inspect.getmembers(self.previous.cls, _is_marked):
+                if inspect.isfunction(new := getattr(self.cls, member)) and not _is_marked(new):
+                    raise TypeError(f"{name}.{member} lacks the decorator of {old.__qualname__}")
         migrate = vars(self.cls).get("migrate")
-        is_unmarked = inspect.isfunction(migrate) and not hasattr(migrate, "_assent_method")
+        is_unmarked = inspect.isfunction(migrate) and not _is_marked(migrate)
         if is_unmarked and "old" in inspect.signature(cast(Any, migrate)).parameters:
             if self.previous and not self.upgrade_handler:
                 raise TypeError(f"{name}.migrate would never run. Mark it with @on_upgrade.")
