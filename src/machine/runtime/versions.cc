@@ -212,24 +212,22 @@ void Versions::save(pb::MachineState& state) const {
 }
 
 void Versions::load(const pb::MachineState& state) {
-    if (!state.missing_fields().empty()) {
-        throw FatalError(fmt::format("the saved state lacks the field {}, because it comes from an "
-                                     "unfinished upgrade of the application. Finish that upgrade "
-                                     "with assent 0.11.0; the data is intact",
-                                     make_printable(state.missing_fields(0))),
-                         CS_ERR_NOT_SUPPORTED);
+    // Before its initial switch, a group of 0.11.0 has version 1, whichever class has created it.
+    const bool is_unsettled =
+        state.version() == 1 && state.schema().empty() && !state.has_awaits_initial_switch();
+    if (!state.missing_fields().empty() || (is_unsettled && !state.announced().empty())) {
+        throw FatalError(
+            "assent 0.11.0 has saved this state before the group switched to the version "
+            "of its program. Run that program with 0.11.0 on all nodes until the group "
+            "has switched; the data is intact",
+            CS_ERR_NOT_SUPPORTED);
     }
     announced_.clear();
     for (const pb::MachineVersion& saved : state.announced()) announced_[saved.version()] = saved;
     is_version_assumed_ = false;
-    // Before its initial switch, a group of 0.11.0 has version 1, whichever class has created it.
-    uint32_t version = state.version();
-    if (version == 1 && state.schema().empty() && !state.has_awaits_initial_switch()) {
-        if (!state.time_us()) version = classes_.begin()->first;
-        if (!announced_.empty()) version = announced_.begin()->first;
-    }
-    awaits_initial_switch_ = state.awaits_initial_switch() || version != state.version();
-    activate(version, announced_.contains(version) ? announced_[version].schema() : state.schema());
+    awaits_initial_switch_ = state.awaits_initial_switch();
+    activate(is_unsettled && !state.time_us() ? classes_.begin()->first : state.version(),
+             state.schema());
 }
 
 void Versions::activate(uint32_t version, std::string_view group_schema) try {
