@@ -538,14 +538,19 @@ void StateMachine::abort_switch(const std::string& error) {
 
 // The digest is the only encoding of the state during the pause.
 uint64_t StateMachine::run_switch_round() {
-    const bool needs_digest =
-        !switch_.pauses_commands() || versions_.changes_state(switch_.version());
+    const bool is_rehearsal = !switch_.pauses_commands();
+    const bool needs_digest = is_rehearsal || versions_.changes_state(switch_.version());
     commit_switch();
     if (!needs_digest) return 0;
     StreamHash hash;
-    save_object([&hash](std::string_view bytes) { hash.add(bytes); });
+    std::string object;
+    save_object([&](std::string_view bytes) {
+        hash.add(bytes);
+        if (is_rehearsal) object += bytes;
+    });
     if (type().has_upgrade_handler && !save_warning_.empty())
         throw FatalError("the migrated state is invalid: " + save_warning_);
+    if (is_rehearsal) load_object(object);
     uint64_t digest = hash.value();
     for (const auto& [name, timer] : timers_.by_name())
         digest = hash_bytes(timer.arguments,

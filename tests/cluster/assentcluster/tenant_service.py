@@ -18,6 +18,7 @@ from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
 
 from assent.machine import Context, Json, Refused, Replica, command, on_create, on_upgrade, query
+from assent.machine import register_type
 
 REPLICA_PROCESS = os.getpid()
 
@@ -235,12 +236,20 @@ def has_marker(name):
     return __name__ == "__main__" and os.path.exists(os.path.join(sys.argv[1], name))
 
 
+class Port(int):
+    """Any number can be saved, but only a valid port can be loaded."""
+
+
+register_type(Port, int, int, lambda number: Port(range(65536).index(number)))
+
+
 @dataclass
 class Migrating(Release1):
     """The migration makes each mistake whose count is odd."""
 
     VERSION, PREVIOUS = 2, Release1
     migrated_at: str = ""
+    port: Port | None = None
 
     @on_upgrade
     def migrate(self, context: Context, old: Release1) -> None:
@@ -251,6 +260,8 @@ class Migrating(Release1):
             time.sleep(0.02)
         if "slow" in mistakes:
             time.sleep(3)
+        if "unloadable" in mistakes:
+            self.port = Port(-1)
         if "raise" in mistakes:
             raise ValueError("daily")
         if "crash" in mistakes:

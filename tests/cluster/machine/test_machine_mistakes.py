@@ -52,7 +52,12 @@ def test_failed_migration_leaves_the_old_version_running():
     with start_tenants() as tenants:
         client = tenants.open_client(2)
         deploy_on_trial(tenants, "Migrating")
-        errors = {"crash": "signal 9", "differ": "different states", "raise": "ValueError('daily')"}
+        errors = {
+            "unloadable": "not a valid Port",
+            "crash": "signal 9",
+            "differ": "different states",
+            "raise": "ValueError('daily')",
+        }
         for mistake, text in errors.items():
             client.call("add", mistake)
             assert text in tenants.run_ctl(2, "machine", "upgrade", code=1, as_json=False).err
