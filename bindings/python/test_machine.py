@@ -1081,6 +1081,13 @@ class UpgradeTest(unittest.TestCase):
 
         self.assertRaisesRegex(am.Fatal, "internal command 'note'", TestCluster, Exposing)
 
+    def test_state_from_an_unfinished_upgrade_of_0_11_is_refused(self) -> None:
+        # MachineState of format 3 and version 1, with an announcement or with a missing field.
+        for tables in map(bytes.fromhex, ("0803 1001 52020802", "0803 1001 7a0178")):
+            saved = bytes(8) + len(tables).to_bytes(8, "little") + tables + b"\x80"
+            with self.assertRaisesRegex(am.Fatal, "with 0.11.0 on all nodes"):
+                TestCluster(Fleet2)._replicas[0].load(saved, 0)
+
     def test_only_a_new_group_runs_the_creation_handler(self) -> None:
         cluster = TestCluster(Fleet3)
         cluster.restart()
