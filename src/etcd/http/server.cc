@@ -79,7 +79,7 @@ class Server::Impl {
 Server::Impl::Impl(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options)
     : loop_(loop), tls_files_(tls), context_(loop, service, std::move(options)) {
     if (!tls.certificate.empty()) {
-        credentials_ = std::make_shared<TlsCredentials>(tls, read_tls_files(tls));
+        credentials_ = load_tls_credentials(tls, read_tls_files(tls));
         schedule_tls_reload();
     }
     hook_ = loop_.on_batch_end([this] { finish_batch(); });
@@ -187,7 +187,7 @@ void Server::Impl::reload_tls() {
             try {
                 TlsPem pem = read_tls_files(files);
                 if (pem == current->pem()) return;
-                reload->credentials = std::make_shared<TlsCredentials>(files, std::move(pem));
+                reload->credentials = load_tls_credentials(files, std::move(pem));
             } catch (const Failure& failure) {
                 reload->error = failure.what();
             }

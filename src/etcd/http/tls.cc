@@ -22,6 +22,39 @@ std::optional<std::string> read_common_name(const gnutls_datum_t& der) {
     return std::string(name, size);
 }
 
+bool permits_signatures(const std::string& pem) {
+    const auto certificate = gnutls::parse_certificate(as_datum(pem), GNUTLS_X509_FMT_PEM);
+    unsigned usage = 0;
+    return !certificate || gnutls_x509_crt_get_key_usage(certificate.get(), &usage, nullptr) < 0 ||
+           usage & GNUTLS_KEY_DIGITAL_SIGNATURE;
+}
+
+// Returns why a client cannot connect, or an empty string. Like etcd's clients, this client needs
+// forward secrecy. It does not verify the certificate, because the server need not know its issuer.
+std::string try_handshake(const std::shared_ptr<const TlsCredentials>& credentials) {
+    constexpr int kMaxRoundTrips = 8;
+    std::string requests, responses, plaintext;
+    TlsSession server(credentials, false, responses);
+    gnutls::MemoryTransport transport{requests};
+    const auto anonymous =
+        gnutls::create<gnutls::Credentials>(gnutls_certificate_allocate_credentials);
+    const auto client =
+        gnutls::create<gnutls::Session>(gnutls_init, GNUTLS_CLIENT | GNUTLS_NONBLOCK);
+    gnutls::check(gnutls_priority_set_direct(client.get(), "NORMAL:-RSA", nullptr), "test TLS");
+    gnutls::check(gnutls_credentials_set(client.get(), GNUTLS_CRD_CERTIFICATE, anonymous.get()),
+                  "test TLS");
+    transport.attach_to(client.get());
+    int result = GNUTLS_E_AGAIN;
+    for (int i = 0; i < kMaxRoundTrips && result == GNUTLS_E_AGAIN; ++i) {
+        responses.erase(0, responses.size() - transport.input.size());
+        if (server.decrypt(std::exchange(requests, {}), plaintext) != TlsSession::Outcome::open)
+            return server.error();
+        transport.input = responses;
+        result = gnutls_handshake(client.get());
+    }
+    return result < 0 ? gnutls_strerror(result) : "";
+}
+
 }  // namespace
 
 TlsPem read_tls_files(const TlsFiles& files) {
@@ -32,9 +65,21 @@ TlsPem read_tls_files(const TlsFiles& files) {
     return pem;
 }
 
-void check_tls_files(const TlsFiles& files) {
-    const TlsCredentials credentials(files, read_tls_files(files));
+std::shared_ptr<const TlsCredentials> load_tls_credentials(const TlsFiles& files, TlsPem pem) {
+    auto credentials = std::make_shared<const TlsCredentials>(files, std::move(pem));
+    const std::string error = try_handshake(credentials);
+    if (error.empty()) return credentials;
+    throw Failure(fmt::format("no client can connect with the certificate {}, because {}",
+                              files.certificate,
+                              permits_signatures(credentials->pem().certificate)
+                                  ? "a trial handshake has failed: " + error +
+                                        " Issue another certificate"
+                                  : "its key usage lacks digitalSignature. Issue it again with "
+                                    "keyUsage=digitalSignature,keyEncipherment"),
+                  kExitConfig);
 }
+
+void check_tls_files(const TlsFiles& files) { load_tls_credentials(files, read_tls_files(files)); }
 
 TlsCredentials::TlsCredentials(const TlsFiles& files, TlsPem pem) : pem_(std::move(pem)) {
     certificates_ = gnutls::create<gnutls::Credentials>(gnutls_certificate_allocate_credentials);
@@ -125,7 +170,9 @@ void TlsSession::send_close_notify() {
 }
 
 TlsSession::Outcome TlsSession::fail(int error) {
-    error_ = gnutls_strerror(error);
+    error_ = error == GNUTLS_E_KEY_USAGE_VIOLATION
+                 ? "the key usage of the client's certificate lacks digitalSignature"
+                 : gnutls_strerror(error);
     gnutls_alert_send_appropriate(session_.get(), error);
     return Outcome::failed;
 }

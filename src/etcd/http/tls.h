@@ -40,6 +40,9 @@ class TlsCredentials {
     Owned<gnutls_priority_t, gnutls_priority_deinit> priorities_;
 };
 
+// Returns credentials with which a handshake in memory has succeeded, or throws Failure.
+std::shared_ptr<const TlsCredentials> load_tls_credentials(const TlsFiles& files, TlsPem pem);
+
 class TlsSession {
   public:
     enum class Outcome { open, ended, failed };

@@ -292,6 +292,23 @@ def test_remote_clients_authenticate_and_fail_over():
 
 
 @pytest.mark.time_limit(120)
+def test_certificate_that_must_not_sign_is_refused_with_the_cause():
+    with Pair(lambda host: configure_tls(host) + f"tls_max_version: 1.{host.node + 1}") as pair:
+        context = ssl.create_default_context(cafile=f"{pair.cluster.directory}/ca.crt")
+        for host in pair.cluster:
+            server, cause = pair.servers[host.node], "lacks digitalSignature"
+            command = "openssl req -x509 -nodes -subj /CN=node -newkey rsa:2048 -addext".split()
+            command += ["keyUsage=keyEncipherment,dataEncipherment"]
+            command += ["-keyout", f"{host.directory}.key", "-out", f"{host.directory}.crt"]
+            subprocess.run(command, check=True, capture_output=True)
+            wait_for(lambda: cause in logged(server), 60, "the refusal of the reload")
+            assert Client(host, 2380, host.address, tls=context).get_page("/version")[0] == 200
+            server.stop()
+            for options in (["--test"], []):
+                result = pair.run(host, *options, check=False)
+                assert result.returncode == 78 and cause in result.stderr, result
+
+
 def test_settings_restrict_tls_versions():
     limits = {1: "tls_min_version: 1.3", 2: "tls_max_version: 1.2"}
     with Pair(lambda host: configure_tls(host) + limits[host.node]) as pair:
