@@ -6,4 +6,5 @@ include src/common/settings/local.mk
 include src/common/net/local.mk
 include src/common/rocks/local.mk
 include src/common/http/local.mk
+include src/common/tar/local.mk
 include src/common/text/local.mk

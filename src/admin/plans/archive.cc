@@ -6,7 +6,7 @@
 #include <cstring>
 #include <nlohmann/json.hpp>
 
-#include "admin/plans/tar_file.h"
+#include "common/tar/tar_file.h"
 #include "common/base/crc32c.h"
 #include "common/base/exit_code.h"
 #include "common/base/files.h"

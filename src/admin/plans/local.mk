@@ -7,8 +7,7 @@ admin_sources = \
 	src/admin/plans/plan.cc src/admin/plans/plan.h \
 	src/admin/plans/restore.cc src/admin/plans/restore.h \
 	src/admin/plans/restore_plan.cc src/admin/plans/restore_plan.h \
-	src/admin/plans/session.cc src/admin/plans/session.h \
-	src/admin/plans/tar_file.cc src/admin/plans/tar_file.h
+	src/admin/plans/session.cc src/admin/plans/session.h
 nodist_src_admin_plans_libassent_admin_a_SOURCES = src/admin/plans/libassent_admin_a.parts.cc
 EXTRA_src_admin_plans_libassent_admin_a_SOURCES = $(admin_sources)
 
@@ -28,7 +27,7 @@ EXTRA_src_admin_plans_libassent_host_a_SOURCES = $(host_admin_sources)
 host_admin_libs = src/admin/plans/libassent_host.a src/admin/plans/libassent_admin.a \
 	./src/admin/plans/libassent_host.a $(status_library) src/corosync/libassent_cmap.a \
 	src/arbiter/connection/libassent_arbiter_connection.a src/common/net/libassent_net.a \
-	src/consensus/wire/libassent_wire.a $(local_settings_libs) $(ARCHIVE_LIBS) $(CMAP_LIBS) \
+	src/consensus/wire/libassent_wire.a $(local_settings_libs) $(tar_libs) $(CMAP_LIBS) \
 	$(CPG_LIBS) $(CFG_LIBS) $(VOTEQUORUM_LIBS)
 
 # The commands that change the nodes and the settings.

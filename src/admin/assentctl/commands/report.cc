@@ -14,7 +14,7 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "admin/plans/tar_file.h"
+#include "common/tar/tar_file.h"
 #include "common/base/clock.h"
 #include "common/base/files.h"
 #include "admin/assentctl/commands/health.h"
@@ -72,7 +72,7 @@ void write_report(const ReportFiles& files, const std::string& path) {
         throw Failure(fmt::format("cannot create {}: {}", path, std::strerror(error)),
                       int(error == EEXIST ? ExitCode::compare_failed : ExitCode::error));
     try {
-        admin::TarWriter tar(file.get(), path, /*uses_gzip=*/true);
+        TarWriter tar(file.get(), path, /*uses_gzip=*/true);
         for (const auto& [name, text] : files) tar.add("assent-report/" + name, text);
         tar.finish();
     } catch (const Failure&) {

@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "admin/plans/tar_file.h"
+#include "common/tar/tar_file.h"
 #include "common/base/process.h"
 #include "common/base/snapshot_file.h"
 
@@ -121,10 +121,10 @@ TEST_F(SnapshotFile, IsFoundInArchiveOfGnuTar) {
                              "--directory=" + directory_, "kv.snapshot", "groups"},
                             std::chrono::seconds(60)));
     const auto list = [&archive] {
-        return admin::list_tar_members(Fd(::open(archive.c_str(), O_RDONLY | O_CLOEXEC)).get());
+        return list_tar_members(Fd(::open(archive.c_str(), O_RDONLY | O_CLOEXEC)).get());
     };
     EXPECT_EQ(list().size(), 2u);
-    const admin::TarMember found = list().at(member);
+    const TarMember found = list().at(member);
     EXPECT_EQ(found.size, contents().size());
     EXPECT_TRUE(SnapshotReader().open(archive, found.offset));
     std::filesystem::resize_file(archive, found.offset + 1);

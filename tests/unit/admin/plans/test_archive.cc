@@ -3,7 +3,7 @@
 
 #include "tests/support/temporary_directory.h"
 #include "admin/plans/archive.h"
-#include "admin/plans/tar_file.h"
+#include "common/tar/tar_file.h"
 #include "admin_support.h"
 
 namespace assent::admin {

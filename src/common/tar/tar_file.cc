@@ -1,4 +1,4 @@
-#include "admin/plans/tar_file.h"
+#include "common/tar/tar_file.h"
 
 #include <archive.h>
 #include <archive_entry.h>
@@ -9,7 +9,7 @@
 
 #include "common/base/files.h"
 
-namespace assent::admin {
+namespace assent {
 namespace {
 
 std::string describe_tar_error(archive* tar) {
@@ -84,4 +84,4 @@ std::map<std::string, TarMember> list_tar_members(int fd) {
     throw Failure("it is corrupt or truncated (" + describe_tar_error(tar.get()) + ")");
 }
 
-}  // namespace assent::admin
+}  // namespace assent

@@ -9,7 +9,7 @@
 
 struct archive;
 
-namespace assent::admin {
+namespace assent {
 
 // Writes a GNU tar file whose members only their owner can read.
 class TarWriter {
@@ -40,4 +40,4 @@ struct TarMember {
 // Returns the regular members of an uncompressed tar file by name, without reading their data.
 std::map<std::string, TarMember> list_tar_members(int fd);
 
-}  // namespace assent::admin
+}  // namespace assent
