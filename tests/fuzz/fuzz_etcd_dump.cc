@@ -6,6 +6,11 @@
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     using namespace assent::etcd;
+    try {
+        read_assent_dump({reinterpret_cast<const char*>(data), size});
+    } catch (const assent::Failure&) {
+        // The export reads this other format from a backup.
+    }
     StoreDump dump;
     try {
         dump = read_etcd_dump({reinterpret_cast<const char*>(data), size});
@@ -23,7 +28,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     });
     const StoreDump copy = read_etcd_dump(file);
     ASSENT_ASSERT(copy.keys == dump.keys && copy.leases.size() == dump.leases.size());
-    ASSENT_ASSERT(copy.metadata.revision() == dump.metadata.revision());
+    ASSENT_ASSERT(copy.revision == dump.revision);
     ASSENT_ASSERT(copy.auth.SerializeAsString() == dump.auth.SerializeAsString());
     return 0;
 }

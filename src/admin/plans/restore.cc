@@ -199,6 +199,7 @@ void Restore::collect_facts() {
         if (name == kSettingsGroup || (session_.has_group && name != session_.group)) continue;
         RestoreTarget& target = facts_.targets.emplace_back(
             RestoreTarget{name, saved.header.index,
+                          saved.header.cluster_high == kConvertedEtcdCluster,
                           status::parse_application_kind(saved.application)});
         if (!std::ranges::count(groups, name)) continue;
         target.status = require_group_status(session_, name, time_limit_.end);

@@ -152,6 +152,7 @@ bool RestoreTarget::has_state() const {
 }
 
 std::vector<Refusal> list_risks(const RestoreTarget& target, uint32_t ignored) {
+    if (target.is_from_etcd) ignored |= pb::RISK_OTHER_CLUSTER;
     std::vector<Refusal> refusals;
     for (const auto& [risk, check] : kCheckOfRisk) {
         if (target.assessment.risks() & risk & ~ignored)
@@ -162,7 +163,7 @@ std::vector<Refusal> list_risks(const RestoreTarget& target, uint32_t ignored) {
 }
 
 uint32_t select_accepted_risks(const RestoreTarget& target, const Consent& consent) {
-    uint32_t accepted = 0;
+    uint32_t accepted = target.is_from_etcd ? pb::RISK_OTHER_CLUSTER : 0;
     for (const auto& [risk, check] : kCheckOfRisk) {
         if (consent.overrides(target.status ? check : checks::kNewGroup)) accepted |= risk;
     }
@@ -184,6 +185,13 @@ Plan plan_restore(const RestoreFacts& facts) {
                         target.backup_index,
                         index ? fmt::format("the group is now at index {}", index)
                               : "no reachable node has data"));
+    }
+    if (facts.targets.size() == 1 && facts.targets[0].is_from_etcd) {
+        plan.consequences = {
+            fmt::format("The data of etcd replaces all keys, leases and users of the group {}.",
+                        facts.targets[0].name),
+            "Continue only if all members of etcd are stopped, and no client wrote after the "
+            "snapshot, because the clients can renew its leases here."};
     }
     plan.steps.insert(plan.steps.end(),
                       {"Set the old data aside, and wait until its leases have expired.",

@@ -35,6 +35,8 @@ inline bool is_restore_interrupted(const status::Status& status) {
 struct RestoreTarget {
     std::string name;
     uint64_t backup_index = 0;
+    // The snapshot comes from "assent-etcd import", so no node can have belonged to its cluster.
+    bool is_from_etcd = false;
     status::ApplicationKind backup_kind = status::ApplicationKind::unknown;
     // The remaining fields are empty if the cluster lacks the group.
     std::optional<status::Status> status{};

@@ -11,6 +11,9 @@
 
 namespace assent {
 
+// SnapshotHeader::cluster_high of the data that "assent-etcd import" has converted: "etcd" twice.
+constexpr uint64_t kConvertedEtcdCluster = 0x65746364'65746364;
+
 // Writes a snapshot file under a temporary name in the directory of `path`. The destructor removes
 // the temporary file unless finish() has renamed it.
 class SnapshotWriter {

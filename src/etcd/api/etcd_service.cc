@@ -105,7 +105,6 @@ class ReplicaService final : public EtcdService {
     void answer_time_to_live(const CallPtr& call, const pb::Caller& caller,
                              const pb::LeaseTimeToLiveRequest& request);
     void handle_leases(const CallPtr& call, const pb::Caller& caller);
-    void handle_admin(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
     void handle_health(const CallPtr& call, std::string_view request);
     Page make_metrics_page(const Peer& peer);
 
@@ -162,7 +161,7 @@ ReplicaService::ReplicaService(Loop& loop, Replica& replica, LocalNode& node,
 // ---- Admission
 
 void ReplicaService::start_call(const CallPtr& call, std::string_view request) {
-    if (request.size() > options_.limits.max_bytes && call->method() != Method::admin_apply) {
+    if (request.size() > options_.limits.max_bytes) {
         access_.admit(*call, kTooLarge);
         return;
     }
@@ -253,9 +252,6 @@ void ReplicaService::dispatch_call(const CallPtr& call, std::string_view request
         case Method::snapshot:
         case Method::defragment:
         case Method::move_leader: return maintenance_.start_call(call, request, caller);
-        case Method::admin_apply:
-            if (parse(&command)) handle_admin(call, caller, command);
-            return;
         default: return auth_.start_call(call, request, caller);
     }
 }
@@ -584,23 +580,6 @@ void ReplicaService::handle_leases(const CallPtr& call, const pb::Caller& caller
 }
 
 // ---- Other calls and pages
-
-void ReplicaService::handle_admin(const CallPtr& call, const pb::Caller& caller,
-                                  pb::Command& command) {
-    if (command.auth().has_replace()) {
-        if (!access_.admit(*call, access_.check_root(*call)) ||
-            !access_.admit(*call,
-                           prepare_imported_users(*command.mutable_auth()->mutable_replace())))
-            return;
-    } else if (!command.has_import_keys() && !command.has_grant() && !command.has_bump_revision()) {
-        return call->finish({Code::invalid_argument,
-                             "assent-etcd: this call only imports data and raises the revision"});
-    }
-    // The client must not choose the caller.
-    command.clear_caller();
-    command.clear_serial();
-    write(call, caller, command);
-}
 
 // A node that is not serving closes its connections, so the status never changes during a call.
 void ReplicaService::handle_health(const CallPtr& call, std::string_view request) {

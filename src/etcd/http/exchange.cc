@@ -118,9 +118,7 @@ void Exchange::receive(std::string_view data, bool is_last) {
 }
 
 size_t Exchange::get_max_grpc_bytes() const {
-    const bool is_import = route_ && method() == Method::admin_apply;
-    return (is_import ? RequestLimits::kHighestBytes : context_.options.limits.max_bytes) +
-           kGrpcMarginBytes;
+    return context_.options.limits.max_bytes + kGrpcMarginBytes;
 }
 
 Status Exchange::check_request_size(size_t bytes) {

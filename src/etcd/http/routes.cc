@@ -110,7 +110,6 @@ RouteTable::RouteTable() {
         {"auth/role/grant"}, "RoleGrantPermissionRequest", "HeaderResponse");
     add(Method::role_revoke_permission, "/etcdserverpb.Auth/RoleRevokePermission",
         {"auth/role/revoke"}, "RoleRevokePermissionRequest", "HeaderResponse");
-    add(Method::admin_apply, "/assent.etcd.Admin/Apply", {}, "Command", "HeaderResponse");
 }
 
 const RouteTable& route_table() {

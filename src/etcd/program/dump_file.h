@@ -9,7 +9,7 @@
 
 namespace assent::etcd {
 
-// A file that ends with the SHA-256 hash of its other bytes. All methods block and throw Failure.
+// A file that can end with the SHA-256 hash of its other bytes. All methods block and throw Failure.
 class DumpFile {
   public:
     enum class Mode {
@@ -26,6 +26,7 @@ class DumpFile {
     DumpFile& operator=(const DumpFile&) = delete;
     ~DumpFile();
 
+    int fd() const { return file_.get(); }
     void write_at(uint64_t offset, std::string_view bytes);
     // Maps the file into memory. The result is valid until the file changes or is destroyed.
     std::string_view map_contents();

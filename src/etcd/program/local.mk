@@ -14,7 +14,6 @@ noinst_LIBRARIES += src/etcd/program/libetcd_dump.a
 src_etcd_program_libetcd_dump_a_CPPFLAGS = $(etcd_cppflags)
 etcd_dump_sources = \
 	src/etcd/program/bolt.cc src/etcd/program/bolt.h \
-	src/etcd/program/import_plan.cc src/etcd/program/import_plan.h \
 	src/etcd/program/store_dump.cc src/etcd/program/store_dump.h
 nodist_src_etcd_program_libetcd_dump_a_SOURCES = src/etcd/program/libetcd_dump_a.parts.cc
 EXTRA_src_etcd_program_libetcd_dump_a_SOURCES = $(etcd_dump_sources)
@@ -27,7 +26,6 @@ src_etcd_program_assent_etcd_CPPFLAGS = $(etcd_cppflags)
 etcd_program_sources = \
 	src/etcd/program/dump_file.cc src/etcd/program/dump_file.h \
 	src/etcd/program/fencer.cc src/etcd/program/fencer.h \
-	src/etcd/program/grpc_client.cc src/etcd/program/grpc_client.h \
 	src/etcd/program/lease_holders.cc src/etcd/program/lease_holders.h \
 	src/etcd/program/main.cc \
 	src/etcd/program/migration.cc src/etcd/program/migration.h \
@@ -39,7 +37,7 @@ src_etcd_program_assent_etcd_LDADD = src/etcd/program/libetcd_dump.a \
 	src/etcd/replica/libetcd_replica.a $(status_library) src/etcd/http/libetcd_http.a \
 	src/etcd/disk/libetcd_disk.a src/common/rocks/libassent_rocks.a \
 	src/etcd/store/libetcd_store.a $(etcd_base_libs) $(local_settings_libs) \
-	src/client/libassent/libassent.la $(MALLOC_LIBS)
+	src/client/libassent/libassent.la $(tar_libs) $(MALLOC_LIBS)
 
 EXTRA_DIST += init/assent-etcd.service.in init/assent-etcd.sysusers \
 	debian/assent-etcd.dirs debian/assent-etcd.docs debian/assent-etcd.install \

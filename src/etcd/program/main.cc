@@ -5,7 +5,6 @@
 
 #include <CLI/CLI.hpp>
 #include <cstdio>
-#include <iostream>
 
 #include "client/services/local_settings.h"
 #include "common/base/descriptors.h"
@@ -21,65 +20,62 @@
 namespace assent::etcd {
 namespace {
 
-struct Arguments : MigrationOptions {
+struct Arguments {
     // If not empty, this file provides all settings.
     std::string config_path;
     bool is_test = false;
     bool is_verbose = false;
     // The subcommand, or empty to run the server.
     std::string command;
+    ImportOptions import_options;
+    ExportOptions export_options;
     int64_t minimum_revision = 0;
 };
 
-void add_connection_options(CLI::App& command, const std::string& prefix, const std::string& server,
-                            ConnectionOptions& options) {
-    const auto add = [&](const char* name, std::string& value, const char* description) {
-        return command.add_option(prefix + name, value, description + server)->type_name("FILE");
-    };
-    add("cacert", options.ca, "the authorities that verify ");
-    CLI::Option* certificate = add("cert", options.certificate, "the client certificate for ");
-    CLI::Option* key = add("key", options.key, "the client's private key for ");
-    certificate->needs(key);
-    key->needs(certificate);
-    add("user", options.user, "ask for this user's password for ")->type_name("NAME");
+void add_import_options(CLI::App& command, ImportOptions& options) {
+    command.add_option("--snapshot", options.path, "a file from 'etcdctl snapshot save'")
+        ->type_name("FILE")
+        ->required();
+    command.add_flag("--skip-hash-check", options.skips_hash_check,
+                     "accept a file from etcd's data directory");
+    command.add_flag("--dry-run", options.is_dry_run,
+                     "check everything and show the plan, but do nothing");
+    command.add_flag("-y,--yes", options.is_confirmed,
+                     "confirm that etcd is stopped, and do not ask");
+    command
+        .add_option("--force", options.forced,
+                    "override corrupt-alarm, or checks of 'assentctl restore'")
+        ->type_name("CHECK[,CHECK]")
+        ->delimiter(',')
+        ->take_all();
+    command
+        .add_option("--save-to", options.save_directory,
+                    "where to save the data that is replaced (default: next to FILE)")
+        ->type_name("DIRECTORY");
 }
 
-void add_local_options(CLI::App& command, Arguments& arguments) {
-    command
-        .add_option("--local", arguments.local.url,
-                    "the URL of assent-etcd (the first address of listen)")
-        ->type_name("URL");
-    add_connection_options(command, "--local-", "assent-etcd", arguments.local);
+void add_export_options(CLI::App& command, ExportOptions& options) {
+    command.add_option("BACKUP", options.source, "a backup or a snapshot of assent")
+        ->type_name("")
+        ->required();
+    command.add_option("--snapshot", options.target, "the file to create")
+        ->type_name("FILE")
+        ->required();
+    command.add_option("-g,--group", options.group, "the group, if several belong to assent-etcd")
+        ->type_name("NAME");
+    command.add_flag("--force", options.replaces_target, "replace FILE if it exists");
 }
 
 void add_subcommands(CLI::App& app, Arguments& arguments) {
-    CLI::App* in = app.add_subcommand("import", "copy all data from etcd or from its snapshot");
-    CLI::App* source = in->add_option_group("Source")->require_option(1);
-    source->add_option("--endpoint", arguments.etcd.url, "the URL of a running etcd")
-        ->type_name("URL");
-    source->add_option("--snapshot", arguments.snapshot_path, "a snapshot file of etcd")
-        ->type_name("FILE");
-    in->add_flag("--skip-hash-check", arguments.skips_hash_check,
-                 "accept a file from etcd's data directory");
-    in->add_flag("--dry-run", arguments.is_dry_run, "only check that the import can finish");
-    add_connection_options(*in, "--", "etcd", arguments.etcd);
-
-    CLI::App* out = app.add_subcommand("export", "write all data to a snapshot file for etcd");
-    out->add_option("--snapshot", arguments.snapshot_path, "the file to create")
-        ->type_name("FILE")
-        ->required();
-    for (CLI::App* copy : {in, out}) {
-        add_local_options(*copy, arguments);
-        copy->add_flag("--force", arguments.force,
-                       "accept a target that is not empty and a source that changes");
-    }
-
+    add_import_options(*app.add_subcommand("import", "replace all data with a snapshot of etcd"),
+                       arguments.import_options);
+    add_export_options(*app.add_subcommand("export", "convert a backup to a snapshot for etcd"),
+                       arguments.export_options);
     CLI::App* bump =
         app.add_subcommand("bump-revision", "raise the revision and compact all earlier ones");
     bump->add_option("--minimum", arguments.minimum_revision, "the lowest acceptable revision")
         ->type_name("N")
         ->check(CLI::Range(int64_t{0}, int64_t{1} << 62).description(""));
-    add_local_options(*bump, arguments);
 }
 
 // Exits after --help or --version. Throws Failure if an option is invalid.
@@ -109,17 +105,6 @@ Arguments parse_arguments(int argc, char** argv) {
     if (arguments.is_test && !arguments.command.empty())
         throw Failure("--test cannot be combined with a subcommand", EX_USAGE);
     return arguments;
-}
-
-// Reads one line from the terminal without echo, or else from standard input.
-std::string read_password(const std::string& user) {
-    std::string password;
-    if (!::isatty(STDIN_FILENO)) {
-        std::getline(std::cin, password);
-    } else if (const char* typed = ::getpass(fmt::format("Password of {}: ", user).c_str())) {
-        password = typed;
-    }
-    return password;
 }
 
 // The defaults could admit clients that the file of version 0.10.0 has excluded. The package
@@ -168,27 +153,6 @@ Config read_config(const Arguments& arguments) {
     return config;
 }
 
-void run_client_command(Arguments arguments) {
-    if (arguments.local.url.empty()) {
-        const Config config = read_config(arguments);
-        if (config.listen.empty())
-            throw Failure("listen has no address; specify the URL of assent-etcd with --local",
-                          EX_USAGE);
-        arguments.local.url = "http://" + config.listen[0].to_string();
-        arguments.local_directory = config.directory;
-    }
-    for (ConnectionOptions* options : {&arguments.etcd, &arguments.local}) {
-        if (!options->user.empty()) options->password = read_password(options->user);
-    }
-    if (arguments.command == "import") {
-        import_from_etcd(arguments);
-    } else if (arguments.command == "export") {
-        export_to_etcd(arguments);
-    } else {
-        bump_revision(arguments.local, arguments.minimum_revision);
-    }
-}
-
 void run_server(const Arguments& arguments) {
     std::vector<Fd> inherited_sockets = take_inherited_sockets();
     raise_descriptor_limit();
@@ -199,8 +163,12 @@ void run_server(const Arguments& arguments) {
 }
 
 void run_command(const Arguments& arguments) {
-    if (!arguments.command.empty()) {
-        run_client_command(arguments);
+    if (arguments.command == "import") {
+        import_from_etcd(read_config(arguments), arguments.import_options);
+    } else if (arguments.command == "export") {
+        export_to_etcd(arguments.export_options);
+    } else if (arguments.command == "bump-revision") {
+        bump_revision(read_config(arguments), arguments.minimum_revision);
     } else if (arguments.is_test) {
         check_referenced_files(read_config(arguments));
         fmt::print("the settings are valid\n");

@@ -1,391 +1,263 @@
 #include "etcd/program/migration.h"
 
+#include <assent/runtime.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include <algorithm>
+#include <assent/detail/handle.hpp>
 #include <cstdio>
 #include <filesystem>
-#include <set>
-#include <thread>
+#include <random>
 
-#include "common/base/clock.h"
-#include "common/base/failure.h"
+#include "common/base/crc32c.h"
+#include "common/base/exit_code.h"
 #include "common/base/file_system_space.h"
+#include "common/base/owned.h"
+#include "common/base/process.h"
+#include "common/base/snapshot_file.h"
+#include "common/tar/tar_file.h"
 #include "etcd/program/dump_file.h"
-#include "etcd/program/import_plan.h"
+#include "etcd/program/store_dump.h"
+#include "etcd/replica/entries.h"
 
 namespace assent::etcd {
 namespace {
 
-constexpr char kRangePath[] = "/etcdserverpb.KV/Range";
-constexpr char kSnapshotPath[] = "/etcdserverpb.Maintenance/Snapshot";
-constexpr char kKeepAlivePath[] = "/etcdserverpb.Lease/LeaseKeepAlive";
-constexpr char kTimeToLivePath[] = "/etcdserverpb.Lease/LeaseTimeToLive";
-constexpr char kApplyPath[] = "/assent.etcd.Admin/Apply";
+// A backup is a tar file that begins with this member.
+constexpr std::string_view kBackupStart = "manifest.json";
+constexpr int kExitNeedsForce = 107;
 
-constexpr size_t kMaxBatchKeys = 500;
-constexpr size_t kMaxBatchBytes = 900'000;
-constexpr int64_t kProgressIntervalUs = 1'000'000;
-// A call is retried for this long while the cluster is unavailable.
-constexpr int64_t kMaxOutageUs = 60'000'000;
-constexpr std::chrono::milliseconds kOutageRetryDelay{200};
-
-class ProgressReporter {
-  public:
-    void set_text(std::string text) { text_ = std::move(text); }
-    // Returns a function that prints the text if it is due. It must not outlive this object.
-    std::function<void()> make_callback() {
-        return [this] {
-            if (raw_now_us() < due_us_) return;
-            due_us_ = raw_now_us() + kProgressIntervalUs;
-            std::fputs(fmt::format("assent-etcd: {}\n", text_).c_str(), stderr);
-        };
-    }
-
-  private:
-    std::string text_ = "connecting";
-    int64_t due_us_ = raw_now_us() + kProgressIntervalUs;
-};
-
-// The request must be idempotent.
-Status call_with_retries(GrpcClient& client, const char* path,
-                         const google::protobuf::MessageLite& request,
-                         google::protobuf::MessageLite& response) {
-    for (const int64_t deadline_us = raw_now_us() + kMaxOutageUs;;) {
-        Status status = client.try_call(path, request, response);
-        if (status.code != Code::unavailable || raw_now_us() > deadline_us) return status;
-        std::this_thread::sleep_for(kOutageRetryDelay);
-    }
-}
-
-int64_t read_revision(GrpcClient& client) {
-    pb::RangeRequest request;
-    request.set_key(std::string(1, '\0'));
-    pb::RangeResponse response;
-    client.require_ok(kRangePath, call_with_retries(client, kRangePath, request, response));
-    return response.header().revision();
-}
-
-// Returns the remaining seconds of a lease, or 0 if it has ended. The time is rounded up, because
-// a lease must not end earlier than its holder expects.
-int64_t read_remaining_time(GrpcClient& client, int64_t id) {
-    pb::LeaseTimeToLiveRequest request;
-    request.set_id(id);
-    pb::LeaseTimeToLiveResponse lease;
-    client.require_ok(kTimeToLivePath, call_with_retries(client, kTimeToLivePath, request, lease));
-    if (lease.grantedttl() <= 0) return 0;
-    return std::clamp<int64_t>(lease.ttl(), 0, lease.grantedttl() - 1) + 1;
-}
-
-// Returns the new revision.
-int64_t request_revision_bump(GrpcClient& client, int64_t minimum, bool follows_clock) {
-    pb::Command command;
-    command.mutable_bump_revision()->set_minimum(minimum);
-    command.mutable_bump_revision()->set_follows_clock(follows_clock);
-    return client.call<pb::HeaderResponse>(kApplyPath, command).header().revision();
-}
-
-void print_warning(const std::string& text) {
-    fmt::print(stderr, "assent-etcd: warning: {}\n", text);
-}
-
-void check_unchanged(GrpcClient& source, int64_t revision, bool force) {
-    const int64_t current = read_revision(source);
-    if (current == revision) return;
-    const std::string problem =
-        fmt::format("the revision of {} changed from {} to {}, and the copy lacks those changes",
-                    source.url(), revision, current);
-    if (!force)
-        throw Failure(problem +
-                      "; stop all clients and wait until their leases have expired, or "
-                      "use --force");
-    print_warning(problem);
-}
+void print_notice(const std::string& text) { fmt::print(stderr, "assent-etcd: {}\n", text); }
 
 std::string describe_dump(const StoreDump& dump) {
-    return fmt::format("{} keys, {} leases, {} users and {} roles, with authentication {}",
-                       dump.keys.size(), dump.leases.size(), dump.auth.users_size(),
-                       dump.auth.roles_size(), dump.auth.is_enabled() ? "enabled" : "disabled");
+    return fmt::format(
+        "revision {} with {} keys, {} leases, {} users and {} roles, and authentication {}",
+        dump.revision, dump.keys.size(), dump.leases.size(), dump.auth.users_size(),
+        dump.auth.roles_size(), dump.auth.is_enabled() ? "enabled" : "disabled");
 }
 
-// The default is not /tmp, because that directory is often in memory.
-std::string get_temporary_directory() {
-    const char* directory = std::getenv("TMPDIR");
-    return directory && *directory ? directory : "/var/tmp";
+// Returns the dump that `read` finds in the contents of `file`, and adds `path` to its errors.
+StoreDump read_dump(DumpFile& file, const std::string& path,
+                    const std::function<StoreDump(std::string_view)>& read) {
+    const std::string_view contents = file.map_contents();
+    print_notice("reading " + path);
+    try {
+        if (contents.starts_with("PK\3\4"))
+            throw Failure("it is a ZIP file. Extract the snapshot with unzip first");
+        if (contents.starts_with("\x1f\x8b"))
+            throw Failure("it is compressed. Decompress it with gunzip first");
+        return read(contents);
+    } catch (const Failure& failure) {
+        throw Failure(fmt::format("cannot read {}: {}", path, failure.what()),
+                      int(ExitCode::bad_data));
+    }
 }
 
-// A snapshot together with its contents.
-class LoadedSnapshot {
-  public:
-    using Reader = StoreDump (*)(std::string_view);
-
-    // Reads a file of etcd.
-    LoadedSnapshot(const std::string& path, bool skips_hash_check)
-        : file_(path, DumpFile::Mode::read) {
-        load(path, read_etcd_dump);
-        if (skips_hash_check || file_.verify_hash()) return;
-        throw Failure(
-            fmt::format("{} is damaged or has no SHA-256 hash; use another snapshot, or add "
-                        "--skip-hash-check if the file is member/snap/db of a stopped etcd",
-                        path));
-    }
-
-    // Downloads the current state of a server to a temporary file.
-    LoadedSnapshot(GrpcClient& client, Reader read)
-        : file_(get_temporary_directory() + "/assent-etcd", DumpFile::Mode::temporary) {
-        // The linearizable read makes a member of etcd catch up before it takes the snapshot.
-        read_revision(client);
-        pb::SnapshotResponse part;
-        uint64_t size = 0;
-        client.read_stream(kSnapshotPath, pb::Empty(), part, [&] {
-            file_.write_at(size, part.blob());
-            size += part.blob().size();
-        });
-        const std::string name = "the snapshot of " + client.url();
-        if (!file_.verify_hash()) throw Failure(name + " has a wrong hash; repeat the command");
-        load(name, read);
-    }
-
-    StoreDump dump;
-
-  private:
-    void load(const std::string& name, Reader read) {
-        const std::string_view contents = file_.map_contents();
-        try {
-            dump = read(contents);
-        } catch (const Failure& failure) {
-            throw Failure(
-                fmt::format("cannot read {}: {}; check that it is the intended snapshot "
-                            "and that it is complete",
-                            name, failure.what()));
-        }
-    }
-
-    DumpFile file_;
-};
-
-// Carries out an ImportPlan. Every step can be repeated.
-class Importer {
-  public:
-    // `etcd` is null if the source is a file.
-    Importer(const StoreDump& source, GrpcClient* etcd, GrpcClient& target,
-             ProgressReporter& progress)
-        : source_(source), etcd_(etcd), target_(target), progress_(progress) {}
-
-    // Each lease is granted just before its first key is written, so that as little as possible of
-    // its time passes during the copy.
-    void copy_keys_and_leases(const ImportPlan& plan) {
-        // An empty batch compacts the target's history, which the plan does not count.
-        write_batch();
-        size_t copied_count = 0;
-        for (const DumpedKey* key : plan.keys) {
-            if (batch_.size() == kMaxBatchKeys ||
-                (!batch_.empty() && batch_bytes_ + key->encoded.size() > kMaxBatchBytes)) {
-                copied_count += batch_.size();
-                write_batch();
-                progress_.set_text(
-                    fmt::format("copied {} of {} keys", copied_count, plan.keys.size()));
-            }
-            if (key->lease != 0) copy_lease(source_.leases.at(key->lease));
-            batch_.push_back(key);
-            batch_bytes_ += key->encoded.size();
-        }
-        write_batch();
-        progress_.set_text("copying the remaining leases");
-        for (const auto& [id, lease] : source_.leases) copy_lease(lease);
-    }
-
-    // Compares the target with the source. Returns the number of keys whose leases have ended.
-    size_t verify_keys() {
-        progress_.set_text("verifying the copy");
-        const LoadedSnapshot target(target_, read_assent_dump);
-        size_t ended_count = 0;
-        for (const auto& [name, key] : source_.keys) {
-            const auto copy = target.dump.keys.find(name);
-            if (copy != target.dump.keys.end() && copy->second == key) continue;
-            if (key.lease == 0 || target.dump.leases.contains(key.lease))
-                throw Failure(fmt::format(
-                    "the key {:?} differs from the source; stop all clients of assent-etcd", name));
-            ++ended_count;
-        }
-        return ended_count;
-    }
-
-    void replace_auth() {
-        pb::Command command;
-        *command.mutable_auth()->mutable_replace() = source_.auth;
-        target_.require_ok(kApplyPath, apply(command));
-    }
-
-  private:
-    Status apply(const pb::Command& command) {
-        pb::HeaderResponse response;
-        return call_with_retries(target_, kApplyPath, command, response);
-    }
-
-    // Writes and clears the batch, and omits the keys whose leases have ended.
-    void write_batch() {
-        const auto has_ended = [this](const DumpedKey* key) {
-            return key->lease != 0 && read_remaining_time(target_, key->lease) == 0;
-        };
-        Status status;
-        do {
-            pb::Command command;
-            pb::ImportKeys& request = *command.mutable_import_keys();
-            for (const DumpedKey* key : batch_) *request.add_kvs() = key->decode();
-            status = apply(command);
-        } while (status.code == Code::not_found && std::erase_if(batch_, has_ended) > 0);
-        target_.require_ok(kApplyPath, status);
-        batch_.clear();
-        batch_bytes_ = 0;
-    }
-
-    void copy_lease(const pb::BoltLease& lease) {
-        if (!copied_leases_.insert(lease.id()).second) return;
-        const int64_t remaining_s =
-            etcd_ ? read_remaining_time(*etcd_, lease.id()) : lease.remaining_s();
-        if (etcd_ && remaining_s == 0) return;
-        pb::Command command;
-        command.mutable_grant()->set_id(lease.id());
-        command.mutable_grant()->set_ttl(lease.ttl_s());
-        if (remaining_s > 0 && remaining_s < lease.ttl_s())
-            command.set_remaining_us(uint64_t(remaining_s) * 1'000'000);
-        if (const Status status = apply(command); status.code != Code::failed_precondition)
-            return target_.require_ok(kApplyPath, status);
-        // The lease remains from an earlier attempt, after which its holder may have renewed it.
-        const int64_t needed_s = remaining_s > 0 ? remaining_s : lease.ttl_s();
-        if (read_remaining_time(target_, lease.id()) >= needed_s) return;
-        pb::LeaseId request;
-        request.set_id(lease.id());
-        if (target_.call<pb::LeaseResponse>(kKeepAlivePath, request).ttl() >= needed_s) return;
-        throw Failure(
-            fmt::format("the lease {0:x} has just ended in assent-etcd, or has a shorter "
-                        "TTL there; run 'etcdctl lease revoke {0:x}' against assent-etcd",
-                        lease.id()));
-    }
-
-    const StoreDump& source_;
-    GrpcClient* const etcd_;
-    GrpcClient& target_;
-    ProgressReporter& progress_;
-    std::vector<const DumpedKey*> batch_;
-    size_t batch_bytes_ = 0;
-    std::set<int64_t> copied_leases_;
-};
-
-// Throws Failure with all reasons why the import cannot finish.
-ImportPlan check_import(const StoreDump& source, GrpcClient& target,
-                        const MigrationOptions& options) {
-    ImportPlan plan =
-        plan_import(source, LoadedSnapshot(target, read_assent_dump).dump, options.force);
-    const auto check_space = [&](const std::string& directory, uint64_t bytes) {
-        if (const uint64_t free_bytes = measure_space(directory).free; free_bytes < bytes) {
-            plan.problems.push_back(
-                fmt::format("the import needs {} MiB, but only {} are free in {}; make room there",
-                            (bytes >> 20) + 1, free_bytes >> 20, directory));
-        }
+// Returns the store's revision after the command.
+int64_t send_revision_bump(const Config& config, int64_t minimum, bool follows_clock) {
+    constexpr uint32_t kTimeoutMs = 30'000;
+    const auto require = [](cs_error_t error, const assent_reply_t* reply = nullptr) {
+        if (error == CS_OK) return;
+        throw Failure(fmt::format("cannot write to the store: {}. Check 'assentctl status'",
+                                  reply ? reply->reason : assent_error_detail()),
+                      reply ? reply->exit_code : 1);
     };
-    // The verification reads a snapshot of the result from a temporary file.
-    check_space(get_temporary_directory(), plan.key_bytes);
-    // The ledger is usually on the same file system, and needs its reserve and a few segments.
-    constexpr uint64_t kOverheadPerKey = 100;
-    const FileSystemSpace space = measure_space(options.local_directory);
-    const uint64_t stored_bytes = plan.key_bytes + kOverheadPerKey * plan.keys.size();
-    const uint64_t ledger_bytes =
-        std::min(stored_bytes, 3 * std::max<uint64_t>(space.file_bytes(), 4 << 20));
-    check_space(options.local_directory, stored_bytes + ledger_bytes + space.reserve());
-    if (!plan.problems.empty())
-        throw Failure(fmt::format("the import cannot finish, so nothing was copied:\n  - {}",
-                                  fmt::join(plan.problems, "\n  - ")));
-    if (source.orphan_count > 0)
-        print_warning(fmt::format("{} keys refer to leases that do not exist, and will have none",
-                                  source.orphan_count));
-    return plan;
+    assent_model_v1_data_t model{};
+    model.flags = ASSENT_STAMP_WRITES;
+    model.address = config.socket.c_str();
+    model.group = config.group.c_str();
+    const detail::OwnedHandle handle(model, nullptr, require);
+    pb::Command command;
+    command.mutable_caller()->set_is_server(true);
+    command.mutable_bump_revision()->set_minimum(minimum);
+    command.mutable_bump_revision()->set_follows_clock(follows_clock);
+    const std::string entry = encode_forwarded_entry(command);
+    print_notice("waiting for the store");
+    assent_reply_t* reply = nullptr;
+    const cs_error_t error =
+        assent_write_wait(handle.get(), entry.data(), entry.size(), kTimeoutMs, &reply);
+    const Owned<assent_reply_t*, assent_reply_free> owner(reply);
+    require(error, reply);
+    pb::CommandResult result;
+    const Status status =
+        decode_forwarded_result(detail::view_bytes(reply->data, reply->length), result);
+    if (!status.is_ok()) throw Failure(status.message);
+    return result.other().header().revision();
+}
+
+// ---- Import
+
+StoreDump read_etcd_file(DumpFile& file, const ImportOptions& options) {
+    return read_dump(file, options.path, [&](std::string_view contents) {
+        if (size_t size = 0;
+            contents.starts_with(kBackupStart) || decode_snapshot_header(contents, size))
+            throw Failure(
+                "assent has saved it, and not etcd. Load it with 'assentctl restore', or "
+                "convert it for etcd with 'assent-etcd export'");
+        StoreDump dump;
+        try {
+            dump = read_etcd_dump(contents);
+        } catch (const Failure& failure) {
+            throw Failure(std::string(failure.what()) +
+                          ". Use a complete file from 'etcdctl snapshot save'");
+        }
+        if (options.skips_hash_check || file.verify_hash()) return dump;
+        throw Failure(
+            "it is damaged or has no SHA-256 hash. Use another snapshot, or add "
+            "--skip-hash-check if the file is member/snap/db of a stopped etcd");
+    });
+}
+
+// The snapshot of assentd is usually on the same file system as the database.
+void require_room(const StoreDump& dump, const Config& config) {
+    constexpr uint64_t kDiskOverheadPerKey = 100;
+    const uint64_t bytes = dump.measure_bytes();
+    if (bytes > uint64_t(config.quota_bytes))
+        throw Failure(fmt::format("the data needs {} bytes, but the quota is {} bytes. Raise "
+                                  "assent-etcd.quota_bytes, and restart assent-etcd on each node",
+                                  bytes, config.quota_bytes),
+                      kExitConfig);
+    const FileSystemSpace space = measure_space(config.directory);
+    const uint64_t needed = 2 * bytes + kDiskOverheadPerKey * dump.keys.size() + space.reserve();
+    if (space.free < needed)
+        throw Failure(
+            fmt::format("the import needs {} MiB, but only {} are free in {}. Make room there",
+                        (needed >> 20) + 1, space.free >> 20, config.directory));
+}
+
+void write_converted_file(const StoreDump& dump, const Config& config, DumpFile& file) {
+    std::random_device random;
+    SnapshotHeader header{.cluster_high = kConvertedEtcdCluster,
+                          .cluster_low = std::uniform_int_distribution<uint64_t>()(random),
+                          .index = 1,
+                          .group = config.group};
+    write_assent_dump(dump, uint64_t(config.quota_bytes), [&](std::string_view part) {
+        file.write_at(encoded_header_size(header) + header.bytes, part);
+        header.checksum = crc32c(part, header.checksum);
+        header.bytes += part.size();
+    });
+    file.write_at(0, encode_snapshot_header(header));
+}
+
+// The file has no name, so that an interrupted import leaves no copy of the secrets behind.
+void restore_converted_file(const DumpFile& file, const Config& config,
+                            const ImportOptions& options) {
+    std::vector<std::string> command{"assentctl",  "-s",      config.socket, "-g",
+                                     config.group, "restore", "/dev/stdin",  "--save-to"};
+    command.push_back(options.save_directory.empty()
+                          ? std::filesystem::absolute(options.path).parent_path().string()
+                          : options.save_directory);
+    if (options.is_dry_run) command.emplace_back("--dry-run");
+    if (options.is_confirmed) command.emplace_back("--yes");
+    if (!options.forced.empty())
+        command.push_back(fmt::format("--force={}", fmt::join(options.forced, ",")));
+    const Result<pid_t> child = spawn(command, {.input = file.fd()});
+    if (!child) throw Failure(child.error() + ". Check that it is in PATH");
+    if (int status = -1; ::waitpid(*child, &status, 0) < 0 || status != 0)
+        throw Failure("the import has not finished. Remove the cause above, and repeat the command",
+                      WIFEXITED(status) ? WEXITSTATUS(status) : 1);
+}
+
+// ---- Export
+
+// Returns the verified data of assent-etcd in a backup or a snapshot file.
+std::string_view find_saved_store(DumpFile& file, const std::string& group) {
+    const std::string_view contents = file.map_contents();
+    std::vector<std::string_view> snapshots{contents};
+    if (contents.starts_with(kBackupStart)) {
+        snapshots.clear();
+        for (const auto& [name, member] : list_tar_members(file.fd())) {
+            const bool is_wanted =
+                name.ends_with(group.empty() ? ".snapshot" : "/" + group + ".snapshot");
+            if (is_wanted && name.starts_with("groups/") && member.offset <= contents.size())
+                snapshots.push_back(contents.substr(member.offset, member.size));
+        }
+    }
+    std::vector<std::string> groups;
+    std::string_view found;
+    for (const std::string_view snapshot : snapshots) {
+        size_t header_bytes = 0;
+        const Result<SnapshotHeader> header = decode_snapshot_header(snapshot, header_bytes);
+        if (!header) throw Failure(header.error());
+        const std::string_view data = snapshot.substr(header_bytes, header->bytes);
+        if (data.size() != header->bytes || crc32c(data) != header->checksum)
+            throw Failure(
+                fmt::format("the group {:?} is damaged. Use another backup", header->group));
+        if (!is_assent_dump(data) || (!group.empty() && group != header->group)) continue;
+        groups.push_back(header->group);
+        found = data;
+    }
+    if (groups.size() == 1) return found;
+    throw Failure(
+        groups.empty()
+            ? "it has no such data of assent-etcd. 'assentctl backup --verify' lists its groups"
+            : fmt::format("it has the groups {}. Select one with --group",
+                          fmt::join(groups, ", ")));
 }
 
 }  // namespace
 
-void import_from_etcd(const MigrationOptions& options) {
-    ProgressReporter progress;
-    std::unique_ptr<GrpcClient> etcd;
-    if (!options.etcd.url.empty())
-        etcd = std::make_unique<GrpcClient>(options.etcd, progress.make_callback());
-    progress.set_text("reading the snapshot");
-    const LoadedSnapshot snapshot =
-        etcd ? LoadedSnapshot(*etcd, read_etcd_dump)
-             : LoadedSnapshot(options.snapshot_path, options.skips_hash_check);
-    const StoreDump& source = snapshot.dump;
-    const int64_t revision = source.metadata.revision();
-
-    progress.set_text("checking assent-etcd");
-    GrpcClient target(options.local, progress.make_callback());
-    const ImportPlan plan = check_import(source, target, options);
-    if (options.is_dry_run)
-        return fmt::print("All checks passed. The source has {}.\n", describe_dump(source));
-    if (etcd && !options.force) check_unchanged(*etcd, revision, false);
-
-    try {
-        Importer importer(source, etcd.get(), target, progress);
-        importer.copy_keys_and_leases(plan);
-        const size_t ended_count = importer.verify_keys();
-        if (etcd) check_unchanged(*etcd, revision, options.force);
-        const int64_t new_revision =
-            request_revision_bump(target, (etcd ? read_revision(*etcd) : revision) + 1, false);
-        // This step is last, because it can take the access away from this client.
-        if (plan.replaces_auth) importer.replace_auth();
-        fmt::print("Imported {}.\nThe revision is now {}.\n", describe_dump(source), new_revision);
-        if (source.auth.ByteSizeLong() == 0)
-            fmt::print("The users and the authentication of assent-etcd are unchanged.\n");
-        if (ended_count > 0)
-            fmt::print("The leases of {} of these keys have ended meanwhile.\n", ended_count);
-    } catch (const Failure& failure) {
+void import_from_etcd(const Config& config, ImportOptions options) {
+    DumpFile source(options.path, DumpFile::Mode::read);
+    const StoreDump dump = read_etcd_file(source, options);
+    print_notice("the snapshot has " + describe_dump(dump));
+    if (!std::erase(options.forced, "corrupt-alarm") && dump.has_corruption_alarm)
         throw Failure(
-            fmt::format("{}\nThe import is incomplete, so do not start the clients. "
-                        "Remove the cause, and repeat the command to continue it",
-                        failure.what()));
-    }
-    if (!etcd && !source.leases.empty())
-        fmt::print("Leases without a checkpoint in the snapshot have restarted their TTL.\n");
+            "nothing was changed, because the snapshot has a CORRUPT alarm, so its member "
+            "may have had wrong data. Repair etcd, and save another snapshot. To proceed "
+            "anyway, add --force=corrupt-alarm",
+            kExitNeedsForce);
+    if (dump.orphan_count > 0)
+        print_notice(
+            fmt::format("warning: {} keys refer to leases that do not exist, and will have none",
+                        dump.orphan_count));
+    // The default is not /tmp, because that directory is often in memory.
+    const char* directory = std::getenv("TMPDIR");
+    DumpFile converted(std::string(directory && *directory ? directory : "/var/tmp") +
+                           "/assent-etcd",
+                       DumpFile::Mode::temporary);
+    write_converted_file(dump, config, converted);
+    require_room(dump, config);
+    restore_converted_file(converted, config, options);
+    if (options.is_dry_run) return;
+    // The first write gives the store its cluster, so that later backups follow rule R22.
+    send_revision_bump(config, 0, false);
+    fmt::print("Imported {}.\n", describe_dump(dump));
 }
 
-void export_to_etcd(const MigrationOptions& options) {
-    const std::string& path = options.snapshot_path;
-    if (std::error_code error; std::filesystem::exists(path, error) &&
-                               !(options.force && std::filesystem::is_regular_file(path, error)))
-        throw Failure(path + " exists; choose another name, or use --force to replace a file");
-    DumpFile file(path, DumpFile::Mode::create);
-    ProgressReporter progress;
-    GrpcClient source(options.local, progress.make_callback());
-    progress.set_text("reading the store");
-    LoadedSnapshot snapshot(source, read_assent_dump);
-    StoreDump& dump = snapshot.dump;
-    // BoltLease.remaining_s is unsafe here. Unless etcd runs with lease checkpoints, it would limit
-    // every later renewal to that time, although the client is promised the whole TTL
-    // (findings/renewed-lease-stays-short.sh).
-    for (auto& [id, lease] : dump.leases)
-        lease.set_ttl_s(std::max<int64_t>(read_remaining_time(source, id), 1));
+void export_to_etcd(const ExportOptions& options) {
+    namespace fs = std::filesystem;
+    const std::string& path = options.target;
+    std::error_code error;
+    if (fs::equivalent(path, options.source, error))
+        throw Failure(path + " is the backup itself. Choose another name");
+    if (fs::exists(path, error) && !(options.replaces_target && fs::is_regular_file(path, error)))
+        throw Failure(path + " exists. Choose another name, or use --force to replace a file");
+    DumpFile source(options.source, DumpFile::Mode::read);
+    StoreDump dump = read_dump(source, options.source, [&](std::string_view) {
+        return read_assent_dump(find_saved_store(source, options.group));
+    });
+    const std::string description = describe_dump(dump);
+    print_notice("writing " + path);
     // The file has no events of the last revision, so watchers must find that revision compacted.
-    const int64_t revision = dump.metadata.revision();
-    dump.metadata.set_revision(revision + 1);
+    ++dump.revision;
+    DumpFile file(path, DumpFile::Mode::create);
     write_etcd_dump(dump, std::bind_front(&DumpFile::write_at, &file));
     file.append_hash();
     if (read_etcd_dump(file.map_contents()).keys != dump.keys)
-        throw Failure(path + " differs from the store; check the disk, and repeat the command");
-    check_unchanged(source, revision, options.force);
+        throw Failure(path + " differs from the backup. Check the disk, and repeat the command");
     file.publish();
+    print_notice(
+        "warning: any writes after the backup are missing. If there were some, restore the "
+        "file with --bump-revision and --mark-compacted, so that clients discard their caches");
     fmt::print(
         "Exported {}.\nRestore {} on each member with 'etcdutl snapshot restore' (etcdctl for "
         "etcd 3.4).\netcd's --quota-backend-bytes must exceed {}.\n",
-        describe_dump(dump), path, file.map_contents().size());
-    if (!dump.leases.empty()) fmt::print("The TTL of each lease is now its remaining time.\n");
+        description, path, file.map_contents().size());
 }
 
-void bump_revision(const ConnectionOptions& local, int64_t minimum) {
-    ProgressReporter progress;
-    GrpcClient client(local, progress.make_callback());
-    progress.set_text("waiting for the new revision");
-    fmt::print("The revision is now {}.\n", request_revision_bump(client, minimum, true));
+void bump_revision(const Config& config, int64_t minimum) {
+    fmt::print("The revision is now {}.\n", send_revision_bump(config, minimum, true));
 }
 
 }  // namespace assent::etcd

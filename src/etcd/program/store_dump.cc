@@ -1,12 +1,14 @@
 #include "etcd/program/store_dump.h"
 
+#include <fmt/format.h>
 #include <google/protobuf/io/coded_stream.h>
 
 #include <algorithm>
 
 #include "common/base/failure.h"
-#include "common/base/snapshot_header.h"
+#include "etcd/api/passwords.h"
 #include "etcd/store/auth_table.h"
+#include "etcd/store/lease_table.h"
 #include "etcd/store/snapshot_encoder.h"
 #include "etcd/store/validation.h"
 
@@ -48,17 +50,15 @@ int64_t decode_revision(std::string_view bytes) {
     return int64_t(revision);
 }
 
-// Replaces or deletes the earlier version of a key. Returns true for a deletion.
-bool add_version(StoreDump& dump, std::string_view encoded) {
+// Replaces or deletes the earlier version of a key. Only etcd marks its deletions.
+void add_version(StoreDump& dump, std::string_view encoded, std::optional<bool> is_deletion = {}) {
     const auto kv = parse_dumped<pb::KeyValue>(encoded, "a key is malformed");
-    if (kv.version() == 0) {
-        dump.keys.erase(kv.key());
-        return true;
-    }
-    require_of_dump(kv.mod_revision() > 0 && kv.mod_revision() <= dump.metadata.revision(),
+    // "etcdutl snapshot restore --bump-revision" leaves an empty record, which outlives compactions.
+    if (kv.key().empty()) return;
+    if (is_deletion.value_or(kv.version() == 0)) return void(dump.keys.erase(kv.key()));
+    require_of_dump(kv.mod_revision() > 0 && kv.mod_revision() <= dump.revision,
                     "a key has an invalid revision");
     dump.keys[kv.key()] = {encoded, kv.mod_revision(), kv.lease(), kv.value().size()};
-    return false;
 }
 
 pb::AuthState read_etcd_auth(const BoltReader& reader) {
@@ -126,7 +126,30 @@ std::string_view take_delimited(std::string_view& rest) {
     return std::exchange(rest, rest.substr(size)).substr(0, size);
 }
 
+void require_storable(const Status& status, std::string_view subject) {
+    if (status.is_ok()) return;
+    throw Failure(
+        fmt::format("{} cannot be stored ({}). Correct that in etcd, and save another snapshot",
+                    subject, status.message));
+}
+
+pb::AuthState convert_auth(const pb::AuthState& source) {
+    pb::AuthChange change;
+    *change.mutable_replace() = source;
+    pb::AuthState converted;
+    require_storable(prepare_imported_users(*change.mutable_replace()), "a user");
+    require_storable(AuthTable().make_next_state(change, converted), "the users and roles");
+    return converted;
+}
+
 }  // namespace
+
+uint64_t StoreDump::measure_bytes() const {
+    uint64_t bytes = leases.size() * kLeaseBytes;
+    for (const auto& [name, key] : keys)
+        bytes += kRecordOverheadBytes + name.size() + key.value_bytes;
+    return bytes;
+}
 
 pb::KeyValue DumpedKey::decode() const {
     auto kv = parse_dumped<pb::KeyValue>(encoded, "the snapshot has changed while it was read");
@@ -143,15 +166,14 @@ bool DumpedKey::operator==(const DumpedKey& other) const {
 StoreDump read_etcd_dump(std::string_view file) {
     const BoltReader reader(file);
     StoreDump dump;
-    dump.metadata.set_revision(1);
     const auto raise_revision = [&dump](std::string_view encoded) {
-        dump.metadata.set_revision(std::max(dump.metadata.revision(), decode_revision(encoded)));
+        dump.revision = std::max(dump.revision, decode_revision(encoded));
     };
     const auto add_key = [&](std::string_view revision, std::string_view value) {
         raise_revision(revision.substr(0, kRevisionBytes));
-        const bool is_deletion = add_version(dump, value);
-        require_of_dump(revision.substr(kRevisionBytes) == (is_deletion ? "t" : ""),
-                        "a deletion is malformed");
+        const std::string_view marker = revision.substr(kRevisionBytes);
+        require_of_dump(marker.empty() || marker == "t", "a deletion is malformed");
+        add_version(dump, value, !marker.empty());
     };
     require_of_dump(reader.visit_bucket("key", add_key), "the file is not a database of etcd");
     // A compaction can remove all traces of the last revisions from the keys.
@@ -168,19 +190,27 @@ StoreDump read_etcd_dump(std::string_view file) {
         key.lease = 0;
         ++dump.orphan_count;
     }
+    reader.visit_bucket("alarm", [&](std::string_view key, std::string_view) {
+        const auto alarm = parse_dumped<pb::AlarmMember>(key, "an alarm is malformed");
+        dump.has_corruption_alarm |= alarm.alarm() == pb::CORRUPT;
+    });
     dump.auth = read_etcd_auth(reader);
     return dump;
 }
 
-StoreDump read_assent_dump(std::string_view file) {
-    size_t header_bytes = 0;
-    if (const auto decoded = decode_snapshot_header(file, header_bytes); !decoded)
-        throw Failure(decoded.error());
-    std::string_view rest = file.substr(header_bytes);
+bool is_assent_dump(std::string_view data) try {
+    const auto header = parse_dumped<pb::StoreHeader>(take_delimited(data), "it has no header");
+    return header.format() > 0 && header.metadata().revision() > 0;
+} catch (const Failure&) {
+    return false;
+}
+
+StoreDump read_assent_dump(std::string_view rest) {
     const auto header = parse_dumped<pb::StoreHeader>(take_delimited(rest), "it has no header");
-    require_of_dump(header.format() == kSnapshotFormat, "the server runs another version");
+    require_of_dump(header.format() == kSnapshotFormat,
+                    "another version of assent-etcd has saved it");
     StoreDump dump;
-    dump.metadata = header.metadata();
+    dump.revision = header.metadata().revision();
     dump.auth = header.auth();
     dump.auth.clear_revision();
     for (pb::AuthUser& user : *dump.auth.mutable_users()) {
@@ -202,6 +232,38 @@ StoreDump read_assent_dump(std::string_view file) {
     return dump;
 }
 
+void write_assent_dump(const StoreDump& dump, uint64_t quota_bytes,
+                       const std::function<void(std::string_view)>& append) {
+    StoreImage image;
+    // One revision is skipped, so that a watcher of the next revision finds it compacted.
+    image.metadata.set_revision(dump.revision + 2);
+    image.metadata.set_compact_revision(dump.revision + 2);
+    image.metadata.set_quota_bytes(quota_bytes);
+    image.metadata.set_version(kInitialStoreVersion);
+    image.auth = convert_auth(dump.auth);
+    for (const auto& [id, source] : dump.leases) {
+        pb::Lease& lease = image.leases.emplace_back();
+        lease.set_id(id);
+        lease.set_ttl_s(source.ttl_s());
+        lease.set_renewal_index(1);
+        lease.set_deadline_us(get_ttl_us(lease));
+    }
+    pb::Command command;
+    pb::KeyValue& kv = *command.mutable_import_keys()->add_kvs();
+    for (const auto& [name, key] : dump.keys) {
+        kv = key.decode();
+        if (const Status status = validate_command(command, {RequestLimits::kHighestBytes});
+            !status.is_ok())
+            require_storable(status, fmt::format("the key {:?}", name.substr(0, 200)));
+        image.records.push_back(std::make_shared<const Record>(Record::from(kv)));
+    }
+    image.read_value = [&dump](const Record& record) {
+        return dump.keys.at(record.key).decode().value();
+    };
+    SnapshotEncoder encoder(image);
+    for (std::string part; !(part = encoder.encode_part()).empty();) append(part);
+}
+
 void write_etcd_dump(const StoreDump& dump, const BoltWriter::WriteAt& write) {
     BoltWriter writer(write);
     std::vector<const DumpedKey*> keys;
@@ -212,9 +274,11 @@ void write_etcd_dump(const StoreDump& dump, const BoltWriter::WriteAt& write) {
         if (std::exchange(revision, key->mod_revision) != key->mod_revision) sub_revision = 0;
         writer.add_entry(encode_revision(revision, sub_revision++), std::string(key->encoded));
     }
+    // etcdutl takes the revision from the newest record, so this record repeats its own marker.
+    if (revision < dump.revision) writer.add_entry(encode_revision(dump.revision, 0), "");
     writer.finish_bucket("key");
     for (const char* key : kCompactionKeys)
-        writer.add_entry(key, encode_revision(dump.metadata.revision(), 0));
+        writer.add_entry(key, encode_revision(dump.revision, 0));
     writer.finish_bucket("meta");
     // The encoding of a negative ID sorts after those of the positive IDs.
     for (const bool is_negative : {false, true}) {

@@ -28,20 +28,29 @@ struct DumpedKey {
 
 // A store without its history. It points into the snapshot from which it was read.
 struct StoreDump {
-    // A snapshot of etcd provides only the revision.
-    pb::StoreMetadata metadata;
+    int64_t revision = 1;
     std::map<std::string, DumpedKey> keys;
     std::map<int64_t, pb::BoltLease> leases;
     // Lacks all revisions and token keys.
     pb::AuthState auth;
     // The number of keys whose lease does not exist. etcd keeps such keys indefinitely.
     size_t orphan_count = 0;
+    // The members of etcd had found that their data differs.
+    bool has_corruption_alarm = false;
+
+    // Returns the size that counts towards the quota of assent-etcd.
+    uint64_t measure_bytes() const;
 };
 
 // Reads a snapshot of etcd. Time and memory are proportional to the size of the file.
 StoreDump read_etcd_dump(std::string_view file);
-// Reads the result of assent-etcd's Snapshot call. The leases have no remaining time.
-StoreDump read_assent_dump(std::string_view file);
+// Returns whether `data`, which follows the header of a snapshot file, was saved by assent-etcd.
+bool is_assent_dump(std::string_view data);
+StoreDump read_assent_dump(std::string_view data);
+// Writes such data, in which all earlier revisions are compacted. The store belongs to no cluster,
+// so its leases stay renewable after the restore. See Store::set_cluster().
+void write_assent_dump(const StoreDump& dump, uint64_t quota_bytes,
+                       const std::function<void(std::string_view)>& append);
 // Writes a database for etcd in which all earlier revisions are compacted.
 void write_etcd_dump(const StoreDump& dump, const BoltWriter::WriteAt& write);
 

@@ -60,12 +60,8 @@ enum class Method {
     role_delete,
     role_grant_permission,
     role_revoke_permission,
-    // The gRPC path /assent.etcd.Admin/Apply, which the subcommands of assent-etcd use. It takes a
-    // pb::Command with `import_keys`, `grant`, `auth.replace` or `bump_revision`, and returns a
-    // pb::HeaderResponse.
-    admin_apply,
 };
-inline constexpr size_t kMethodCount = size_t(Method::admin_apply) + 1;
+inline constexpr size_t kMethodCount = size_t(Method::role_revoke_permission) + 1;
 
 // The other end of a connection.
 struct Peer {

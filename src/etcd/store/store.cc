@@ -326,6 +326,7 @@ class Store::State {
         }
     }
 
+    // Only version 0.11.0 proposes this command.
     Status import_keys(const pb::ImportKeys& request) {
         int64_t last_revision = 0;
         // If a key occurs more than once, its last occurrence counts.

@@ -226,10 +226,7 @@ Status validate_contents(const pb::Command& command) {
 Status validate_command(const pb::Command& command, const RequestLimits& limits) {
     if (Status status = validate_kind(command, limits.max_txn_operations); !status.is_ok())
         return status;
-    // An import must be able to store every value that the source has accepted.
-    const bool is_import = command.has_import_keys() || command.auth().has_replace();
-    const size_t max_bytes = is_import ? RequestLimits::kHighestBytes : limits.max_bytes;
-    return command.ByteSizeLong() > max_bytes ? kTooLarge : Status{};
+    return command.ByteSizeLong() > limits.max_bytes ? kTooLarge : Status{};
 }
 
 bool is_read_only(const pb::TxnRequest& request) {

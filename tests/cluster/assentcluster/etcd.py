@@ -280,8 +280,8 @@ class Pair:
 
     def run(self, host, *arguments, **options):
         """Runs assent-etcd with the given arguments and returns the completed process."""
-        argv = [*self.servers[host.node].argv, *arguments]
-        return host.namespaces.run(argv, timeout=30, **options)
+        argv = ["env", f"PATH={self.cluster.build.search_path()}", *self.servers[host.node].argv]
+        return host.namespaces.run([*argv, *arguments], timeout=90, **options)
 
     def wait_healthy(self):
         """Waits until both replicas are healthy and answer linearizable reads."""
@@ -311,7 +311,7 @@ class Pair:
 
 
 @contextmanager
-def real_etcd(host, port=23790, snapshot=None):
+def real_etcd(host, port=23790, snapshot=None, program="etcd"):
     """Starts Debian's etcd as a single member on `host` and yields a client for it.
 
     The file `snapshot` is checked and restored first.
@@ -323,7 +323,7 @@ def real_etcd(host, port=23790, snapshot=None):
         "etcd",
         host.namespaces,
         [
-            "etcd",
+            program,
             "--data-dir",
             "/run/etcd",
             "--listen-client-urls",
@@ -336,6 +336,7 @@ def real_etcd(host, port=23790, snapshot=None):
     process.start()
     try:
         yield Client(host, port).wait_ready()
+        process.stop()
     finally:
         process.kill()
 

@@ -1,13 +1,15 @@
-"""Tests the import from etcd and the export to it. PATH selects the version of etcd."""
+"""Tests the import from etcd and the export to it."""
 
+import json
 import os
-import select
-import socket
+import shutil
 import subprocess
+import zipfile
 from pathlib import Path
 
 import pytest
 
+from assentcluster.debian_testing import Archive
 from assentcluster.etcd import (
     EVERYTHING,
     LONG_TIMEOUT,
@@ -30,8 +32,9 @@ def read_keys(client):
     return client.call("kv/range", **EVERYTHING).get("kvs", [])
 
 
-def read_remaining_s(client, lease):
-    return int(client.call("lease/timetolive", ID=lease)["TTL"])
+def renew(client, lease):
+    """Returns the lease's new TTL, which is 0 if it cannot be renewed."""
+    return int(client.call("lease/keepalive", ID=lease)["result"].get("TTL", 0))
 
 
 def populate(etcd):
@@ -70,64 +73,56 @@ def save_snapshot(host, *options):
 
 
 def assert_refused(pair, host, reason, *arguments):
-    result = pair.run(host, *arguments, check=False, input="root\n")
-    assert result.returncode == 1 and reason in result.stderr, result
+    result = pair.run(host, *arguments, check=False)
+    assert result.returncode and reason in result.stderr, result
 
 
-def import_through_proxy(pair, host, source, marker, interrupt):
-    """Runs an import, and calls `interrupt(process)` before `marker` reaches the server."""
-    with host.namespaces.socket(socket.AF_INET) as listener:
-        listener.bind(("127.0.0.1", 0))
-        listener.listen()
-        listener.settimeout(60)
-        url = f"127.0.0.1:{listener.getsockname()[1]}"
-        argv = [*pair.servers[host.node].argv, "import", source, "--local", url]
-        with subprocess.Popen(host.namespaces.command(argv)) as process:
-            with listener.accept()[0] as client, Client(host).connect() as server:
-                while process.returncode is None:
-                    sender = select.select([client, server], [], [], 60)[0][0]
-                    if not (data := sender.recv(MIB)):
-                        break
-                    if interrupt and sender is client and marker in data:
-                        interrupt(process)
-                        interrupt = None
-                    if process.returncode is None:
-                        (server if sender is client else client).sendall(data)
-            assert not interrupt, "the import did not send the marker"
-            return process.wait(60)
+def import_file(pair, host, path, *options):
+    pair.run(host, "import", "--yes", f"--snapshot={path}", *options)
+
+
+def export_backup(pair, backup):
+    """Runs the export outside the cluster, and returns the new file."""
+    path = f"{pair.cluster.directory}/export.db"
+    argv = [pair.servers[1].argv[0], "export", backup, "--snapshot", path, "--force"]
+    result = subprocess.run(argv, capture_output=True, text=True, timeout=60)
+    assert result.returncode == 0 and "after the backup are missing" in result.stderr, result
+    assert os.stat(path).st_mode & 0o077 == 0
+    return path
 
 
 @pytest.mark.ci
 @pytest.mark.time_limit(300)
-def test_round_trip_keeps_revisions_users_and_remaining_time():
+def test_round_trip_keeps_revisions_users_and_leases():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
         master = pair.cluster.wait_master()
         follower = pair.cluster[3 - master.node]
         with real_etcd(follower) as etcd:
             lease = populate(etcd)
-            revision = etcd.put("last")
             keys = read_keys(etcd)
-            wait_for(lambda: read_remaining_s(etcd, lease) < TTL_S - 3, 60, "an older lease", 0.1)
-            assert_refused(pair, follower, "--user", "import", "--endpoint", ETCD_URL)
-            pair.run(follower, "import", "--endpoint", ETCD_URL, "--user=root", input="root\n")
+            etcd.hold("expiring", 3)
+            revision = etcd.put("deleted")
+            etcd.call("kv/deleterange", key=text("deleted"))
+            path = save_snapshot(follower, "--user=root:root")
+        assert_refused(pair, follower, "etcd are stopped", "import", "--snapshot", path)
+        import_file(pair, follower, path)
         local = Client(follower).log_in("root", "root")
-        assert TTL_S - 300 < read_remaining_s(local, lease) <= TTL_S - 3
-        assert int(local.call("lease/timetolive", ID=lease)["grantedTTL"]) == TTL_S
+        wait_for(lambda: local.get("expiring") is None, 60, "the short lease to expire")
+        assert renew(local, lease) == TTL_S
         for host in pair.cluster:
             check_copy(Client(host), keys)
         assert_compacted(local, revision)
         assert revision < local.put("deleted") < revision + 20
         revision = int(local.call("kv/deleterange", key=text("deleted"))["header"]["revision"])
 
-        path = f"{master.directory}/export.db"
-        export = ("export", "--snapshot", path, "--local-user=root")
-        Path(f"{path}.part").write_bytes(b"left by an interrupted export")
-        pair.run(follower, *export, input="root\n")
-        assert os.stat(path).st_mode & 0o077 == 0
-        assert_refused(pair, follower, "exists", *export)
+        backup = master.back_up()
+        master.restore(backup, "--force")
+        assert wait_for(lambda: [renew(local, lease)], 60, "the restored store") == [0], "rule R22"
+        path = export_backup(pair, backup)
+        assert_refused(pair, follower, "exists", "export", backup, "--snapshot", path)
         with real_etcd(master, snapshot=path) as etcd:
-            assert TTL_S - 300 < read_remaining_s(etcd.log_in("root", "root"), lease) <= TTL_S - 3
-            check_copy(Client(master, etcd.endpoint[1]), keys)
+            check_copy(etcd, keys)
+            assert renew(etcd, lease) == TTL_S
             assert_compacted(etcd, revision)
             assert etcd.put("next") > revision
             etcd.call("lease/revoke", ID=lease)
@@ -135,73 +130,105 @@ def test_round_trip_keeps_revisions_users_and_remaining_time():
 
 
 @pytest.mark.time_limit(300)
-def test_import_of_a_file_survives_kills_a_new_master_and_the_end_of_a_lease():
+def test_unsuitable_files_change_nothing_and_the_replaced_data_is_saved():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
-        host = pair.cluster[3 - pair.cluster.wait_master().node]
+        host = pair.cluster[1]
         with real_etcd(host) as etcd:
-            populate(etcd)
-            keys = read_keys(etcd)
-            lease = etcd.hold("short-lived", TTL_S)
-            path = save_snapshot(host, "--user=root:root")
-
-            # An import must notice that a running source changes during the copy.
-            etcd.call("auth/disable")
-            etcd.token, source = None, f"--endpoint={ETCD_URL}"
-            assert (
-                import_through_proxy(pair, host, source, b"app/", lambda _: etcd.put("late")) == 1
-            )
-            Client(host).call("kv/deleterange", **EVERYTHING)
-
-        damaged = Path(f"{path}.damaged")
-        damaged.write_bytes(Path(path).read_bytes().replace(b"held", b"hold"))
-        assert_refused(pair, host, "is damaged", "import", "--snapshot", str(damaged))
+            etcd.put("key", "imported")
+            etcd.call("maintenance/alarm", action="ACTIVATE", memberID=1, alarm="CORRUPT")
+            path = save_snapshot(host)
+        seen = max(Client(host).put("key", "replaced") for _ in range(20))
+        backup, own = host.back_up(), f"{host.directory}/own.db"
+        host.namespaces.run(["etcdctl", "snapshot", "save", own], 60)
+        for source, word in ((path, b"imported"), (backup, b"replaced")):
+            Path(f"{source}.damaged").write_bytes(Path(source).read_bytes().replace(word, b"x" * 8))
+        with zipfile.ZipFile(f"{path}.zip", "w") as archive:
+            archive.write(path)
+        for file, reason in (
+            (path, "--force=corrupt-alarm"),
+            (f"{path}.damaged", "is damaged"),
+            (f"{path}.zip", "unzip"),
+            (backup, "assentctl restore"),
+            (own, "assentctl restore"),
+        ):
+            assert_refused(pair, host, reason, "import", "--yes", "--snapshot", file)
+        for file, reason in ((f"{backup}.damaged", "is damaged"), (path, "a snapshot of etcd")):
+            assert_refused(pair, host, reason, "export", file, "--snapshot", f"{path}.new")
         assert "assent-etcd import" in str(host.try_restore(path, as_json=False))
-        pair.run(host, "import", "--snapshot", path, "--dry-run")
-        assert not read_keys(Client(host))
+        export_backup(pair, own)
+        import_file(pair, host, path, "--force=corrupt-alarm", "--dry-run")
+        assert Client(host).get("key") == "replaced"
 
-        def kill(process):
-            process.kill()
-            process.wait(60)
+        (saved := Path(host.directory, "saved")).mkdir()
+        import_file(pair, host, path, "--force=corrupt-alarm", f"--save-to={saved}")
+        pair.wait_healthy()
+        assert Client(host).get("key") == "imported" and Client(host).put("later") > seen
+        host.restore(*map(str, saved.glob("*.tar")))
+        pair.wait_healthy()
+        assert Client(host).get("key") == "replaced"
 
-        def disturb(_):
-            Client(host).call("lease/revoke", ID=lease)
-            pair.cluster[3 - host.node].daemon.kill()
 
-        source = f"--snapshot={path}"
-        assert import_through_proxy(pair, host, source, b"7" * 100, kill) != 0
-        assert 0 < len(read_keys(Client(host))) < len(keys)
-        assert import_through_proxy(pair, host, source, b"$2a$", kill) != 0
-        Client(host).call("lease/revoke", ID=lease)
-        assert import_through_proxy(pair, host, source, b"short-lived", disturb) == 0
-        check_copy(client := Client(host), keys)
+@pytest.mark.time_limit(600)
+def test_each_command_of_etcdutl_works_before_an_import_and_after_an_export():
+    with Pair(lambda host: LONG_TIMEOUT) as pair:
+        archive = Archive(f"{pair.cluster.directory}/debian")
+        archive.unpack("etcd-server", "etcd-client")
+        host, programs = pair.cluster[1], f"{archive.root}/usr/bin"
 
-        again = ("import", "--snapshot", path, "--local-user=root")
-        pair.run(host, *again, input="root\n")
-        client.put("a", "changed")
-        assert_refused(pair, host, "1 keys that are missing or different", *again)
-        pair.run(host, *again, "--force", input="root\n")
-        assert client.get("a") == ""
+        def run_etcdutl(*words):
+            return host.namespaces.run([f"{programs}/etcdutl", *words], 60).stdout
+
+        def check_import(path, *options):
+            import_file(pair, host, path, *options)
+            pair.wait_healthy()
+            assert read_keys(Client(host)) == keys
+
+        for name in "abc":
+            Client(host).put(name)
+        keys = read_keys(Client(host))
+        for options in ([], ["--bump-revision=1000", "--mark-compacted"]):
+            # The store's revision is then far above that of its newest key.
+            revision = int(pair.run(host, "bump-revision").stdout.split()[-1].rstrip("."))
+            path = export_backup(pair, host.back_up())
+            assert (
+                json.loads(run_etcdutl("snapshot", "status", "-wjson", path))["revision"] > revision
+            )
+            host.run("rm", "-rf", "/run/etcd", "/run/copy")
+            run_etcdutl("snapshot", "restore", path, "--data-dir=/run/etcd", *options)
+            check_import("/run/etcd/member/snap/db", "--skip-hash-check", "--save-to=/run")
+            run_etcdutl("defrag", "--data-dir=/run/etcd")
+            with real_etcd(host, program=f"{programs}/etcd") as etcd:
+                assert read_keys(etcd) == keys
+                assert (latest := etcd.put("a", "changed")) > revision + 1000 * bool(options)
+                etcd.call("kv/compaction", revision=latest, physical=True)
+                keys, path = read_keys(etcd), save_snapshot(host)
+            check_import(path)
+            run_etcdutl("check", "v2store", "--data-dir=/run/etcd")
+            run_etcdutl("defrag", "--data-dir=/run/etcd")
+            run_etcdutl("backup", "--data-dir=/run/etcd", "--backup-dir=/run/copy", "--with-v3")
+            for directory in ("/run/etcd", "/run/copy"):
+                check_import(f"{directory}/member/snap/db", "--skip-hash-check")
+            assert Client(host).put("a", "again") > latest
+            keys = read_keys(Client(host))
 
 
 @pytest.mark.time_limit(300)
-def test_keys_fit_the_same_quota_and_more_keys_are_refused_before_the_copy():
+def test_keys_fit_the_same_quota_and_more_keys_are_refused():
     with Pair(lambda host: f"{LONG_TIMEOUT}quota_bytes: {MIB}\n") as pair:
         host = pair.cluster[1]
         with real_etcd(host) as etcd:
             for batch in range(110):
                 puts = [{"request_put": {"key": text(f"{batch}/{i}")}} for i in range(128)]
                 etcd.call("kv/txn", success=puts)
-            keys, path = read_keys(etcd), save_snapshot(host)
+            keys, path = read_keys(etcd), shutil.copy(save_snapshot(host), pair.cluster.directory)
             assert os.path.getsize(path) < MIB
             etcd.put("large", "v" * (MIB // 2))
-            assert_refused(pair, host, "quota_bytes", "import", "--endpoint", ETCD_URL)
-        assert not read_keys(Client(host))
-        pair.run(host, "import", "--snapshot", path)
+            assert_refused(pair, host, "quota_bytes", "import", "--snapshot", save_snapshot(host))
+        import_file(pair, host, path)
         assert read_keys(Client(host)) == keys
 
         # etcd must be able to rebalance the exported tree, which has several levels.
-        pair.run(host, "export", "--snapshot", path, "--force")
-        with real_etcd(pair.cluster[2], snapshot=path) as etcd:
+        with real_etcd(pair.cluster[2], snapshot=export_backup(pair, host.back_up())) as etcd:
             assert read_keys(etcd) == keys
             etcd.call("kv/deleterange", **EVERYTHING)
             etcd.call("kv/compaction", revision=etcd.put("last"), physical=True)
@@ -210,18 +237,12 @@ def test_keys_fit_the_same_quota_and_more_keys_are_refused_before_the_copy():
 
 
 @pytest.mark.time_limit(120)
-def test_repeated_import_keeps_a_renewal_and_checks_the_disk_reserve():
+def test_import_checks_the_free_space():
     def mount_small_database(host):
         host.run("sh", "-c", "mkdir /var/lib/db && mount -t tmpfs -o size=32m none /var/lib/db")
         return LONG_TIMEOUT
 
     with Pair(mount_small_database) as pair, real_etcd(host := pair.cluster[1]) as etcd:
-        lease = etcd.hold("leased", TTL_S)
-        pair.run(host, "import", "--endpoint", ETCD_URL)
-        wait_for(lambda: read_remaining_s(Client(host), lease) < TTL_S - 5, 60, "an older lease")
-        etcd.renew(lease)
-        pair.run(host, "import", "--endpoint", ETCD_URL)
-        assert read_remaining_s(Client(host), lease) >= read_remaining_s(etcd, lease) - 1
         for number in range(24):
             etcd.put(f"large/{number}", "v" * MIB)
-        assert_refused(pair, host, "make room", "import", "--endpoint", ETCD_URL, "--dry-run")
+        assert_refused(pair, host, "Make room", "import", "--snapshot", save_snapshot(host))

@@ -20,7 +20,6 @@ from assentcluster.etcd import (
     format_fence,
     install_agent,
     logged,
-    real_etcd,
     text,
 )
 
@@ -114,25 +113,6 @@ def test_state_survives_restarts_and_the_loss_of_a_database():
         check_socket_activation(pair, pair.cluster[2])
 
 
-def check_import(pair, host):
-    with real_etcd(host) as etcd:
-        etcd.hold("leased", LONG_TTL_S)
-        for number in range(12):
-            revision = etcd.put(f"key/{number % 8}", str(number) * 200_000)
-        pair.run(host, "import", "--endpoint", f"http://127.0.0.1:{etcd.endpoint[1]}")
-        for client in map(Client, pair.cluster):
-            assert read_everything(client) == read_everything(etcd), "the imported keys differ"
-            assert_compacted(client, revision)
-        assert revision < Client(host).put("imported") < revision + 20
-
-
-def check_export(pair, host):
-    path = f"{host.directory}/export.db"
-    pair.run(host, "export", "--snapshot", path)
-    with real_etcd(host, snapshot=path) as etcd:
-        assert read_everything(etcd) == read_everything(Client(host)), "the exported keys differ"
-
-
 def check_restore(pair):
     cluster = pair.cluster
     file = f"{cluster.directory}/backup"
@@ -157,11 +137,10 @@ def check_restore(pair):
 
 @pytest.mark.time_limit(300)
 @pytest.mark.ci
-def test_import_and_restore_raise_the_revision():
+def test_restore_raises_the_revision():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
-        check_import(pair, pair.cluster[1])
+        Client(pair.cluster[1]).hold("leased", LONG_TTL_S)
         check_restore(pair)
-        check_export(pair, pair.cluster[2])
 
 
 @pytest.mark.time_limit(200)

@@ -424,13 +424,10 @@ TEST_F(EtcdApi, ChecksEveryPartOfATransaction) {
 
 TEST_F(EtcdApi, ReservesAdministrationForRoot) {
     enable_auth();
-    pb::Command bump;
-    bump.mutable_bump_revision()->set_minimum(100);
     pb::AlarmRequest disarm;
     disarm.set_action(pb::AlarmRequest::DEACTIVATE);
     for (const char* name : {"tenant", "reader"}) {
         peer = make_tls_peer(name);
-        EXPECT_EQ(call(Method::admin_apply, bump)->status, kPermissionDenied);
         EXPECT_EQ(call(Method::compact, pb::CompactionRequest())->status, kPermissionDenied);
         EXPECT_EQ(call(Method::alarm, disarm)->status, kPermissionDenied);
         EXPECT_EQ(call(Method::alarm, pb::AlarmRequest())->status, Status{});
@@ -440,9 +437,7 @@ TEST_F(EtcdApi, ReservesAdministrationForRoot) {
             EXPECT_EQ(call(method, pb::Empty())->status, kPermissionDenied);
     }
     peer = make_tls_peer("root");
-    EXPECT_EQ(call(Method::admin_apply, bump)->status, Status{});
-    bump.set_set_quota_bytes(1);
-    EXPECT_EQ(call(Method::admin_apply, bump)->status->code, Code::invalid_argument);
+    EXPECT_EQ(call(Method::alarm, disarm)->status, Status{});
 }
 
 TEST_F(EtcdApi, RecordsOnlyLocalUsersAsHoldersOfLeases) {

@@ -5,7 +5,7 @@
 
 #include "common/base/failure.h"
 #include "etcd/store/store.h"
-#include "etcd/program/import_plan.h"
+#include "etcd/program/store_dump.h"
 
 namespace assent::etcd {
 namespace {
@@ -18,10 +18,7 @@ template <typename Message> Message parse(const std::string& text) {
 
 class EtcdDump : public testing::Test {
   protected:
-    EtcdDump() {
-        source.metadata.set_revision(9);
-        target.metadata.set_quota_bytes(kDefaultQuotaBytes);
-    }
+    EtcdDump() { source.revision = 9; }
 
     void add_key(StoreDump& dump, const std::string& name, size_t bytes = 0, int64_t lease = 0) {
         pb::KeyValue kv;
@@ -44,12 +41,15 @@ class EtcdDump : public testing::Test {
             return failure.what();
         }
     }
-    size_t count_problems(bool force = false) const {
-        return plan_import(source, target, force).problems.size();
+    StoreDump convert() {
+        file.clear();
+        write_assent_dump(source, kDefaultQuotaBytes,
+                          [this](std::string_view part) { file += part; });
+        return read_assent_dump(file);
     }
 
     std::deque<std::string> encodings;
-    StoreDump source, target;
+    StoreDump source;
     std::string file;
 };
 
@@ -60,7 +60,7 @@ TEST_F(EtcdDump, KeepsLargeValuesAndNegativeLeasesInADeepTree) {
     const StoreDump copy = read_etcd_dump(file);
     EXPECT_TRUE(copy.keys == source.keys);
     EXPECT_EQ(copy.leases.size(), 2u);
-    EXPECT_EQ(copy.metadata.revision(), 9);
+    EXPECT_EQ(copy.revision, 9);
 }
 
 TEST_F(EtcdDump, KeepsAKeyWhoseLeaseIsMissing) {
@@ -88,36 +88,28 @@ TEST_F(EtcdDump, SmallestKeysAndLeasesFitTheSizeOfTheirDatabase) {
         source.leases[i].set_id(i);
     }
     write_file();
-    target.metadata.set_quota_bytes(file.size());
-    EXPECT_EQ(count_problems(), 0u);
-    target.metadata.set_quota_bytes(file.size() / 2);
-    target.metadata.set_no_space_member(1);
-    EXPECT_EQ(count_problems(true), 2u);
+    EXPECT_LE(source.measure_bytes(), file.size());
 }
 
-TEST_F(EtcdDump, ContinuesOnlyAnImportOfTheSameSource) {
+TEST_F(EtcdDump, NewestRecordHasTheRevisionAndIsNoKey) {
     add_key(source, "a");
-    add_key(source, "b");
-    add_key(target, "a");
-    EXPECT_EQ(count_problems(), 0u);
-    EXPECT_EQ(plan_import(source, target, false).keys.size(), 1u);
-    add_key(target, "b", 1);
-    EXPECT_EQ(count_problems(), 1u);
-    EXPECT_EQ(count_problems(true), 0u);
-    add_key(source, "too large", 33 << 20);
-    EXPECT_EQ(count_problems(true), 1u);
+    write_file();
+    std::string_view newest;
+    BoltReader(file).visit_bucket("key",
+                                  [&](std::string_view key, std::string_view) { newest = key; });
+    EXPECT_EQ(newest.at(7), 9);
+    EXPECT_EQ(read_etcd_dump(file).keys.size(), 1u);
 }
 
-TEST_F(EtcdDump, NeverDisablesAuthenticationOrDropsAPassword) {
-    target.auth = parse<pb::AuthState>("is_enabled: true users { name: 'root' roles: 'root' }");
-    EXPECT_FALSE(plan_import(source, target, true).replaces_auth);
-    source.auth = parse<pb::AuthState>("users { name: 'root' roles: 'root' } roles { name: 'a' }");
-    EXPECT_EQ(count_problems(true), 1u);
-    source.auth.set_is_enabled(true);
-    EXPECT_EQ(count_problems(), 1u);
-    EXPECT_EQ(count_problems(true), 0u);
+TEST_F(EtcdDump, ConversionRefusesDataThatCannotBeStored) {
+    add_key(source, "large", 8 << 20);
+    source.auth = parse<pb::AuthState>("users { name: 'root' roles: 'root' }");
+    EXPECT_TRUE(convert().keys == source.keys);
     source.auth.mutable_users(0)->set_password_hash("$2a$15$" + std::string(53, 'a'));
-    EXPECT_EQ(count_problems(true), 1u);
+    EXPECT_THROW(convert(), Failure);
+    source.auth.Clear();
+    add_key(source, "too large", 33 << 20);
+    EXPECT_THROW(convert(), Failure);
 }
 
 TEST(EtcdImportedUsers, MustBeSortedAndIncludeRoot) {

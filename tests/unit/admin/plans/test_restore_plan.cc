@@ -40,7 +40,7 @@ class PlanRestore : public testing::Test {
     }
 
     RestoreFacts facts_{
-        "the backup", "/backups", true, true, {{"jobs", 10, ApplicationKind::attached}}};
+        "the backup", "/backups", true, true, {{"jobs", 10, false, ApplicationKind::attached}}};
     RestoreTarget& target_ = facts_.targets.front();
     status::Status& status_ = target_.status.emplace();
 };
