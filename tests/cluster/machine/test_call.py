@@ -55,7 +55,7 @@ def test_call_runs_methods_and_explains_failures():
             assert "invalid: " in call(1, "pool", "list", "1", code=65)
             assert "available: allocate" in call(1, "pool", "alocate", code=65)
             assert "key-value store" in call(1, "kv", "get", code=65)
-            assert "finish the upgrade" in call(1, "pool", "renew", code=65)
+            assert "machine upgrade" in call(1, "pool", "renew", code=65)
             assert "one JSON array" in call(1, "pool", "allocate", "ann", "600", code=64)
             error = call(1, "pol", "list", code=65)
             assert "(available: kv, pool). Check the name" in error and "-g" not in error
