@@ -210,8 +210,8 @@ typedef struct assent_output assent_output_t;
 
 /**
  * The methods and callbacks of one version's class. The object holds an instance of one class at a
- * time: initially the newest, and then the class whose 'create', 'upgrade' or 'load' ran last. Except
- * for 'validate', the other callbacks run only for that class.
+ * time: initially the newest, and then the class whose 'create', 'upgrade' or 'load' ran last.
+ * Except for 'validate', the other callbacks run only for that class.
  *
  * The callbacks for one object never run at the same time, and must not call the functions for
  * replicas or clients. A callback that returns a status other than ASSENT_CALL_OK explains it with

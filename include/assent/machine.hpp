@@ -277,8 +277,8 @@ template <typename T> class Methods {
     // migration. It must not change a field.
     void on_load(void (T::*handler)());
 
-    // Registers a method that prepares a new group, for example by setting a periodic timer. It runs
-    // once on all replicas, before any command or query.
+    // Registers a method that prepares a new group, for example by setting a periodic timer. It
+    // runs once on all replicas, before any command or query.
     void on_create(void (T::*handler)(Context&));
 
     // Registers a method with the parameters (const Previous&) or (Context&, const Previous&) that

@@ -15,7 +15,8 @@ class Carrier {
     // `discards` must outlive this object. See Methods::discard().
     explicit Carrier(const std::vector<std::string>& discards) : discards_(discards) {}
 
-    // Copies the fields with equal names. `owner` is the name of Old, or empty for the state itself.
+    // Copies the fields with equal names. `owner` is the name of Old, or empty for the state
+    // itself.
     template <size_t kFrom = 0, Struct Old, Struct New>
     void carry_fields(const Old& old, New& value, std::string_view owner) const {
         if constexpr (kFrom < kFieldNames<Old>.size()) {

@@ -9,7 +9,8 @@
 
 namespace assent::etcd {
 
-// A file that can end with the SHA-256 hash of its other bytes. All methods block and throw Failure.
+// A file that can end with the SHA-256 hash of its other bytes. All methods block and throw
+// Failure.
 class DumpFile {
   public:
     enum class Mode {

@@ -53,7 +53,8 @@ int64_t decode_revision(std::string_view bytes) {
 // Replaces or deletes the earlier version of a key. Only etcd marks its deletions.
 void add_version(StoreDump& dump, std::string_view encoded, std::optional<bool> is_deletion = {}) {
     const auto kv = parse_dumped<pb::KeyValue>(encoded, "a key is malformed");
-    // "etcdutl snapshot restore --bump-revision" leaves an empty record, which outlives compactions.
+    // "etcdutl snapshot restore --bump-revision" leaves an empty record, which outlives
+    // compactions.
     if (kv.key().empty()) return;
     if (is_deletion.value_or(kv.version() == 0)) return void(dump.keys.erase(kv.key()));
     require_of_dump(kv.mod_revision() > 0 && kv.mod_revision() <= dump.revision,

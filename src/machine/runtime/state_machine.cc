@@ -498,9 +498,9 @@ void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStam
     const SwitchAttempt::Decision decision = switch_.advance(now, list_running_nodes());
     if (decision.kind == SwitchAttempt::Decision::commit) commit_switch();
     if (decision.kind == SwitchAttempt::Decision::abort) abort_switch(decision.error);
-    // The master's replica sends the first resumption when it has migrated its state, and the second
-    // when a majority has accepted the first, and so has migrated too. Thus, no lease expires because
-    // of the migration, and no command runs in a class that has not validated it.
+    // The master's replica sends the first resumption when it has migrated its state, and the
+    // second when a majority has accepted the first, and so has migrated too. Thus, no lease
+    // expires because of the migration, and no command runs in a class that has not validated it.
     if (revision_ && switch_.pauses_commands()) clock_.set_awaited_resumptions(2);
 }
 

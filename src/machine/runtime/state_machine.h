@@ -277,7 +277,8 @@ class StateMachine {
     pb::MachineState export_tables(bool includes_results) const;
     void save_object(const Sink& sink);
     void save_with(const pb::MachineState& state, const Sink& sink);
-    // Returns why the active class cannot run a timer of another class or build, or an empty string.
+    // Returns why the active class cannot run a timer of another class or build, or an empty
+    // string.
     std::string check_timer(std::string_view command, std::string_view arguments);
     void load_object(std::string_view bytes);
 

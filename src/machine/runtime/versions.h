@@ -60,8 +60,8 @@ class Versions {
     // Sets the version of a new group. If `version` is 0 because the first write does not show it,
     // the current class stays, and the first announcement must confirm that choice.
     void create_group(uint32_t version);
-    // In 0.11.0, a new group starts at version 1, and uses up a seed when it switches to the version
-    // of its program. Returns true once, for the write in which that would happen.
+    // In 0.11.0, a new group starts at version 1, and uses up a seed when it switches to the
+    // version of its program. Returns true once, for the write in which that would happen.
     bool take_initial_switch(uint32_t voters_version);
     // Records the program of the replica on `node`. The schema must be valid.
     void announce(const pb::MachineVersion& program, uint32_t node);

@@ -22,8 +22,8 @@ struct Comparison {
 // `path` is the name of the compared value in messages.
 Comparison compare_types(const Type& older, const Type& newer, const std::string& path);
 
-// Returns why the state of `older` cannot be carried over to `newer` without a loss that `newer` has
-// not declared, or an empty string.
+// Returns why the state of `older` cannot be carried over to `newer` without a loss that `newer`
+// has not declared, or an empty string.
 std::string check_carry_over(const Schema& older, const Schema& newer);
 
 // Returns whether `type` or any of its parts declares a former or dropped name.
