@@ -28,7 +28,7 @@ import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
 from assent.machine import Context, _native, command, query  # noqa: E402
 from assent.machine._codec import Mismatch, Tolerance, Use, Writer, make_codec, parse  # noqa: E402
 from assent.machine._defaults import is_constant  # noqa: E402
-from assent.machine._loader import load_state
+from assent.machine._loader import load_state  # noqa: E402
 from assent.machine.testing import Divergence, TestCluster  # noqa: E402
 
 
