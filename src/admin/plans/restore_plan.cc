@@ -191,7 +191,7 @@ Plan plan_restore(const RestoreFacts& facts) {
             fmt::format("The data of etcd replaces all keys, leases and users of the group {}.",
                         facts.targets[0].name),
             "Continue only if all members of etcd are stopped, and no client wrote after the "
-            "snapshot, because the clients can renew its leases here."};
+            "snapshot. Otherwise, writes are lost, and two clients can hold the same lock."};
     }
     plan.steps.insert(plan.steps.end(),
                       {"Set the old data aside, and wait until its leases have expired.",

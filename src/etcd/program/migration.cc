@@ -3,22 +3,26 @@
 #include <assent/runtime.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
 
 #include <assent/detail/handle.hpp>
+#include <csignal>
 #include <cstdio>
 #include <filesystem>
 #include <random>
 
+#include "common/base/argv.h"
 #include "common/base/crc32c.h"
 #include "common/base/exit_code.h"
 #include "common/base/file_system_space.h"
 #include "common/base/owned.h"
-#include "common/base/process.h"
 #include "common/base/snapshot_file.h"
 #include "common/tar/tar_file.h"
 #include "etcd/program/dump_file.h"
 #include "etcd/program/store_dump.h"
 #include "etcd/replica/entries.h"
+#include "etcd/store/revisions.h"
 
 namespace assent::etcd {
 namespace {
@@ -54,8 +58,8 @@ StoreDump read_dump(DumpFile& file, const std::string& path,
 }
 
 // Returns the store's revision after the command.
-int64_t send_revision_bump(const Config& config, int64_t minimum, bool follows_clock) {
-    constexpr uint32_t kTimeoutMs = 30'000;
+int64_t send_revision_bump(const Config& config, int64_t minimum, bool follows_clock,
+                           uint32_t timeout_ms = 30'000) {
     const auto require = [](cs_error_t error, const assent_reply_t* reply = nullptr) {
         if (error == CS_OK) return;
         throw Failure(fmt::format("cannot write to the store: {}. Check 'assentctl status'",
@@ -75,7 +79,7 @@ int64_t send_revision_bump(const Config& config, int64_t minimum, bool follows_c
     print_notice("waiting for the store");
     assent_reply_t* reply = nullptr;
     const cs_error_t error =
-        assent_write_wait(handle.get(), entry.data(), entry.size(), kTimeoutMs, &reply);
+        assent_write_wait(handle.get(), entry.data(), entry.size(), timeout_ms, &reply);
     const Owned<assent_reply_t*, assent_reply_free> owner(reply);
     require(error, reply);
     pb::CommandResult result;
@@ -125,6 +129,21 @@ void require_room(const StoreDump& dump, const Config& config) {
                         (needed >> 20) + 1, space.free >> 20, config.directory));
 }
 
+// Clients must never see the revision decrease, so an import over a store that has or may have a
+// higher revision follows the clock, as a restore does.
+int64_t choose_revision(const Config& config, int64_t imported) {
+    int64_t replaced = imported;
+    try {
+        replaced = send_revision_bump(config, 0, false, 5'000);
+        if (replaced <= imported) return imported;
+    } catch (const Failure&) {
+        // The restore reports why the store is unavailable, or continues an interrupted import.
+    }
+    const auto now_us = uint64_t(std::time(nullptr)) * 1'000'000;
+    return choose_first_revision(replaced, 0,
+                                 is_plausible_time(now_us) ? now_us : kRevisionEpochUs);
+}
+
 void write_converted_file(const StoreDump& dump, const Config& config, DumpFile& file) {
     std::random_device random;
     SnapshotHeader header{.cluster_high = kConvertedEtcdCluster,
@@ -151,10 +170,17 @@ void restore_converted_file(const DumpFile& file, const Config& config,
     if (options.is_confirmed) command.emplace_back("--yes");
     if (!options.forced.empty())
         command.push_back(fmt::format("--force={}", fmt::join(options.forced, ",")));
-    const Result<pid_t> child = spawn(command, {.input = file.fd()});
-    if (!child) throw Failure(child.error() + ". Check that it is in PATH");
-    if (int status = -1; ::waitpid(*child, &status, 0) < 0 || status != 0)
-        throw Failure("the import has not finished. Remove the cause above, and repeat the command",
+    const std::vector<char*> argv = make_argv(command);
+    const pid_t child = ::fork();
+    if (child == 0) {
+        // The restore must not continue after the operator has killed the import.
+        ::prctl(PR_SET_PDEATHSIG, SIGTERM);
+        if (::dup2(file.fd(), STDIN_FILENO) >= 0) ::execvp(argv[0], argv.data());
+        std::perror("assent-etcd: cannot run assentctl from PATH");
+        ::_exit(1);
+    }
+    if (int status = -1; child < 0 || ::waitpid(child, &status, 0) < 0 || status != 0)
+        throw Failure("the import was not completed. You can repeat the command",
                       WIFEXITED(status) ? WEXITSTATUS(status) : 1);
 }
 
@@ -180,10 +206,10 @@ std::string_view find_saved_store(DumpFile& file, const std::string& group) {
         const Result<SnapshotHeader> header = decode_snapshot_header(snapshot, header_bytes);
         if (!header) throw Failure(header.error());
         const std::string_view data = snapshot.substr(header_bytes, header->bytes);
+        if (!is_assent_dump(data) || (!group.empty() && group != header->group)) continue;
         if (data.size() != header->bytes || crc32c(data) != header->checksum)
             throw Failure(
                 fmt::format("the group {:?} is damaged. Use another backup", header->group));
-        if (!is_assent_dump(data) || (!group.empty() && group != header->group)) continue;
         groups.push_back(header->group);
         found = data;
     }
@@ -199,8 +225,9 @@ std::string_view find_saved_store(DumpFile& file, const std::string& group) {
 
 void import_from_etcd(const Config& config, ImportOptions options) {
     DumpFile source(options.path, DumpFile::Mode::read);
-    const StoreDump dump = read_etcd_file(source, options);
-    print_notice("the snapshot has " + describe_dump(dump));
+    StoreDump dump = read_etcd_file(source, options);
+    const std::string description = describe_dump(dump);
+    print_notice("the snapshot has " + description);
     if (!std::erase(options.forced, "corrupt-alarm") && dump.has_corruption_alarm)
         throw Failure(
             "nothing was changed, because the snapshot has a CORRUPT alarm, so its member "
@@ -216,13 +243,14 @@ void import_from_etcd(const Config& config, ImportOptions options) {
     DumpFile converted(std::string(directory && *directory ? directory : "/var/tmp") +
                            "/assent-etcd",
                        DumpFile::Mode::temporary);
+    if (!options.is_dry_run) dump.revision = choose_revision(config, dump.revision);
     write_converted_file(dump, config, converted);
     require_room(dump, config);
     restore_converted_file(converted, config, options);
     if (options.is_dry_run) return;
-    // The first write gives the store its cluster, so that later backups follow rule R22.
+    // The store serves clients from its first write.
     send_revision_bump(config, 0, false);
-    fmt::print("Imported {}.\n", describe_dump(dump));
+    fmt::print("Imported {}.\n", description);
 }
 
 void export_to_etcd(const ExportOptions& options) {
@@ -238,6 +266,10 @@ void export_to_etcd(const ExportOptions& options) {
         return read_assent_dump(find_saved_store(source, options.group));
     });
     const std::string description = describe_dump(dump);
+    if (dump.has_restored_leases)
+        print_notice(
+            "warning: some leases come from a restore, and may have ended before it. etcd "
+            "will renew them, so restart their holders before you start etcd");
     print_notice("writing " + path);
     // The file has no events of the last revision, so watchers must find that revision compacted.
     ++dump.revision;

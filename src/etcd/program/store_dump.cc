@@ -222,6 +222,7 @@ StoreDump read_assent_dump(std::string_view rest) {
         const auto lease = parse_dumped<pb::Lease>(take_delimited(rest), "a lease is malformed");
         dump.leases[lease.id()].set_id(lease.id());
         dump.leases[lease.id()].set_ttl_s(lease.ttl_s());
+        dump.has_restored_leases |= lease.renewal_index() == 0;
     }
     for (uint64_t i = 0; i < header.record_count(); ++i) {
         constexpr char kKeyValueTag = pb::StoredRecord::kKvFieldNumber << 3 | 2;

@@ -37,6 +37,8 @@ struct StoreDump {
     size_t orphan_count = 0;
     // The members of etcd had found that their data differs.
     bool has_corruption_alarm = false;
+    // assent-etcd would not renew some of the leases (rule R22).
+    bool has_restored_leases = false;
 
     // Returns the size that counts towards the quota of assent-etcd.
     uint64_t measure_bytes() const;

@@ -511,11 +511,20 @@ void LedgerReplica::handle_attachment(const assent_application_state_t* attachme
 void LedgerReplica::save_snapshot(uint64_t snapshot, int fd) {
     if (has_unreported_writes_) report_applied();
     const uint64_t index = machine_->position().applied;
-    storage_.save_snapshot(store().freeze(), fd, [this, snapshot, index](const std::string& error) {
-        if (!error.empty()) ASSENT_ERROR("cannot write a snapshot: {}", error);
-        (void)assent_snapshot_saved(application_.get(), snapshot, index,
-                                    error.empty() ? nullptr : error.c_str());
-    });
+    FrozenStore frozen = store().freeze();
+    // Without a cluster, the restore of this backup would count as another import.
+    if (machine_->is_new() && store().revision() > 1 &&
+        assent_snapshot_may_lag(application_.get(), snapshot) != CS_OK) {
+        frozen.outline.metadata.set_cluster_high(machine_->history().high);
+        frozen.outline.metadata.set_cluster_low(machine_->history().low);
+    }
+    storage_.save_snapshot(std::move(frozen), fd,
+                           [this, snapshot, index](const std::string& error) {
+                               if (!error.empty())
+                                   ASSENT_ERROR("cannot write a snapshot: {}", error);
+                               (void)assent_snapshot_saved(application_.get(), snapshot, index,
+                                                           error.empty() ? nullptr : error.c_str());
+                           });
 }
 
 void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position) {

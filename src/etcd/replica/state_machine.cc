@@ -79,7 +79,10 @@ bool StateMachine::has_revision_of(const assent_cluster_id_t& history) const {
     return metadata.cluster_high() == history.high && metadata.cluster_low() == history.low;
 }
 
-bool StateMachine::is_awaiting_bump() const { return !is_new() && !has_revision_of(history_); }
+// A new store that has data comes from an import, and must first receive its cluster.
+bool StateMachine::is_awaiting_bump() const {
+    return (!is_new() || store_.revision() > 1) && !has_revision_of(history_);
+}
 
 bool StateMachine::needs_stamp() const {
     return is_new() || is_awaiting_bump() || store_.metadata().version() < program_version_;

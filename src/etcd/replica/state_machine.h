@@ -69,10 +69,10 @@ class StateMachine {
     // Like apply_entry(), but for an entry with `wants_result`. Returns the encoded result.
     std::string apply_forwarded_entry(const assent_entry_t& entry, const pb::Entry& parsed);
     uint64_t digest() const { return store_.digest(); }
-
-  private:
     // Returns whether no entry has ever been applied to the store.
     bool is_new() const;
+
+  private:
     bool has_revision_of(const assent_cluster_id_t& history) const;
     void enable_version(const assent_entry_t& entry);
     void apply_stamp(const assent_entry_t& entry);

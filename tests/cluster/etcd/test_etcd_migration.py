@@ -161,11 +161,40 @@ def test_unsuitable_files_change_nothing_and_the_replaced_data_is_saved():
 
         (saved := Path(host.directory, "saved")).mkdir()
         import_file(pair, host, path, "--force=corrupt-alarm", f"--save-to={saved}")
-        pair.wait_healthy()
-        assert Client(host).get("key") == "imported" and Client(host).put("later") > seen
+        assert Client(host).get("key") == "imported"
+        assert Client(host).put("later") > seen + 10**12, "the revision follows the clock"
         host.restore(*map(str, saved.glob("*.tar")))
         pair.wait_healthy()
         assert Client(host).get("key") == "replaced"
+
+
+@pytest.mark.time_limit(300)
+def test_killed_import_stops_and_the_earliest_backup_follows_the_rule_for_restores():
+    with Pair(lambda host: LONG_TIMEOUT) as pair:
+        host = pair.cluster[1]
+        with real_etcd(host) as etcd:
+            lease, path = etcd.hold("leased", TTL_S), save_snapshot(host)
+        Client(host).hold("delays the restore", 10)
+        argv = ["env", f"PATH={pair.cluster.build.search_path()}", *pair.servers[1].argv]
+        argv += ["import", "--yes", "--snapshot", path]
+        with subprocess.Popen(host.namespaces.command(argv), stderr=subprocess.PIPE) as process:
+            assert any(
+                b"leases and claims have expired" in line and b"waiting" in line
+                for line in process.stderr
+            )
+            process.kill()
+            assert b"Load the backup" not in process.stderr.read()
+        # Without the other application, the restored group cannot confirm its first write.
+        pair.servers[2].stop()
+        argv.insert(1, "ASSENT_STOP_AFTER_STEP=4")
+        host.namespaces.run(argv, timeout=90, check=False)
+        backup = wait_for(lambda: host.back_up("--stale"), 60, "the backup")
+        pair.servers[2].start()
+        pair.wait_healthy()
+        assert renew(Client(host), lease) == TTL_S
+        host.restore(backup, "--force")
+        pair.wait_healthy()
+        assert renew(Client(host), lease) == 0
 
 
 @pytest.mark.time_limit(600)

@@ -150,7 +150,7 @@ struct RestoreCommand : Command {
 
     Output run(Context& context) override {
         require_single_address(context.session);
-        fmt::print(stderr, "assentctl: verifying {}\n", file);
+        fmt::print(stderr, "assentctl: verifying {}\n", file == "/dev/stdin" ? "the data" : file);
         const admin::Archive archive = admin::open_archive(file);
         if (options.directory.empty())
             options.directory = std::filesystem::absolute(file).parent_path();
