@@ -217,7 +217,7 @@ typedef struct assent_output assent_output_t;
  * replicas or clients. A callback that returns a status other than ASSENT_CALL_OK explains it with
  * assent_output_error_set().
  */
-typedef struct assent_machine_type {
+typedef struct assent_machine_type_t {
     /** Must be sizeof(assent_machine_type_t). */
     uint32_t size;
     /** The version of the application; 0 means 1. */
@@ -279,7 +279,7 @@ typedef struct assent_machine_type {
      */
     assent_call_status_t* status;
     /** The class of an earlier version, or NULL. */
-    const struct assent_machine_type* previous;
+    const struct assent_machine_type_t* previous;
     /** 1 if 'create' runs a handler of the author, and otherwise 0. */
     uint32_t has_create_handler;
     /** The same for 'upgrade'. */
