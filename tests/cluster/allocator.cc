@@ -91,6 +91,15 @@ template <typename T> void serve(const std::string& directory) {
                                 .checkpoint_bytes = 200'000});
     assent::Client<T> client(replica, {.timeout = 500ms});
     const std::jthread reader([&client](const std::stop_token& token) {
+        // The group refuses a client of version 2 until a replica has announced that version.
+        for (; !token.stop_requested(); std::this_thread::sleep_for(20ms)) {
+            try {
+                client.call(&Pool::list);
+                break;
+            } catch (const assent::Error&) {
+                continue;
+            }
+        }
         for (; !token.stop_requested(); std::this_thread::sleep_for(20ms)) {
             finish_record(begin_record(client.id(), "list", ""),
                           [&client] { return client.call(&Pool::list); });
@@ -132,23 +141,24 @@ class Caller {
         const auto choice = random_() % 20;
         if (choice < 9) return start("allocate", owner, &Pool::allocate, owner, kLeaseSeconds);
         if (choice < 15) return start("release", owner, &Pool::release, owner);
-        if (choice < 17) return start("revoke", owner, &Pool2::revoke, owner);
+        if (choice < 17) return start<uint64_t>("revoke", owner, "revoke", owner);
         start("list", "", &Pool::list);
     }
 
-    template <typename M, typename... Arguments>
+    // R is the result of a method that is called by name, because the client has version 1.
+    template <typename... R, typename M, typename... Arguments>
     void start(const char* name, const std::string& owner, M method, const Arguments&... values) {
         const auto finish = [this, record = begin_record(client_.id(), name, owner)](auto get) {
             if (!finish_record(record, get)) has_unknown_outcome_ = true;
         };
-        if (window_ == 1) return finish([&] { return client_.call(method, values...); });
-        client_.call_async(
+        if (window_ == 1) return finish([&] { return client_.call<R...>(method, values...); });
+        client_.call_async<R...>(
             [finish](const auto& result) { finish([&result] { return result.value(); }); }, method,
             values...);
     }
 
     const int window_;
-    assent::Client<Pool2> client_{kGroup, {.timeout = kCallTimeout}};
+    assent::Client<Pool> client_{kGroup, {.timeout = kCallTimeout}};
     std::mt19937_64 random_;
     bool has_unknown_outcome_ = false;
 };

@@ -71,7 +71,7 @@ class History:
 def serve(history, directory, version):
     cls = Pool if version == "1" else Pool2
     replica = machine.Replica(cls, GROUP, directory, delegate_lease=True, checkpoint_bytes=200_000)
-    client = machine.Client(cls, replica=replica, timeout=0.5)
+    client = machine.Client(Pool, replica=replica, timeout=0.5)
 
     def read_forever():
         while True:
@@ -88,7 +88,7 @@ def start_random_call(history, client):
     owner = "" if method == "list" else random.choice("abcde")
     arguments = {"allocate": (owner, LEASE_SECONDS), "list": ()}.get(method, (owner,))
     record = history.begin_record(client, method, owner)
-    future = client.call(getattr(Pool2, method), *arguments)
+    future = client.call(getattr(Pool, method, method), *arguments)
     future.add_done_callback(lambda _: history.finish_record(record, future.result))
     return future
 
@@ -96,7 +96,7 @@ def start_random_call(history, client):
 async def make_calls(history, window):
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
-    with machine.AsyncClient(Pool2, GROUP, timeout=1.5) as client:
+    with machine.AsyncClient(Pool, GROUP, timeout=1.5) as client:
         is_available = True
         while not stopping.is_set():
             await asyncio.sleep(random.uniform(0, 0.04))
