@@ -100,7 +100,7 @@ def miss_revocation(deployment, host):
         result = other.ctl("config", "set", "--yes", "--unset", "kv.status", limit=DEADLINE_S)
         assert result.rc == 113, str(result)
         deployment.wait(lambda: not is_served(), "the user to be refused")
-        deployment.wait_reported(host, "settings-rejected")
+        deployment.wait_reported(host, "no-status")
         deployment.write_round()
 
 
