@@ -144,13 +144,14 @@ _STATE = Use.STATE
 _unpack = functools.partial(
     msgpack.unpackb, use_list=False, object_pairs_hook=list, strict_map_key=False
 )
+_STATE_OPTIONS = dict(_unpack.keywords, ext_hook=_unpack_extension, unicode_errors="surrogatepass")
 
 
 def parse(data: bytes, use: Use) -> Any:
     """Parses one value. Arrays become tuples, and maps become lists of pairs."""
     try:
         if use is _STATE:
-            return _unpack(data, ext_hook=_unpack_extension, unicode_errors="surrogatepass")
+            return msgpack.unpackb(data, **_STATE_OPTIONS)
         if len(data) > _MAX_UNSCANNED_BYTES:
             # The parser allocates an array as soon as it has read the length. Skipping allocates
             # nothing, and proves that the input contains all the elements that it announces.

@@ -12,17 +12,7 @@ from typing import Any, Iterator
 
 import msgpack  # type: ignore[import]
 
-from ._codec import (
-    Codec,
-    Mismatch,
-    Record,
-    Use,
-    _Collection,
-    _Dict,
-    _unpack,
-    _unpack_extension,
-    parse,
-)
+from ._codec import _STATE_OPTIONS, Codec, Mismatch, Record, Use, _Collection, _Dict, parse
 
 _BATCH_ITEMS = 64
 _MIN_BATCHED_BYTES = 1 << 16
@@ -35,10 +25,7 @@ def load_state(codec: Record, data: bytes) -> Any:
     gc.disable()
     try:
         if len(data) >= _MIN_BATCHED_BYTES:
-            options = {"ext_hook": _unpack_extension, "unicode_errors": "surrogatepass"}
-            source = msgpack.Unpacker(
-                io.BytesIO(data), max_buffer_size=len(data), **_unpack.keywords, **options
-            )
+            source = msgpack.Unpacker(io.BytesIO(data), max_buffer_size=len(data), **_STATE_OPTIONS)
             try:
                 state = _read_value(codec, source)
                 if source.tell() == len(data):
