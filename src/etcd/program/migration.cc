@@ -29,7 +29,6 @@ namespace {
 
 // A backup is a tar file that begins with this member.
 constexpr std::string_view kBackupStart = "manifest.json";
-constexpr int kExitNeedsForce = 107;
 
 void print_notice(const std::string& text) { fmt::print(stderr, "assent-etcd: {}\n", text); }
 
@@ -233,7 +232,7 @@ void import_from_etcd(const Config& config, ImportOptions options) {
             "nothing was changed, because the snapshot has a CORRUPT alarm, so its member "
             "may have had wrong data. Repair etcd, and save another snapshot. To proceed "
             "anyway, add --force=corrupt-alarm",
-            kExitNeedsForce);
+            int(ExitCode::needs_force));
     if (dump.orphan_count > 0)
         print_notice(
             fmt::format("warning: {} keys refer to leases that do not exist, and will have none",
