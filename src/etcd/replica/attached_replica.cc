@@ -513,7 +513,7 @@ void LedgerReplica::save_snapshot(uint64_t snapshot, int fd) {
     const uint64_t index = machine_->position().applied;
     FrozenStore frozen = store().freeze();
     // Without a cluster, the restore of this backup would count as another import.
-    if (machine_->is_new() && store().revision() > 1 &&
+    if (machine_->is_freshly_imported() &&
         assent_snapshot_may_lag(application_.get(), snapshot) != CS_OK) {
         frozen.outline.metadata.set_cluster_high(machine_->history().high);
         frozen.outline.metadata.set_cluster_low(machine_->history().low);

@@ -79,9 +79,9 @@ bool StateMachine::has_revision_of(const assent_cluster_id_t& history) const {
     return metadata.cluster_high() == history.high && metadata.cluster_low() == history.low;
 }
 
-// A new store that has data comes from an import, and must first receive its cluster.
+// An imported store must first receive its cluster.
 bool StateMachine::is_awaiting_bump() const {
-    return (!is_new() || store_.revision() > 1) && !has_revision_of(history_);
+    return (!is_new() || is_freshly_imported()) && !has_revision_of(history_);
 }
 
 bool StateMachine::needs_stamp() const {

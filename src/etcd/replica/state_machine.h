@@ -69,10 +69,11 @@ class StateMachine {
     // Like apply_entry(), but for an entry with `wants_result`. Returns the encoded result.
     std::string apply_forwarded_entry(const assent_entry_t& entry, const pb::Entry& parsed);
     uint64_t digest() const { return store_.digest(); }
-    // Returns whether no entry has ever been applied to the store.
-    bool is_new() const;
+    // Returns whether the store has data although no entry has ever been applied to it.
+    bool is_freshly_imported() const { return is_new() && store_.revision() > 1; }
 
   private:
+    bool is_new() const;
     bool has_revision_of(const assent_cluster_id_t& history) const;
     void enable_version(const assent_entry_t& entry);
     void apply_stamp(const assent_entry_t& entry);
