@@ -84,6 +84,13 @@ class PosixFile : public File {
         return size > 0 ? File::write_zeros(offset, size) : Result<void>();
     }
 
+    Result<void> reserve(uint64_t size) override {
+        // Any other error means that the call is unsupported, or recurs when the file is written.
+        if (::fallocate(fd_.get(), 0, 0, off_t(size)) != 0 && (errno == ENOSPC || errno == EDQUOT))
+            return errno_fault("allocate space for", path_, errno);
+        return {};
+    }
+
     Result<void> sync() override {
         // Never retry a failed sync, because the kernel reports a lost page only once.
         if (::fdatasync(fd_.get()) != 0) return errno_fault("sync", path_, errno);

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <algorithm>
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -38,8 +39,14 @@ class File {
     // Writes zeros, bypassing the page cache if the file system supports it. `offset` and `size`
     // must be multiples of the page size.
     virtual Result<void> write_zeros(uint64_t offset, size_t size) {
-        return write_at(offset, std::string(size, '\0'));
+        const std::string zeros(std::min<size_t>(size, 1 << 20), '\0');
+        Result<void> result;
+        for (size_t done = 0; result && done < size; done += zeros.size())
+            result = write_at(offset + done, std::string_view(zeros).substr(0, size - done));
+        return result;
     }
+    // Allocates the space for the first `size` bytes, if the file system supports that.
+    virtual Result<void> reserve(uint64_t /*size*/) { return {}; }
     // Calls fdatasync. After an error, any earlier write may be lost, even if a retry succeeds.
     virtual Result<void> sync() = 0;
     virtual Result<uint64_t> size() = 0;

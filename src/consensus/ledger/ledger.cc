@@ -146,6 +146,8 @@ class ThreadedLedger : public Ledger {
     static constexpr std::chrono::milliseconds kCheckInterval{500};
     // The ledger is sealed when it has been idle for this duration.
     static constexpr std::chrono::milliseconds kSealDelay{500};
+    // The disk rests for this duration before each step of preallocation that is not urgent.
+    static constexpr std::chrono::milliseconds kPreparationPause{25};
 
     // The entries at index `from` and above are hidden from readers until persist request `until`
     // is durable.
@@ -184,7 +186,7 @@ class ThreadedLedger : public Ledger {
         if (!result) return fail(lock, result.error());
         busy_since_us_ = 0;
         lock.unlock();
-        if (should_prepare_segment()) worker_.wake();
+        if (should_prepare_segment()) worker_.wake(prepare_at_ - Clock::now());
         if (!store_->is_sealed()) worker_.wake(seal_at_ - Clock::now());
     }
 
@@ -196,6 +198,7 @@ class ThreadedLedger : public Ledger {
             const int64_t start_us = monotonic_us();
             if (Result<void> result = store_->sync(); !result) return result;
             complete(batch.back().seq, uint64_t(monotonic_us() - start_us));
+            prepare_at_ = Clock::now() + kPreparationPause;
             // If the next segment could not be created, the remaining space can run out before the
             // next periodic check.
             if (!store_->shortage_reason().empty()) check_space();
@@ -205,9 +208,11 @@ class ThreadedLedger : public Ledger {
             return result;
         if (stop) return store_->close();
         const bool should_prepare =
-            should_prepare_segment() && (batch.empty() || store_->needs_next_segment_urgently());
+            should_prepare_segment() &&
+            (Clock::now() >= prepare_at_ || store_->needs_next_segment_urgently());
         if (!should_prepare) return {};
         if (Result<void> result = store_->prepare_next_segment(); !result) return result;
+        prepare_at_ = Clock::now() + kPreparationPause;
         can_prepare_segment_ = store_->shortage_reason().empty();
         // Report the shortage to the core immediately.
         if (!can_prepare_segment_) check_space();
@@ -333,6 +338,7 @@ class ThreadedLedger : public Ledger {
     // The following fields belong to the writer thread.
     Clock::time_point last_check_ = Clock::now();
     Clock::time_point seal_at_ = last_check_ + kSealDelay;
+    Clock::time_point prepare_at_;
     // The batch is swapped with queue_, so that both vectors keep their capacity.
     std::vector<Persist> batch_;
     // True once the store has failed or is closed. No further request completes.

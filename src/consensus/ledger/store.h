@@ -50,12 +50,11 @@ class Store {
     bool exceeds_retention() const;
     // Returns whether the current segment is full enough to start preallocating the next one.
     bool needs_next_segment() const;
-    // Returns whether preallocation should proceed even while the ledger is busy. A lack of space
-    // must be detected early, because the writes in flight then have to fit into the current
-    // segment.
+    // Returns whether preallocation has fallen behind the records, so that a step is due even while
+    // the ledger is busy.
     bool needs_next_segment_urgently() const;
-    // Performs one step of preallocating the next segment, which writes at most 1 MiB. If a space
-    // waiter is set, a lack of space is reported by shortage() and is not an error.
+    // Performs one step of preallocating the next segment, which writes 32 KiB or the overdue zeros.
+    // If a space waiter is set, a lack of space is reported by shortage_reason() and is no error.
     Result<void> prepare_next_segment();
     // Returns why the next segment could not be created, or an empty string if there is no problem.
     const std::string& shortage_reason() const { return shortage_reason_; }
@@ -156,7 +155,9 @@ class Store {
     bool can_apply(const SegmentPatch& patch) const;
     Result<void> apply_patch(const SegmentPatch& patch);
     // Managing segment files (store_segments.cc).
+    uint64_t count_overdue_zeros() const;
     Result<void> abandon_next_segment(Error error);
+    void discard_partial_segment();
     Result<void> create_next_segment(bool run_to_completion);
     Result<void> install_segment(const std::string& from, std::unique_ptr<File> file,
                                  uint64_t capacity);
@@ -217,8 +218,13 @@ class Store {
     std::vector<TableChange> changes_;
 
     // The file named "new", which is being filled with zeros to become the next segment.
-    std::unique_ptr<File> new_file_;
-    uint64_t zeroed_bytes_ = 0;
+    struct {
+        std::unique_ptr<File> file;
+        uint64_t capacity = 0;
+        // The end of the records in current_ when the file was created.
+        uint64_t start_offset = 0;
+        uint64_t zeroed_bytes = 0;
+    } next_;
     // The names of full-size files that can be reused as segments.
     std::vector<std::string> spares_;
     // The total size of the files in segments_.

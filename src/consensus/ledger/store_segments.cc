@@ -10,7 +10,8 @@
 namespace assent::ledger {
 namespace {
 
-constexpr uint64_t kZeroStepBytes = 1 << 20;
+// A memory card needs about 3 ms for a step of this size, during which a new batch has to wait.
+constexpr uint64_t kMinZeroStepBytes = 32 << 10;
 constexpr uint64_t kMaxFirstSegmentBytes = 4 << 20;
 
 // The segments of a new ledger double until they reach `full_bytes`, so that a group with little
@@ -38,7 +39,17 @@ bool Store::needs_next_segment() const {
 }
 
 bool Store::needs_next_segment_urgently() const {
-    return needs_next_segment() && end_offset() > current_.capacity / 4;
+    return needs_next_segment() && (!next_.file || count_overdue_zeros() >= kMinZeroStepBytes);
+}
+
+// The zeros keep pace with the records, so that each batch is delayed in proportion to its size.
+// The last zeros are due when the records have used two thirds of the room that they had at first.
+uint64_t Store::count_overdue_zeros() const {
+    const uint64_t room = current_.capacity - std::min(current_.capacity, next_.start_offset);
+    const uint64_t allowed = room / 3 * 2, used = end_offset() - next_.start_offset;
+    if (used >= allowed) return UINT64_MAX;
+    const uint64_t due = page_start(next_.capacity * used / allowed);
+    return due - std::min(due, next_.zeroed_bytes);
 }
 
 Result<void> Store::prepare_next_segment() {
@@ -53,17 +64,20 @@ Result<void> Store::prepare_next_segment() {
 // failed state.
 Result<void> Store::abandon_next_segment(Error error) {
     if (!error.is_shortage || !space_waiter_) return fail(error);
-    if (new_file_) {
-        new_file_.reset();
-        // A failure is harmless, because the next attempt truncates the file.
-        (void)env_.unlink(path("new"));
-    }
+    discard_partial_segment();
     shortage_reason_ = error.text;
     return error;
 }
 
+void Store::discard_partial_segment() {
+    if (!next_.file) return;
+    next_ = {};
+    // A failure is harmless, because the next attempt truncates the file.
+    (void)env_.unlink(path("new"));
+}
+
 // Creates the next segment from a spare file or by writing zeros, unless it already exists. If
-// `run_to_completion` is false, each call writes at most kZeroStepBytes bytes.
+// `run_to_completion` is false, each call performs only one step.
 Result<void> Store::create_next_segment(bool run_to_completion) {
     if (error_) return *error_;
     if (state_.last_segment >= std::max<uint64_t>(state_.first_segment, current_.number + 1ull)) {
@@ -71,6 +85,7 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
         return {};
     }
     if (!spares_.empty()) {
+        discard_partial_segment();
         const std::string name = spares_.back();
         spares_.pop_back();
         auto file = env_.open(path(name), Env::Access::write);
@@ -78,7 +93,7 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
         return install_segment(path(name), std::move(*file), options_.segment_bytes);
     }
     const uint64_t capacity = compute_capacity(state_.last_segment + 1, options_.segment_bytes);
-    if (!new_file_) {
+    if (!next_.file) {
         const FileSystemSpace space = env_.space(options_.dir);
         // The deletions that free the volume need segments too. Other writes remain refused,
         // because less than the reserve is then free.
@@ -92,25 +107,23 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
         }
         auto file = env_.open(path("new"), Env::Access::create);
         if (!file) return abandon_next_segment({file.error(), true});
-        new_file_ = std::move(*file);
-        zeroed_bytes_ = 0;
+        next_ = {std::move(*file), capacity, end_offset()};
+        // A lack of space must be detected early, because the writes in flight then have to fit
+        // into the current segment.
+        if (Result<void> result = next_.file->reserve(capacity); !result)
+            return abandon_next_segment(result.failure());
         shortage_reason_.clear();
     }
-    do {
-        // Write real zeros instead of calling fallocate(), because the first sync of a block that
-        // is only allocated requires a journal write.
-        const uint64_t step = std::min(kZeroStepBytes, capacity - zeroed_bytes_);
-        if (Result<void> result = new_file_->write_zeros(zeroed_bytes_, step); !result)
-            return abandon_next_segment(result.failure());
-        zeroed_bytes_ += step;
-        if (run_to_completion && zeroed_bytes_ < capacity) continue;
-        ++sync_count_;
-        if (Result<void> result = new_file_->sync(); !result)
-            return abandon_next_segment(result.failure());
-        if (zeroed_bytes_ == capacity)
-            return install_segment(path("new"), std::move(new_file_), capacity);
-    } while (run_to_completion);
-    return {};
+    // Reserving is not enough, because the first sync of a block that has never been written
+    // requires a journal write.
+    uint64_t step = capacity - next_.zeroed_bytes;
+    if (!run_to_completion)
+        step = std::min(step, std::max(kMinZeroStepBytes, count_overdue_zeros()));
+    if (Result<void> result = next_.file->write_zeros(next_.zeroed_bytes, step); !result)
+        return abandon_next_segment(result.failure());
+    next_.zeroed_bytes += step;
+    if (next_.zeroed_bytes < capacity) return {};
+    return install_segment(path("new"), std::move(next_.file), capacity);
 }
 
 // Turns the preallocated file `from` into the next segment. The segment becomes part of the ledger

@@ -369,13 +369,44 @@ TEST_F(LedgerStore, FirstSegmentsDoubleAndAreRetainedAsOne) {
     EXPECT_EQ(store_->kept_bytes(), 2 * options_.segment_bytes);
 }
 
+TEST_F(LedgerStore, BusyLedgerPreallocatesInSmallStepsWithoutSyncsAndFinishesInTime) {
+    options_.segment_bytes = 8 << 20;
+    const std::string partial = std::string(kDir) + "/new";
+    // A restart discards the partial segment, which must not cause one large step.
+    write_and_sync(open(), make_append_unit(1, 1, 1, 700'000));
+    open();
+    for (uint64_t index = 2, zeroed = 0; !store_->is_segment_nearly_full(); ++index) {
+        write_and_sync(*store_, make_append_unit(index, 1, 1, 10'000));
+        if (!store_->needs_next_segment_urgently()) continue;
+        const uint64_t syncs = store_->syncs();
+        ASSERT_TRUE(store_->prepare_next_segment());
+        const bool is_done = !env_.exists(partial);
+        const uint64_t size = env_.contents(is_done ? segment_path(2) : partial).size();
+        ASSERT_LE(size - std::exchange(zeroed, size), 96u << 10);
+        ASSERT_TRUE(is_done || store_->syncs() == syncs);
+    }
+    EXPECT_TRUE(env_.exists(segment_path(2)));
+}
+
+TEST_F(LedgerStore, SpareReplacesPartialSegment) {
+    options_.segment_bytes = 256 << 10;
+    write_and_sync(open(), make_append_unit(1, 3, 1, 100'000));
+    ASSERT_TRUE(store_->prepare_next_segment());
+    ASSERT_TRUE(env_.exists(std::string(kDir) + "/new"));
+    write_and_sync(*store_, make_compaction_unit({Epoch(1), Index(3)}));
+    ASSERT_TRUE(compact(*store_, Index(3), false));
+    ASSERT_TRUE(store_->prepare_next_segment());
+    EXPECT_TRUE(env_.exists(segment_path(3)));
+    EXPECT_FALSE(env_.exists(std::string(kDir) + "/new"));
+}
+
 TEST_F(LedgerStore, PreallocatesNextSegmentInSteps) {
     options_.segment_bytes = 4 << 20;
     write_and_sync(open(), make_append_unit(1, 20, 1, 100000));
     ASSERT_TRUE(store_->needs_next_segment());
     int steps = 0;
     for (; store_->needs_next_segment(); ++steps) ASSERT_TRUE(store_->prepare_next_segment());
-    EXPECT_EQ(steps, 4);
+    EXPECT_EQ(steps, 128);
     EXPECT_TRUE(env_.exists(segment_path(2)));
     open();
     EXPECT_FALSE(store_->needs_next_segment());
@@ -477,7 +508,7 @@ TEST_F(LedgerStore, FailedPreallocationReleasesItsSpace) {
     ASSERT_TRUE(store_->prepare_next_segment());
     EXPECT_TRUE(env_.exists(std::string(kDir) + "/new"));
     env_.set_free_bytes(1 << 20);
-    for (int i = 0; i < 4 && store_->shortage_reason().empty(); ++i)
+    for (int i = 0; i < 128 && store_->shortage_reason().empty(); ++i)
         ASSERT_TRUE(store_->prepare_next_segment());
     EXPECT_NE(store_->shortage_reason(), "");
     EXPECT_FALSE(env_.exists(std::string(kDir) + "/new"));
