@@ -15,7 +15,7 @@ using ledger::FaultEnv;
 using ledger::Store;
 
 constexpr const char* kLedgerDirectory = "/ledger";
-constexpr int64_t kSealDelayUs = 500'000;
+constexpr int64_t kSealDelayUs = 750'000;
 constexpr Span kScrubDelay{1'000, 1'000'000};
 // The interval between checks for free space.
 constexpr int64_t kSpaceCheckIntervalUs = 500'000;
@@ -224,7 +224,8 @@ void Disk::scrub() {
 
 void Disk::seal_later() {
     schedule_.after(kSealDelayUs, [this, incarnation = incarnation_, batches = ++batches_] {
-        if (incarnation == incarnation_ && batches == batches_ && !busy_ && blocked_for_us() <= 0)
+        if (incarnation == incarnation_ && batches == batches_ && !busy_ && blocked_for_us() <= 0 &&
+            !store_->is_sealed())
             run_operation([this] { return store_->seal(); });
     });
 }

@@ -48,6 +48,22 @@ class Reader {
     const char* cursor_;
 };
 
+void put_entry_id(Writer& writer, const EntryId& entry) {
+    writer.put(entry.position.epoch.value);
+    writer.put(entry.position.index.value);
+    writer.put(entry.position.digest);
+    writer.put(entry.epoch_digest);
+}
+
+EntryId get_entry_id(Reader& reader) {
+    EntryId entry;
+    entry.position.epoch = Epoch(reader.get<uint64_t>());
+    entry.position.index = Index(reader.get<uint64_t>());
+    entry.position.digest = reader.get<uint64_t>();
+    entry.epoch_digest = reader.get<uint64_t>();
+    return entry;
+}
+
 // Returns a zeroed block with its magic number and version filled in. Every future format must keep
 // the magic number, the version and the checksum at the same offsets, so that older programs can
 // recognize it.
@@ -105,11 +121,7 @@ std::string encode_state(const StateBlock& state_block) {
     writer.put((state_block.state.rolled_back ? kRolledBackFlag : 0) |
                (state_block.state.unverified ? kUnverifiedFlag : 0));
     writer.put(state_block.state.forgotten_start_count);
-    const EntryId& confirmed = state_block.state.known_confirmed;
-    writer.put(confirmed.position.epoch.value);
-    writer.put(confirmed.position.index.value);
-    writer.put(confirmed.position.digest);
-    writer.put(confirmed.epoch_digest);
+    put_entry_id(writer, state_block.state.known_confirmed);
     writer.put(state_block.salt);
     writer.put(state_block.state.contested_index.value);
     seal_block(block);
@@ -134,11 +146,7 @@ BlockError decode_state(std::string_view bytes, StateBlock& block) {
     block.state.rolled_back = (flags & kRolledBackFlag) != 0;
     block.state.unverified = (flags & kUnverifiedFlag) != 0;
     block.state.forgotten_start_count = reader.get<uint32_t>();
-    EntryId& confirmed = block.state.known_confirmed;
-    confirmed.position.epoch = Epoch(reader.get<uint64_t>());
-    confirmed.position.index = Index(reader.get<uint64_t>());
-    confirmed.position.digest = reader.get<uint64_t>();
-    confirmed.epoch_digest = reader.get<uint64_t>();
+    block.state.known_confirmed = get_entry_id(reader);
     block.salt = reader.get<uint32_t>();
     block.state.contested_index = Index(reader.get<uint64_t>());
     // Both `sequence` and `forgotten_start_count` must be below UINT32_MAX, because the next start
@@ -245,6 +253,20 @@ std::string encode_start(Index accepted_index) {
 std::optional<Index> decode_start(std::string_view bytes) {
     if (bytes.size() != kStartPayloadBytes) return {};
     return Index(Reader(bytes.data()).get<uint64_t>());
+}
+
+std::string encode_confirmation(const ConfirmationCopy& copy) {
+    std::string bytes(kConfirmationCopyBytes, '\0');
+    Writer writer(bytes.data());
+    writer.put(copy.sequence);
+    put_entry_id(writer, copy.entry);
+    return bytes;
+}
+
+std::optional<ConfirmationCopy> decode_confirmation(std::string_view bytes) {
+    if (bytes.size() != kConfirmationCopyBytes) return {};
+    Reader reader(bytes.data());
+    return ConfirmationCopy{reader.get<uint64_t>(), get_entry_id(reader)};
 }
 
 const char* name_of(RecordKind kind) {

@@ -72,7 +72,7 @@ enum class RecordKind : uint8_t {
     // The last record of a segment. The ledger continues in the next segment.
     end = 5,
     // Written at a clean shutdown and when the ledger is idle. All earlier records were synced
-    // before this record was written.
+    // before this record was written. The payload is empty or a ConfirmationCopy.
     close = 6,
     // Summarizes the entries up to `index` and `epoch`, so that they can be deleted. The payload is
     // the output of wire::encode_compaction_point().
@@ -137,6 +137,16 @@ Result<std::vector<EntryPtr>> decode_entries(const RecordHeader& header, std::st
 constexpr uint32_t kStartPayloadBytes = 8;
 std::string encode_start(Index accepted_index);
 std::optional<Index> decode_start(std::string_view bytes);
+
+// The second copy of a NodeState::known_confirmed that only the first state file has received.
+struct ConfirmationCopy {
+    // The copy applies only to the state block with this sequence number.
+    uint64_t sequence = 0;
+    EntryId entry;
+};
+constexpr uint32_t kConfirmationCopyBytes = 40;
+std::string encode_confirmation(const ConfirmationCopy& copy);
+std::optional<ConfirmationCopy> decode_confirmation(std::string_view bytes);
 
 const char* name_of(RecordKind kind);
 // Convert between a segment number and a file name such as "segment-0000000012". The parsing

@@ -14,9 +14,9 @@ struct LedgerImage {
     Segments files;
     // The last, partially filled page of the last file, which ends after the last record.
     std::shared_ptr<const Overlay> tail;
-    // Whether `tail` is expected at its own offset, and in the shadow page.
-    bool is_tail_at_home = false;
-    bool is_tail_in_shadow = false;
+    // The length of the prefix of `tail` that is expected at its own offset, and in the shadow page.
+    size_t tail_bytes_at_home = 0;
+    size_t tail_bytes_in_shadow = 0;
     Position last;
 
     // Returns the location after the last record.

@@ -144,8 +144,9 @@ class ThreadedLedger : public Ledger {
     static constexpr size_t kMaxSyncSamples = 1024;
     // How often the writer thread checks the free space and that its files still exist.
     static constexpr std::chrono::milliseconds kCheckInterval{500};
-    // The ledger is sealed when it has been idle for this duration.
-    static constexpr std::chrono::milliseconds kSealDelay{500};
+    // The ledger is sealed when it has been idle for this duration. Normally, the core has saved the
+    // confirmation of the last entry by then, which seals the ledger with fewer syncs.
+    static constexpr std::chrono::milliseconds kSealDelay{750};
     // The disk rests for this duration before each step of preallocation that is not urgent.
     static constexpr std::chrono::milliseconds kPreparationPause{25};
 
@@ -170,7 +171,7 @@ class ThreadedLedger : public Ledger {
         if (!batch_.empty()) seal_at_ = Clock::now() + kSealDelay;
         // Free the entries outside the lock.
         batch_.clear();
-        if (result && !stop && now >= seal_at_) result = store_->seal();
+        if (result && !stop && !store_->is_sealed() && now >= seal_at_) result = store_->seal();
         if (result && !stop && repair) result = store_->repair(*repair);
         if (result) result = run_periodic_checks();
         lock.lock();

@@ -125,7 +125,10 @@ class Replayer {
                 break;
             case RecordKind::accepted_index: outline.accepted_index = Index(header.index); break;
             case RecordKind::end: result_.segment_ended = true; break;
-            case RecordKind::close: break;
+            case RecordKind::close:
+                if (const auto copy = decode_confirmation(record.payload))
+                    result_.confirmation = *copy;
+                break;
             case RecordKind::compaction_point:
             case RecordKind::begin: {
                 const Position position{Epoch(header.epoch), Index(header.index)};

@@ -38,6 +38,8 @@ struct ReplayResult {
     // there is none.
     Location last_record;
     uint32_t last_record_crc = 0;
+    // The payload of the last close record that has one.
+    ConfirmationCopy confirmation;
     // The start number of the last record.
     uint32_t start_number = 0;
     // True if `segment` has its end record, so the next record belongs in a new segment.

@@ -93,6 +93,12 @@ Result<void> StateFile::save(const StateBlock& block) {
     return {};
 }
 
+Result<void> StateFile::save_first_copy(const StateBlock& block) {
+    Result<void> result = write(*files_[0], block);
+    intact_copy_ = result ? 0 : 1;
+    return result;
+}
+
 Result<void> StateFile::write(File& file, const StateBlock& block) {
     ++syncs_;
     // A whole page is written, because the kernel would have to read the rest of a damaged page.

@@ -20,6 +20,9 @@ class StateFile {
     Result<void> format(const StateBlock& block);
     // Writes and syncs both copies. Requires a successful load() or format().
     Result<void> save(const StateBlock& block);
+    // Writes and syncs only the first copy, which load() prefers among equal sequence numbers. The
+    // caller must be able to reconstruct `block` from the second copy, which must be intact.
+    Result<void> save_first_copy(const StateBlock& block);
     // Makes the next save() write this copy first.
     void mark_damaged(int copy) { intact_copy_ = 1 - copy; }
     uint64_t syncs() const { return syncs_; }

@@ -115,6 +115,9 @@ void Store::recover(RecoveryInfo& recovery) {
     table_ = std::move(replayed.table);
     next_index_ = next(outline_.last.index);
     load_tail(replayed);
+    if (replayed.confirmation.sequence == state_.sequence &&
+        replayed.confirmation.entry.position.index > state_.state.known_confirmed.position.index)
+        state_.state.known_confirmed = replayed.confirmation.entry;
     if (!recovery.formatted) compare_with_watermark(watermark, has_watermark_record, recovery);
     if (replayed.is_tail_ambiguous) state_.state.unverified = true;
     // The node may have forgotten that its application has accepted an entry (rules R7 and R15).

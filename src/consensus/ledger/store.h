@@ -71,7 +71,8 @@ class Store {
     // recovery can then repair damage to that page, and can distinguish damage to the last batch
     // from an incomplete write. Call it when the ledger is idle.
     Result<void> seal();
-    // Returns whether nothing has been written since the last seal().
+    // Returns whether the ledger needs no seal(). write() also seals the ledger if it only saves
+    // that the last entry is confirmed.
     bool is_sealed() const { return is_sealed_; }
     // Seals the store and releases its lock.
     Result<void> close();
@@ -133,7 +134,10 @@ class Store {
                                          bool resets_ledger);
     template <typename Encode>
     Result<void> append_record(RecordHeader header, const Encode& encode, Location& location);
-    Result<void> append_empty_record(RecordKind kind, Index index, Epoch epoch = {});
+    Result<void> append_empty_record(RecordKind kind, Index index);
+    bool has_room_to_close(uint32_t payload_bytes) const;
+    Result<void> write_close_record(std::string_view payload);
+    Result<void> seal_with_confirmation();
     void append_start_record();
     void seal_record(size_t record_start, RecordHeader header);
     uint64_t end_offset() const { return offset_ + buffer_.size(); }
@@ -250,7 +254,8 @@ class Store {
         // The segment that contains `tail`, or 0 if there is none.
         uint32_t segment = 0;
         std::shared_ptr<const Overlay> tail;
-        TailPlace tail_place = TailPlace::home;
+        size_t tail_bytes_at_home = 0;
+        size_t tail_bytes_in_shadow = 0;
     } durable_;
 };
 

@@ -11,8 +11,8 @@ LedgerImage Store::image() const {
                       .cluster = durable_.cluster,
                       .files = {segments_.begin(), segments_.upper_bound(durable_.segment)},
                       .tail = durable_.tail,
-                      .is_tail_at_home = durable_.tail_place != TailPlace::shadow,
-                      .is_tail_in_shadow = durable_.tail_place != TailPlace::home,
+                      .tail_bytes_at_home = durable_.tail_bytes_at_home,
+                      .tail_bytes_in_shadow = durable_.tail_bytes_in_shadow,
                       .last = durable_.last};
     return image;
 }
@@ -29,8 +29,10 @@ Result<void> Store::repair(const LedgerRepair& repair) {
     }
     for (const uint64_t offset : repair.tail_copies) {
         if (tail_.empty() || (offset != kShadowOffset && offset != page_start(offset_))) continue;
-        // The other copy is brought up to date first, because this write can destroy the page.
-        if (Result<void> result = mirror_tail(); !result) return result;
+        // The other copy is brought up to date first, because this write can destroy the page. In
+        // a sealed ledger, that copy already has all entries and must not be put at risk.
+        if (Result<void> result = is_sealed_ ? Result<void>() : mirror_tail(); !result)
+            return result;
         if (Result<void> result = write_page(current_, offset, tail_); !result) return result;
     }
     if (repair.patch && can_apply(*repair.patch)) {

@@ -33,6 +33,12 @@ uint64_t estimate_bytes(std::span<const Persist> batch) {
     return bytes;
 }
 
+// Returns whether the only change from `before` to `after` is a later confirmed entry.
+bool is_only_confirmation(NodeState before, const NodeState& after) {
+    const EntryId previous = std::exchange(before.known_confirmed, after.known_confirmed);
+    return before == after && after.known_confirmed.position.index > previous.position.index;
+}
+
 }  // namespace
 
 Result<void> Store::write(std::span<const Persist> batch) {
@@ -51,7 +57,11 @@ Result<void> Store::write(std::span<const Persist> batch) {
                 "internal error: attempt to change the node ID or ledger ID of the ledger in {}",
                 options_.dir)});
         }
+        const bool can_seal = !has_records && is_only_confirmation(state_.state, *state) &&
+                              state->known_confirmed.position == outline_.last &&
+                              has_room_to_close(kConfirmationCopyBytes);
         state_.state = *state;
+        if (can_seal) return seal_with_confirmation();
         if (Result<void> result = save_state(); !result) return result;
     }
     if (!has_records) return {};
@@ -201,7 +211,7 @@ Result<void> Store::append_record(RecordHeader header, const Encode& encode, Loc
     return {};
 }
 
-Result<void> Store::append_empty_record(RecordKind kind, Index index, Epoch epoch) {
+Result<void> Store::append_empty_record(RecordKind kind, Index index) {
     if (segment_ended_ || !has_room_for(kRecordHeaderBytes)) {
         if (Result<void> result = switch_segment(); !result) return result;
     }
@@ -211,7 +221,6 @@ Result<void> Store::append_empty_record(RecordKind kind, Index index, Epoch epoc
     RecordHeader header;
     header.kind = kind;
     header.index = index.value;
-    header.epoch = epoch.value;
     seal_record(record_start, header);
     return {};
 }
@@ -355,7 +364,11 @@ void Store::update_durable_state() {
     if (offset_ != synced_offset_) return;
     durable_.segment = current_.number;
     durable_.tail = std::make_shared<const Overlay>(Overlay{page_start(offset_), tail_, true});
-    durable_.tail_place = tail_place_;
+    // After seal_with_confirmation(), the outdated copy lacks only the close record.
+    const size_t close_bytes = std::min<size_t>(tail_.size(), record_bytes(kConfirmationCopyBytes));
+    const size_t outdated_bytes = is_sealed_ ? tail_.size() - close_bytes : 0;
+    durable_.tail_bytes_at_home = tail_place_ == TailPlace::shadow ? outdated_bytes : tail_.size();
+    durable_.tail_bytes_in_shadow = tail_place_ == TailPlace::home ? outdated_bytes : tail_.size();
 }
 
 Result<void> Store::sync() {
@@ -381,20 +394,42 @@ Result<void> Store::sync() {
     return {};
 }
 
-Result<void> Store::seal() {
-    if (error_) return *error_;
-    if (is_sealed_) return {};
+// A close record never starts a segment, and must leave room for the end record.
+bool Store::has_room_to_close(uint32_t payload_bytes) const {
+    return !segment_ended_ && end_offset() > kFirstRecordOffset &&
+           end_offset() + record_bytes(payload_bytes) + kRecordHeaderBytes <= current_.capacity;
+}
+
+// Writes and syncs a close record. That write goes to the outdated copy of the last page, so both
+// copies then have all earlier records.
+Result<void> Store::write_close_record(std::string_view payload) {
     if (Result<void> result = sync(); !result) return result;
-    const bool has_room = !segment_ended_ && end_offset() > kFirstRecordOffset &&
-                          end_offset() + 2 * kRecordHeaderBytes <= current_.capacity;
-    if (has_room) {
-        if (Result<void> result =
-                append_empty_record(RecordKind::close, outline_.last.index, outline_.last.epoch);
-            !result)
-            return fail(result.failure());
-        if (Result<void> result = flush(); !result) return result;
+    buffer_.assign(kRecordHeaderBytes, '\0').append(payload);
+    seal_record(0, {.kind = RecordKind::close,
+                    .index = outline_.last.index.value,
+                    .epoch = outline_.last.epoch.value});
+    if (Result<void> result = flush(); !result) return result;
+    return sync_segment();
+}
+
+// Saves that the last entry is confirmed (rule R24) and seals the store (rule R25), with two syncs
+// instead of four. The close record and the first state file are each other's second copy, because
+// both show that the ledger must extend to that entry.
+Result<void> Store::seal_with_confirmation() {
+    const ConfirmationCopy copy{state_.sequence, state_.state.known_confirmed};
+    if (Result<void> result = write_close_record(encode_confirmation(copy)); !result) return result;
+    for (Result<void> result; !(result = state_file_.save_first_copy(state_));) {
+        if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
-    if (Result<void> result = sync_segment(); !result) return result;
+    is_sealed_ = true;
+    return {};
+}
+
+Result<void> Store::seal() {
+    if (Result<void> result = sync(); !result) return result;
+    if (!is_sealed_ && has_room_to_close(0)) {
+        if (Result<void> result = write_close_record({}); !result) return result;
+    }
     if (Result<void> result = mirror_tail(); !result) return result;
     is_sealed_ = true;
     return sync();

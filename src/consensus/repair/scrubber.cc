@@ -112,13 +112,14 @@ ledger::LedgerRepair Scrubber::check_copies(const ledger::LedgerImage& image) co
             repair.patch.emplace().segment = number;
     }
     if (image.files.empty()) return repair;
-    const auto check_tail = [&](uint64_t offset) {
+    const auto check_tail = [&](uint64_t offset, size_t size) {
         ledger::File& file = *image.files.rbegin()->second.file;
-        if (!read_uncached_page(file, offset).starts_with(image.tail->bytes))
+        if (size &&
+            !read_uncached_page(file, offset).starts_with(image.tail->bytes.substr(0, size)))
             repair.tail_copies.push_back(offset);
     };
-    if (image.is_tail_at_home) check_tail(image.tail->offset);
-    if (image.is_tail_in_shadow) check_tail(ledger::kShadowOffset);
+    check_tail(image.tail->offset, image.tail_bytes_at_home);
+    check_tail(ledger::kShadowOffset, image.tail_bytes_in_shadow);
     // On a busy ledger, the shadow page may already mirror a later page.
     if (image_().end() != image.end()) repair.tail_copies.clear();
     return repair;

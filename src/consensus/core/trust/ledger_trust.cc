@@ -78,7 +78,7 @@ void LedgerTrust::save_conclusions() {
         return;
     }
     if (const EntryId entry = missing()) save_missing_entry(entry);
-    if (context_.now_us() >= next_sample_us_) save_confirmed_entry();
+    save_confirmed_entry();
     maybe_finish_recovery();
 }
 

@@ -309,9 +309,9 @@ class LedgerTrust {
     EntryId witnessed_;
     // The missing entry that was last logged.
     EntryId logged_missing_;
-    // The result of confirmed() when it was last sampled, and the time of the next sample.
+    // The result of confirmed() when it was last sampled, and the time of its last change.
     EntryId sampled_confirmed_;
-    int64_t next_sample_us_ = 0;
+    int64_t confirmed_us_ = 0;
 };
 
 }  // namespace assent::core

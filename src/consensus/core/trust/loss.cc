@@ -269,13 +269,13 @@ NodeState LedgerTrust::make_rejoin_state(Epoch highest_known_epoch) const {
 // would appear unconfirmed after a restart.
 void LedgerTrust::save_confirmed_entry() {
     // A save takes two syncs, so the time between writes on a slow disk must not count as idle.
-    constexpr int64_t kMinSampleIntervalUs = 500'000;
-    constexpr int kSyncsPerSample = 5;
-    next_sample_us_ = context_.now_us() +
-                      std::max(kMinSampleIntervalUs, kSyncsPerSample * durability_.peak_sync_us());
+    constexpr int64_t kMinIdleUs = 400'000;
+    constexpr int kIdleSyncs = 5;
     const EntryId current = confirmed();
-    const bool is_idle = std::exchange(sampled_confirmed_, current) == current;
-    if (is_idle && !missing() && current != hard_state_.state().known_confirmed)
+    if (std::exchange(sampled_confirmed_, current) != current) confirmed_us_ = context_.now_us();
+    if (current == hard_state_.state().known_confirmed) return;
+    const int64_t idle_us = context_.elapsed_us(confirmed_us_);
+    if (idle_us >= kMinIdleUs && idle_us >= kIdleSyncs * durability_.peak_sync_us() && !missing())
         hard_state_.set_known_confirmed(current);
 }
 

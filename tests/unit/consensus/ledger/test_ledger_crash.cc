@@ -131,6 +131,12 @@ class Schedule {
     Persist make_unit(Model& model) {
         Persist unit;
         if (one_in(60)) return make_reset_unit(model);
+        if (one_in(6)) {
+            model.state.known_confirmed.position = store_->outline().last;
+            unit.state = unreported_state_ = model.state;
+            possible_.push_back(model);
+            return unit;
+        }
         const uint64_t last =
             model.entries.empty() ? model.base_position.index.value : model.entries.rbegin()->first;
         if (one_in(8)) {

@@ -183,6 +183,92 @@ TEST_F(LedgerRepairs, AnyBlockIsRepairedWhileOpen) {
     });
 }
 
+class IdleLedger : public LedgerRepairs {
+  protected:
+    // Writes `count` entries, and saves the confirmation of each, as a mostly idle node does.
+    void write_sporadically(int count) {
+        store_.reset();
+        env_ = std::make_unique<FaultEnv>(count);
+        entries_.clear();
+        open();
+        // An additional batch determines which copy of the last page receives the close records.
+        append(count % 2, 1);
+        for (int i = 0; i < count; ++i) {
+            append(1, 1);
+            save_confirmed(entries_.back()->position());
+        }
+        // At the end of a segment, the close record has no room for the confirmation.
+        ASSERT_TRUE(store_->is_sealed() || (store_->is_segment_nearly_full() && store_->seal()));
+    }
+    void save_confirmed(Position position) {
+        Persist unit;
+        unit.state = store_->state();
+        unit.state->known_confirmed = {position, 5};
+        write_and_sync(*store_, unit);
+    }
+    // Destroys a state file (0 and 1), the shadow page (2) or the last page (3).
+    void destroy_copy(int copy) {
+        const auto [segment, offset] = store_->write_position();
+        if (copy < 2)
+            return env_->destroy_block(std::string(kDir) + "/" + StateFile::kNames[copy], 0, true);
+        env_->destroy_block(segment.path, copy == 2 ? kShadowOffset : offset, true);
+    }
+    void expect_last_entry_confirmed() {
+        ASSERT_TRUE(open());
+        EXPECT_EQ(recovery_.state.known_confirmed, (EntryId{entries_.back()->position(), 5}));
+    }
+};
+
+TEST_F(IdleLedger, OccasionalWriteCostsThreeSyncs) {
+    write_sporadically(1);
+    const uint64_t before = store_->syncs();
+    append(1, 1);
+    save_confirmed(entries_.back()->position());
+    EXPECT_TRUE(store_->is_sealed());
+    EXPECT_EQ(store_->syncs() - before, 3u);
+}
+
+TEST_F(IdleLedger, EntriesAndConfirmationSurviveLossOfAnyCopy) {
+    for (int count = 1; count < 45; ++count) {
+        for (int copy = 0; copy < 4; ++copy) {
+            SCOPED_TRACE(testing::Message() << count << " writes, copy " << copy);
+            write_sporadically(count);
+            repair::Scrubber scrubber(*env_, [this] { return store_->image(); });
+            ASSERT_TRUE(scrubber.step(UINT64_MAX).repair.is_empty());
+            destroy_copy(copy);
+            expect_last_entry_confirmed();
+            expect_complete();
+        }
+    }
+}
+
+TEST_F(IdleLedger, ScrubberRestoresEachCopyBeforeTheOtherIsLost) {
+    for (const int count : {2, 3}) {
+        for (int copy = 0; copy < 4; ++copy) {
+            write_sporadically(count);
+            destroy_copy(copy);
+            ASSERT_TRUE(repair_open());
+            destroy_copy(copy ^ 1);
+            expect_last_entry_confirmed();
+            expect_complete();
+        }
+    }
+}
+
+TEST_F(IdleLedger, ConfirmationOutlivesBothCopiesOfLastPage) {
+    write_sporadically(2);
+    destroy_copy(2);
+    destroy_copy(3);
+    expect_last_entry_confirmed();
+}
+
+TEST_F(IdleLedger, CloseRecordDoesNotOverrideLaterState) {
+    write_sporadically(2);
+    save_confirmed(entries_.front()->position());
+    ASSERT_TRUE(open());
+    EXPECT_EQ(recovery_.state.known_confirmed.position, entries_.front()->position());
+}
+
 TEST_F(LedgerRepairs, DamagedLedgerServesNoEntryOfARunThatWasReplaced) {
     run_length_ = 100;
     write_ledger();
