@@ -47,7 +47,8 @@ base_sources = \
 	src/common/base/spare_fds.cc src/common/base/spare_fds.h \
 	src/common/base/ticks.h \
 	src/common/base/users.cc src/common/base/users.h \
-	src/common/base/worker.cc src/common/base/worker.h
+	src/common/base/worker.cc src/common/base/worker.h \
+	src/common/base/writeback.h
 src_common_base_libassent_base_a_SOURCES = $(version_sources)
 nodist_src_common_base_libassent_base_a_SOURCES = src/common/base/libassent_base_a.parts.cc
 EXTRA_src_common_base_libassent_base_a_SOURCES = $(base_sources)

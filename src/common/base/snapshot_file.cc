@@ -78,7 +78,9 @@ Result<void> SnapshotWriter::open() {
 }
 
 Result<void> SnapshotWriter::append(const std::string& data) {
-    if (!write_all(file_.get(), data, encoded_header_size(header_) + header_.bytes))
+    const uint64_t offset = encoded_header_size(header_) + header_.bytes;
+    if (!write_all(file_.get(), data, offset) ||
+        !writeback_.advance(file_.get(), offset + data.size()))
         return Error{describe_error("cannot write")};
     header_.checksum = crc32c(data, header_.checksum);
     header_.bytes += data.size();

@@ -8,6 +8,7 @@
 #include "common/base/failure.h"
 #include "common/base/fd.h"
 #include "common/base/snapshot_header.h"
+#include "common/base/writeback.h"
 
 namespace assent {
 
@@ -39,6 +40,7 @@ class SnapshotWriter {
     std::string temporary_path_;
     SnapshotHeader header_;
     Fd file_;
+    Writeback writeback_;
     bool is_renamed_ = false;
 };
 

@@ -60,8 +60,6 @@ rocksdb::Options make_options(const char* log_prefix, const FileSystemSpace& spa
     options.max_manifest_file_size = 1 << 20;
     // Reads become several times slower if a database has more files than this limit.
     options.max_open_files = 512;
-    // Write large files back gradually, so that they do not delay the ledger's syncs.
-    options.bytes_per_sync = 1 << 20;
     // The owner decides whether the state is complete enough for a final flush.
     options.avoid_flush_during_shutdown = true;
     options.stats_dump_period_sec = 0;

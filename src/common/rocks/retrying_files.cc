@@ -10,6 +10,7 @@
 
 #include "common/base/log.h"
 #include "common/base/spare_fds.h"
+#include "common/base/writeback.h"
 #include "common/rocks/space.h"
 
 namespace assent::rocks {
@@ -40,9 +41,11 @@ class RetryingFile : public rocksdb::FSWritableFile {
     IOStatus Append(const Slice& data, const IOOptions&, IODebugContext*) override {
         size_t written_bytes = 0;
         while (written_bytes < data.size()) {
-            SpaceReservation::release(data.size() - written_bytes + kBlockBytes);
-            const ssize_t n =
-                ::write(fd_.get(), data.data() + written_bytes, data.size() - written_bytes);
+            // The kernel may cache a larger write as one unit, which a step could not divide.
+            const size_t size =
+                std::min<uint64_t>(data.size() - written_bytes, writeback_.step_bytes());
+            SpaceReservation::release(size + (written_bytes == 0 ? kBlockBytes : 0));
+            const ssize_t n = ::write(fd_.get(), data.data() + written_bytes, size);
             if (n < 0 && errno == EINTR) continue;
             if (n < 0) {
                 const int error = errno;
@@ -53,6 +56,7 @@ class RetryingFile : public rocksdb::FSWritableFile {
             written_bytes += size_t(n);
             size_ += uint64_t(n);
             files_.add_written_bytes(uint64_t(n));
+            if (!writeback_.advance(fd_.get(), size_)) return files_.check_sync_result(-1, path_);
         }
         return IOStatus::OK();
     }
@@ -62,12 +66,6 @@ class RetryingFile : public rocksdb::FSWritableFile {
     }
     IOStatus Fsync(const IOOptions&, IODebugContext*) override {
         return files_.check_sync_result(::fsync(fd_.get()), path_);
-    }
-    // Starts writeback, so that the final sync is short. Errors are ignored.
-    IOStatus RangeSync(uint64_t offset, uint64_t bytes, const IOOptions&,
-                       IODebugContext*) override {
-        (void)::sync_file_range(fd_.get(), off_t(offset), off_t(bytes), SYNC_FILE_RANGE_WRITE);
-        return IOStatus::OK();
     }
     IOStatus Close(const IOOptions&, IODebugContext*) override {
         fd_.reset();
@@ -83,6 +81,7 @@ class RetryingFile : public rocksdb::FSWritableFile {
     Fd fd_;
     const std::string path_;
     uint64_t size_ = 0;
+    Writeback writeback_;
 };
 
 }  // namespace

@@ -21,7 +21,7 @@ std::string describe_tar_error(archive* tar) {
 }  // namespace
 
 TarWriter::TarWriter(int fd, std::string path, bool uses_gzip)
-    : path_(std::move(path)), archive_(archive_write_new(), archive_write_free) {
+    : fd_(fd), path_(std::move(path)), archive_(archive_write_new(), archive_write_free) {
     require(archive_write_set_format_gnutar(archive_.get()) == ARCHIVE_OK &&
             (!uses_gzip || archive_write_add_filter_gzip(archive_.get()) >= ARCHIVE_WARN) &&
             archive_write_open_fd(archive_.get(), fd) == ARCHIVE_OK);
@@ -38,8 +38,12 @@ void TarWriter::add_file(const std::string& name, const std::string& source) {
     ssize_t size = file && ::fstat(file.get(), &status) == 0 ? 1 : -1;
     begin_member(name, uint64_t(status.st_size));
     std::string buffer(1u << 20, '\0');
-    while (size > 0 && (size = ::read(file.get(), buffer.data(), buffer.size())) > 0)
+    while (size > 0 && (size = ::read(file.get(), buffer.data(), buffer.size())) > 0) {
         write_data({buffer.data(), size_t(size)});
+        if (!writeback_.advance(fd_, uint64_t(std::max<off_t>(0, ::lseek(fd_, 0, SEEK_CUR)))))
+            throw Failure(fmt::format("cannot write {}: {}. Check the disk and its free space",
+                                      path_, std::strerror(errno)));
+    }
     if (size < 0) throw Failure(fmt::format("cannot read {}: {}", source, std::strerror(errno)));
 }
 

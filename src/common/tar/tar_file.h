@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "common/base/writeback.h"
+
 struct archive;
 
 namespace assent {
@@ -18,7 +20,8 @@ class TarWriter {
     TarWriter(int fd, std::string path, bool uses_gzip);
 
     void add(const std::string& name, std::string_view contents);
-    // Adds the contents of the file `source`, without holding them in memory.
+    // Adds the contents of the file `source`, without holding them in memory. The tar file must
+    // be a regular file.
     void add_file(const std::string& name, const std::string& source);
     void finish();
 
@@ -27,6 +30,8 @@ class TarWriter {
     void write_data(std::string_view data);
     void require(bool has_succeeded) const;
 
+    const int fd_;
+    Writeback writeback_;
     const std::string path_;
     const std::unique_ptr<archive, int (*)(archive*)> archive_;
 };

@@ -12,6 +12,7 @@
 #include <thread>
 
 #include "common/base/directory.h"
+#include "common/base/writeback.h"
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/hash.h"
@@ -55,7 +56,6 @@ class BlockWriter {
 
   private:
     void write_block() {
-        const off_t start = offset_;
         for (std::string_view rest = block_; !rest.empty();) {
             const ssize_t written = ::pwrite(fd_, rest.data(), rest.size(), offset_);
             if (written < 0 && errno == EINTR) continue;
@@ -63,11 +63,7 @@ class BlockWriter {
             rest.remove_prefix(size_t(written));
             offset_ += written;
         }
-        // Each block goes to the disk at once. A single large sync at the end would delay the
-        // ledger's syncs, and thus all clients, if both share a disk. The call consumes a write
-        // error, which a later fsync() would then not report.
-        const unsigned flags = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-        if (::sync_file_range(fd_, start, offset_ - start, flags) != 0 && errno != ENOSYS)
+        if (!writeback_.advance(fd_, uint64_t(offset_)))
             throw_file_error("write", "the saved state");
         block_.clear();
     }
@@ -76,6 +72,7 @@ class BlockWriter {
     std::string block_;
     off_t offset_ = 0;
     StreamHash hash_;
+    Writeback writeback_;
 };
 
 // Creates `path` and its missing parents, and syncs the directories that contain the new ones.
