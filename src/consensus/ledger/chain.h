@@ -17,9 +17,10 @@ class ChainReader {
   public:
     enum class Shadow { ignore, use };
 
-    // `view` is a result of make_view().
-    ChainReader(const Segment& view, ChainLink link, Shadow shadow)
-        : view_(view), reader_(*view.file, std::min<uint64_t>(kReadAheadBytes, view.capacity)),
+    // `view` is a result of make_view(). `read_bytes` is the usual size of one read.
+    ChainReader(const Segment& view, ChainLink link, Shadow shadow,
+                size_t read_bytes = kReadAheadBytes)
+        : view_(view), reader_(*view.file, std::min<uint64_t>(read_bytes, view.capacity)),
           shadow_(shadow), link_(link) {}
 
     // Returns the next record, or nothing if the chain stops. The payload is valid until the next

@@ -138,6 +138,9 @@ class PosixEnv : public Env {
         // Set the mode explicitly, so that the umask cannot remove the group's read permission.
         if (should_create && ::fchmod(fd.get(), mode) != 0)
             return errno_fault("set the mode of", path, errno);
+        // The callers choose the size of each read. The kernel's read-ahead would occupy a slow disk
+        // for much longer. The call is only advisory.
+        (void)::posix_fadvise(fd.get(), 0, 0, POSIX_FADV_RANDOM);
         return std::unique_ptr<File>(std::make_unique<PosixFile>(std::move(fd), path));
     }
 

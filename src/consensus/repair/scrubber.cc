@@ -7,6 +7,9 @@
 namespace assent::repair {
 namespace {
 
+// A write to a slow disk has to wait for the read that is in progress.
+constexpr size_t kScrubReadBytes = 32 << 10;
+
 std::string read_uncached_page(ledger::File& file, uint64_t offset) {
     // If the cache cannot be dropped, reading from it is the best that remains.
     (void)file.drop_cache();
@@ -44,7 +47,8 @@ Scrubber::Progress Scrubber::follow_chain(const ledger::LedgerImage& image, uint
     for (uint64_t bytes = 0; views.contains(segment_);) {
         const ledger::Segment& view = views.at(segment_);
         (void)view.file->drop_cache();
-        ledger::ChainReader chain(view, link_, ledger::ChainReader::Shadow::ignore);
+        ledger::ChainReader chain(view, link_, ledger::ChainReader::Shadow::ignore,
+                                  kScrubReadBytes);
         while (segment_ == view.number) {
             if (ledger::Location{segment_, link_.offset} >= image.end()) return Progress::finished;
             if (bytes >= max_bytes) return Progress::paused;
