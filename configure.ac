@@ -136,6 +136,7 @@ AS_IF([test "x$enable_tests" = xyes], [
 ])
 PKG_CHECK_MODULES([BENCHMARK], [benchmark], [have_benchmark=yes], [have_benchmark=no])
 PKG_CHECK_MODULES([PEERS], [hiredis libnghttp2 raft libuv], [have_peers=yes], [have_peers=no])
+PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.3], [have_fuse=yes], [have_fuse=no])
 ASSENT_REPORT_MISSING
 # Every layer formats strings with fmt.
 CPPFLAGS="$CPPFLAGS $FMT_CFLAGS"
@@ -146,6 +147,7 @@ AM_CONDITIONAL([WITH_ETCD], [test "x$enable_etcd" != xno])
 AM_CONDITIONAL([WITH_TESTS], [test "x$enable_tests" = xyes])
 AM_CONDITIONAL([HAVE_BENCHMARK], [test "x$have_benchmark" = xyes])
 AM_CONDITIONAL([HAVE_PEERS], [test "x$have_peers" = xyes])
+AM_CONDITIONAL([HAVE_FUSE], [test "x$have_fuse" = xyes])
 AM_CONDITIONAL([DEBUG], [test "x$enable_debug" = xyes])
 AM_CONDITIONAL([SINGLE_FILES], [test "x$enable_single_files" = xyes])
 AC_CHECK_DECL([__clang__], [is_clang=yes], [is_clang=no], [[// No header is needed.]])

@@ -2,7 +2,7 @@
 EXTRA_DIST += bench/arbiter bench/baseline.py bench/bench bench/cost bench/etcd-api \
 	bench/etcd-size bench/etcd_clusters.py bench/growth bench/idle bench/idle_clusters.py \
 	bench/large-store bench/loads.py bench/locks bench/machine bench/machine-watchers \
-	bench/machine_report.py bench/peers bench/plot.py bench/replication \
+	bench/machine_report.py bench/modelled_disk.py bench/peers bench/plot.py bench/replication \
 	bench/replication_loads.py bench/report.py bench/rounds.py bench/systems.py \
 	bench/test_bench.py bench/uplink
 bench_programs = bench/arbiter-load $(machine_bench_programs)
@@ -16,6 +16,16 @@ bench_peer_load_SOURCES = bench/main.cc \
 	bench/tls_client.cc bench/tls_client.h \
 	bench/etcd.cc bench/floor.cc bench/libraft.cc bench/peers.h bench/redis.cc bench/zookeeper.cc
 bench_peer_load_LDADD = $(bench_libs) $(PEERS_LIBS) $(kv_external_libs)
+endif
+
+# Serves a disk with a chosen speed.
+if HAVE_FUSE
+EXTRA_PROGRAMS += bench/modelled-disk
+bench_programs += bench/modelled-disk
+bench_modelled_disk_SOURCES = bench/modelled_disk.c
+bench_modelled_disk_CFLAGS = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Wall -Wextra \
+	$(ASSENT_CFLAGS) -Wno-unused-parameter $(FUSE_CFLAGS)
+bench_modelled_disk_LDADD = $(FUSE_LIBS)
 endif
 
 # Measures one arbiter that serves thousands of clusters.

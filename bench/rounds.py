@@ -4,6 +4,7 @@ import subprocess
 import time
 
 from loads import FAILOVER, README_LOADS, SUSTAINED, fill_store, measure_load, needs_store
+from modelled_disk import attach_disks, find_program, settle_disks
 
 WARM_UP_S = 0.5
 MAX_ERROR_FRACTION = 0.01
@@ -27,6 +28,13 @@ def rotate(items, steps):
     return items[steps:] + items[:steps]
 
 
+def settle(system, disk):
+    """Waits for background work and writeback, and applies the model `disk` unless it is None."""
+    system.wait_until_idle(IDLE_TIMEOUT_S)
+    if disk:
+        system.apply(settle_disks, disk)
+
+
 def count_rounds(load, requested):
     """Returns the number of rounds for a load: `requested`, or the default if that is None.
 
@@ -41,14 +49,16 @@ class Participant:
     """One system in the comparison, together with its current cluster.
 
     A cluster that fails is destroyed at once, so that it cannot use CPU time or the disk while the
-    other systems are measured. The next load gets a new cluster.
+    other systems are measured. The next load gets a new cluster. `disk` is the model of the
+    servers' disks, or None for the disk of this machine.
     """
 
-    def __init__(self, name, make_system, skips, results):
+    def __init__(self, name, make_system, skips, results, disk=None):
         self.name = name
         self.skips = skips
         self._make_system = make_system
         self._results = results
+        self._disk = disk
         self._system = None
         self._is_filled = False
         # A failed start or fill is not retried, because each attempt can take minutes.
@@ -63,10 +73,12 @@ class Participant:
         began = time.monotonic()
         try:
             self._system = self._make_system()
+            if self._disk:
+                self._system.apply(attach_disks, find_program())
             self._system.start()
             self._system.warm_up()
             self._results.add_system(self.name, self._system.settings())
-            self._system.wait_until_idle(IDLE_TIMEOUT_S)
+            settle(self._system, self._disk)
             self._results.log(f"{self.name}: ready after {time.monotonic() - began:.0f} s")
         except Exception as error:
             self._start_error = f"failed to start: {describe_error(error)}"
@@ -94,7 +106,7 @@ class Participant:
         self._results.log(f"{self.name}: filling the store (at most {fill_timeout:.0f} s)")
         try:
             fill_store(self._system, fill_timeout)
-            self._system.wait_until_idle(IDLE_TIMEOUT_S)
+            settle(self._system, self._disk)
         except Exception as error:
             self._fill_error = f"failed to fill the store: {describe_error(error)}"
             self.stop(save_logs=True)
@@ -124,7 +136,7 @@ class Participant:
             self.stop()
             return
         try:
-            self._system.wait_until_idle(IDLE_TIMEOUT_S)
+            settle(self._system, self._disk)
         except Exception as error:
             self._results.log(f"{self.name}: discarding the cluster: {describe_error(error)}")
             self.stop(save_logs=True)

@@ -212,7 +212,7 @@ class System:
 
     def run(self, node, argv, env=None):
         host = self.cluster[node]
-        os.makedirs(os.path.join(host.directory, "lib/peer"), exist_ok=True)
+        os.makedirs(host.namespaces.path(STATE), exist_ok=True)
         self.processes[node] = Process(
             f"{self.name} of node {node}",
             host.namespaces,
@@ -544,7 +544,7 @@ class ZooKeeper(System):
             f"server.{node}={self.cluster[node].address}:2888:3888\n" for node in SERVERS
         )
         for node in SERVERS:
-            directory = os.path.join(self.cluster[node].directory, "lib/peer")
+            directory = self.cluster[node].namespaces.path(STATE)
             os.makedirs(directory)
             with open(os.path.join(directory, "myid"), "w") as file:
                 file.write(str(node))
