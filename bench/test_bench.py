@@ -15,6 +15,7 @@ sys.path[:0] = [HERE, os.path.join(HERE, "..", "tests", "cluster")]
 sys.dont_write_bytecode = True
 import plot  # noqa: E402 (the path comes first)
 from baseline import BaselineSystem  # noqa: E402
+from cases import Case, format_cells, run_case  # noqa: E402
 from loads import BATCHED_WRITES, LOADS, LONE_WRITE, READS, select_loads  # noqa: E402
 from machine_report import COSTS, KV, MACHINE, ROWS  # noqa: E402
 from machine_report import format_checkpoints, format_speed, split_latencies  # noqa: E402
@@ -75,7 +76,7 @@ class FakeSystem:
     def wait_until_idle(self, _):
         self._step("idle")
 
-    def close(self, _):
+    def close(self, _=None):
         self._step("close")
 
 
@@ -180,6 +181,33 @@ class BaselineTest(unittest.TestCase):
             self.addCleanup(system.close)
             self.assertRaisesRegex(RuntimeError, "no attribute 'start'", system.start)
             self.assertEqual(system.read(3), "con")
+
+
+class CasesTest(unittest.TestCase):
+    def run_rounds(self, script, **fields):
+        self.events = []
+        case = Case("title", lambda system, _: {"rate": system.measure()["per_second"]}, **fields)
+        return run_case(case, lambda: ((n, FakeSystem(n, self.events, script)) for n in "ab"), 2)
+
+    def list_names(self, step):
+        return "".join(event[0] for event in self.events if event[1] == step)
+
+    def test_order_rotates_and_ratios_are_taken_within_each_round(self):
+        results = self.run_rounds({"measure": [make_report(rate) for rate in (200, 100, 300, 900)]})
+        self.assertEqual((self.list_names("start"), self.list_names("measure")), ("ab", "abba"))
+        self.assertEqual(
+            format_cells(results["title: rate"], [("a", "b"), ("a", "absent")]),
+            ("a 550; b 200", "a : b 2.5×, 2.0 to 3.0"),
+        )
+
+    def test_each_round_can_have_new_clusters(self):
+        self.run_rounds({}, has_new_clusters_per_round=True)
+        self.assertEqual((self.list_names("start"), self.list_names("close")), ("abab", "baba"))
+
+    def test_interrupted_start_destroys_all_clusters(self):
+        with self.assertRaises(KeyboardInterrupt):
+            self.run_rounds({"start": [None, KeyboardInterrupt()]})
+        self.assertEqual(self.list_names("close"), "ba")
 
 
 class MachineReportTest(unittest.TestCase):
