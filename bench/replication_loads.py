@@ -37,6 +37,11 @@ def wait_for_usual_path(system):
     )
 
 
+def measure_on_usual_path(measure, system, seconds):
+    wait_for_usual_path(system)
+    return measure(system, seconds)
+
+
 def choose_follower(system):
     return max(set(SERVERS) - {system.wait_leader()})
 
@@ -63,12 +68,15 @@ def measure_distant_follower(system, seconds):
     return figures
 
 
-def measure_other_program(system, seconds):
-    """Measures how long CPG takes to deliver the messages of a program on the master's host."""
-    host = system.cluster[system.wait_leader()]
+def time_cpg_deliveries(host, seconds):
+    """Returns the milliseconds that CPG takes to deliver each message of a program on `host`."""
     output = host.run(sys.executable, PLAIN_MEMBER, "other", str(seconds), timeout=seconds + 30)
     lines = [line.split() for line in output.stdout.splitlines()]
-    times = [float(line[1]) for line in lines if line[0] == "took"]
+    return [float(line[1]) for line in lines if line[0] == "took"]
+
+
+def measure_other_program(system, seconds):
+    times = time_cpg_deliveries(system.cluster[system.wait_leader()], seconds)
     percentiles = statistics.quantiles(times, n=100, method="inclusive")
     return {"p50, ms": percentiles[49], "p99, ms": percentiles[98]}
 
