@@ -3,9 +3,9 @@ EXTRA_DIST += bench/arbiter bench/baseline.py bench/bench bench/cases.py bench/c
 	bench/disk_loads.py bench/disks bench/etcd-api bench/etcd-size bench/etcd_clusters.py \
 	bench/growth bench/idle bench/idle_clusters.py bench/large-store bench/loads.py \
 	bench/locks bench/machine bench/machine-watchers bench/machine_report.py \
-	bench/modelled_disk.py bench/peers bench/plot.py bench/python_service.py bench/replication \
-	bench/replication_loads.py bench/report.py bench/rounds.py bench/systems.py \
-	bench/test_bench.py bench/uplink
+	bench/modelled_disk.py bench/outage_loads.py bench/outages bench/peers bench/plot.py \
+	bench/python_service.py bench/replication bench/replication_loads.py bench/report.py \
+	bench/rounds.py bench/systems.py bench/test_bench.py bench/uplink
 bench_programs = bench/arbiter-load $(machine_bench_programs)
 script_tests += bench/test_bench.py
 if HAVE_PEERS
