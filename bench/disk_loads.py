@@ -38,6 +38,16 @@ def measure_light_writes(system, seconds):
     return {f"{name}, ms": latency_us[name] / 1000 for name in ("p50", "p99")} | wear
 
 
+def start_and_age(system):
+    system.start()
+    system.warm_up()
+
+
+def measure_writes_to_many_keys(system, seconds):
+    latency_us = write(system, seconds, "-r", 50, "--value-size", 16384)["puts"]["latency_us"]
+    return {f"{name}, ms": latency_us[name] / 1000 for name in ("p50", "p99", "max")}
+
+
 def measure_sporadic_writes(system, seconds):
     return write_and_count(system, seconds, "-r", 1, "-c", 1)[1]
 

@@ -33,6 +33,11 @@ static bool has_unflushed_writes;
 
 static bool is_in_range(size_t size, off_t offset) { return offset <= kDiskBytes - (off_t)size; }
 
+static void wait_for_transfer(size_t size) {
+    const unsigned long long bytes_per_us = control->bytes_per_us;
+    if (bytes_per_us) usleep((useconds_t)(size / bytes_per_us));
+}
+
 static void handle_getattr(fuse_req_t request, fuse_ino_t inode, struct fuse_file_info* file) {
     const struct stat status = {.st_ino = inode,
                                 .st_mode = S_IFREG | 0600,
@@ -48,6 +53,7 @@ static void handle_open(fuse_req_t request, fuse_ino_t inode, struct fuse_file_i
 
 static void handle_read(fuse_req_t request, fuse_ino_t inode, size_t size, off_t offset,
                         struct fuse_file_info* file) {
+    wait_for_transfer(size / 2);
     if (is_in_range(size, offset))
         fuse_reply_buf(request, contents + offset, size);
     else
@@ -63,8 +69,7 @@ static void handle_write(fuse_req_t request, fuse_ino_t inode, const char* data,
     memcpy(contents + offset, data, size);
     has_unflushed_writes = true;
     control->written_bytes += size;
-    const unsigned long long bytes_per_us = control->bytes_per_us;
-    if (bytes_per_us) usleep((useconds_t)(size / bytes_per_us));
+    wait_for_transfer(size);
     fuse_reply_write(request, size);
 }
 

@@ -10,7 +10,7 @@ The model has these limits:
 - A disk handles one request at a time, whereas a real SSD handles many in parallel.
 - Every flush takes the same time. A flush without a preceding write is free, and is not counted.
 - A loop device lacks forced unit access (FUA), so a commit of the journal costs two flushes.
-- Reads are not delayed, and random writes are as fast as sequential ones.
+- Reads have twice the bandwidth of writes, and random access is as fast as sequential access.
 - There are no erase blocks and no garbage collection. Real flash memory has longer stalls, and
   wears more than the count of written bytes suggests.
 - FUSE and the loop device add latency to each request, and compete with the servers for the cores.
