@@ -196,6 +196,8 @@ typedef struct {
     uint32_t sender_pid;
     /** In an event, why the member has joined or left. */
     assent_member_reason_t reason;
+    /** 1 if 'execute' must first call the command's validation function, and otherwise 0. */
+    uint32_t needs_validation;
 } assent_context_t;
 
 typedef enum {
@@ -230,14 +232,14 @@ typedef struct assent_machine_type_t {
     /**
      * Decodes and validates the arguments of methods[method] before the command is confirmed. It
      * must not read the state, because earlier commands may not have run yet. Returns OK, INVALID,
-     * REJECTED or FATAL.
+     * REJECTED or FATAL, or FAILED if the same work would be FATAL in 'execute'.
      */
     assent_call_status_t (*validate)(void* object, size_t method, const void* arguments,
                                      size_t length, assent_output_t* output);
     /**
-     * Runs methods[method] and writes the encoded result to 'output'. Returns OK, REFUSED, FAILED
-     * or FATAL, or INVALID if the arguments cannot be decoded. A confirmed command or a timer that
-     * is INVALID stops the replica, because other replicas have understood it.
+     * Runs methods[method] and writes the encoded result to 'output'. Returns OK, REFUSED,
+     * REJECTED, FAILED or FATAL, or INVALID if the arguments cannot be decoded. A timer that is
+     * INVALID stops the replica, because other replicas have understood it.
      */
     assent_call_status_t (*execute)(void* object, size_t method, const void* arguments,
                                     size_t length, const assent_context_t* context,
@@ -298,8 +300,7 @@ void assent_output_write(assent_output_t* output, const void* data, size_t lengt
  * @brief Explain why a callback fails.
  *
  * `name` identifies the cause of a refusal for programs, and may be NULL. `message` is for people.
- * The function truncates the name to 64 bytes and the message to 1024 bytes. About 230 bytes of a
- * message from `validate` reach the caller.
+ * The function truncates the name to 64 bytes and the message to 1024 bytes.
  */
 void assent_output_error_set(assent_output_t* output, const char* name, const char* message);
 

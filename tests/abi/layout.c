@@ -241,6 +241,7 @@ static void machines(void) {
     FIELD(assent_context_t, principal);
     FIELD(assent_context_t, sender_pid);
     FIELD(assent_context_t, reason);
+    FIELD(assent_context_t, needs_validation);
     SIZE(assent_machine_type_t);
     FIELD(assent_machine_type_t, version);
     FIELD(assent_machine_type_t, methods);

@@ -33,7 +33,7 @@ class Journal:
     def mix(self, context: Context) -> None:
         self.checksum = (31 * self.checksum + context.seed + len(self.keys)) % 2**61
 
-    @command
+    @command(validate=lambda key: key != "")
     def append(self, context: Context, key: str) -> int:
         context.set_timer(key, 1, Journal.mix)
         self.keys.append(key)

@@ -226,6 +226,7 @@ struct MethodEntry {
     // The pointers to the member function, and to the inherited ones that it replaces.
     std::vector<std::any> pointers;
     bool is_inherited = false;
+    bool has_validator = false;
     // Both functions throw MalformedArguments, or the exception of the author's code.
     std::function<void(const std::string& name, std::string_view arguments)> validate;
     std::function<void(void* object, const std::string& name, std::string_view arguments,

@@ -139,6 +139,7 @@ MethodSettings<M> MethodSettings<M>::validate(Check check) {
                   "a validation function must take all parameters of the command except the "
                   "Context, by value or by const reference");
     if constexpr (kAcceptsArguments) {
+        entry_.has_validator = true;
         entry_.validate = [check](const std::string& name, std::string_view bytes) {
             const auto arguments = detail::decode_arguments<detail::ArgumentsOf<M>>(name, bytes);
             static_assert(std::is_void_v<decltype(std::apply(check, arguments))>,
@@ -477,7 +478,7 @@ class Instance {
             return failure == ASSENT_CALL_FAILED ? ASSENT_CALL_REFUSED : failure;
         } catch (const std::bad_alloc&) {
             assent_output_error_set(output, nullptr, "the process is out of memory");
-            return changes_state ? ASSENT_CALL_FATAL : failure;
+            return changes_state ? ASSENT_CALL_FATAL : ASSENT_CALL_FAILED;
         } catch (const Fatal& error) {
             assent_output_error_set(output, nullptr, error.what());
             return ASSENT_CALL_FATAL;
@@ -502,6 +503,11 @@ class Instance {
         Instance& instance = *static_cast<Instance*>(self);
         const MethodEntry& entry = *instance.description().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
+        if (entry.has_validator && values->needs_validation) {
+            const auto verdict = guard(output, ASSENT_CALL_REJECTED, true,
+                                       [&entry, bytes] { entry.validate(entry.name, bytes); });
+            if (verdict != ASSENT_CALL_OK) return verdict;
+        }
         const auto work = [&instance, &entry, bytes, values, output] {
             Context context(*values, instance.description(), instance.topic_log);
             Writer result(output);

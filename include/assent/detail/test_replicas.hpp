@@ -127,8 +127,12 @@ class TestMachine {
     };
 
     assent_machine_position_t load_backup(const std::string& path, const std::string& group) {
-        assent_machine_position_t position{};
         check(assent_machine_load_backup(handle_, path.c_str(), null_if_empty(group)));
+        return read_position();
+    }
+
+    assent_machine_position_t read_position() const {
+        assent_machine_position_t position{};
         check(assent_machine_position_get(handle_, &position));
         return position;
     }
@@ -552,14 +556,15 @@ class TestReplicas {
     // ---- Versions
 
     void check_versions(const assent_step_t& step, const StepResult& result) {
-        // The new replicas are the majority, so a command that they did not accept is cancelled.
-        if (result.status == ASSENT_CALL_REJECTED || result.status == ASSENT_CALL_INVALID ||
-            result.status == ASSENT_CALL_UNSUPPORTED)
-            return;
+        // The new replicas are the majority, so a write that they did not accept is cancelled.
+        if (machines_[kReference]->read_position().index != step.index) return;
         const StepResult old_result = old_machine_->run(step);
+        const auto classify = [](assent_call_status_t status) {
+            return status == ASSENT_CALL_UNSUPPORTED ? ASSENT_CALL_INVALID : status;
+        };
         // A new build may reword messages.
-        if (old_result.status != result.status || old_result.error_name != result.error_name ||
-            old_result.value != result.value)
+        if (classify(old_result.status) != classify(result.status) ||
+            old_result.error_name != result.error_name || old_result.value != result.value)
             fail(Divergence::kVersion, "the result is " + old_result.print() +
                                            " in the old program and " + result.print() +
                                            " in the new program");

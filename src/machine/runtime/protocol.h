@@ -95,7 +95,7 @@ inline bool can_resend_after_pause(std::chrono::steady_clock::time_point deadlin
 struct CallRejection {
     // The position of the call in the write, starting at 0.
     size_t call = 0;
-    // ASSENT_CALL_INVALID, ASSENT_CALL_REJECTED or ASSENT_CALL_UNSUPPORTED.
+    // Any status but ASSENT_CALL_INVALID and ASSENT_CALL_UNSUPPORTED travels as "rejected".
     assent_call_status_t status = ASSENT_CALL_REJECTED;
     std::string message;
 };

@@ -30,14 +30,18 @@ const std::string& select_principal(const pb::MachineCall& call, const Sender& s
     return buffer = principal + ':' + make_printable(call.on_behalf_of());
 }
 
-// Returns why the options of a call are invalid, or null.
-const char* check_call_options(const pb::MachineCall& call) {
-    if (call.idempotency_key().size() > kMaxIdempotencyKeyBytes)
-        return "the idempotency key exceeds 255 bytes";
+// Returns whether the options of a call are valid, and otherwise stores the error in `result`.
+bool check_call_options(const pb::MachineCall& call, pb::MachineResult& result) {
     const std::string& user = call.on_behalf_of();
-    if (!user.empty() && (user.size() > kMaxNameBytes || make_printable(user) != user))
-        return "the name of the user must consist of at most 64 printable ASCII characters";
-    return nullptr;
+    if (call.idempotency_key().size() > kMaxIdempotencyKeyBytes) {
+        set_failure(result, ASSENT_CALL_INVALID, "the idempotency key exceeds 255 bytes");
+    } else if (!user.empty() && (user.size() > kMaxNameBytes || make_printable(user) != user)) {
+        set_failure(result, ASSENT_CALL_INVALID,
+                    "the name of the user must consist of at most 64 printable ASCII characters");
+    } else {
+        return true;
+    }
+    return false;
 }
 
 // Returns why a control operation is not acceptable, or an empty string.
@@ -65,6 +69,11 @@ assent_call_status_t run_callback(const assent_machine_type_t& type, Callback ca
 uint64_t hash_outcome(const pb::MachineResult& result, uint64_t previous) {
     return hash_bytes(result.status() == ASSENT_CALL_OK ? result.value() : result.error_name(),
                       previous + result.status());
+}
+
+// Returns whether a call has failed before any code of its command could run.
+bool is_unusable_call(const pb::MachineResult& result) {
+    return result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
 }
 
 bool has_known_format(const pb::MachineWrite& write) {
@@ -155,15 +164,14 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
     ++counters.calls;
     if (result.status() != ASSENT_CALL_OK) ++counters.errors;
     constexpr std::string_view kNil = "\xc0";
-    if (context.machine && result.value() != kNil)
+    if (context.machine && result.value() != kNil && is_compared(result))
         step_results_.push_back({method, hash_outcome(result, applied_index_)});
     counters.duration += read_stopwatch() - start;
 }
 
 void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
                              pb::MachineResult& result, Dependencies* dependencies) {
-    if (const char* problem = check_call_options(call))
-        return set_failure(result, ASSENT_CALL_INVALID, problem);
+    if (!check_call_options(call, result)) return;
     const std::optional<std::string> translated = translate_call(call, true, result);
     if (result.status() != ASSENT_CALL_OK) return;
     if (const auto method = resolve_call(call.method(), ASSENT_METHOD_QUERY, result)) {
@@ -191,10 +199,9 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
                "client's libassent";
     if (!stamp.time_us) return "the write has no time stamp; upgrade assentd on all nodes";
     if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
-    pb::MachineResult result;
     for (int i = 0; i < write.calls_size(); ++i) {
-        validate_call(write.calls(i), result);
-        if (result.status() == ASSENT_CALL_OK) continue;
+        pb::MachineResult result;
+        if (check_call(write.calls(i), result)) continue;
         // The daemon would cut a longer reason in the middle of a character.
         constexpr size_t kMaxReasonBytes = 256;
         const CallRejection rejection{size_t(i), parse_status(result.status()), result.message()};
@@ -203,28 +210,28 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
     return std::nullopt;
 }
 
-void StateMachine::validate_call(const pb::MachineCall& call, pb::MachineResult& result) {
-    if (const char* problem = check_call_options(call))
-        return set_failure(result, ASSENT_CALL_INVALID, problem);
+bool StateMachine::check_call(const pb::MachineCall& call, pb::MachineResult& result) {
+    if (!check_call_options(call, result)) return revision_ != 0;
     const std::optional<std::string> translated = translate_call(call, false, result);
-    if (result.status() != ASSENT_CALL_OK) {
-        // The command may have run before the switch. apply_call() returns its result, or repeats
-        // this refusal.
-        if (revision_ && !call.idempotency_key().empty() && call.version() <= type().version)
-            result.Clear();
-        return;
-    }
+    if (result.status() != ASSENT_CALL_OK) return revision_ != 0;
     const std::string& arguments = translated ? *translated : call.arguments();
     const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
     if (method) validate_arguments(*method, arguments, result);
+    if (revision_) {
+        return result.status() == ASSENT_CALL_INVALID
+                   ? !versions_.is_class_too_narrow(call.method(), arguments)
+                   : result.status() != ASSENT_CALL_FAILED;
+    }
     blame_version(call, result);
     if (result.status() == ASSENT_CALL_OK) {
         std::string reason = versions_.explain_unsupported(call.method(), method, arguments, false);
         if (!reason.empty()) set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(reason));
     }
-    if (!method || result.status() == ASSENT_CALL_OK) return;
-    ++counters_[*method].calls;
-    ++counters_[*method].errors;
+    if (method && result.status() != ASSENT_CALL_OK) {
+        ++counters_[*method].calls;
+        ++counters_[*method].errors;
+    }
+    return result.status() == ASSENT_CALL_OK;
 }
 
 void StateMachine::validate_arguments(size_t method, std::string_view arguments,
@@ -311,8 +318,13 @@ void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp
     }
 }
 
+// A call can be invalid in one build of a version and unsupported in another, to the same effect.
+bool StateMachine::is_compared(const pb::MachineResult& result) const {
+    return !revision_ || !is_unusable_call(result);
+}
+
 void StateMachine::record_result(const pb::MachineResult& result) {
-    history_.result_hash = hash_outcome(result, history_.result_hash);
+    if (is_compared(result)) history_.result_hash = hash_outcome(result, history_.result_hash);
 }
 
 // A refusal is no fault, because the author has raised it deliberately.
@@ -386,6 +398,7 @@ KeptResults::Id StateMachine::identify_call(const std::string& principal,
 
 void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                               const char* fence, pb::MachineResult& result) {
+    if (revision_ && !check_call_options(call, result)) return;
     std::string buffer;
     const std::string& principal = select_principal(call, stamp.sender, buffer);
     std::optional<KeptResults::Id> key;
@@ -399,14 +412,16 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
     context.sender_pid = stamp.pid;
+    context.needs_validation = revision_ != 0;
     if (!run_command(call, context, result)) return;
     if (revision_) result.set_version(type().version);
     if (key) kept_results_.add(principal, *key, clock_.timer_us(), result);
     if (revision_) interfaces_.adapt_result(call, result);
 }
 
-// All replicas know the group's schema, so they agree on the calls that it does not support. Any
-// other command must run, because skipping it would silently leave this replica with another state.
+// All replicas know the group's schema, so they agree on the calls that it does not support, and
+// from revision 1 on the invalid calls. Any other command must run, because skipping it would
+// silently leave this replica with another state.
 bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& context,
                                pb::MachineResult& result) {
     std::optional<std::string> translated;
@@ -422,17 +437,20 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
         if (unsupported.empty()) execute(*method, arguments, context, result);
         result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     });
-    const bool has_failed =
-        result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
+    // A malformed call is invalid even if the class has other parameters than the group's schema.
+    if (revision_ && !unsupported.empty()) validate_arguments(*method, arguments, result);
+    const bool has_failed = is_unusable_call(result);
+    if (revision_ && has_failed && !versions_.is_class_too_narrow(call.method(), arguments)) {
+        blame_version(call, result);
+        return false;
+    }
     if (has_failed)
         unsupported = versions_.explain_unsupported(call.method(), method, arguments, true);
     if (!unsupported.empty()) {
         set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(unsupported));
         return false;
     }
-    if (!has_failed) return has_run;
-    // The announced schema, and thus the translation, can have changed since the validation.
-    if (translated && call.version() > type().version) return false;
+    if (!has_failed) return has_run && result.status() != ASSENT_CALL_REJECTED;
     throw FatalError(fmt::format("this program cannot run the confirmed command at index {}: {}. "
                                  "Start the same version of the application as on the other nodes",
                                  applied_index_, result.message()),

@@ -206,8 +206,9 @@ class StateMachine {
     // in `result`.
     std::optional<size_t> resolve_call(std::string_view name, assent_method_kind_t kind,
                                        pb::MachineResult& result) const;
-    // Stores the reason for rejecting a command in `result`, if there is one.
-    void validate_call(const pb::MachineCall& call, pb::MachineResult& result);
+    // Returns whether a write with this command can be accepted, and otherwise stores the reason in
+    // `result`. From revision 1, only a call that would stop this replica is unacceptable.
+    bool check_call(const pb::MachineCall& call, pb::MachineResult& result);
     void validate_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
     // Calls Interfaces::translate(), or only checks the call at revision 0.
     std::optional<std::string> translate_call(const pb::MachineCall& call, bool is_query,
@@ -239,6 +240,8 @@ class StateMachine {
     // Returns whether the command has run.
     bool run_command(const pb::MachineCall& call, const CallContext& context,
                      pb::MachineResult& result);
+    // Returns whether replays and other replicas must reproduce `result`.
+    bool is_compared(const pb::MachineResult& result) const;
     void record_result(const pb::MachineResult& result);
     // Reports the failure of a step for which no client is waiting.
     void report_failure(assent_fault_kind_t kind, const std::string& source,

@@ -303,6 +303,22 @@ std::string Versions::explain_unsupported(std::string_view name, std::optional<s
         make_printable(name), make_printable(part), group_version());
 }
 
+bool Versions::is_class_too_narrow(std::string_view name, std::string_view arguments) const try {
+    const schema::Method* in_group = group_schema_ ? group_schema_->find_method(name) : nullptr;
+    if (!in_group || in_group->is_query) return false;
+    const schema::Type& permitted = in_group->parameters;
+    if (!schema::find_unknown_part(arguments, permitted).empty()) return false;
+    const schema::Method* own = active_->schema.find_method(name);
+    if (!own || own->is_query) return true;
+    const schema::Comparison comparison = schema::compare_types(permitted, own->parameters, "");
+    if (comparison.has_other_formats || !comparison.conflict.empty()) return true;
+    if (comparison.is_identical) return false;
+    const std::string completed = schema::add_defaults(arguments, permitted);
+    return !schema::find_unknown_part(completed, own->parameters).empty();
+} catch (const EncodingError&) {
+    return false;
+}
+
 std::optional<std::string> Versions::complete_arguments(size_t method,
                                                         std::string_view arguments) const {
     const MethodPlan& plan = plans_[method];

@@ -77,6 +77,9 @@ class Versions {
     // `is_suspect`, the arguments are examined only if the class has other parameters.
     std::string explain_unsupported(std::string_view name, std::optional<size_t> method,
                                     std::string_view arguments, bool is_suspect) const;
+    // Given a call that the class cannot decode, returns whether other replicas may run it, because
+    // the class has lost a command or a part of a parameter that the group's schema has.
+    bool is_class_too_narrow(std::string_view name, std::string_view arguments) const;
     bool has_other_parameters(size_t method) const { return plans_[method].has_other_parameters; }
     // Gives the omitted parameters and fields of a command the defaults in the group's schema,
     // because this process may have computed other defaults than the other replicas. Returns

@@ -102,6 +102,7 @@ class Comparer {
             return record_conflict(fmt::format("the type of {} has changed from {} to {}", path,
                                                name_kind(older.kind), name_kind(newer.kind)));
         }
+        if (older.format != newer.format) result_.has_other_formats = true;
         if (changes_meaning(older, newer)) {
             return record_conflict(fmt::format("the meaning of {} has changed from {} to {}", path,
                                                name_format(older), name_format(newer)));

@@ -139,6 +139,14 @@ class Loaded(Common):
         return bytes(size)
 
 
+class Narrowed(Common):
+    """The author has changed the type of a parameter without raising the version."""
+
+    @command
+    def add(self, context: Context, name: UUID, step: int = 1) -> int:
+        return super().add(context, str(name), step)
+
+
 @dataclass
 class Vm1:
     name: str

@@ -6,6 +6,7 @@ import importlib
 import json
 import os
 import shutil
+from contextlib import suppress
 
 import pytest
 
@@ -30,6 +31,10 @@ def wait_names(tenants, names):
 
 def dump(tenants, *source):
     return tenants.run_ctl(1, "machine", "dump", *source).json
+
+
+def wait_newest_revision(tenants):
+    wait_for(lambda: dump(tenants)["revision"] == 1, DEADLINE_S, "the newest revision")
 
 
 @pytest.mark.ci
@@ -171,4 +176,37 @@ def test_new_group_starts_with_the_newest_class_and_prepares_itself_once():
             tenants.deploy(node, "Standalone2", crashes=True)
         tenants.cluster[1].restore(tenants.cluster[1].back_up())
         assert tenants.open_client(2).call("get", "created") == 1
-        wait_for(lambda: dump(tenants)["revision"] == 1, DEADLINE_S, "the newest revision")
+        wait_newest_revision(tenants)
+
+
+@pytest.mark.ci
+def test_invalid_calls_cancel_no_write():
+    with start_tenants() as tenants:
+        api, classes = tenants.api, tenants.classes
+        wait_newest_revision(tenants)
+        client = tenants.open_client(1)
+        pytest.raises(api.Rejected, client.call_idempotent, "key", "add", "a", -1)
+        pytest.raises(api.Invalid, client.call_idempotent, "key", "add", "a", "one")
+        pytest.raises(api.Invalid, client.call_idempotent, "k" * 256, "add", "a", 1)
+        pytest.raises(api.Invalid, tenants.open_client(1, classes.Sizes).call, classes.Sizes.resize)
+        newer = tenants.open_client(1, classes.Sizes2)
+        pytest.raises(api.Unsupported, newer.call, classes.Sizes2.resize)
+        assert client.call_idempotent("key", "add", "a", 1) == 1
+        assert not any(host.show_group().json["writes"]["cancelled"] for host in tenants.cluster)
+        tenants.deploy(2, "Release1", crashes=True)
+        tenants.run_ctl(1, "machine", "diff", 1, 2)
+
+
+def test_replica_never_skips_a_command_that_only_its_program_lacks():
+    with start_tenants(release="Loaded") as tenants:
+        wait_newest_revision(tenants)
+        client = tenants.open_client(1, tenants.classes.Loaded)
+        for node in (2, 3):
+            tenants.deploy(node, "Narrowed")
+        pytest.raises(tenants.api.Invalid, client.call, "add", "not a UUID")
+        pytest.raises(tenants.api.Invalid, client.call, tenants.classes.Loaded.do_nothing)
+        tenants.deploy(2, "Loaded")
+        assert client.call_local("total") == 0
+        with suppress(tenants.api.OutcomeUnknown):
+            client.call(tenants.classes.Loaded.do_nothing)
+        assert tenants.replicas.by_node[3].wait_exit(DEADLINE_S) == 78

@@ -24,7 +24,7 @@ from ._native import Kind, Status, encode_text
 logger = logging.getLogger("assent.machine")
 
 # These exceptions depend on the condition of this process, so other replicas may not raise them.
-# They stop the replica only in a command, because validation and queries change nothing.
+# They stop the replica only in a confirmed command, which the other replicas may complete.
 _LOCAL_ERRORS = (Fatal, MemoryError, RecursionError)
 # A method raises SystemExit like any other exception, because signal handlers are postponed.
 _METHOD_ERRORS = (Exception, SystemExit)
@@ -40,15 +40,18 @@ class Failure(Exception):
         self.status, self.message, self.name = status, message, name
 
 
-def _check_verdict(method: Method, verdict: object) -> None:
-    """Raises an exception unless the result of a validation function accepts the command."""
-    if verdict is False:
-        raise ValueError(f"the validation function of {method.name} returned False")
+def _run_validator(method: Method, arguments: Sequence[Any]) -> None:
+    """Raises Failure unless the validation function accepts the command."""
+    assert method.validate
+    try:
+        verdict = method.signature.adapt(method.validate)(*arguments)
+    except _LOCAL_ERRORS:
+        raise
+    except _METHOD_ERRORS as error:
+        raise Failure(Status.REJECTED, str(error) or type(error).__name__) from error
     if verdict is not None and verdict is not True:
-        raise TypeError(
-            f"the validation function of {method.name} must return None or a bool, but returned "
-            f"{type(verdict).__name__}"
-        )
+        value = "False" if verdict is False else f"{type(verdict).__name__} instead of a bool"
+        raise Failure(Status.REJECTED, f"the validation function of {method.name} returned {value}")
 
 
 def _fork() -> int:
@@ -159,13 +162,13 @@ class Host:
 
         return run
 
-    def _decode_arguments(self, method: Method, data: bytes, is_confirmed: bool) -> Sequence[Any]:
+    def _decode_arguments(self, method: Method, data: bytes) -> Sequence[Any]:
         try:
             return method.signature.decode_arguments(data)
         except Mismatch as error:
             message = f"invalid arguments for {method.name}{method.signature}: {error}"
         except _METHOD_ERRORS as error:  # from the author's __hash__, _missing_ or conversion
-            if is_confirmed and isinstance(error, _LOCAL_ERRORS):
+            if method.kind is not _QUERY and isinstance(error, _LOCAL_ERRORS):
                 raise
             message = f"decoding the arguments for {method.name} raised {type(error).__name__}"
         raise Failure(Status.INVALID, message)
@@ -174,16 +177,18 @@ class Host:
         self, definition: Definition, number: int, data: Any, length: int, _output: int
     ) -> None:
         method = definition.methods[number]
-        arguments = self._decode_arguments(method, data[:length], False)
-        if method.validate:
-            try:
-                _check_verdict(method, method.signature.adapt(method.validate)(*arguments))
-            except _METHOD_ERRORS as error:
-                raise Failure(Status.REJECTED, str(error) or type(error).__name__) from error
+        try:
+            arguments = self._decode_arguments(method, data[:length])
+            if method.validate:
+                _run_validator(method, arguments)
+        except _LOCAL_ERRORS as error:
+            raise Failure(Status.FAILED, str(error) or type(error).__name__) from error
 
     def _execute(self, number: int, data: Any, length: int, context: int, output: int) -> None:
         method = self.definition.methods[number]
-        arguments = self._decode_arguments(method, data[:length], method.kind is not _QUERY)
+        arguments = self._decode_arguments(method, data[:length])
+        if method.validate and _native.Context.from_address(context).needs_validation:
+            _run_validator(method, arguments)
         result = self.run(method, arguments, context)
         self._library.output_write(output, result, len(result))
 

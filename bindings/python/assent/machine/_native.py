@@ -95,6 +95,7 @@ class Context(ctypes.Structure):
         ("principal", c_char_p),
         ("sender_pid", c_uint32),
         ("reason", c_int),
+        ("needs_validation", c_uint32),
     ]
 
 

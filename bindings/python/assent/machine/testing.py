@@ -195,7 +195,7 @@ class _Replica(Host):
         self.executions: list[_Execution] = []
         # The topics that the last step has notified, or on which it depends.
         self.topics: set[str] = set()
-        # A real replica does not validate the commands that it replays.
+        # A real replica cannot reject the writes that it replays.
         self.is_replaying = False
         self._context = Context(0)
         self.handle = ctypes.c_void_p()
@@ -344,7 +344,9 @@ class _WatchedQuery:
 
 
 def _get_outcome(reply: Reply) -> tuple[int, bytes, str]:
-    return reply.status, reply.data, reply.error_name
+    # A call can be invalid in one build of a version and unsupported in another.
+    status = Status.INVALID if reply.status == Status.UNSUPPORTED else reply.status
+    return status, reply.data, reply.error_name
 
 
 def _describe_reply(reply: Reply) -> str:
@@ -778,7 +780,7 @@ class TestCluster(Caller[_S]):
             for replica, reply in zip(replicas, replies):
                 if position >= len(replica.executions):
                     problem = f"only some replicas ran it. Replica {replica.number} reported: "
-                    cause = "validate is not deterministic"
+                    cause = "validate is not deterministic, or has changed without a new version"
                     self._fail(title, problem + reply.message, [cause])
             for _, execution in runs:
                 self._check_rules(title, execution)
