@@ -1,6 +1,6 @@
-// Replicated balances that never go below zero. The example shows validation, a typed refusal,
-// asynchronous calls, and work that only the master does: it sends each withdrawal to a bank, which
-// standard output stands in for.
+// Replicated balances that never go below zero. The example shows refusals, asynchronous calls, and
+// work that only the master does: it sends each withdrawal to a bank, which standard output stands
+// in for.
 //
 //   accounts [-s SOCKET] [-g GROUP] serve DIRECTORY       run a replica
 //   accounts [-s SOCKET] [-g GROUP] deposit NAME AMOUNT   add AMOUNT and print the new balance
@@ -34,19 +34,20 @@ struct Accounts {
     uint64_t last_payout = 0;
     ASSENT_FIELDS(balances, payouts, last_payout)
 
-    // Validation sees only the arguments. Conditions on the state belong in the commands.
     static void check_transfer(const std::string& name, int64_t amount) {
-        if (name.empty()) throw std::invalid_argument("the name of the account is empty");
-        if (amount <= 0) throw std::invalid_argument("the amount must be positive");
+        if (name.empty()) throw assent::Refused("BadTransfer", "the name of the account is empty");
+        if (amount <= 0) throw assent::Refused("BadTransfer", "the amount must be positive");
     }
 
     int64_t deposit(std::string name, int64_t amount) {
+        check_transfer(name, amount);
         if (amount > INT64_MAX - get_balance(name))
             throw assent::Refused("Overflow", "the balance would be too high");
         return balances[name] += amount;
     }
 
     int64_t withdraw(std::string name, int64_t amount) {
+        check_transfer(name, amount);
         if (amount > get_balance(name)) throw InsufficientFunds();
         payouts.push_back({++last_payout, name, amount});
         return balances[name] -= amount;
@@ -66,14 +67,13 @@ struct Accounts {
 
     static void describe(assent::Methods<Accounts>& methods) {
         methods.doc("Accounts that cannot be overdrawn.");
-        methods.add("deposit", &Accounts::deposit)
-            .validate(check_transfer)
-            .doc("Returns the new balance.");
-        methods.add("withdraw", &Accounts::withdraw).validate(check_transfer);
+        methods.add("deposit", &Accounts::deposit).doc("Returns the new balance.");
+        methods.add("withdraw", &Accounts::withdraw);
         methods.add("mark_sent", &Accounts::mark_sent);
         methods.add("list", &Accounts::list);
         methods.add("list_unsent", &Accounts::list_unsent);
         methods.add_refusal<InsufficientFunds>().http_status(402).doc("The balance is too low.");
+        methods.add_refusal("BadTransfer").http_status(422);
         methods.add_refusal("Overflow").http_status(422);
     }
 };

@@ -26,6 +26,8 @@ struct Job {
 class Queue {
   public:
     uint64_t add(std::string text) {
+        if (text.empty() || text.size() > 255)
+            throw assent::Refused("BadText", "the text of a job must have 1 to 255 bytes");
         ++last_number_;
         jobs_[last_number_] = {last_number_, std::move(text)};
         return last_number_;
@@ -58,10 +60,7 @@ class Queue {
     const std::map<uint64_t, Job>& list() const { return jobs_; }
 
     static void describe(assent::Methods<Queue>& methods) {
-        methods.add("add", &Queue::add).validate([](const std::string& text) {
-            if (text.empty() || text.size() > 255)
-                throw std::invalid_argument("the text of a job must have 1 to 255 bytes");
-        });
+        methods.add("add", &Queue::add);
         methods.add("take", &Queue::take);
         methods.add("finish", &Queue::finish);
         methods.add("has_waiting_job", &Queue::has_waiting_job);

@@ -332,7 +332,7 @@ class CallTest(unittest.TestCase):
         gate.call(Gate.enter, 0)
         gate.call(Gate.enter, 1)
         for number, pattern in ((2, "returned False"), (3, "returned int"), (4, "returned str")):
-            self.assertRaisesRegex(am.Rejected, pattern, gate.call, Gate.enter, number)
+            self.assertRaisesRegex(am.Refused, pattern, gate.call, Gate.enter, number)
 
     def test_validator_does_not_run_for_a_timer(self) -> None:
         gate = TestCluster(Gate)

@@ -49,15 +49,19 @@ class LibraryError : public Error {
     cs_error_t error_;
 };
 
-// The method ran and refused because of the current state. A method must throw this before it
-// changes anything, because changes are not undone. Programs distinguish refusals by their names
-// (at most 64 bytes), or by derived classes; see Methods::add_refusal().
+// The method refused the call because of its arguments or the state. A method must throw this
+// before it changes anything, because changes are not undone. Programs distinguish refusals by
+// their names (at most 64 bytes), or by derived classes; see Methods::add_refusal().
 class Refused : public Error {
   public:
     Refused(const std::string& name, const std::string& message)
         : Error(ASSENT_CALL_REFUSED, 108, message), name_(name) {}
 
     const std::string& name() const { return name_; }
+
+  protected:
+    // @private
+    Refused(const Error& error, const std::string& name) : Error(error), name_(name) {}
 
   private:
     std::string name_;
@@ -70,9 +74,11 @@ template <assent_call_status_t kStatus, int kExitCode> struct ErrorWithStatus : 
         : Error(kStatus, exit_code, message, cause) {}
 };
 
-// The validation function of the command threw an exception, so the command did not run.
-struct Rejected : ErrorWithStatus<ASSENT_CALL_REJECTED, 109> {
-    using ErrorWithStatus::ErrorWithStatus;
+// The refusal of a deprecated validation function; see MethodSettings::validate().
+struct Rejected : Refused {
+    explicit Rejected(const std::string& message, int exit_code = 109,
+                      assent_cause_t cause = ASSENT_CAUSE_NONE)
+        : Refused(Error(ASSENT_CALL_REJECTED, exit_code, message, cause), "Rejected") {}
 };
 
 // The method is unknown or its arguments are malformed, so nothing ran.

@@ -41,9 +41,9 @@ enum assent_machine_limit { ASSENT_MAX_RESULT_BYTES = 1000000 };
 typedef enum {
     /** The method returned normally. Exit code 0. */
     ASSENT_CALL_OK = 0,
-    /** The method ran and refused because of the current state. Exit code 108. */
+    /** The method ran and refused because of its arguments or the state. Exit code 108. */
     ASSENT_CALL_REFUSED = 1,
-    /** The validation step rejected the command, which did not run. Exit code 109. */
+    /** A deprecated validation function refused the command. Exit code 109. */
     ASSENT_CALL_REJECTED = 2,
     /**
      * The method is unknown, the arguments are malformed, or the idempotency key was used for

@@ -194,10 +194,9 @@ template <detail::Method M> class MethodSettings {
     // @private
     explicit MethodSettings(detail::MethodEntry& entry) : entry_(entry) {}
 
-    // Calls `check` with the command's arguments on each replica before the command is confirmed.
-    // If it throws, the caller receives Rejected and the command does not run. `check` must be a
-    // plain function or a lambda without captures. It cannot see the state, because earlier
-    // commands may not have run yet; check the state in the command and throw Refused.
+    // Deprecated: in the next version of your class, throw Refused in the command instead. Calls
+    // `check` with the arguments before a client's command runs. If it throws, the caller receives
+    // Rejected. `check` must be a deterministic function or a lambda without captures.
     template <typename Check> MethodSettings validate(Check check);
     // Names the parameters, for callers that use JSON or another version of the class. The default
     // names are arg1, arg2 and so on.

@@ -473,6 +473,10 @@ class Instance {
         } catch (const MalformedArguments& error) {
             assent_output_error_set(output, nullptr, error.message.c_str());
             return ASSENT_CALL_INVALID;
+        } catch (const Rejected& error) {
+            // Replicas of 0.11.0 treat this class as an ordinary exception.
+            assent_output_error_set(output, nullptr, error.what());
+            return failure;
         } catch (const Refused& error) {
             assent_output_error_set(output, error.name().c_str(), error.what());
             return failure == ASSENT_CALL_FAILED ? ASSENT_CALL_REFUSED : failure;

@@ -50,7 +50,7 @@ def test_jobqueue_requeues_jobs_of_failed_workers_and_survives_hangs():
             added = queue.client(host, "add", f"job of {host.node}")
             assert (added.returncode, added.stdout) == (0, f"{host.node}\n"), str(added)
         rejected = queue.client(cluster[3], "add", "")
-        assert rejected.returncode == 109 and "1 to 255 bytes" in rejected.stderr, str(rejected)
+        assert rejected.returncode == 108 and "1 to 255 bytes" in rejected.stderr, str(rejected)
 
         with contextlib.ExitStack() as workers:
             killed = start_worker(3600)
@@ -115,7 +115,7 @@ def test_accounts_never_overdraw_and_only_master_sends_payouts():
             return {int(number): int(fencing) for number, fencing in found}
 
         assert accounts.client(cluster[1], "deposit", "ann", "200").stdout == "200\n"
-        assert accounts.client(cluster[2], "deposit", "ann", "-1").returncode == 109
+        assert accounts.client(cluster[2], "deposit", "ann", "-1").returncode == 108
         drained = accounts.client(cluster[3], "drain", "ann", "300")
         assert drained.stdout == "200\n", str(drained)
         assert accounts.client(cluster[1], "withdraw", "ann", "1").returncode == 108

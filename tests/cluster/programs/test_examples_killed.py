@@ -199,7 +199,7 @@ class Callers:
                 self.succeeded.append((call, client.call(*call)))
             except (machine.OutcomeUnknown, machine.NoResult):
                 self.uncertain.append(call)
-            except (machine.Refused, machine.Rejected, machine.NotDone):
+            except (machine.Refused, machine.NotDone):
                 pass
 
     def wait_confirmed(self, count: int, deadline: float) -> None:

@@ -121,7 +121,7 @@ TEST_F(MachineMethods, RefusalArrivesWithItsTypeOrName) {
 }
 
 TEST_F(MachineMethods, ValidationRejectsBeforeCommandRuns) {
-    EXPECT_EQ(catch_error<assent::Rejected>([&] { cluster.call(&Journal::note, ""); }),
+    EXPECT_EQ(catch_error<assent::Refused>([&] { cluster.call(&Journal::note, ""); }),
               "109 the line is empty");
     EXPECT_EQ(lines(), Lines{});
 }

@@ -256,9 +256,12 @@ def command(
     """Marks a method that may change the state. It runs on every replica, so its effect must depend
     only on the state, the arguments and the Context, which is an optional first parameter.
 
-    `validate` receives the caller's arguments before the command is confirmed, and rejects them by
-    raising an exception or returning False. Only timers can call an `internal` command. With
-    `use_disk_reserve`, the command is accepted even if the ledgers' disks are nearly full.
+    Only timers can call an `internal` command. With `use_disk_reserve`, the command is accepted
+    even if the ledgers' disks are nearly full.
+
+    `validate` is deprecated: in the next version of your class, raise Refused in the command
+    instead. It receives the arguments before a client's command runs, and must be deterministic. If
+    it raises an exception or returns False, the caller receives Rejected.
     """
     kind = Kind.INTERNAL if internal else Kind.COMMAND
     flags = MethodFlag.USE_DISK_RESERVE if use_disk_reserve else 0

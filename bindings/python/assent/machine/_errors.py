@@ -12,8 +12,8 @@ from ._codec import describe_doc
 from ._native import Reply, Status
 
 
-class Rejected(CallError):
-    """The command's validation function rejected the arguments, so the command did not run."""
+class Rejected(Refused):
+    """The refusal of a command's deprecated `validate` function."""
 
     exit_code = 109
 
@@ -87,8 +87,9 @@ _CLASSES: dict[int, type[CallError]] = {
 
 def _list_refusals(base: type[Refused]) -> Iterator[type[Refused]]:
     for subclass in reversed(base.__subclasses__()):
-        yield subclass
-        yield from _list_refusals(subclass)
+        if subclass is not Rejected:
+            yield subclass
+            yield from _list_refusals(subclass)
 
 
 def describe_refusals(module: str) -> list[dict[str, Any]]:

@@ -17,7 +17,7 @@ from ._carry import plan_fields
 from ._codec import Mismatch, Tolerance, Use, Writer
 from ._context import Context
 from ._definition import Definition, Event, Method
-from ._errors import Refused, Fatal
+from ._errors import Fatal, Refused, Rejected
 from ._loader import load_state
 from ._native import Kind, Status, encode_text
 
@@ -234,6 +234,8 @@ class Host:
                 else:
                     value = method.invoke(self.object, *arguments)
                 return signature.result.encode(value, _RESULT)
+            except Rejected:
+                raise  # Replicas of 0.11.0 treat this class as an ordinary exception.
             except Refused as refusal:
                 name, message = refusal.name, str(refusal) or refusal.name
         except _METHOD_ERRORS as error:
