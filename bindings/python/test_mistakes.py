@@ -224,6 +224,24 @@ class WrongTypeTest(unittest.TestCase):
         codec.write(state, out)
         self.assertEqual(load_state(codec, bytes(out.buffer)), state)
 
+    def test_large_state_is_loaded_without_a_call_per_value(self) -> None:
+        part = make_dataclass("Part", [("size", float)])
+        row = make_dataclass("Row", [("name", str), ("tags", set[str]), ("parts", list[part])])
+        cls = make_dataclass("Table", [("rows", dict[int, row])])
+        state = cls({n: row(str(n), {"a"}, [part(n)] * (n % 3)) for n in range(10_000)})
+        state.rows[70].name = state.rows[700].tags = state.rows[7_000] = None
+        codec: Any = make_codec(cls, Use.STATE, "test")
+        out = Writer(Use.STATE, tolerance=Tolerance())
+        codec.write(state, out)
+        events: list[str] = []
+        sys.setprofile(lambda frame, event, argument: events.append(event))
+        try:
+            loaded = load_state(codec, bytes(out.buffer))
+        finally:
+            sys.setprofile(None)
+        self.assertTrue(repr(loaded) == repr(state))
+        self.assertLess(events.count("call"), len(state.rows))
+
     def test_new_version_can_permit_none(self) -> None:
         cluster = TestCluster(Cron)
         cluster.restart(

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import gc
 import io
-from typing import Any, Iterator
+from collections import deque
+from itertools import chain, islice, repeat
+from typing import Any, Iterator, Sequence
 
 import msgpack  # type: ignore[import]
 
-from ._codec import _STATE_OPTIONS, Codec, Mismatch, Record, Use, _Collection, _Dict, parse
+from ._codec import _STATE_OPTIONS, Codec, Mismatch, Record, Use, parse
+from ._codec import _Collection, _Dict, _Scalar
 
 _BATCH_ITEMS = 64
 _MIN_BATCHED_BYTES = 1 << 16
@@ -29,6 +32,7 @@ def load_state(codec: Record, data: bytes) -> Any:
             try:
                 state = _read_value(codec, source)
                 if source.tell() == len(data):
+                    _skip_young_generations()
                     return state
             except (Mismatch, LookupError, TypeError, ValueError, msgpack.UnpackException):
                 pass  # The codecs accept a container of the wrong type, or explain the error.
@@ -38,8 +42,53 @@ def load_state(codec: Record, data: bytes) -> Any:
             gc.enable()
 
 
-def _split(count: int) -> Iterator[range]:
-    return (range(min(_BATCH_ITEMS, rest)) for rest in range(count, 0, -_BATCH_ITEMS))
+def _skip_young_generations() -> None:
+    """Moves all objects to the collector's oldest generation, which saves two scans of them."""
+    # Objects that the program has frozen must stay frozen.
+    if not gc.get_freeze_count():
+        gc.freeze()
+        gc.unfreeze()
+
+
+def _parse_batches(source: Any, count: int) -> Iterator[list[Any]]:
+    """Parses `count` values. The size of a batch is even, so that it splits no entry of a map."""
+    for rest in range(count, 0, -2 * _BATCH_ITEMS):
+        size = min(2 * _BATCH_ITEMS, rest)
+        if len(batch := list(islice(source, size))) < size:
+            raise ValueError("the data is truncated")
+        yield batch
+
+
+def _read_batch(codec: Codec, items: Sequence[Any]) -> Sequence[Any]:
+    """Converts parsed values of one type. For the common types, all loops run in C."""
+    types = set(map(type, items))
+    if type(codec) is _Scalar and types.issubset(codec._exact):
+        return items
+    if type(codec) is _Collection and types == {tuple}:
+        parsed = list(chain.from_iterable(items))
+        if (elements := _read_batch(codec._element, parsed)) is not parsed:
+            items = list(map(tuple, map(islice, repeat(iter(elements)), map(len, items))))
+        return list(map(codec.cls, items))
+    if type(codec) is Record and types == {list} and (records := _read_records(codec, items)):
+        return records
+    values: list[Any] = _Collection(list, codec, Use.STATE).read(tuple(items))
+    return values
+
+
+def _read_records(codec: Record, items: Sequence[Any]) -> list[Any] | None:
+    """Converts records field by field. Returns None unless each has all fields in their order."""
+    width = len(codec._codecs)
+    names_and_values = list(chain.from_iterable(chain.from_iterable(items)))
+    if set(map(len, items)) != {width} or names_and_values[::2] != [*codec._codecs] * len(items):
+        return None
+    # CPython stores the attributes compactly only if an early instance has received all of them.
+    first = codec.read(items[0])
+    others: list[Any] = list(map(object.__new__, repeat(codec.cls, len(items) - 1)))
+    values = names_and_values[1::2]
+    for start, (name, field) in enumerate(codec._codecs.items(), width):
+        column = _read_batch(field, values[start::width])
+        deque(map(object.__setattr__, others, repeat(name), column), maxlen=0)
+    return [first, *others]
 
 
 def _read_value(codec: Codec, source: Any) -> Any:
@@ -53,9 +102,10 @@ def _read_value(codec: Codec, source: Any) -> Any:
             return {
                 codec._key.read(unpack()): _read_value(codec._item, source) for _ in range(count)
             }
-        result = {}
-        for batch in _split(count):
-            result.update(codec.read([(unpack(), unpack()) for _ in batch]))
+        result: dict[Any, Any] = {}
+        for batch in _parse_batches(source, 2 * count):
+            keys = _read_batch(codec._key, batch[::2])
+            result.update(zip(keys, _read_batch(codec._item, batch[1::2])))
         return result
     if isinstance(codec, _Collection):
         try:
@@ -64,6 +114,6 @@ def _read_value(codec: Codec, source: Any) -> Any:
             return codec.read(unpack())
         if count < _BATCH_ITEMS:
             return codec.cls(_read_value(codec._element, source) for _ in range(count))
-        batches = (codec.read(tuple(unpack() for _ in batch)) for batch in _split(count))
-        return codec.cls(item for batch in batches for item in batch)
+        batches = (_read_batch(codec._element, batch) for batch in _parse_batches(source, count))
+        return codec.cls(chain.from_iterable(batches))
     return codec.read(unpack())
