@@ -111,7 +111,10 @@ void Coordinator::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     RequestSlot& slot = *static_cast<RequestSlot*>(user);
     slot.is_outstanding = false;
     Coordinator& self = *slot.owner;
-    if (&slot == &self.announcement_) self.has_announced_ = reply->outcome == ASSENT_CONFIRMED;
+    if (&slot == &self.announcement_) {
+        const bool must_repeat = std::exchange(self.must_repeat_announcement_, false);
+        self.has_announced_ = reply->outcome == ASSENT_CONFIRMED && !must_repeat;
+    }
     if (&slot == &self.operation_ && reply->outcome == ASSENT_CONFIRMED)
         self.sent_operation_.Clear();
     if (reply->error != CS_OK) self.handle_failure(slot, reply->error, reply->cause, reply->reason);

@@ -30,6 +30,7 @@ class Coordinator {
     void restart_task() { own_fencing_number_ = 0; }
     // Announces the program again, because a snapshot may lack the announcement.
     void handle_state_replaced() {
+        must_repeat_announcement_ = announcement_.is_outstanding;
         restart_task();
         has_announced_ = false;
         operations_.clear();
@@ -87,6 +88,8 @@ class Coordinator {
 
     bool is_attached_ = false;
     bool has_announced_ = false;
+    // Whether a snapshot may have skipped the outstanding announcement, and the votes it caused.
+    bool must_repeat_announcement_ = false;
     // Whether this replica is a member that has recently heard from a working group.
     bool has_contact_ = false;
     // The epoch in which this replica is master, or 0.
