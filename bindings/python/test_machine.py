@@ -289,6 +289,10 @@ class Gate:
     def enter(self, number: int) -> None:
         self.last = number
 
+    @command(validate=lambda numbers: numbers.pop() > 0)
+    def count(self, numbers: list[int]) -> int:
+        return len(numbers)
+
     @command
     def enter_by_timer(self, context: Context, number: int) -> None:
         context.set_timer("", 1, Gate.enter, number)
@@ -333,6 +337,9 @@ class CallTest(unittest.TestCase):
         gate.call(Gate.enter, 1)
         for number, pattern in ((2, "returned False"), (3, "returned int"), (4, "returned str")):
             self.assertRaisesRegex(am.Refused, pattern, gate.call, Gate.enter, number)
+
+    def test_validator_cannot_change_the_arguments_of_its_command(self) -> None:
+        self.assertEqual(TestCluster(Gate).call(Gate.count, [1, 2, 3]), 3)
 
     def test_validator_does_not_run_for_a_timer(self) -> None:
         gate = TestCluster(Gate)

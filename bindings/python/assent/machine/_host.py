@@ -186,9 +186,10 @@ class Host:
 
     def _execute(self, number: int, data: Any, length: int, context: int, output: int) -> None:
         method = self.definition.methods[number]
-        arguments = self._decode_arguments(method, data[:length])
         if method.validate and _native.Context.from_address(context).needs_validation:
-            _run_validator(method, arguments)
+            # The function receives its own copy of the arguments, because it may change them.
+            _run_validator(method, self._decode_arguments(method, data[:length]))
+        arguments = self._decode_arguments(method, data[:length])
         result = self.run(method, arguments, context)
         self._library.output_write(output, result, len(result))
 
