@@ -102,7 +102,9 @@ class Comparer {
             return record_conflict(fmt::format("the type of {} has changed from {} to {}", path,
                                                name_kind(older.kind), name_kind(newer.kind)));
         }
-        if (older.format != newer.format) result_.has_other_formats = true;
+        if (older.format != newer.format ||
+            (older.kind == Kind::bytes && newer.kind == Kind::string))
+            result_.has_other_formats = true;
         if (changes_meaning(older, newer)) {
             return record_conflict(fmt::format("the meaning of {} has changed from {} to {}", path,
                                                name_format(older), name_format(newer)));

@@ -15,7 +15,7 @@ struct Comparison {
     std::string changed_field;
     // The older type records a default that the newer type does not share.
     bool has_other_defaults = false;
-    // Whether a value has another format, as when a plain string has become a UUID.
+    // Whether a value has another format, as when a string has become a UUID, or bytes a string.
     bool has_other_formats = false;
     // Both types have the same values with the same encodings.
     bool is_identical = true;

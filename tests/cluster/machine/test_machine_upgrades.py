@@ -210,3 +210,14 @@ def test_replica_never_skips_a_command_that_only_its_program_lacks():
         with suppress(tenants.api.OutcomeUnknown):
             client.call(tenants.classes.Loaded.do_nothing)
         assert tenants.replicas.by_node[3].wait_exit(DEADLINE_S) == 78
+
+
+def test_replica_never_skips_bytes_that_only_its_program_reads_as_text():
+    with start_tenants(release="Binary") as tenants:
+        wait_newest_revision(tenants)
+        for node in (2, 3):
+            tenants.deploy(node, "Common")
+        client = tenants.open_client(1)
+        pytest.raises(tenants.api.Invalid, client.call, "add", b"\xff")
+        assert client.call("add", "a") == 1
+        assert client.call_local("total") == 1
