@@ -138,7 +138,7 @@ constexpr uint32_t kStartPayloadBytes = 8;
 std::string encode_start(Index accepted_index);
 std::optional<Index> decode_start(std::string_view bytes);
 
-// The second copy of a NodeState::known_confirmed that only the first state file has received.
+// A NodeState::known_confirmed that at most the first state file has received.
 struct ConfirmationCopy {
     // The copy applies only to the state block with this sequence number.
     uint64_t sequence = 0;

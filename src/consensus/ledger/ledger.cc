@@ -145,7 +145,7 @@ class ThreadedLedger : public Ledger {
     // How often the writer thread checks the free space and that its files still exist.
     static constexpr std::chrono::milliseconds kCheckInterval{500};
     // The ledger is sealed when it has been idle for this duration. Normally, the core has saved the
-    // confirmation of the last entry by then, which seals the ledger with fewer syncs.
+    // confirmation of the last entry by then, which leaves only one sync to do.
     static constexpr std::chrono::milliseconds kSealDelay{750};
     // The disk rests for this duration before each step of preallocation that is not urgent.
     static constexpr std::chrono::milliseconds kPreparationPause{25};

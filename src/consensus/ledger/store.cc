@@ -261,6 +261,7 @@ Result<void> Store::save_state() {
     for (Result<void> result; !(result = state_file_.save(state_));) {
         if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
+    needs_confirmation_mirror_ = false;
     watermark_.sequence = state_.sequence;
     publish_watermark();
     return {};

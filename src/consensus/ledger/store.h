@@ -71,9 +71,9 @@ class Store {
     // recovery can then repair damage to that page, and can distinguish damage to the last batch
     // from an incomplete write. Call it when the ledger is idle.
     Result<void> seal();
-    // Returns whether the ledger needs no seal(). write() also seals the ledger if it only saves
-    // that the last entry is confirmed.
-    bool is_sealed() const { return is_sealed_; }
+    // Returns whether the ledger needs no seal(). If write() only saves that the last entry is
+    // confirmed, it appends the close record itself, and seal() adds a copy in a state file.
+    bool is_sealed() const { return is_sealed_ && !needs_confirmation_mirror_; }
     // Seals the store and releases its lock.
     Result<void> close();
 
@@ -138,6 +138,7 @@ class Store {
     bool has_room_to_close(uint32_t payload_bytes) const;
     Result<void> write_close_record(std::string_view payload);
     Result<void> seal_with_confirmation();
+    Result<void> mirror_confirmation();
     void append_start_record();
     void seal_record(size_t record_start, RecordHeader header);
     uint64_t end_offset() const { return offset_ + buffer_.size(); }
@@ -213,6 +214,8 @@ class Store {
     std::string tail_;
     TailPlace tail_place_ = TailPlace::home;
     bool is_sealed_ = false;
+    // True if only a close record has the current known_confirmed.
+    bool needs_confirmation_mirror_ = false;
     // The durable state, which publish_watermark() copies to LedgerOptions::watermark.
     Watermark watermark_;
     uint32_t start_number_ = 0;

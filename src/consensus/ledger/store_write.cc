@@ -412,21 +412,29 @@ Result<void> Store::write_close_record(std::string_view payload) {
     return sync_segment();
 }
 
-// Saves that the last entry is confirmed (rule R24) and seals the store (rule R25), with two syncs
-// instead of four. The close record and the first state file are each other's second copy, because
-// both show that the ledger must extend to that entry.
+// Saves that the last entry is confirmed (rule R24) and closes the records (rule R25) with one sync.
 Result<void> Store::seal_with_confirmation() {
     const ConfirmationCopy copy{state_.sequence, state_.state.known_confirmed};
     if (Result<void> result = write_close_record(encode_confirmation(copy)); !result) return result;
+    is_sealed_ = needs_confirmation_mirror_ = true;
+    return {};
+}
+
+// The close record and the first state file are each other's second copy, because both show that
+// the ledger must extend to the confirmed entry.
+Result<void> Store::mirror_confirmation() {
+    if (error_) return *error_;
+    if (!std::exchange(needs_confirmation_mirror_, false)) return {};
     for (Result<void> result; !(result = state_file_.save_first_copy(state_));) {
         if (!wait_for_retry(result.failure())) return fail(result.failure());
     }
-    is_sealed_ = true;
     return {};
 }
 
 Result<void> Store::seal() {
     if (Result<void> result = sync(); !result) return result;
+    const bool lacks_only_mirror = is_sealed_ && needs_confirmation_mirror_;
+    if (Result<void> result = mirror_confirmation(); !result || lacks_only_mirror) return result;
     if (!is_sealed_ && has_room_to_close(0)) {
         if (Result<void> result = write_close_record({}); !result) return result;
     }
@@ -436,6 +444,7 @@ Result<void> Store::seal() {
 }
 
 Result<void> Store::close() {
+    if (Result<void> result = mirror_confirmation(); !result) return result;
     if (Result<void> result = seal(); !result) return result;
     (void)fail(Error{fmt::format("the ledger in {} is closed", options_.dir)});
     lock_.reset();

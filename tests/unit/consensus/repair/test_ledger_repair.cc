@@ -197,8 +197,7 @@ class IdleLedger : public LedgerRepairs {
             append(1, 1);
             save_confirmed(entries_.back()->position());
         }
-        // At the end of a segment, the close record has no room for the confirmation.
-        ASSERT_TRUE(store_->is_sealed() || (store_->is_segment_nearly_full() && store_->seal()));
+        ASSERT_TRUE(store_->seal());
     }
     void save_confirmed(Position position) {
         Persist unit;
@@ -219,13 +218,28 @@ class IdleLedger : public LedgerRepairs {
     }
 };
 
-TEST_F(IdleLedger, OccasionalWriteCostsThreeSyncs) {
+TEST_F(IdleLedger, OccasionalWriteCostsTwoSyncsAndAThirdIfNoneFollows) {
     write_sporadically(1);
     const uint64_t before = store_->syncs();
     append(1, 1);
     save_confirmed(entries_.back()->position());
+    EXPECT_EQ(store_->syncs() - before, 2u);
+    EXPECT_FALSE(store_->is_sealed());
+    ASSERT_TRUE(store_->seal());
     EXPECT_TRUE(store_->is_sealed());
     EXPECT_EQ(store_->syncs() - before, 3u);
+}
+
+TEST_F(IdleLedger, CloseRecordAloneSavesConfirmationAndProtectsEntries) {
+    for (int copy = 0; copy < 4; ++copy) {
+        write_sporadically(1);
+        append(1, 1);
+        save_confirmed(entries_.back()->position());
+        destroy_copy(copy);
+        if (copy < 2) expect_last_entry_confirmed();
+        ASSERT_TRUE(open());
+        expect_complete();
+    }
 }
 
 TEST_F(IdleLedger, EntriesAndConfirmationSurviveLossOfAnyCopy) {
