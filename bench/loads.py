@@ -6,7 +6,7 @@ client once, and returns the client's report.
 
 import threading
 
-from systems import SERVERS
+from systems import SERVERS, Assent
 
 LIGHT_WRITES = "everyday, 50 writes per second"
 LONE_WRITE = "lone write"
@@ -18,6 +18,9 @@ FOLLOWER_LONE_WRITE = "through a follower, lone write"
 FOLLOWER_WRITES = "through a follower, 256 writes outstanding"
 SUSTAINED = "sustained for 60 s, 256 writes outstanding"
 README_LOADS = (LIGHT_WRITES, LONE_WRITE, BATCHED_WRITES, MANY_CLIENTS, READS)
+# These loads exceed assent's budget for CPG, but can need seconds to use up its allowance for
+# bursts. A heavier load does that first, so that a short run measures only the lasting path.
+SMALL_BATCHES = (LONE_WRITE, FOLLOWER_LONE_WRITE, MANY_CLIENTS, "writes, 16 outstanding")
 
 # Long enough to include compactions, checkpoints and snapshots of all systems.
 SUSTAINED_S = 60
@@ -114,6 +117,8 @@ LOADS = {
 
 def measure_load(system, load, common):
     """Runs a load once, updates the system's peak rate, and returns the client's report."""
+    if load in SMALL_BATCHES and isinstance(system, Assent) and not system.replication:
+        system.measure("put", "-n", 1000, "-w", 0, "-d", 0.7, cpu=False)
     report = LOADS[load](system, common)
     if load.startswith("writes"):
         system.peak = max(system.peak, report["per_second"])
