@@ -212,6 +212,11 @@ def revert_arbiter(deployment, host):
 # ---- The intact copy returns too late
 
 
+def check_quarantine_reported(host):
+    findings = host.ctl("check", timeout=20).json["findings"]
+    assert "data-quarantined" in [finding["id"] for finding in findings], findings
+
+
 def lose_writes_after_wait(deployment, host):
     """The wait expires, and both sides confirm writes. The operator restores the lost side."""
     [save_quarantine] = deployment.operator.steps("Data was quarantined", 1)
@@ -235,7 +240,7 @@ def lose_writes_after_wait(deployment, host):
     deployment.wait(
         lambda: holder.status()["application"]["state"] == "healthy", "the holder to resynchronize"
     )
-    assert "assentctl backup --quarantined" in holder.ctl("check", as_json=False, timeout=20).out
+    check_quarantine_reported(holder)
     backup = pathlib.Path(deployment.operator.backups(), "quarantined.snapshot")
     if deployment.application.has_store:
         save_quarantine(holder)
@@ -289,7 +294,7 @@ def resume_lone_master(deployment, host):
     deployment.wait(has_rejoined, "the resumed node to rejoin")
     for member in deployment.hosts:
         deployment.wait_reported(member, "data-lost")
-    assert "assentctl backup --quarantined" in host.ctl("check", as_json=False, timeout=20).out
+    check_quarantine_reported(host)
     assert not other.ctl("status", group="_settings").json["losses"], "an idle group lost nothing"
     accept_loss(other)
 
