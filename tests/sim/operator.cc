@@ -26,6 +26,16 @@ bool demands_absent_hosts(const Reason& reason) {
            reason.code == in_sync_nodes_missing || reason.code == rollback_needs_all_nodes;
 }
 
+// Returns whether the applications of all nodes but `holder` wait for a snapshot. assentd(8) then
+// advises keeping the holder's history, because no other history can continue.
+bool has_only_state(World& world, NodeId holder) {
+    return std::ranges::all_of(world.all_nodes(), [&](NodeId n) {
+        Node& node = world.node(n);
+        return node.is_running() &&
+               (next(node.app().applied()) >= node.disk().first()) == (n == holder);
+    });
+}
+
 }  // namespace
 
 void Operator::start() {
@@ -61,6 +71,9 @@ void Operator::read_statuses() {
         is_recovery_advised |= is_advised("repair recover") || demands_absent_hosts(reason) ||
                                demands_absent_hosts(responses_[n]);
         if (has_diverged_from_minority(node)) return remove_data(n);
+        const NodeId master = node.replica().master();
+        if (master && reason.code == ReasonCode::master_diverged && has_only_state(world_, n))
+            return remove_data(master);
     }
     if (is_recovery_advised) request_recovery_plans();
     if (behind)
