@@ -225,8 +225,8 @@ class WrongTypeTest(unittest.TestCase):
         self.assertEqual(load_state(codec, bytes(out.buffer)), state)
 
     def test_large_state_is_loaded_without_a_call_per_value(self) -> None:
-        part = make_dataclass("Part", [("size", float)])
-        row = make_dataclass("Row", [("name", str), ("tags", set[str]), ("parts", list[part])])
+        part: Any = make_dataclass("Part", [("size", float)])
+        row: Any = make_dataclass("Row", [("name", str), ("tags", set[str]), ("parts", list[part])])
         cls = make_dataclass("Table", [("rows", dict[int, row])])
         state = cls({n: row(str(n), {"a"}, [part(n)] * (n % 3)) for n in range(10_000)})
         state.rows[70].name = state.rows[700].tags = state.rows[7_000] = None

@@ -67,7 +67,8 @@ def _read_batch(codec: Codec, items: Sequence[Any]) -> Sequence[Any]:
     if type(codec) is _Collection and types == {tuple}:
         parsed = list(chain.from_iterable(items))
         if (elements := _read_batch(codec._element, parsed)) is not parsed:
-            items = list(map(tuple, map(islice, repeat(iter(elements)), map(len, items))))
+            slices: Any = map(islice, repeat(iter(elements)), map(len, items))
+            items = list(map(tuple, slices))
         return list(map(codec.cls, items))
     if type(codec) is Record and types == {list} and (records := _read_records(codec, items)):
         return records
