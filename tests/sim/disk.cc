@@ -225,7 +225,7 @@ void Disk::scrub() {
 void Disk::seal_later() {
     schedule_.after(kSealDelayUs, [this, incarnation = incarnation_, batches = ++batches_] {
         if (incarnation == incarnation_ && batches == batches_ && !busy_ && blocked_for_us() <= 0 &&
-            !store_->is_sealed())
+            store_->should_seal())
             run_operation([this] { return store_->seal(); });
     });
 }

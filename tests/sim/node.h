@@ -156,6 +156,9 @@ class Node : private ports::Clients,
     }
     Disk& disk() { return disk_; }
     const Disk& disk() const { return disk_; }
+    // Returns whether the application needs entries that the ledger no longer has. The node must be
+    // running.
+    bool needs_snapshot() const { return next(app_.applied()) < disk_.first(); }
     uint64_t incarnation() const { return incarnation_; }
     // Returns the incarnation that the daemon names in its messages.
     Incarnation process_incarnation() const { return options_.incarnation; }

@@ -31,8 +31,7 @@ bool demands_absent_hosts(const Reason& reason) {
 bool has_only_state(World& world, NodeId holder) {
     return std::ranges::all_of(world.all_nodes(), [&](NodeId n) {
         Node& node = world.node(n);
-        return node.is_running() &&
-               (next(node.app().applied()) >= node.disk().first()) == (n == holder);
+        return node.is_running() && node.needs_snapshot() == (n != holder);
     });
 }
 

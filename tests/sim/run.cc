@@ -514,7 +514,7 @@ class Run {
         return !world_.ever_rolled_back_nodes().empty() &&
                std::ranges::all_of(online_, [this](NodeId n) {
                    Node& node = world_.node(n);
-                   return node.is_running() && next(node.app().applied()) < node.disk().first();
+                   return node.is_running() && node.needs_snapshot();
                });
     }
 

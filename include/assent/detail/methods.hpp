@@ -508,9 +508,9 @@ class Instance {
         const MethodEntry& entry = *instance.description().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
         if (entry.has_validator && values->needs_validation) {
-            const auto verdict = guard(output, ASSENT_CALL_REJECTED, true,
-                                       [&entry, bytes] { entry.validate(entry.name, bytes); });
-            if (verdict != ASSENT_CALL_OK) return verdict;
+            const auto status = guard(output, ASSENT_CALL_REJECTED, true,
+                                      [&entry, bytes] { entry.validate(entry.name, bytes); });
+            if (status != ASSENT_CALL_OK) return status;
         }
         const auto work = [&instance, &entry, bytes, values, output] {
             Context context(*values, instance.description(), instance.topic_log);

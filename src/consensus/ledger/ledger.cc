@@ -147,7 +147,7 @@ class ThreadedLedger : public Ledger {
     // The ledger is sealed when it has been idle for this duration. Normally, the core has saved the
     // confirmation of the last entry by then, which leaves only one sync to do.
     static constexpr std::chrono::milliseconds kSealDelay{750};
-    // The disk rests for this duration before each step of preallocation that is not urgent.
+    // The delay before each step of preallocation that is not urgent.
     static constexpr std::chrono::milliseconds kPreparationPause{25};
 
     // The entries at index `from` and above are hidden from readers until persist request `until`
@@ -171,7 +171,7 @@ class ThreadedLedger : public Ledger {
         if (!batch_.empty()) seal_at_ = Clock::now() + kSealDelay;
         // Free the entries outside the lock.
         batch_.clear();
-        if (result && !stop && !store_->is_sealed() && now >= seal_at_) result = store_->seal();
+        if (result && !stop && store_->should_seal() && now >= seal_at_) result = store_->seal();
         if (result && !stop && repair) result = store_->repair(*repair);
         if (result) result = run_periodic_checks();
         lock.lock();
@@ -188,7 +188,7 @@ class ThreadedLedger : public Ledger {
         busy_since_us_ = 0;
         lock.unlock();
         if (should_prepare_segment()) worker_.wake(prepare_at_ - Clock::now());
-        if (!store_->is_sealed()) worker_.wake(seal_at_ - Clock::now());
+        if (store_->should_seal()) worker_.wake(seal_at_ - Clock::now());
     }
 
     // Writes and syncs `batch`, deletes unneeded segments, and then either closes the store or

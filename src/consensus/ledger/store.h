@@ -54,7 +54,7 @@ class Store {
     // the ledger is busy.
     bool needs_next_segment_urgently() const;
     // Performs one step of preallocating the next segment, which writes 32 KiB or the overdue zeros.
-    // If a space waiter is set, a lack of space is reported by shortage_reason() and is no error.
+    // If a space waiter is set, a lack of space does not fail, and shortage_reason() reports it.
     Result<void> prepare_next_segment();
     // Returns why the next segment could not be created, or an empty string if there is no problem.
     const std::string& shortage_reason() const { return shortage_reason_; }
@@ -71,9 +71,9 @@ class Store {
     // recovery can then repair damage to that page, and can distinguish damage to the last batch
     // from an incomplete write. Call it when the ledger is idle.
     Result<void> seal();
-    // Returns whether the ledger needs no seal(). If write() only saves that the last entry is
+    // Returns whether the ledger needs a seal(). If write() only saves that the last entry is
     // confirmed, it appends the close record itself, and seal() adds a copy in a state file.
-    bool is_sealed() const { return is_sealed_ && !needs_confirmation_mirror_; }
+    bool should_seal() const { return !is_sealed_ || needs_confirmation_mirror_; }
     // Seals the store and releases its lock.
     Result<void> close();
 

@@ -44,13 +44,13 @@ def _run_validator(method: Method, arguments: Sequence[Any]) -> None:
     """Raises Failure unless the validation function accepts the command."""
     assert method.validate
     try:
-        verdict = method.signature.adapt(method.validate)(*arguments)
+        result = method.signature.adapt(method.validate)(*arguments)
     except _LOCAL_ERRORS:
         raise
     except _METHOD_ERRORS as error:
         raise Failure(Status.REJECTED, str(error) or type(error).__name__) from error
-    if verdict is not None and verdict is not True:
-        value = "False" if verdict is False else f"{type(verdict).__name__} instead of a bool"
+    if result is not None and result is not True:
+        value = "False" if result is False else f"{type(result).__name__} instead of a bool"
         raise Failure(Status.REJECTED, f"the validation function of {method.name} returned {value}")
 
 

@@ -268,7 +268,7 @@ NodeState LedgerTrust::make_rejoin_state(Epoch highest_known_epoch) const {
 // The ledger proves a confirmation only with the next batch, so the last write of an idle group
 // would appear unconfirmed after a restart.
 void LedgerTrust::save_confirmed_entry() {
-    // A save takes two syncs, so the time between writes on a slow disk must not count as idle.
+    // A save takes a sync, so the time between writes on a slow disk must not count as idle.
     constexpr int64_t kMinIdleUs = 400'000;
     constexpr int kIdleSyncs = 5;
     const EntryId current = confirmed();

@@ -224,9 +224,9 @@ TEST_F(IdleLedger, OccasionalWriteCostsTwoSyncsAndAThirdIfNoneFollows) {
     append(1, 1);
     save_confirmed(entries_.back()->position());
     EXPECT_EQ(store_->syncs() - before, 2u);
-    EXPECT_FALSE(store_->is_sealed());
+    EXPECT_TRUE(store_->should_seal());
     ASSERT_TRUE(store_->seal());
-    EXPECT_TRUE(store_->is_sealed());
+    EXPECT_FALSE(store_->should_seal());
     EXPECT_EQ(store_->syncs() - before, 3u);
 }
 
