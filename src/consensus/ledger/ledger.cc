@@ -212,7 +212,10 @@ class ThreadedLedger : public Ledger {
             should_prepare_segment() &&
             (Clock::now() >= prepare_at_ || store_->needs_next_segment_urgently());
         if (!should_prepare) return {};
-        if (Result<void> result = store_->prepare_next_segment(); !result) return result;
+        const Clock::time_point start = Clock::now();
+        if (Result<void> result = store_->prepare_next_segment(zero_steps_.step_bytes()); !result)
+            return result;
+        zero_steps_.finish_step(Clock::now() - start);
         prepare_at_ = Clock::now() + kPreparationPause;
         can_prepare_segment_ = store_->shortage_reason().empty();
         // Report the shortage to the core immediately.
@@ -340,6 +343,8 @@ class ThreadedLedger : public Ledger {
     Clock::time_point last_check_ = Clock::now();
     Clock::time_point seal_at_ = last_check_ + kSealDelay;
     Clock::time_point prepare_at_;
+    // On a fast disk, the fixed cost of small steps would lower the write rate.
+    StepSizer zero_steps_;
     // The batch is swapped with queue_, so that both vectors keep their capacity.
     std::vector<Persist> batch_;
     // True once the store has failed or is closed. No further request completes.

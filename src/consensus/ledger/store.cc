@@ -140,7 +140,7 @@ void Store::recover(RecoveryInfo& recovery) {
         if (segment.has_damaged_header) throw_on_disk_error(rewrite_header(segment));
     }
     clean_up_leftover_files();
-    if (segments_.empty()) throw_on_disk_error(create_next_segment(true));
+    if (segments_.empty()) throw_on_disk_error(create_next_segment());
     throw_on_disk_error(replayed.is_accepted_index_lost ? restate() : sync());
     recovery.state = state_.state;
     recovery.first = outline_.first;

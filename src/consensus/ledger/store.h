@@ -7,6 +7,7 @@
 #include <span>
 #include <utility>
 
+#include "common/base/writeback.h"
 #include "consensus/ledger/image.h"
 #include "consensus/ledger/ledger.h"
 #include "consensus/ledger/state_file.h"
@@ -53,9 +54,8 @@ class Store {
     // Returns whether preallocation has fallen behind the records, so that a step is due even while
     // the ledger is busy.
     bool needs_next_segment_urgently() const;
-    // Performs one step of preallocating the next segment, which writes 32 KiB or the overdue zeros.
-    // If a space waiter is set, a lack of space does not fail, and shortage_reason() reports it.
-    Result<void> prepare_next_segment();
+    // Performs one step of preallocating the next segment, which writes `step_bytes` (a multiple of the page size) or all overdue zeros. If a space waiter is set, a lack of space does not fail, and shortage_reason() reports it.
+    Result<void> prepare_next_segment(uint64_t step_bytes = StepSizer::kMinStepBytes);
     // Returns why the next segment could not be created, or an empty string if there is no problem.
     const std::string& shortage_reason() const { return shortage_reason_; }
     // Returns whether less than a quarter of the current segment is still free.
@@ -163,7 +163,7 @@ class Store {
     uint64_t count_overdue_zeros() const;
     Result<void> abandon_next_segment(Error error);
     void discard_partial_segment();
-    Result<void> create_next_segment(bool run_to_completion);
+    Result<void> create_next_segment(uint64_t step_bytes = UINT64_MAX);
     Result<void> install_segment(const std::string& from, std::unique_ptr<File> file,
                                  uint64_t capacity);
     std::vector<Segment> drop_segments(bool keeps_backlog);

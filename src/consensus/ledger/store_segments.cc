@@ -10,8 +10,6 @@
 namespace assent::ledger {
 namespace {
 
-// A memory card needs about 3 ms for a step of this size, during which a new batch has to wait.
-constexpr uint64_t kMinZeroStepBytes = 32 << 10;
 constexpr uint64_t kMaxFirstSegmentBytes = 4 << 20;
 
 // The segments of a new ledger double until they reach `full_bytes`, so that a group with little
@@ -39,7 +37,8 @@ bool Store::needs_next_segment() const {
 }
 
 bool Store::needs_next_segment_urgently() const {
-    return needs_next_segment() && (!next_.file || count_overdue_zeros() >= kMinZeroStepBytes);
+    return needs_next_segment() &&
+           (!next_.file || count_overdue_zeros() >= StepSizer::kMinStepBytes);
 }
 
 // The zeros keep pace with the records, so that each batch is delayed in proportion to its size.
@@ -52,9 +51,9 @@ uint64_t Store::count_overdue_zeros() const {
     return due - std::min(due, next_.zeroed_bytes);
 }
 
-Result<void> Store::prepare_next_segment() {
+Result<void> Store::prepare_next_segment(uint64_t step_bytes) {
     if (error_) return *error_;
-    Result<void> result = create_next_segment(false);
+    Result<void> result = create_next_segment(step_bytes);
     if (!result && result.failure().is_shortage && space_waiter_) return {};
     return result ? result : fail(result.failure());
 }
@@ -76,9 +75,9 @@ void Store::discard_partial_segment() {
     (void)env_.unlink(path("new"));
 }
 
-// Creates the next segment from a spare file or by writing zeros, unless it already exists. If
-// `run_to_completion` is false, each call performs only one step.
-Result<void> Store::create_next_segment(bool run_to_completion) {
+// Creates the next segment from a spare file or by writing zeros, unless it already exists. One
+// call writes at most `step_bytes`, or all overdue zeros if that is more.
+Result<void> Store::create_next_segment(uint64_t step_bytes) {
     if (error_) return *error_;
     if (state_.last_segment >= std::max<uint64_t>(state_.first_segment, current_.number + 1ull)) {
         shortage_reason_.clear();
@@ -116,9 +115,8 @@ Result<void> Store::create_next_segment(bool run_to_completion) {
     }
     // Reserving is not enough, because the first sync of a block that has never been written
     // requires a journal write.
-    uint64_t step = capacity - next_.zeroed_bytes;
-    if (!run_to_completion)
-        step = std::min(step, std::max(kMinZeroStepBytes, count_overdue_zeros()));
+    const uint64_t step =
+        std::min(capacity - next_.zeroed_bytes, std::max(step_bytes, count_overdue_zeros()));
     if (Result<void> result = next_.file->write_zeros(next_.zeroed_bytes, step); !result)
         return abandon_next_segment(result.failure());
     next_.zeroed_bytes += step;

@@ -272,7 +272,7 @@ Result<void> Store::switch_segment() {
         }
         current_.file->release_page_writer();
     }
-    for (Result<void> result; !(result = create_next_segment(true));) {
+    for (Result<void> result; !(result = create_next_segment());) {
         if (error_ || !wait_for_retry(result.failure())) return fail(result.failure());
         // All earlier records are durable now, so try to free space by dropping unneeded segments.
         if (Result<void> cleanup = sync(); !cleanup) return cleanup;

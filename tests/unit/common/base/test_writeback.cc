@@ -7,28 +7,28 @@ namespace assent {
 namespace {
 
 // Returns the size of a step, in KiB, after many steps on the given disk.
-uint64_t settle_on_disk(Writeback& writeback, uint64_t latency_us, uint64_t bytes_per_us) {
+uint64_t settle_on_disk(StepSizer& sizer, uint64_t latency_us, uint64_t bytes_per_us) {
     for (int i = 0; i < 20; ++i) {
-        writeback.finish_step(
-            std::chrono::microseconds(latency_us + writeback.step_bytes() / bytes_per_us));
+        sizer.finish_step(
+            std::chrono::microseconds(latency_us + sizer.step_bytes() / bytes_per_us));
     }
-    return writeback.step_bytes() >> 10;
+    return sizer.step_bytes() >> 10;
 }
 
-TEST(Writeback, StepsStaySmallOnMemoryCard) {
-    Writeback writeback;
-    EXPECT_EQ(settle_on_disk(writeback, 100, 10), 64u);
+TEST(StepSizer, StepsStaySmallOnMemoryCard) {
+    StepSizer sizer;
+    EXPECT_EQ(settle_on_disk(sizer, 100, 10), 64u);
 }
 
-TEST(Writeback, StepsGrowOnDistantStorage) {
-    Writeback writeback;
-    EXPECT_EQ(settle_on_disk(writeback, 10'000, 100), 1024u);
+TEST(StepSizer, StepsGrowOnDistantStorage) {
+    StepSizer sizer;
+    EXPECT_EQ(settle_on_disk(sizer, 10'000, 100), 1024u);
 }
 
-TEST(Writeback, StepsShrinkWhenDiskSlowsDown) {
-    Writeback writeback;
-    EXPECT_EQ(settle_on_disk(writeback, 100, 500), 1024u);
-    EXPECT_EQ(settle_on_disk(writeback, 100, 10), 32u);
+TEST(StepSizer, StepsShrinkWhenDiskSlowsDown) {
+    StepSizer sizer;
+    EXPECT_EQ(settle_on_disk(sizer, 100, 500), 1024u);
+    EXPECT_EQ(settle_on_disk(sizer, 100, 10), 32u);
 }
 
 TEST(Writeback, ReportsErrorOfCompleteStep) {

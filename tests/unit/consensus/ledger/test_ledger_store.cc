@@ -388,6 +388,20 @@ TEST_F(LedgerStore, BusyLedgerPreallocatesInSmallStepsWithoutSyncsAndFinishesInT
     EXPECT_TRUE(env_.exists(segment_path(2)));
 }
 
+TEST_F(LedgerStore, BusyLedgerNeedsFewerStepsIfTheyAreLarge) {
+    options_.segment_bytes = 8 << 20;
+    open();
+    int steps = 0;
+    for (uint64_t index = 1; !store_->is_segment_nearly_full(); ++index) {
+        write_and_sync(*store_, make_append_unit(index, 1, 1, 10'000));
+        if (!store_->needs_next_segment_urgently()) continue;
+        ASSERT_TRUE(store_->prepare_next_segment(1 << 20));
+        ++steps;
+    }
+    EXPECT_EQ(steps, 8);
+    EXPECT_TRUE(env_.exists(segment_path(2)));
+}
+
 TEST_F(LedgerStore, SpareReplacesPartialSegment) {
     options_.segment_bytes = 256 << 10;
     write_and_sync(open(), make_append_unit(1, 3, 1, 100'000));
