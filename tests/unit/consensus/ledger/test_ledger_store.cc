@@ -390,9 +390,9 @@ TEST_F(LedgerStore, BusyLedgerPreallocatesInSmallStepsWithoutSyncsAndFinishesInT
 
 TEST_F(LedgerStore, BusyLedgerNeedsFewerStepsIfTheyAreLarge) {
     options_.segment_bytes = 8 << 20;
-    open();
+    write_and_sync(open(), make_append_unit(1, 1, 1, 10'000));
     int steps = 0;
-    for (uint64_t index = 1; !store_->is_segment_nearly_full(); ++index) {
+    for (uint64_t index = 2; !store_->is_segment_nearly_full(); ++index) {
         write_and_sync(*store_, make_append_unit(index, 1, 1, 10'000));
         if (!store_->needs_next_segment_urgently()) continue;
         ASSERT_TRUE(store_->prepare_next_segment(1 << 20));
