@@ -95,6 +95,9 @@ stage_man() {
         within "$top/tools/run-linter" mandoc xargs -0 mandoc -T lint -W warning
 }
 
+stage paths "the files that the documentation names"
+stage_paths() { within "$top/tools/check-paths"; }
+
 section ci "./check ci adds [tools/install-deps ci]"
 
 stage "sim ..." "2,530 simulated clusters, or those that the options select"

@@ -68,6 +68,31 @@ class Layers(unittest.TestCase):
         self.assertTrue(self.is_allowed("admin/assentctl/machine/a.cc", "machine/calls/b.h"))
 
 
+class DocumentedPaths(unittest.TestCase):
+    def is_accepted(self, page, text):
+        with tempfile.TemporaryDirectory() as top:
+            for path, content in (("src/core/vote.cc", ""), (page, text)):
+                os.makedirs(os.path.dirname(f"{top}/{path}"), exist_ok=True)
+                with open(f"{top}/{path}", "w", encoding="utf-8") as file:
+                    file.write(content)
+            result = run(f"{TOP}/tools/check-paths", top)
+        self.assertNotIn("Traceback", result.stdout)
+        return result.returncode == 0
+
+    def test_full_path_must_exist(self):
+        self.assertTrue(self.is_accepted("doc/a.md", "See src/core/, or src/core/*.cc."))
+        self.assertTrue(self.is_accepted("man/a.8", ".Pa /usr/src/linux"))
+        self.assertFalse(self.is_accepted("man/a.8", ".Pa src/core/tally.cc"))
+
+    def test_file_name_must_exist_only_in_pages_for_contributors(self):
+        self.assertTrue(self.is_accepted("doc/internals/a.md", "`core/vote.cc`"))
+        self.assertFalse(self.is_accepted("doc/internals/a.md", "`tally.cc`"))
+        self.assertTrue(self.is_accepted("doc/tutorials/a.md", "`tally.cc`"))
+
+    def test_commit_is_refused(self):
+        self.assertFalse(self.is_accepted("README.md", "Build commit\n81347a87."))
+
+
 class FailureSummary(unittest.TestCase):
     def test_googletest_assertion_comes_first(self):
         lines = summarize(
