@@ -13,6 +13,13 @@ dist_man_MANS += \
 	man/assent_overview.7 \
 	man/assent_porting.7 \
 	man/assent_tutorial.7 \
+	man/assentctl-admin.8 \
+	man/assentctl-backup.8 \
+	man/assentctl-health.8 \
+	man/assentctl-machine.8 \
+	man/assentctl-messages.8 \
+	man/assentctl-repair.8 \
+	man/assentctl-store.8 \
 	man/assentctl.8 \
 	man/assentd.8 \
 	man/libassent_overview.3

@@ -69,6 +69,13 @@ def section(text: str, name: str) -> str:
     return found.group(1) if found else ""
 
 
+def read_assentctl_pages() -> str:
+    """Returns assentctl(8) and the pages that its index of commands names."""
+    main = read("man/assentctl.8")
+    names = re.findall(r"^\.It Xr (\S+) 8$", section(main, "COMMANDS"), flags=re.M)
+    return main + "".join(read(f"man/{name}.8") for name in names)
+
+
 def normalize_spacing(code: str) -> str:
     return re.sub(r"\s*([*(),;])\s*", r"\1", " ".join(code.split()))
 
@@ -359,7 +366,7 @@ class TestManual(unittest.TestCase):
         severity = r"\b(?:advice|warning|danger|outage|severity|if_unusable)\b"
         findings = re.findall(rf'(?:[({{]|id = )"([a-z]+-[a-z-]+)",[^";]*{severity}', code)
         self.assertGreater(min(len(checks), len(findings)), 30)
-        manual = read("man/assentctl.8") + read("man/assent_findings.7")
+        manual = read_assentctl_pages() + read("man/assent_findings.7")
         documented = re.findall(r"^\.(?:It |Pq )?(?:Li|Cm) .*", manual, flags=re.M)
         self.assertEqual({*checks, *findings} - set(" ".join(documented).split()), set())
 
@@ -427,8 +434,9 @@ class TestManual(unittest.TestCase):
         script = run(["src/admin/assentctl/assentctl", "completion", "bash"])[1]
         paths = re.findall(r"^ *'/(\S+)'\) words=", script, flags=re.M)
         self.assertGreater(len(paths), 40)
+        manual = read_assentctl_pages()
         for path in paths:
-            self.assertIn(f"\n.It Cm {path.replace('/', ' ')}", read("man/assentctl.8"))
+            self.assertIn(f"\n.It Cm {path.replace('/', ' ')}", manual)
 
     def test_commands_are_accepted(self) -> None:
         tested = 0
