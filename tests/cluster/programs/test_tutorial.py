@@ -1,9 +1,9 @@
-"""Follows the developer's tutorial and its how-to guides as an ordinary user after "make install".
+"""Follows the programming tutorials and how-to guides as an ordinary user after "make install".
 
 The kind of a code block determines what the test does with it:
 
 - A block that follows a paragraph such as "Save it as `FILE`:" is written to that file.
-- A "diff" block replaces one line of the file that the preceding paragraph names.
+- A "diff" block is applied to the file that the preceding paragraph names.
 - In a "console" block, each command must succeed and print the lines below it, in which "..."
   matches any text. A command that starts a cluster is left running. After the comment
   "<!-- repeat -->", the block's last command is repeated until it has that result.
@@ -90,7 +90,9 @@ class Reader:
                 continue
             path = self.directory / re.search(r"`([\w.]+)`:$", paragraph)[1]
             if kind == "diff":
-                old, new = (line[1:] for line in content.splitlines())
+                lines = content.splitlines()
+                old = "\n".join(line[1:] for line in lines if not line.startswith("+"))
+                new = "\n".join(line[1:] for line in lines if not line.startswith("-"))
                 assert path.read_text().count(old) == 1
                 content = path.read_text().replace(old, new)
             path.write_text(content)
@@ -119,6 +121,13 @@ def test_tutorial_in_python():
     with create_reader() as reader:
         reader.follow(read_tutorial("The same service in Python", "Next steps"))
         reader.follow(read_tutorial("5.", "The same service in Python"))
+
+
+def test_porting_tutorial():
+    with create_reader() as reader:
+        example = "examples/port-from-cpg"
+        shutil.copytree(f"{TOP}/{example}", reader.directory / example)
+        reader.follow(read_document("doc/tutorials/porting.md"))
 
 
 def test_guide_to_own_storage():
