@@ -35,27 +35,30 @@ plugins:
             show_source: false
 nav:
   - Home: index.md
-  - Tutorials:
-      - tutorials/developer.md
-      - tutorials/operator.md
-  - How-to guides:
+  - Installation: how-to/install.md
+  - For authors of CPG programs:
+      - Tutorial: tutorials/porting.md
+      - Porting guide: reference/man/assent_porting.7.md
+  - For authors of classes:
+      - Tutorial: tutorials/developer.md
+      - explanation/state-machines.md
       - how-to/upgrade-application.md
       - how-to/repair-application.md
       - how-to/call-over-http.md
       - how-to/own-storage.md
       - how-to/use-the-store.md
-      - how-to/install.md
+  - For operators:
+      - Tutorial: tutorials/operator.md
       - how-to/runbook.md
-      - how-to/upgrade-from-0.10.md
       - how-to/pcs.md
-      - how-to/patroni.md
-      - how-to/postgresql-pacemaker.md
       - how-to/pacemaker-resources.md
+      - how-to/postgresql-pacemaker.md
+      - how-to/patroni.md
       - how-to/ctdb.md
       - how-to/kubernetes.md
       - how-to/etcd-migration.md
-  - Explanation:
-      - explanation/state-machines.md
+      - how-to/upgrade-from-0.10.md
+  - Concepts:
       - explanation/how-it-works.md
       - explanation/two-nodes.md
       - explanation/durability.md
@@ -77,14 +80,6 @@ nav:
       - reference/error-causes.md
       - reference/glossary.md
       - reference/stability.md
-      - reference/application-protocol.md
-      - reference/wire-format.md
-      - reference/ledger-format.md
-      - reference/kv-format.md
-      - reference/machine-format.md
-      - reference/snapshot-format.md
-      - reference/arbiter-format.md
-      - reference/etcd-format.md
       - reference/etcd-compatibility.md
   - Internals:
       - internals/architecture.md
@@ -92,3 +87,12 @@ nav:
       - internals/decisions.md
       - internals/testing.md
       - internals/etcd.md
+      - Formats:
+          - reference/application-protocol.md
+          - reference/wire-format.md
+          - reference/ledger-format.md
+          - reference/kv-format.md
+          - reference/machine-format.md
+          - reference/snapshot-format.md
+          - reference/arbiter-format.md
+          - reference/etcd-format.md
