@@ -1,5 +1,5 @@
 // Converts between JSON text and the MessagePack values of state machines. See JSON VALUES in
-// assentctl(8). A conversion passes on every value that does not match its type, because only the
+// assentctl-machine(8). A conversion passes on every value that does not match its type, because only the
 // replicas decide which arguments are valid, but refuses a value that they would misread. All
 // functions accept untrusted input.
 #pragma once

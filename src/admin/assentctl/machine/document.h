@@ -1,5 +1,5 @@
 // The checkpoint of a state machine as one MessagePack value, which can be printed and compared
-// without the application. See "machine dump" in assentctl(8).
+// without the application. See "machine dump" in assentctl-machine(8).
 #pragma once
 
 #include <string>
