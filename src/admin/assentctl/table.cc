@@ -138,6 +138,7 @@ const CommandTable& get_command_table() {
         {"history", "'assentctl repair new-history'"},
         {"ledger", "'assentctl debug ledger'"},
         {"loss", "'assentctl repair accept-loss'"},
+        {"machine hold", "'assentctl machine upgrade' to switch the version"},
         {"members", "'assentctl status' or 'assentctl member list'"},
         {"node list", "'assentctl status'"},
         {"outcome", "'assentctl debug outcome'"},

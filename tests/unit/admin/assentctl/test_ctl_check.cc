@@ -356,6 +356,7 @@ TEST_F(HealthCommands, CheckFailsWithoutTheStatusOfAnyGroup) {
 TEST_F(HealthCommands, FormerCommandsNameTheirSuccessor) {
     for (const Ids& words : {Ids{"cluster", "status"}, Ids{"node", "list"}})
         EXPECT_NE(daemon.run(words).err.find("Use 'assentctl status'"), std::string::npos);
+    EXPECT_NE(daemon.run({"machine", "hold"}).err.find("machine upgrade"), std::string::npos);
 }
 
 }  // namespace
