@@ -199,6 +199,8 @@ class Run {
             check_watches_of_lost_history();
         } else if (has_lost_all_states()) {
             world_.end_inconclusively("no application has the state of the compacted entries");
+        } else if (has_lost_all_entries()) {
+            world_.end_inconclusively("no ledger has any entry left");
         } else {
             world_.fail(FailureKind::liveness, "the nodes do not converge:" + describe_nodes());
         }
@@ -450,6 +452,8 @@ class Run {
                    world_.node(n).disk().synced().state.rolled_back;
         });
         const auto can_elect = [&](ArbiterId id) {
+            // A reverted configuration can name an arbiter whose disk has since been replaced.
+            if (!world_.arbiters().has_arbiter(id)) return false;
             InSyncSet set = record_of(id).in_sync;
             // A node does not use a reverted arbiter if another one has a newer set.
             for (size_t i = 0; i < world_.arbiters().size(); ++i) {
@@ -515,6 +519,15 @@ class Run {
                std::ranges::all_of(online_, [this](NodeId n) {
                    Node& node = world_.node(n);
                    return node.is_running() && node.needs_snapshot();
+               });
+    }
+
+    // Returns whether rollbacks have emptied every ledger, so that only a backup can help.
+    bool has_lost_all_entries() {
+        return !world_.ever_rolled_back_nodes().empty() && world_.cluster().decided() &&
+               std::ranges::all_of(world_.all_nodes(), [this](NodeId n) {
+                   const Node& node = world_.node(n);
+                   return node.is_running() && !node.replica().last().index;
                });
     }
 
@@ -585,6 +598,10 @@ class Run {
                             world_.cluster().decided().value, watchers_.describe_positions()));
             return;
         }
+        if (!wait_until([this] { return all_scrubbed() && all_applied(); })) {
+            fail_liveness("a damaged ledger is neither repaired nor reported");
+            return;
+        }
         if (restart_damaged_nodes() && !wait_until([this] { return all_applied(); })) {
             fail_liveness("a restart has not repaired a damaged ledger");
             return;
@@ -592,6 +609,14 @@ class Run {
         for (NodeId n : online_) {
             if (!world_.is_interrupted()) compare(n);
         }
+    }
+
+    // The simulated scrubber waits while its disk is busy, for example with preallocation.
+    bool all_scrubbed() {
+        return std::ranges::all_of(online_, [this](NodeId n) {
+            const Disk& disk = world_.node(n).disk();
+            return !disk.is_damaged() || disk.reports_damage();
+        });
     }
 
     // Follows "A ledger is damaged" in the runbook. Returns whether a node was restarted.
@@ -624,11 +649,11 @@ class Run {
 
     void fail_liveness(const std::string& description) {
         if (world_.is_interrupted()) return;
-        needs_operator_ = has_lost_quorum() || is_only_copy_offline() ||
-                          is_newest_copy_on_non_voter() || has_lost_all_states() ||
-                          is_in_sync_set_offline() || voter_change_needs_offline_node() ||
-                          reverted_config_needs_offline_node() || new_arbiters_lost() ||
-                          operator_.must_choose_history();
+        needs_operator_ =
+            has_lost_quorum() || is_only_copy_offline() || is_newest_copy_on_non_voter() ||
+            has_lost_all_states() || has_lost_all_entries() || is_in_sync_set_offline() ||
+            voter_change_needs_offline_node() || reverted_config_needs_offline_node() ||
+            new_arbiters_lost() || operator_.must_choose_history();
         if (needs_operator_) return world_.log("the faults explain why " + description);
         world_.fail(FailureKind::liveness, description + describe_nodes());
     }
