@@ -130,7 +130,10 @@ class ReplicaAccess {
             query.mutable_captured()->set_offset(bytes.size());
             const pb::MachineReply reply = read(query, node, failed_action);
             if (reply.captured().empty()) {
-                pause(failed_action + ": its replica has not saved the state. Check its log");
+                pause(failed_action +
+                      ": its replica has not saved the state, or another command has replaced the "
+                      "saved state. Check the replica's log, and run only one 'machine diff' or "
+                      "'machine dump' at a time");
                 continue;
             }
             time_limit_.record_progress();
