@@ -10,6 +10,7 @@ theme:
   palette:
     primary: blue grey
   features: [navigation.sections, navigation.top]
+extra_css: [site.css]
 markdown_extensions:
   - admonition
   - sane_lists

@@ -2,7 +2,7 @@
 
 EXTRA_DIST += SECURITY.md mkdocs.yml doc/Doxyfile doc/explanation doc/figures doc/how-to \
 	doc/index.md doc/internals doc/reference doc/tutorials tools/check-links \
-	tools/check-paths tools/collect-site-sources tools/mark-doc-comments
+	doc/site.css tools/check-paths tools/collect-site-sources tools/mark-doc-comments
 
 html-local: man3
 	rm -rf site-sources
