@@ -1,6 +1,7 @@
 #!/usr/bin/python3 -B
 """Tests of the scripts on which ./check and ./demo rely."""
 
+import glob
 import os
 import re
 import shutil
@@ -301,6 +302,15 @@ class Commands(unittest.TestCase):
 
 
 class Statements(unittest.TestCase):
+    def test_no_message_recommends_a_removed_command(self):
+        table = read("src/admin/assentctl/table.cc").partition(".successors")[2]
+        removed = re.findall(r'\{"([a-z ]+)", "', table)
+        self.assertIn("cluster status", removed)
+        for path in glob.glob("src/**/*.cc", root_dir=TOP, recursive=True):
+            code = re.sub(r'"\s+"', "", read(path))
+            found = re.findall(rf"'assentctl (?:-g \S+ )?({'|'.join(removed)})[ ']", code)
+            self.assertEqual(found, [], path)
+
     def test_documented_number_of_simulated_clusters_is_what_check_runs(self):
         total = sum(map(int, re.findall(r"(?m)^\d+", read("tests/sim/campaigns"))))
         stated = re.findall(r"([\d,]+)\s+simulated clusters", read("tests/stages.sh"))

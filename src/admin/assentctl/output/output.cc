@@ -152,8 +152,8 @@ Output format_outcome(const admin::Outcome& outcome) {
                                             fmt::join(outcome.unconfirmed_nodes, ", ")),
                      .has_heading = false,
                      .advice =
-                         "Stop each of them that is running but cut off. 'assentctl cluster "
-                         "status' shows when a node has the new settings."};
+                         "Stop each of them that is running but cut off. A node that reconnects "
+                         "withdraws the access within a few seconds."};
     return output;
 }
 
