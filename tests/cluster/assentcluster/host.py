@@ -193,6 +193,15 @@ class Host:
         """Runs a command on the host and returns the completed process."""
         return self.namespaces.run(argv, timeout=timeout, check=check)
 
+    def fill_store(self, keys, value_bytes, outstanding=8):
+        """Writes `keys` keys to the group kv, with the preload phase of assent-bench."""
+        options = f"--keys {keys} --value-size {value_bytes} -n {outstanding} -w 0 -d 0.1 -o json"
+        argv = [self.build.program("assent-bench"), "get", *options.split()]
+        # The report proves that all keys were written. The exit code would also require that a read
+        # completes within the 0.1 s of the measurement.
+        result = self.run(*argv, timeout=120, check=False)
+        assert result.stdout and not json.loads(result.stdout)["errors"], result
+
     def ctl(self, *arguments, timeout=5, as_json=True, group=None, limit=None, **run_options):
         """Runs `assentctl -t <timeout> <arguments>` and returns a CtlResult.
 

@@ -55,7 +55,7 @@ def test_state_machine_refuses_control_requests_without_admin_permission():
     with start_tenants(size=1, group_settings="write: nobody\n") as tenants:
         host = tenants.cluster[1]
         user = ["setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup"]
-        for command in ("checkpoint", "hold"):
+        for command in ("checkpoint", "clear"):
             argv = [*user, host.build.program("assentctl"), "-o", "json", "machine", command]
             result = host.namespaces.run(argv, check=False, timeout=20)
             error = json.loads(result.stdout)["error"]

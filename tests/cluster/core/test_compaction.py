@@ -102,21 +102,7 @@ def test_snapshot_transfer_resumes_after_link_failure():
     """
     with Cluster() as cluster:
         master = cluster.start()
-        master.run(
-            cluster.build.program("assent-bench"),
-            "get",
-            "--value-size",
-            "100000",
-            "--keys",
-            "6000",
-            "-n",
-            "8",
-            "-w",
-            "0",
-            "-d",
-            "0.1",
-            timeout=120,
-        )
+        master.fill_store(keys=6000, value_bytes=100000)
         cluster.wait_converged()
         lost = cluster.others(master.node)[0]
         lost.daemon.kill()
@@ -160,7 +146,7 @@ def test_snapshot_transfer_resumes_after_link_failure():
 def snapshot_senders(host):
     """Returns the sender of each snapshot transfer that the host has started, oldest first."""
     return [
-        int(line.split()[-1])
+        int(line.split()[-1].removeprefix("node"))
         for line in host.daemon.log_tail(2000)
         if "snapshot for the application from node" in line
     ]

@@ -105,21 +105,7 @@ def check_scans(cluster, master):
     master. At any time the key exists under at least one of its two names.
     """
     host = cluster.others(master.node)[0]
-    host.run(
-        host.build.program("assent-bench"),
-        "get",
-        "--value-size",
-        "16",
-        "--keys",
-        "25000",
-        "-n",
-        "256",
-        "-w",
-        "0",
-        "-d",
-        "0.1",
-        timeout=60,
-    )
+    host.fill_store(keys=25000, value_bytes=16, outstanding=256)
     names = ["before", "zzz"]
     moving, moves = True, 0
     assert host.put(names[0], "v").rc == 0
@@ -183,18 +169,4 @@ def test_memory_and_session_count_stay_bounded():
 
 def fill_store(host, megabytes):
     """Writes `megabytes` of 100 kB values for the greedy clients to scan."""
-    host.run(
-        host.build.program("assent-bench"),
-        "get",
-        "--value-size",
-        "100000",
-        "--keys",
-        str(megabytes * 10),
-        "-n",
-        "8",
-        "-w",
-        "0",
-        "-d",
-        "0.1",
-        timeout=60,
-    )
+    host.fill_store(keys=megabytes * 10, value_bytes=100000)

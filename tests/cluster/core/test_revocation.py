@@ -182,15 +182,30 @@ def test_outdated_peer_does_not_lock_out_a_node_that_restarts_without_a_quorum()
         assert succeeds(restarted, as_nobody(restarted), *LOCAL_READ)
 
 
-def test_cpg_program_starts_without_the_settings_group_and_is_cut_off_by_newer_permissions():
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_cpg_program_starts_without_the_settings_group_and_waits_for_newer_permissions(is_revoked):
     with subscriber_cluster("kv.write: nobody\n") as cluster, Members() as members:
         cluster.start()
         with cluster[3].block_settings():
-            first, second, refused = members.start_joined(cluster, launcher=NOBODY)
-            assert cluster[1].ctl("config", "set", "--yes", "kv.read=games", limit=60).rc == 0
-            wait_view([first, second])
+            first, second = members.start_joined(cluster.others(3))
+            refused = members.start(cluster[3], launcher=NOBODY)
+            wait_view([first, second, refused])
+            change = "kv.write=games" if is_revoked else "kv.read=games"
+            result = cluster[1].ctl("config", "set", "--yes", change, limit=60)
+            assert result.rc == (113 if is_revoked else 0), result
+            ask_status = [*NOBODY, cluster.build.program("assentctl"), "-g", "kv", "status"]
+            wait_for(
+                lambda: cluster[3].run(*ask_status, check=False).returncode,
+                60,
+                "node 3 to refuse its clients",
+            )
             first.send_line("send confidential")
             second.wait_message("confidential")
-        wait_view([first, second, refused])
-        assert not refused.messages()
+            cluster.wait_converged()
+            assert not refused.messages()
+        if is_revoked:
+            wait_view([first, second])
+            assert not refused.messages()
+        else:
+            refused.wait_message("confidential")
         check_order([first, second, refused])
