@@ -23,7 +23,7 @@ STEPS = {
     "save": "the current data is saved",
     "retire": "setting this node's data aside",
     "wait": "until earlier leases",
-    "bootstrap": "bootstrapping the cluster from a snapshot",
+    "bootstrap": "bootstrapping the group from a snapshot",
     "join": "Wait for the other nodes",
 }
 
@@ -90,6 +90,8 @@ def test_survivor_keeps_quorum_during_repairs():
             for arguments in (("replica", backup), ("new-history", "--yes")):
                 result = alpha.ctl("repair", *arguments, timeout=60)
                 assert result.rc == 0, str(result)
+                # The daemon notices only at its next tick that the store has finished loading.
+                wait_for(lambda: alpha.status()["can_write"], 30, "writes to resume")
                 assert alpha.put("k", "v", timeout=30).rc == 0
 
 
