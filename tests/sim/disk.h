@@ -104,6 +104,8 @@ class Disk {
     // Reports the free space if it has changed. After a start, it counts as sufficient until this
     // call.
     void check_space();
+    // Sets the state that check_space() has last reported, which a memory snapshot includes.
+    void set_reported_space(DiskSpace space) { space_ = space; }
     // Kills the process or cuts the power just before the nth file operation from now.
     void crash_at(uint64_t nth, ExitCause cause);
     // Schedules a second crash, counted from the one that crash_at() scheduled.

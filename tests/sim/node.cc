@@ -318,6 +318,8 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
             std::ranges::for_each(requests->writes, mark);
             std::ranges::for_each(requests->reads, mark);
         }
+        if (const auto* change = std::get_if<event::DiskSpaceChanged>(&event))
+            disk_.set_reported_space(change->space);
         const Update update = replica->step(now, std::move(replayed), wall_ms);
         if (update.arbiters) arbiters = *update.arbiters;
     }
