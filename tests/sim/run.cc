@@ -180,6 +180,7 @@ class Run {
     // After an unavoidable loss or outage, checks that all nodes reach the same state and accept
     // writes again, if necessary with the operator's help.
     void check_convergence() {
+        has_lost_last_copy_ = world_.durability().find_exception() == Exception::no_intact_copy;
         online_ = world_.all_nodes();
         nemesis_.stop({});
         clients_.stop();
@@ -513,9 +514,9 @@ class Run {
                });
     }
 
-    // Returns whether rollbacks have erased every application state that a ledger can continue.
+    // Returns whether disk faults have erased every application state that a ledger can continue.
     bool has_lost_all_states() {
-        return !world_.ever_rolled_back_nodes().empty() &&
+        return (!world_.ever_rolled_back_nodes().empty() || has_lost_last_copy_) &&
                std::ranges::all_of(online_, [this](NodeId n) {
                    Node& node = world_.node(n);
                    return node.is_running() && node.needs_snapshot();
@@ -787,6 +788,8 @@ class Run {
     Operator operator_{world_};
     // The faults have left a state that needs the offline nodes or an operator.
     bool needs_operator_ = false;
+    // Whether a confirmed write had no intact copy before the operator could discard any data.
+    bool has_lost_last_copy_ = false;
     int64_t faults_from_ = 0;
     int64_t limit_ = 0;
     // The nodes that run during the recovery phase.
