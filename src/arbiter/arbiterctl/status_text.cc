@@ -141,6 +141,7 @@ std::string format_summary(const pb::ArbiterStatus& status) {
     std::map<pb::Site::State, size_t> site_counts;
     for (const pb::Site& site : status.sites()) ++site_counts[site.state()];
     std::vector<std::string> states;
+    states.reserve(site_counts.size());
     for (const auto& [state, count] : site_counts)
         states.push_back(fmt::format("{} {}", count, arbiter::name_state(state)));
     if (!states.empty()) text += fmt::format("Clusters by state: {}.\n", fmt::join(states, ", "));

@@ -329,7 +329,7 @@ void Participation::on_sent(assent_handle_t handle, const assent_reply_t* reply,
                          fmt::format("a message to group '{}' has failed: {}", self.group_,
                                      reply->reason),
                          Audience::administrator);
-    self.queue_.push({[error] { throw error; }});
+    self.queue_.push({[error] { throw CpgError(error); }});
 }
 
 void Participation::on_acked(assent_handle_t handle, const assent_reply_t* reply, void* user) {

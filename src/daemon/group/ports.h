@@ -189,6 +189,7 @@ class Ledger {
     using PointFn = std::function<void(CompactionPointPtr)>;
     virtual void retain_backlog(std::optional<Index> /*after*/) {}
     virtual uint64_t measure_backlog(Index /*after*/) const { return 0; }
+    // NOLINTNEXTLINE(performance-unnecessary-value-param): the overrides keep the callback.
     virtual void read_backlog_point(Reader /*peer*/, PointFn /*done*/) {}
     // Persistently records how the application's state differs from that of the other nodes. An
     // empty string clears the record.
