@@ -12,7 +12,7 @@ from .load import GROUPS
 from .servers import APPLICATIONS
 
 # These are exit codes of assentctl.
-NOT_FOUND, ALREADY_EXISTS = 105, 108
+INVALID_CONFIGURATION, NOT_FOUND, ALREADY_EXISTS = 78, 105, 108
 # The ledgers are small so that they are compacted often.
 ASSENT_CONF = f"""\
 assent {{
@@ -319,6 +319,33 @@ def skip_command(site):
     site.administer(node, f"-g machine repair skip {position}")
 
 
+def boot_without_one_node(site):
+    absent = site.choose_node()
+    survivors = site.list_others(absent)
+    site.is_intact = False
+    with faults.switch_off(*site.servers):
+        for server in site.servers:
+            if server is not absent:
+                server.power_on()
+        for node in survivors:
+            site.complete(node, "repair end-wait --yes")
+        site.load.wait_progress(survivors, 60, "writes without the absent node")
+
+
+def force_quorum(site):
+    """The load continues, so the models fail if a group takes the forced quorum for its own."""
+    survivor = site.choose_node()
+    site.is_intact = False
+    with faults.switch_off(*(server for server in site.servers if server is not survivor)):
+        site.wait(lambda: not survivor.host.corosync_view()[0], "the loss of quorum")
+        # Only two nodes have the quorum device, without which the command refuses.
+        refusals = [] if site.needs_arbiter else [INVALID_CONFIGURATION]
+        site.complete(survivor, "repair force-quorum --yes", refusals)
+        assert survivor.host.corosync_view()[0] == site.needs_arbiter, "the quorum is wrong"
+        assert site.try_command(survivor, "-t 3 put forced 1")[0], "a minority confirmed a write"
+    site.administer(survivor, "repair force-quorum --end --yes")
+
+
 def recover_from_one_node(site):
     survivor = site.choose_node()
     windows = site.load.open_windows()
@@ -403,6 +430,8 @@ ALL_EVENTS = (
     *LOCAL_EVENTS,
     upgrade_machine,
     skip_command,
+    boot_without_one_node,
+    force_quorum,
     recover_from_one_node,
     revert_all_nodes,
     rebuild_from_backup,
