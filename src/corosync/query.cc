@@ -1,5 +1,6 @@
 #include "corosync/query.h"
 
+#include <algorithm>
 #include <atomic>
 #include <future>
 #include <thread>
@@ -46,6 +47,14 @@ CorosyncInfo query_corosync() {
     Votequorum votequorum;
     VoteCounts counts;
     if (votequorum.open() == CS_OK && votequorum.read_counts(counts) == CS_OK) info.votes = counts;
+    const auto local = std::ranges::find(info.nodes, cluster.local, &Node::id);
+    uint32_t local_votes = 1;
+    if (info.votes && local != info.nodes.end() && local->votes)
+        votequorum.read_votes(cluster.local, local_votes);
+    info.is_vote_ignored =
+        local_votes == 0 ||
+        (info.keys.contains("quorum.device.model") &&
+         section_of(info.keys, "runtime.votequorum")["qdevice_can_operate"] == "0");
     return info;
 }
 

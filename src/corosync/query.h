@@ -23,6 +23,8 @@ struct CorosyncInfo {
     // The cmap keys of the configuration, and the runtime keys that corosync derives from it.
     Section keys;
     std::optional<VoteCounts> votes;
+    // True if votequorum ignores a vote that `keys` gives to this node or to a quorum device.
+    bool is_vote_ignored = false;
     // DeviceState::problem, as assentd has published it.
     std::string device_problem;
     // The nodes with the addresses that corosync uses. Empty if they could not be read.

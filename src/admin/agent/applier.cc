@@ -248,6 +248,7 @@ void Applier::apply(std::optional<pb::ClusterSettings> document, bool is_local) 
         print_progress(fmt::format("Applying version {} of the settings to {}", document->version(),
                                    kCorosyncConfPath));
         needs_reload_ = true;
+        has_repeated_reload_ = false;
         rewrite_file(kCorosyncConfPath, next);
     }
     written_version_ = document->version();
@@ -260,13 +261,22 @@ void Applier::reload_corosync() {
     std::optional<CorosyncInfo> corosync = query();
     // The flag stays set, because a corosync that is starting may have read the old file.
     if (corosync && corosync->not_running) return;
-    if (!has_loaded_conf(corosync)) {
+    // votequorum can keep a value that a reload has deleted, until the next reload
+    // (findings/listing-outlasts-reload.sh).
+    const auto should_reload = [&] {
+        return !has_loaded_conf(corosync) || (corosync->is_vote_ignored && !has_repeated_reload_);
+    };
+    while (should_reload()) {
         pb::AgentRequest request;
         request.mutable_sync()->set_version(written_version_);
         lock.unlock();
         const auto replies = call_agents(list_other_members(corosync), request);
         lock.lock();
-        if (!has_loaded_conf(query())) request_reload(replies);
+        corosync = query();
+        if (should_reload()) {
+            request_reload(replies);
+            has_repeated_reload_ = has_loaded_conf(corosync);
+        }
         // The exit code is not reliable (findings/failed-reload-exits-0.sh).
         if (!has_loaded_conf(corosync = query()))
             fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");

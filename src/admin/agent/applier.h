@@ -46,6 +46,8 @@ class Applier {
     uint64_t written_version_ = 0;
     // It starts as true, because an earlier process may have stopped between the two steps.
     bool needs_reload_ = true;
+    // True if corosync has loaded the current file twice. A third reload would not help.
+    bool has_repeated_reload_ = false;
     admin::IntentWatch intents_;
 };
 

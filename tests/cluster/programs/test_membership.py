@@ -28,6 +28,18 @@ from assentcluster.process import Process
 
 pytestmark = pytest.mark.time_limit(400)
 
+# Makes votequorum keep a deleted quorum_votes (findings/listing-outlasts-reload.sh).
+RELOAD_DURING_LISTING = """
+import subprocess
+from ctypes import CDLL, byref, c_uint64, create_string_buffer
+cmap = CDLL("libcmap.so.4")
+handle, iterator, name = c_uint64(), c_uint64(), create_string_buffer(256)
+cmap.cmap_initialize(byref(handle))
+cmap.cmap_iter_init(handle, b"nodelist.", byref(iterator))
+while cmap.cmap_iter_next(handle, iterator, name, None, None) == 1:
+    if name.value.endswith(b".quorum_votes"):
+        subprocess.run(["corosync-cfgtool", "-R"], check=True)
+"""
 # Sends only the decisive request of `repair accept-loss`, like a command that is killed afterwards.
 ACCEPT_LOSS = """
 import socket, sys
@@ -158,6 +170,34 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
         wait_writable(alpha)
         assert alpha.ctl("put", "k", "v", group="jobs").rc == 0 and list_nodes(alpha) == ["node1"]
         assert "last-node" in operator.ctl(alpha, "cluster leave --yes", 107)
+
+
+@pytest.mark.parametrize("has_device", [pytest.param(True, marks=pytest.mark.ci), False])
+def test_agent_restores_a_vote_that_corosync_ignores_after_a_reload(has_device):
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        if has_device:
+            set_up_pair(operator, arbiter)
+        else:
+            set_up_nodes(operator, alpha, beta)
+
+        def has_all_votes():
+            status = alpha.run("corosync-quorumtool", "-s", check=False).stdout
+            keys = alpha.run("corosync-cmapctl", "runtime.votequorum.").stdout
+            return f"Total votes: {2 + has_device}" in " ".join(status.split()) and (
+                "qdevice_can_operate (u8) = 0" not in keys
+            )
+
+        wait_for(has_all_votes, 30, "all votes")
+        operator.systemctl(alpha, "stop", "assent-agent")
+        conf, line = alpha.read_conf(), f"nodeid: {beta.node if has_device else alpha.node}\n"
+        alpha.write_conf(conf.replace(line, line + "quorum_votes: 0\n"))
+        alpha.run("corosync-cfgtool", "-R")
+        alpha.write_conf(conf)
+        alpha.run(sys.executable, "-c", RELOAD_DURING_LISTING)
+        assert not has_all_votes()
+        operator.systemctl(alpha, "start", "assent-agent")
+        wait_for(has_all_votes, 30, "the agent to restore the vote")
+        wait_no_findings(alpha, beta)
 
 
 def test_only_current_copy_is_not_removed():
