@@ -14,8 +14,14 @@ FAILOVER_LIMIT_S = 20
 TOLERANCES = {"MiB of memory": 48, "descriptors": 24, "MiB on disk": 64}
 
 
-def list_findings(node):
-    return node.host.ctl("check", timeout=20, limit=60).json["findings"]
+def list_findings(node, only_local=False):
+    health = node.host.ctl("check", timeout=20, limit=60).json
+    others = {other["node"] for other in health["nodes"] if other["name"] != health["seen_from"]}
+    return [
+        finding
+        for finding in health["findings"]
+        if not (only_local and finding["nodes"] and others.issuperset(finding["nodes"]))
+    ]
 
 
 def find_objections(site, node):
@@ -33,7 +39,7 @@ def find_objections(site, node):
 def apply_remedies(site):
     """Does what `check` asks of the operator on any node."""
     for node in site.nodes:
-        for finding in list_findings(node) if node.units["assentd"].alive else ():
+        for finding in list_findings(node, only_local=True) if node.units["assentd"].alive else ():
             text = finding["cause"] + finding["remedy"]
             if match := re.search(r"(/var/lib/\S+) is .*remove the file", text):
                 site.log(f"  removing {match[1]} on {node}, as check advises")
