@@ -141,7 +141,8 @@ def drain_and_restart(site):
     node = site.choose_victim()
     site.administer(node, "-t 30 node drain")
     node.systemctl("restart", *faults.choose_some(site.rng, ("assentd", "corosync")))
-    site.complete(node, "-t 60 wait redundant")
+    # Each attempt is short, because a fault may need a remedy between the attempts.
+    site.complete(node, "-t 5 wait redundant")
 
 
 def drain_and_resume(site):
@@ -219,7 +220,7 @@ def upgrade_machine(site):
     application = site.read_status(site.choose_node(), "machine")["application"]
     assert application["active_version"] == old_version, "the group switched by itself"
     site.administer(site.choose_node(), "-g machine machine upgrade")
-    site.complete(site.choose_node(), f"-g machine -t 60 wait version {old_version + 1}")
+    site.complete(site.choose_node(), f"-g machine -t 5 wait version {old_version + 1}")
 
 
 # ---- Membership
