@@ -207,12 +207,13 @@ Plan plan_import(const status::Status& status, const std::string& directory,
     if (is_built_in(status.application.kind)) {
         plan.refuse(checks::kOtherApplication,
                     "the group has no attached application that could have existing data");
+    } else if (!copy.empty()) {
+        // The application may be unable to attach until the import has created the new history.
+        plan.consequences.push_back(fmt::format("The interrupted import continues from {}.", copy));
     } else if (status.application.state == status::Health::absent ||
                status.application.state == status::Health::failed) {
         plan.refuse(checks::kNoData, "the application on this node cannot provide its data: " +
                                          status.application.reason);
-    } else if (!copy.empty()) {
-        plan.consequences.push_back(fmt::format("The interrupted import continues from {}.", copy));
     } else if (is_restore_interrupted(status)) {
         plan.refuse(checks::kNoData,
                     "an import or a restore of the group is unfinished. Repeat that command on its "

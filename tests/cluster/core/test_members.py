@@ -19,7 +19,7 @@ from assentcluster.cpg_members import (
     subscriber_cluster,
     wait_view,
 )
-from assentcluster.process import ProcessGroup, output_lines
+from assentcluster.process import Process, ProcessGroup, output_lines
 from assentcluster.state_backup import restore_state
 
 pytestmark = pytest.mark.time_limit(240)
@@ -648,8 +648,17 @@ def test_import_gives_all_nodes_the_data_of_one():
             command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
             assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
             assert cluster[3].ctl(*command, "--yes").rc == 78, "node 3 has no data"
-            # This attempt is killed after it has replaced the ledgers, before it loads the data.
+            # This attempt is killed while the node has no history, so no application can attach.
             argv = (cluster[2].build.program("assentctl"), *command, "--yes")
+            first = Process(
+                "the import", cluster[2].namespaces, argv, f"{cluster.directory}/import"
+            )
+            first.start()
+            log = pathlib.Path(cluster[2].daemon.log)
+            wait_for(lambda: "data aside" in log.read_text("utf-8"), 60, "the retirement", 0.005)
+            first.kill()
+            wait_for(lambda: "cannot attach" in log.read_text("utf-8"), 30, "the refusal")
+            # This attempt is killed after it has replaced the ledgers, before it loads the data.
             killed = cluster[2].run(
                 "env", "ASSENT_STOP_AFTER_STEP=4", *argv, timeout=90, check=False
             )

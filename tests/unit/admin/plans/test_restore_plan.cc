@@ -157,6 +157,7 @@ TEST_F(PlanRestore, ImportNeedsAnAttachedApplicationWithExistingData) {
     status_.is_restoring = true;
     status_.can_write = false;
     EXPECT_STREQ(refuse(), "no-data");
+    status_.application.state = status::Health::absent;
     EXPECT_TRUE(plan_import(status_, "/backups", "/backups/copy").refusals.empty());
     status_.is_restoring = false;
     status_.application.state = status::Health::failed;
