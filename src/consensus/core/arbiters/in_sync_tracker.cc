@@ -83,7 +83,7 @@ void InSyncTracker::review() {
         !required_members_.empty() && 2 * required_members_.size() <= log_.config().voters.size();
     if (!is_quorum_silent && !is_minority) return;
     arbiters_.send_request(ArbiterQuery{}, [&](ArbiterId id) {
-        return !is_missing_newest_set(id) &&
+        return !needs_newest_set(id) &&
                (is_quorum_silent || !arbiters_.has_recent_record(id, kRetirementCheckUs));
     });
 }
@@ -112,7 +112,7 @@ bool InSyncTracker::maybe_propose_set() {
     if (is_exclusion(members)) {
         // An excluded node cannot take over, so this master must first ensure that the fault is not
         // its own, and that the other groups do not need that node (rule R21).
-        const auto is_up_to_date = [this](ArbiterId id) { return !is_missing_newest_set(id); };
+        const auto is_up_to_date = [this](ArbiterId id) { return !needs_newest_set(id); };
         if (!arbiters_.poll_bid(members, is_up_to_date)) return true;
         if (!joining_members_.empty()) return true;
     } else {
@@ -147,8 +147,9 @@ bool InSyncTracker::is_exclusion(const std::vector<Member>& members) const {
     });
 }
 
-bool InSyncTracker::is_missing_newest_set(ArbiterId id) const {
-    return !proposed_sets_.empty() && !proposed_sets_.back().recorded_by.contains(id);
+bool InSyncTracker::needs_newest_set(ArbiterId id) const {
+    return !proposed_sets_.empty() &&
+           (!proposed_sets_.back().recorded_by.contains(id) || arbiters_.can_verify(id));
 }
 
 void InSyncTracker::send_newest_set() {
@@ -160,9 +161,7 @@ void InSyncTracker::send_newest_set() {
     const bool is_overdue = is_recorded(newest)
                                 ? context_.elapsed_us(newest.proposed_at_us) >= bids.max_delay_us()
                                 : bids.is_overdue();
-    const auto needs_set = [this](ArbiterId id) {
-        return is_missing_newest_set(id) || arbiters_.can_verify(id);
-    };
+    const auto needs_set = [this](ArbiterId id) { return needs_newest_set(id); };
     arbiters_.send_request(newest.set, needs_set, is_overdue);
 }
 
