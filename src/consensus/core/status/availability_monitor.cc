@@ -280,8 +280,11 @@ WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
     if (voter_health_.is_master_blocked_by_other_history())
         return lasting_outage(
             reason_with_problems(ReasonCode::histories_diverged, voter_health_.list_problems()));
-    const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };
-    if (arbiters_.is_majority_waiting() && !is_quorum(in_sync_.quorum(), is_present))
+    const auto can_acknowledge = [this](const Voter& voter) {
+        const Status* status = peers_.latest_status(voter.node);
+        return peers_.is_present(voter) && !(status && status->is_silent);
+    };
+    if (arbiters_.is_majority_waiting() && !is_quorum(in_sync_.quorum(), can_acknowledge))
         return lasting_outage({ReasonCode::arbiters_booting});
     std::vector<Voter> healthy;
     for (const auto* voters : {&log_.config().voters, &log_.config().outgoing}) {

@@ -345,6 +345,47 @@ TEST_F(TwoNodeInSyncSetTest, SetIsRecordedAgainAfterArbiterRollback) {
     EXPECT_EQ(record.in_sync, newest);
 }
 
+// The arbiter has restarted, and waits until a master with a proved quorum sends its set.
+struct WaitingArbiterTest : TwoNodeInSyncSetTest {
+    void restart_arbiter() {
+        bench.deliver(event::ArbiterConnection{"a", ArbiterId()});
+        bench.take_arbiter_requests();
+        bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+        const uint64_t id = bench.take_arbiter_requests().back().id;
+        bench.deliver(event::ArbiterResponse{"a", id, false, record, /*is_waiting=*/true});
+    }
+};
+
+// Only the response to the latest request counts. Two requests would displace each other, and each
+// of their responses could cause both to be sent again.
+TEST_F(WaitingArbiterTest, NoBidOrQueryDisplacesTheVerifyingSet) {
+    restart_arbiter();
+    bench.run_as_master(200'000, {2});
+    lose_node_2();
+    bench.run_as_master(2'000'000, {});
+    const std::vector<OutgoingArbiterRequest> requests = bench.take_arbiter_requests();
+    const auto is_set = [](const OutgoingArbiterRequest& sent) {
+        return std::holds_alternative<InSyncSet>(sent.request);
+    };
+    const auto first_set = std::ranges::find_if(requests, is_set);
+    const auto last_set = std::find_if(requests.rbegin(), requests.rend(), is_set);
+    ASSERT_GT(std::ranges::count_if(requests, is_set), 1);
+    EXPECT_EQ(last_set->id, first_set->id);
+}
+
+TEST_F(WaitingArbiterTest, MasterReportsTheWaitIfItsPeerWaitsToo) {
+    restart_arbiter();
+    Status booted = bench.peer_status();
+    booted.ballot = bench.view().state.ballot;
+    booted.last = bench.view().last;
+    booted.connections = {NodeId(1)};
+    booted.is_silent = true;
+    bench.receive(2, booted);
+    bench.run_as_master(200'000, {});
+    ASSERT_TRUE(bench.replica().is_master());
+    EXPECT_EQ(bench.availability().reason.code, ReasonCode::arbiters_booting);
+}
+
 // After a restore, an epoch number was used twice, so the arbiter's record may describe a different
 // history.
 TEST(InSyncSetRegression, SetWithDifferentEpochDigestDoesNotElectNode) {
