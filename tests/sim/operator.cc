@@ -62,7 +62,13 @@ void Operator::read_statuses() {
         const auto is_advised = [&](std::string_view command) {
             return advises(reason, command) || advises(responses_[n], command);
         };
-        if (is_advised("repair end-wait")) end_wait(node);
+        if (is_advised("repair end-wait' on each running node")) {
+            for (const NodeId other : world_.all_nodes()) {
+                if (world_.node(other).is_running()) end_wait(world_.node(other));
+            }
+        } else if (is_advised("repair end-wait")) {
+            end_wait(node);
+        }
         if (advises(reason, "repair accept-loss") &&
             (!behind || node.replica().last() > behind->replica().last()))
             behind = &node;
