@@ -381,11 +381,11 @@ void DurabilityOracle::on_disk_loss(NodeId n, uint64_t end, bool is_new_voter) {
     has_injected_loss_ = true;
     if (is_new_voter) {
         host.shortened_to.reset();
-        host.forgotten_ballot = Epoch();
     } else {
         host.shortened_to = end;
-        host.forgotten_ballot = std::max(host.forgotten_ballot, ballot);
     }
+    // This also applies to a wiped disk, because an image may be restored onto it.
+    host.forgotten_ballot = std::max(host.forgotten_ballot, ballot);
     // An epoch can be used twice if no voter's disk remembers it, because an election waits for no
     // other node (rule R23).
     has_lost_only_ballot_ |= std::ranges::none_of(hosts_, [&](const auto& other) {
