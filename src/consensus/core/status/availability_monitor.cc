@@ -238,7 +238,14 @@ Reason AvailabilityMonitor::explain_election_obstacle() const {
         return {ReasonCode::non_voter_is_ahead, node};
     if (Reason missing = explain_missing_voters()) return missing;
     if (Reason booting = explain_startup_wait()) return booting;
-    if (voter_health_.has_enough_electors()) return {};
+    if (voter_health_.has_enough_electors()) {
+        // The arbiters may have to replace a voter that is present but cannot vote.
+        const auto can_vote = [this](const Voter& voter) { return voter_health_.can_vote(voter); };
+        const bool needs_arbiters = !is_majority(log_.config(), can_vote);
+        if (needs_arbiters && arbiters_.is_majority_waiting())
+            return {ReasonCode::arbiters_booting};
+        return {};
+    }
     // Enough voters are present, so some of them must have diverged or been rolled back.
     const bool histories_have_diverged =
         std::ranges::any_of(log_.config().voters, [this](const Voter& voter) {

@@ -31,6 +31,9 @@ class VoterHealth {
     // Returns whether the voters that `filter` selects could confirm writes or elect a master,
     // counting the expected votes of the connected arbiters.
     bool can_form_quorum(const VoterFilter& filter) const;
+    // Returns whether `voter` is present and can be expected to vote for this node. A voter may be
+    // unable to do so if its ledger was rolled back or has diverged from this node's ledger.
+    bool can_vote(const Voter& voter) const;
     // Returns whether enough voters are present and able to vote for this node's history.
     bool has_enough_electors() const;
     // Returns whether this node is a master whose every quorum needs a voter with another history.
@@ -59,9 +62,6 @@ class VoterHealth {
     Reason explain_lack_of_space() const;
 
   private:
-    // Returns whether `voter` is present and can be expected to vote for this node. A voter may be
-    // unable to do so if its ledger was rolled back or has diverged from this node's ledger.
-    bool can_vote(const Voter& voter) const;
     Position last_entry_of(NodeId node) const;
     bool is_best_ledger_unelectable() const;
     // Returns the problem that the master's progress record shows for `voter`, or

@@ -348,6 +348,21 @@ TEST_F(BootedNodeTest, AdvisesRecoveryIfMostRecentLedgerCannotBeElected) {
     EXPECT_EQ(bench->availability().reason.code, ReasonCode::rollback_needs_all_nodes);
 }
 
+// Three of four nodes are present, but the rolled-back one cannot vote without the fourth voter.
+TEST_F(BootedNodeTest, NamesWaitingArbiterThatMustReplaceRolledBackVoter) {
+    bench.emplace(4, Bench::member_state(1), Bench::ledger_with_arbiter(4, 1));
+    bench->replace_disk(4);
+    bench->connect_all_nodes();
+    Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
+    for (const uint32_t node : {3, 4}) bench->receive(node, status);
+    status.rolled_back = true;
+    bench->receive(2, status);
+    bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+    const uint64_t id = bench->take_arbiter_requests().back().id;
+    bench->deliver(event::ArbiterResponse{"a", id, false, {}, /*is_waiting=*/true});
+    EXPECT_EQ(bench->availability().reason.code, ReasonCode::arbiters_booting);
+}
+
 // Node 1 is the master of three voters, and has inherited the undecided write at index 2. Its
 // application rejects that write.
 struct InheritedWriteTest : testing::Test {
