@@ -172,7 +172,10 @@ void Membership::on_events(pb::MemberEvents&& frame) {
     if (shared->has_joined() && stage_ == Stage::joining) {
         stage_ = Stage::member;
         state_.join.mutable_member()->set_join_index(shared->joined().join_index());
-        state_.cluster = {requests_.cluster().high, requests_.cluster().low};
+        // A session that began before the node had a history knows no cluster. The response to a
+        // keepalive has then supplied it.
+        if (const assent_cluster_id_t cluster = requests_.cluster(); cluster.high || cluster.low)
+            state_.cluster = {cluster.high, cluster.low};
         state_.contact_at = Clock::now();
         if (!state_.leave_after) {
             state_.deadline = kNever;

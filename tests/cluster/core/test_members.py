@@ -303,6 +303,29 @@ def test_membership_lasts_as_long_as_the_handle():
         check_order([sender, sleeper])
 
 
+def test_process_that_started_before_the_group_keeps_its_next_membership_in_a_restart():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start_corosync()
+        cluster[3].daemon.start()
+        wait_for(cluster[3].status, 20, "assentd to start")
+        early = members.start(cluster[3], redelivery="r")
+        assert early.ask("try refused", "tried")["tried"] == TRY_AGAIN
+        for host in cluster.others(3):
+            host.daemon.start()
+        cluster.wait_master()
+        witness = members.start(cluster[1])
+        wait_view([witness, early])
+        cluster.switch.cut(3)
+        wait_view([witness])
+        cluster.switch.heal()
+        wait_view([witness, early])
+        cluster[3].daemon.stop()
+        cluster[3].daemon.start()
+        early.send_line("send restarted")
+        witness.wait_message("restarted")
+        assert list_departures(witness) == [early.address + [NODEDOWN]]
+
+
 def test_replaced_process_sees_the_messages_of_its_successor_as_repeated():
     with subscriber_cluster() as cluster, Members() as members:
         cluster.start()
