@@ -84,8 +84,8 @@ class InSyncTracker {
 
     // Returns whether a majority of the arbiters has recorded `proposed`.
     bool is_recorded(const ProposedSet& proposed) const;
-    // Returns whether the arbiter `id` has yet to record the newest set, or waits for that set after
-    // a start (rule R23). Such an arbiter must get no other request, which would displace the set.
+    // Returns whether the arbiter `id` has yet to record the newest set, or waits for that set
+    // after a start (rule R23). Any other request to such an arbiter would displace the set.
     bool needs_newest_set(ArbiterId id) const;
     // Returns whether `members` omits a voter that the newest set contains. Before the first set of
     // an epoch, every voter is treated as a member.
