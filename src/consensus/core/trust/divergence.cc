@@ -8,6 +8,7 @@
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
+#include "consensus/core/membership/voter_sets.h"
 #include "consensus/core/options.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/replication/follower.h"
