@@ -12,6 +12,7 @@
 #include "admin/assentctl/table.h"
 #include "admin/diagnosis/overview.h"
 #include "common/settings/agent_report.h"
+#include "common/settings/config.h"
 #include "common/text/table.h"
 
 namespace assent::ctl {

@@ -4,6 +4,7 @@
 #include <span>
 
 #include "admin/assentctl/commands/acks.h"
+#include "admin/diagnosis/finding.h"
 #include "admin/diagnosis/number_format.h"
 #include "admin/plans/backlog.h"
 #include "common/text/table.h"

@@ -18,6 +18,8 @@
 #include "common/base/clock.h"
 #include "common/base/files.h"
 #include "admin/assentctl/commands/health.h"
+#include "admin/assentctl/context.h"
+#include "admin/assentctl/output/output.h"
 #include "admin/assentctl/output/status_text.h"
 #include "admin/assentctl/table.h"
 #include "common/base/process.h"
