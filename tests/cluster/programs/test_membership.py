@@ -164,7 +164,8 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
             operator.ctl(alpha, "cluster remove node2 --yes")
             load.wait_confirmed(time.monotonic())
         assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
-        wait_for(lambda: not beta.status()["quorate"], 20, "the removed host to lose its quorum")
+        # The agent can close the groups of the removed host first, so the test asks corosync.
+        wait_for(lambda: not beta.corosync_view()[0], 20, "the removed host to lose its quorum")
         assert "assentctl cluster leave" in str(find_outage_risks(beta))
         operator.ctl(beta, "cluster leave --yes")
         wait_writable(alpha)
