@@ -149,6 +149,8 @@ class Site(Operator):
             if code not in (0, *done_codes):
                 apply_remedies(self)
                 raise ValueError(output)
+            # An earlier attempt may have taken effect just before it was killed.
+            self.completed_commands.add(command)
             return [output]
 
         return self.wait(attempt, f"'assentctl {command}' to succeed", 60, 3)[0]
