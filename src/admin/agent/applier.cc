@@ -3,6 +3,7 @@
 #include <corosync/corotypes.h>
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <set>
 
 #include "client/services/local_settings.h"
@@ -17,6 +18,8 @@ using namespace admin;
 namespace {
 
 constexpr Seconds kCorosyncTimeout(5);
+// corosync 3.1.7 has crashed when a reload that seemed to have had no effect was repeated at once.
+constexpr Seconds kReloadRetryDelay(15);
 
 Nodelist list_other_nodes() {
     Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
@@ -94,12 +97,14 @@ void require_no_pending_edit() {
                         keys.front()));
 }
 
-// Makes all members of the ring read their corosync.conf. `replies` are from their agents.
-void request_reload(const std::map<uint32_t, pb::AgentReply>& replies) {
+// `replies` are from the agents of the other members of the ring.
+void require_same_conf(const std::map<uint32_t, pb::AgentReply>& replies) {
     if (const auto problem = describe_other_conf(list_other_nodes(), replies); !problem.empty())
         fail(problem);
-    run_corosync_tool({"corosync-cfgtool", "-R"});
 }
+
+// Makes all members of the ring read their corosync.conf.
+void request_reload() { run_corosync_tool({"corosync-cfgtool", "-R"}); }
 
 // Returns the position of the key with this digest among the stored keys, or -1.
 int find_next_authkey(const pb::AgentState& state, const std::string& digest) {
@@ -202,7 +207,8 @@ void apply_authkey() {
     if (!is_loaded && !should_reload) return;
     if (should_reload) {
         require_no_pending_edit();
-        request_reload(replies);
+        require_same_conf(replies);
+        request_reload();
     }
     // A corosync that has started since the key was written has never reloaded.
     if (should_reload || corosync->keys.contains("config.reload_status"))
@@ -249,12 +255,14 @@ void Applier::apply(std::optional<pb::ClusterSettings> document, bool is_local) 
                                    kCorosyncConfPath));
         needs_reload_ = true;
         has_repeated_reload_ = false;
+        next_reload_ = TimePoint();
         rewrite_file(kCorosyncConfPath, next);
     }
     written_version_ = document->version();
 }
 
 void Applier::reload_corosync() {
+    constexpr const char* kNotLoaded = "corosync has not loaded the new corosync.conf";
     const auto query = [] { return query_corosync_until(deadline_after(kCorosyncTimeout)); };
     std::unique_lock lock(mutex_);
     if (!needs_reload_ || !is_owned_by_assent(read_conf_text(kCorosyncConfPath))) return;
@@ -266,7 +274,7 @@ void Applier::reload_corosync() {
     const auto should_reload = [&] {
         return !has_loaded_conf(corosync) || (corosync->is_vote_ignored && !has_repeated_reload_);
     };
-    while (should_reload()) {
+    if (should_reload()) {
         pb::AgentRequest request;
         request.mutable_sync()->set_version(written_version_);
         lock.unlock();
@@ -274,12 +282,19 @@ void Applier::reload_corosync() {
         lock.lock();
         corosync = query();
         if (should_reload()) {
-            request_reload(replies);
+            if (has_just_reloaded() || std::ranges::any_of(replies, [](const auto& item) {
+                    return item.second.has_just_reloaded();
+                }))
+                fail(fmt::format("{}. The agent reloads it again within {} s", kNotLoaded,
+                                 kReloadRetryDelay.count()));
+            require_same_conf(replies);
+            next_reload_ = deadline_after(kReloadRetryDelay);
+            request_reload();
             has_repeated_reload_ = has_loaded_conf(corosync);
         }
         // The exit code is not reliable (findings/failed-reload-exits-0.sh).
-        if (!has_loaded_conf(corosync = query()))
-            fail("corosync has not loaded the new corosync.conf; see 'journalctl -u corosync'");
+        corosync = query();
+        if (should_reload()) fail(fmt::format("{}; see 'journalctl -u corosync'", kNotLoaded));
     }
     // A reload lowers the quorum only if it changes the expected votes.
     if (corosync->votes && has_excessive_quorum(corosync->keys, *corosync->votes))

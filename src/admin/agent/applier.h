@@ -3,6 +3,7 @@
 // Failure on errors.
 #pragma once
 
+#include <atomic>
 #include <mutex>
 #include <optional>
 
@@ -35,6 +36,9 @@ class Applier {
     // Makes corosync load what write_conf() has written, after the other agents have had the chance
     // to write their files, because a reload makes every node read its own file.
     void reload_corosync();
+    // Returns whether this agent has made corosync reload the current file so recently that no
+    // agent may repeat the reload yet.
+    bool has_just_reloaded() const { return admin::Clock::now() < next_reload_.load(); }
     // Must be called periodically, from one thread.
     void expire_intents();
 
@@ -48,6 +52,7 @@ class Applier {
     bool needs_reload_ = true;
     // True if corosync has loaded the current file twice. A third reload would not help.
     bool has_repeated_reload_ = false;
+    std::atomic<admin::TimePoint> next_reload_{};
     admin::IntentWatch intents_;
 };
 

@@ -102,6 +102,7 @@ void serve_node(const pb::AgentRequest& request, Applier& applier, pb::AgentRepl
     } else if (request.has_sync()) {
         applier.write_conf(request.sync().version());
         if (request.sync().should_reload()) applier.reload_corosync();
+        reply.set_has_just_reloaded(applier.has_just_reloaded());
     } else if (request.has_authkey()) {
         reply.set_authkey_state(stage_authkey(request.authkey()));
     } else if (!request.has_daemon_request()) {

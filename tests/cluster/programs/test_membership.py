@@ -201,6 +201,30 @@ def test_agent_restores_a_vote_that_corosync_ignores_after_a_reload(has_device):
         wait_no_findings(alpha, beta)
 
 
+def test_agents_postpone_a_repeated_reload_of_the_same_file():
+    with fresh_hosts(2) as (operator, _, alpha, beta):
+        set_up_nodes(operator, alpha, beta)
+        conf = alpha.read_conf()
+
+        def make_cmap_differ(host):
+            operator.systemctl(host, "stop", "assent-agent")
+            host.write_conf(conf.replace("nodeid: 1\n", "nodeid: 1\nquorum_votes: 1\n"))
+            host.run("corosync-cfgtool", "-R")
+            host.write_conf(conf)
+            operator.systemctl(host, "start", "assent-agent")
+
+        def is_loaded(host):
+            return "quorum_votes" not in host.run("corosync-cmapctl", "nodelist.").stdout
+
+        make_cmap_differ(alpha)
+        wait_for(lambda: is_loaded(alpha), 40, "the first reload")
+        make_cmap_differ(beta)
+        wait_for(lambda: "reloads it again" in "".join(beta.agent.log_tail(5)), 10, "the delay")
+        assert not is_loaded(beta)
+        wait_for(lambda: is_loaded(beta), 40, "the second reload")
+        wait_no_findings(alpha, beta)
+
+
 def test_only_current_copy_is_not_removed():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
