@@ -124,7 +124,7 @@ RestoreResult Restore::run() {
     result_.plan = plan_restore(facts_);
     if (is_import_) {
         result_.plan.consequences.clear();
-        result_.plan.steps.at(1) = "Check that the saved data is still current.";
+        result_.plan.steps.at(1) = "Check that the group has no newer data.";
     }
     if (!approve_plan(result_.plan, options_.consent)) return result_;
     const std::set<std::string> earlier_copies =

@@ -208,8 +208,12 @@ Plan plan_import(const status::Status& status, const std::string& directory,
         plan.refuse(checks::kOtherApplication,
                     "the group has no attached application that could have existing data");
     } else if (!copy.empty()) {
-        // The application may be unable to attach until the import has created the new history.
-        plan.consequences.push_back(fmt::format("The interrupted import continues from {}.", copy));
+        // The application cannot provide its data until the import has loaded the copy.
+        plan.refuse(checks::kUnsavedData,
+                    fmt::format("an import or a restore of the group is unfinished. If it was a "
+                                "restore, repeat that command. The import would continue from {}, "
+                                "and overwrite any later change to the application's data",
+                                copy));
     } else if (status.application.state == status::Health::absent ||
                status.application.state == status::Health::failed) {
         plan.refuse(checks::kNoData, "the application on this node cannot provide its data: " +

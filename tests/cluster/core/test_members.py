@@ -681,9 +681,12 @@ def test_import_gives_all_nodes_the_data_of_one():
             wait_for(lambda: "data aside" in log.read_text("utf-8"), 60, "the retirement", 0.005)
             first.kill()
             wait_for(lambda: "cannot attach" in log.read_text("utf-8"), 30, "the refusal")
+            refused = cluster[2].ctl(*command, "--yes")
+            assert refused.rc == 107 and "unsaved-data" in refused.err, str(refused)
             # This attempt is killed after it has replaced the ledgers, before it loads the data.
+            force = "--force=unsaved-data"
             killed = cluster[2].run(
-                "env", "ASSENT_STOP_AFTER_STEP=4", *argv, timeout=90, check=False
+                "env", "ASSENT_STOP_AFTER_STEP=4", *argv, force, timeout=90, check=False
             )
             assert killed.returncode < 0, killed.stderr
             wait_for(
@@ -691,7 +694,7 @@ def test_import_gives_all_nodes_the_data_of_one():
                 30,
                 "the application to attach again",
             )
-            imported = cluster[2].ctl(*command, "--yes", timeout=90)
+            imported = cluster[2].ctl(*command, "--yes", force, timeout=90)
             assert imported.rc == 0 and "warning" not in imported.err, str(imported)
             repeated = cluster[2].ctl(*command, "--yes")
             assert repeated.rc == 108 and "already-imported" in repeated.err, str(repeated)

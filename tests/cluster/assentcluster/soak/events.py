@@ -194,7 +194,8 @@ def import_group(site):
     site.complete(source, "group add imported application=attached")
     for node in site.nodes:
         node.systemctl("enable", "imported")
-    site.administer(source, "group import --yes imported", [ALREADY_EXISTS])
+    # Only the repetition of an interrupted import needs --force.
+    site.administer(source, "group import --yes --force=unsaved-data imported", [ALREADY_EXISTS])
     for node in site.nodes:
         site.wait(lambda: "alice 10" in node.path(store).read_text("ascii"), "the imported data")
     site.administer(site.choose_node(), "group remove --yes imported")

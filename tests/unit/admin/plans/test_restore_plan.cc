@@ -158,7 +158,9 @@ TEST_F(PlanRestore, ImportNeedsAnAttachedApplicationWithExistingData) {
     status_.can_write = false;
     EXPECT_STREQ(refuse(), "no-data");
     status_.application.state = status::Health::absent;
-    EXPECT_TRUE(plan_import(status_, "/backups", "/backups/copy").refusals.empty());
+    const Plan repetition = plan_import(status_, "/backups", "/backups/copy");
+    ASSERT_EQ(repetition.refusals.size(), 1u);
+    EXPECT_STREQ(repetition.refusals.front().check.name, "unsaved-data");
     status_.is_restoring = false;
     status_.application.state = status::Health::failed;
     EXPECT_STREQ(refuse(), "no-data");
