@@ -216,6 +216,9 @@ def test_loopback_clusters_are_independent():
         assert ambiguous.returncode == 64 and "ASSENT_TRY_DIR" in ambiguous.stderr, ambiguous
         selected = ("env", f"ASSENT_TRY_DIR={first.get_path(1, '..')}")
         assert installation.run(ORDINARY_USER, *selected, *get_color).stdout == "green\n"
+        show_path = ("sh", "-c", "PATH=/venv:$PATH assent-try on 2 printenv PATH")
+        path = installation.run(ORDINARY_USER, *selected, *show_path).stdout
+        assert path.split(":")[1] == "/venv", "only the node's assentctl precedes the user's PATH"
         first.stop(signal.SIGTERM)
         assert installation.run(ORDINARY_USER, *selected, *get_color).returncode == 69
         assert installation.run(ORDINARY_USER, *get_color).returncode == 105
