@@ -165,7 +165,8 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
             load.wait_confirmed(time.monotonic())
         assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
         # The agent can close the groups of the removed host first, so the test asks corosync.
-        wait_for(lambda: not beta.corosync_view()[0], 20, "the removed host to lose its quorum")
+        alone = (False, [beta.node])
+        wait_for(lambda: beta.corosync_view() == alone, 20, "the removed host to lose its quorum")
         assert "assentctl cluster leave" in str(find_outage_risks(beta))
         operator.ctl(beta, "cluster leave --yes")
         wait_writable(alpha)
