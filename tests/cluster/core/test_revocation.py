@@ -16,6 +16,8 @@ from assentcluster.shim import Shim
 SETTINGS = "client_port: 5408\nkv.write: nobody\nledger_segment_bytes: 1M\nmax_write_bytes: 64k"
 LOCAL_READ = ("get", "--level", "local", "k")
 EXIT_UNCONFIRMED = 113
+# These options of setpriv let a program load its libraries from a private build directory.
+READ_ALL_FILES = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
 pytestmark = pytest.mark.time_limit(240)
 
 
@@ -188,7 +190,7 @@ def test_cpg_program_starts_without_the_settings_group_and_waits_for_newer_permi
         cluster.start()
         with cluster[3].block_settings():
             first, second = members.start_joined(cluster.others(3))
-            refused = members.start(cluster[3], launcher=NOBODY)
+            refused = members.start(cluster[3], launcher=(*NOBODY, *READ_ALL_FILES))
             wait_view([first, second, refused])
             change = "kv.write=games" if is_revoked else "kv.read=games"
             result = cluster[1].ctl("config", "set", "--yes", change, limit=60)
