@@ -243,20 +243,29 @@ def test_master_with_a_hung_corosync_does_not_readmit_its_members():
         assert list_departures(others[0]) == [lost.address + [NODEDOWN]]
 
 
-def test_loss_that_is_recorded_after_the_return_is_seen_once_by_both_sides():
+# A peer connection carries the report of the loss. If that connection is cut too, the report can be
+# late, and the lost process then sees the loss twice; see the limits of rule R28.
+@pytest.mark.parametrize("traffic, max_departures", [("corosync", 1), ("all", 2)])
+def test_loss_that_is_recorded_after_the_return_is_seen_by_both_sides(traffic, max_departures):
     with subscriber_cluster() as cluster, Members() as members:
         cluster.start()
         witness, lost = members.start_joined(cluster.others(1))
         cluster[1].daemon.stop()
         for count in (1, 2, 3):
             cluster.wait_master([2, 3])
-            cluster.switch.cut(3)
+            previous_count = len(list_departures(lost))
+            cluster.switch.cut(3, traffic)
             wait_view([lost])
             wait_for(lambda: cluster[2].corosync_view() == (True, [1, 2]), 30, "the new ring")
             cluster.switch.heal()
             wait_for(lambda count=count: list_departures(witness)[count - 1], 60, "the departure")
             wait_view([witness, lost])
-            assert list_departures(lost) == [witness.address + [NODEDOWN]] * count
+            witness.send_line(f"send round {count}")
+            lost.wait_message(f"round {count}")
+            assert list_departures(witness) == [lost.address + [NODEDOWN]] * count
+            departures = list_departures(lost)[previous_count:]
+            assert 1 <= len(departures) <= max_departures
+            assert all(item == witness.address + [NODEDOWN] for item in departures)
 
 
 def test_removed_member_that_is_behind_cannot_send_without_an_error():
