@@ -64,10 +64,14 @@ class History:
     def split_stream(self, sender):
         """Returns the numbers that were received from `sender`, in one list per membership."""
         parts = [[]]
+        # A cut-off member hides a sender before that sender is removed, and can receive its last
+        # messages in between. Only the return then separates the two memberships.
+        was_removed = bool(sender.list_sends(FAILED_OPERATION))
         for event in self.events:
             if event.get("sender") == sender.address and event["message"].isdigit():
                 parts[-1].append(int(event["message"]))
-            if sender.address in [item[:2] for item in event.get("left", [])]:
+            changes = event.get("left", []) + (event.get("joined", []) if was_removed else [])
+            if sender.address in [item[:2] for item in changes]:
                 parts.append([])
         return parts
 
