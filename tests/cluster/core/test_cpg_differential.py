@@ -91,6 +91,11 @@ def is_gradual_return(difference, nodes, _):
     return aspect == "returns" and node in nodes and actual > expected > 0
 
 
+def is_repeated_departure(difference, *_):
+    aspect, _, _, expected, actual = difference
+    return aspect == "changes" and expected == [NODEDOWN, NODEUP] and actual == 2 * expected
+
+
 def has_outlived_corosync(difference, nodes, is_repaired):
     aspect, node, peer, expected, actual = difference
     if aspect == "changes" and node != peer and not nodes.isdisjoint((node, peer)):
@@ -107,6 +112,7 @@ def has_outlived_corosync(difference, nodes, is_repaired):
 ALLOWANCES = {
     is_unable_to_send: "A minority of the nodes cannot send.",
     is_gradual_return: "Changes within a minority are reported late.",
+    is_repeated_departure: "Changes within a minority are reported late.",
     is_reported_loss: "A lost node's queued messages are discarded.",
     is_early_message: "Messages outlast a split without a quorum.",
     has_outlived_corosync: "The library does not connect to corosync.",
@@ -117,6 +123,8 @@ ALLOWANCES = {
     is_early_ring: "The ring can precede the view.",
     is_missed_ring: "The ring can precede the view.",
 }
+# After a split, two of three nodes can merge first and remove the members on the third one.
+PARTIAL_MERGE_ALLOWANCES = {is_reported_loss, is_repeated_departure}
 # The remaining items concern setup, speed, or calls that the program does not make. They permit
 # nothing in this test.
 UNRELATED_ITEMS = {
@@ -138,7 +146,8 @@ def test_permitted_differences_are_those_of_the_manual():
         *ALLOWANCES.values(),
         *UNRELATED_ITEMS,
     }
-    assert {item for case in CASES.values() for item in case.allowances} == set(ALLOWANCES)
+    used = {item for case in CASES.values() for item in case.allowances}
+    assert used | PARTIAL_MERGE_ALLOWANCES == set(ALLOWANCES)
 
 
 # ---- Faults
@@ -322,11 +331,10 @@ class Site:
         self.repairs.close()
         self.is_repaired = True
         self.start_members()
-        # After a split, two of three nodes can merge first and continue without the third one.
         rings = [ring for member in self.reference.by_node.values() for ring in member.read("ring")]
         has_majority = any(1 < len(ring["nodes"]) < len(self.cluster) for ring in rings)
         if is_early_message in self.allowances and has_majority:
-            self.allowances.add(is_reported_loss)
+            self.allowances |= PARTIAL_MERGE_ALLOWANCES
 
     def compare(self):
         """Waits until the case's allowances permit all differences between the libraries."""
