@@ -299,6 +299,13 @@ class Pair:
                 f"a read on node {host.node}",
                 0.1,
             )
+            # A server learns its node's ID together with the master's. Earlier leases have no host.
+            wait_for(
+                lambda host=host: int(Client(host).call("maintenance/status").get("leader", 0)),
+                60,
+                f"assent-etcd of node {host.node} to know the master",
+                0.1,
+            )
 
     def wait_master_is(self, node):
         wait_for(
