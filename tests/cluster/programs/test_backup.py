@@ -177,7 +177,8 @@ def test_restore_waits_for_claim_holders():
         argv = [host.build.program("assentctl"), "claim", "job", "--ttl", "8"]
         holder = Process("the holder", host.namespaces, argv, f"{host.directory}/log/holder.log")
         holder.start()
-        wait_for(lambda: host.status()["claims"]["held"], 20, "the claim")
+        # The counters in the status can still include the claim that was just released.
+        wait_for(lambda: holder.log_tail(1)[0].strip().isdigit(), 20, "the fencing number")
         holder.pause()
         command = jobs.start_restore(host, backup)
         wait_for(lambda: host.ctl("lock", "--no-wait", "job", "true").rc == 0, 60, "a new holder")
