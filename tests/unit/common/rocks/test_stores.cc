@@ -160,7 +160,9 @@ template <typename Adapter> class Stores : public testing::Test {
         store_.emplace(directory_);
         for (uint64_t n = 0; n < count; n += 2) set(n, 0);
         store_->flush();
-        EXPECT_TRUE(wait_until([&] { return space().free > 24 * kMiB; })) << space().free;
+        // Each step has its own deadline, because the sweep is slow under ThreadSanitizer.
+        for (uint64_t goal = 12 * kMiB; goal <= 24 * kMiB; goal += 4 * kMiB)
+            ASSERT_TRUE(wait_until([&] { return space().free > goal; })) << space().free;
         reopen_and_verify();
     }
 
