@@ -348,7 +348,11 @@ class Subscriber(Application):
         return {key: "" for _, verb, key in received | covered if verb == "put"}
 
     def describe_replica(self, host):
-        return self._run_ctl(host, "member", "list").json
+        """Omits the backlogs' sizes, which include records that only one node's ledger has."""
+        table = self._run_ctl(host, "member", "list").json
+        for member in table["members"]:
+            del member["backlog_bytes"]
+        return table
 
     def take_fencing_number(self, host):
         message = self._send_barrier(host)

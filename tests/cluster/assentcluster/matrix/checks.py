@@ -13,7 +13,9 @@ def check_replicas(deployment):
     # The comparison is repeated because a lease may expire between two reads.
     def are_replicas_equal():
         first, *others = map(application.describe_replica, hosts)
-        return all(other == first for other in others)
+        if any(other != first for other in others):
+            raise ValueError(f"the replicas differ: {[first, *others]}")
+        return True
 
     deployment.wait(are_replicas_equal, "the replicas to be equal")
 
