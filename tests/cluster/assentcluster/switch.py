@@ -62,12 +62,17 @@ class Switch:
                 )
         self._load()
 
-    def lose_packets(self, node, percent):
-        """Drops a random share of the IP packets from and to a node, until heal() is called."""
-        self._rules += [
-            f'{side}ifname "p{node}" ether type ip numgen random mod 100 < {percent} drop'
-            for side in "io"
-        ]
+    def lose_packets(self, node, percent, peer=None):
+        """Drops a random share of the IP packets from and to a node, until heal() is called.
+
+        If `peer` is set, only packets between the two hosts are dropped.
+        """
+        for side, other_side in ("io", "oi"):
+            other = f'{other_side}ifname "p{peer}" ' if peer else ""
+            self._rules.append(
+                f'{side}ifname "p{node}" {other}'
+                f"ether type ip numgen random mod 100 < {percent} drop"
+            )
         self._load()
 
     def drop_large_packets(self, above):

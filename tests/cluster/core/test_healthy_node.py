@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from assentcluster import Cluster, wait_for
-from assentcluster.arbiters import Arbiters
+from assentcluster.arbiters import FIRST, Arbiters
 from assentcluster.cluster import move_master
 from assentcluster.corosync_conf import STEADY_MASTER
 
@@ -86,19 +86,31 @@ def test_first_node_starts_alone_after_orderly_stop(first_node, signal, has_miss
         assert "quarantine" not in read_log(first.daemon) + read_log(last.daemon)
 
 
+def wait_loss_shown(sick, healthy, observers):
+    text = f"from node{sick.node} to the arbiters need a retransmission"
+
+    def is_loss_shown():
+        healthy.ctl("put", "load", "1", timeout=1)
+        return all(text in host.ctl("status", as_json=False).out for host in observers)
+
+    wait_for(is_loss_shown, 90, "the status to show the packet loss", 0.2)
+
+
+@pytest.mark.parametrize("sick_node", [1, 2], ids=["master", "follower"])
+def test_both_nodes_show_packet_loss(sick_node):
+    with run_pair() as (cluster, _):
+        cluster.switch.lose_packets(sick_node, 30, peer=FIRST)
+        wait_loss_shown(cluster[sick_node], cluster[3 - sick_node], observers=cluster)
+
+
 @pytest.mark.parametrize("sick_node", [1, 2], ids=["master", "follower"])
 def test_node_without_packet_loss_wins(sick_node):
     with run_pair() as (cluster, _):
         sick, healthy = cluster[sick_node], cluster[3 - sick_node]
         known_bytes = len(read_log(sick.daemon))
         cluster.switch.lose_packets(sick.node, 30)
-
-        def is_loss_shown():
-            healthy.ctl("put", "load", "1", timeout=1)
-            text = f"from node{sick.node} to the arbiters need a retransmission"
-            return all(text in host.ctl("status", as_json=False).out for host in cluster)
-
-        wait_for(is_loss_shown, 90, "both nodes to show the packet loss", 0.2)
+        # The healthy node learns of the loss through corosync, whose ring may not survive it.
+        wait_loss_shown(sick, healthy, observers=[sick])
         wait_for(lambda: healthy.status()["master"] == healthy.node, 30, "the healthy master", 0.2)
         log = read_log(sick.daemon)[known_bytes:]
         assert not re.search(rf"recorded the in-sync set: node node{sick.node}\b", log), log
