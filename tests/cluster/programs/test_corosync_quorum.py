@@ -12,7 +12,7 @@ from assentcluster.build import TOP
 from assentcluster.cluster import move_master
 from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.installer import Installer, fresh_hosts, lose_host, power_off, set_up_pair
-from assentcluster.quorum import expect_steady_quorum, quorum_changes
+from assentcluster.quorum import expect_steady_quorum, quorum_changes, wait_view
 from assentcluster.shim import Shim
 
 pytestmark = pytest.mark.time_limit(240)
@@ -38,11 +38,6 @@ def start_site(size=2):
             assert cluster[1].ctl("wait", "redundant", timeout=60).rc == 0
             arbiters.wait_agreed()
             yield cluster, arbiters[0], disk
-
-
-def wait_view(host, is_quorate, nodes):
-    view = (is_quorate, nodes)
-    wait_for(lambda: host.corosync_view() == view, 40, f"{view} on node {host.node}", interval=0.2)
 
 
 def back_up_with_lease(host):
