@@ -140,8 +140,14 @@ def test_hosts_that_have_removed_each_other_only_report():
         for host in (alpha, beta):
             recover(operator, host)
         operator.cluster.switch.heal()
+        # The first comparison can use a request that an agent sent before its own recovery.
         for host in (alpha, beta):
-            assert "each other" in wait_finding(host, "removal-conflict")["cause"]
+            wait_for(
+                lambda: "each other" in wait_finding(host, "removal-conflict")["cause"],
+                40,
+                f"node {host.node} to report a mutual removal",
+                interval=0.5,
+            )
         for host in (alpha, beta):
             assert host.put("color", "red").rc == 0
 
