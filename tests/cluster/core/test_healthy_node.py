@@ -109,7 +109,7 @@ def test_node_without_packet_loss_wins(sick_node):
         sick, healthy = cluster[sick_node], cluster[3 - sick_node]
         known_bytes = len(read_log(sick.daemon))
         cluster.switch.lose_packets(sick.node, 30)
-        # The healthy node learns of the loss through corosync, whose ring may not survive it.
+        # The healthy node may not show the loss, because corosync may fail to keep a ring.
         wait_loss_shown(sick, healthy, observers=[sick])
         wait_for(lambda: healthy.status()["master"] == healthy.node, 30, "the healthy master", 0.2)
         log = read_log(sick.daemon)[known_bytes:]
