@@ -81,6 +81,7 @@ nav:
       - reference/error-causes.md
       - reference/glossary.md
       - reference/stability.md
+      - reference/limitations.md
       - reference/etcd-compatibility.md
   - Internals:
       - internals/architecture.md
