@@ -58,7 +58,6 @@ nav:
       - how-to/ctdb.md
       - how-to/kubernetes.md
       - how-to/etcd-migration.md
-      - how-to/upgrade-from-0.10.md
   - Concepts:
       - explanation/how-it-works.md
       - explanation/two-nodes.md

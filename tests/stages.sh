@@ -285,9 +285,6 @@ stage_operations() { "$top/tests/package/operations" "$@"; }
 stage "upgrade ..." "a rolling upgrade from the previous release and back, under load"
 stage_upgrade() { "$top/tests/package/upgrade" "$@"; }
 
-stage "migration ..." "the upgrade from version 0.10.0, with every kind of application"
-stage_migration() { "$top/tests/package/migration" "$@"; }
-
 stage "cluster-tools ..." "the pcs and crmsh guide [openssl]"
 stage_cluster-tools() { "$top/tests/package/cluster-tools" "$@"; }
 
