@@ -249,7 +249,7 @@ stage_pip() {
     in_build "$top/tests/tools/pip-install" src/client/libassent/.libs/libassent.so
 }
 
-stage "day ..." "the runbook's procedures under load [root, an older build]"
+stage "day ..." "the runbook's procedures under load [root]"
 stage_day() { run_cluster_script day "$@"; }
 
 stage "patroni ..." "the failures in the Patroni guide [root, patroni, python3-etcd, jq]"
