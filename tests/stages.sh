@@ -282,8 +282,17 @@ stage_readme() { "$top/tests/package/readme" "$@"; }
 stage "operations ..." "setup, replacement of a node, backup and restore"
 stage_operations() { "$top/tests/package/operations" "$@"; }
 
-stage "upgrade ..." "a rolling upgrade from the previous release and back, under load"
-stage_upgrade() { "$top/tests/package/upgrade" "$@"; }
+stage "upgrade ..." "a rolling upgrade to the working tree and back, under load"
+stage_upgrade() {
+    [ -z "$wants_help" ] || exec "$top/tests/package/upgrade" --help
+    build Makefile
+    # With the options of this configuration, ccache shares the objects between it and both builds
+    # of the packages. The packages are temporary, so they are not compressed.
+    in_build env -C "$PWD" -u MAKEFLAGS CXX="$(print_variable CXX)" DEB_CPPFLAGS_SET= \
+        DEB_CXXFLAGS_SET="$(print_variable CXXFLAGS)" \
+        DEB_LDFLAGS_APPEND="$(print_variable LDFLAGS)" DPKG_DEB_COMPRESSOR_TYPE=none \
+        CONFIGURE_OPTIONS=--enable-dependency-tracking "$top/tests/package/upgrade" "$@"
+}
 
 stage "cluster-tools ..." "the pcs and crmsh guide [openssl]"
 stage_cluster-tools() { "$top/tests/package/cluster-tools" "$@"; }

@@ -4,37 +4,34 @@
     journal.py serve DIRECTORY   runs a replica
     journal.py list              prints the list of this node's replica
 
-The class has version 2. With assent 0.11.0, it also has the declarations that NEWS tells authors to
-remove. If the file /version-3 exists, the replica offers the next version.
+If the file /version-2 exists, the replica offers the next version of the class.
 """
 
 import os
 import sys
 from dataclasses import dataclass, field
 
-import assent.machine
-from assent.machine import Client, Context, Replica, command, on_upgrade, query
+from assent.machine import Client, Context, Refused, Replica, command, on_upgrade, query
 
 GROUP = "journal"
-IS_OLD = hasattr(assent.machine, "was")
 
 
 @dataclass
 class Journal:
-    VERSION = 2
+    VERSION = 1
 
-    keys: list[str] = field(
-        default_factory=list, metadata=assent.machine.was("lines") if IS_OLD else {}
-    )
+    keys: list[str] = field(default_factory=list)
     # Differs between the replicas unless they agree on every seed and on the order of the timers.
     checksum: int = 0
 
-    @command(internal=True, **({"since": 2} if IS_OLD else {}))
+    @command(internal=True)
     def mix(self, context: Context) -> None:
         self.checksum = (31 * self.checksum + context.seed + len(self.keys)) % 2**61
 
-    @command(validate=lambda key: key != "")
+    @command
     def append(self, context: Context, key: str) -> int:
+        if not key:
+            raise Refused("the key is empty")
         context.set_timer(key, 1, Journal.mix)
         self.keys.append(key)
         return len(self.keys) - 1
@@ -48,23 +45,20 @@ class Journal:
         return self.keys
 
 
-def make_version_3():
-    @dataclass
-    class Journal3(Journal):
-        VERSION, PREVIOUS = 3, Journal
+@dataclass
+class Journal2(Journal):
+    VERSION, PREVIOUS = 2, Journal
 
-        migrated_count: int = 0
+    migrated_count: int = 0
 
-        @on_upgrade
-        def migrate(self, old: Journal) -> None:
-            self.migrated_count = len(old.keys)
-
-    return Journal3
+    @on_upgrade
+    def migrate(self, old: Journal) -> None:
+        self.migrated_count = len(old.keys)
 
 
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
-        cls = make_version_3() if os.path.exists("/version-3") else Journal
+        cls = Journal2 if os.path.exists("/version-2") else Journal
         Replica(cls, GROUP, sys.argv[2]).run()
     else:
         with Client(Journal, GROUP) as client:
