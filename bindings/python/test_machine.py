@@ -1100,12 +1100,14 @@ class UpgradeTest(unittest.TestCase):
 
         self.assertRaisesRegex(am.Fatal, "internal command 'note'", TestCluster, Exposing)
 
-    def test_state_from_an_unfinished_upgrade_of_0_11_is_refused(self) -> None:
-        # MachineState of format 3 and version 1, with an announcement or with a missing field.
-        for tables in map(bytes.fromhex, ("0803 1001 52020802", "0803 1001 7a0178")):
+    def test_state_of_another_format_is_refused(self) -> None:
+        for number in (4, 6):
+            # This is a MachineState with the fields `format` and `version`.
+            tables = bytes([0x08, number, 0x10, 1])
             saved = bytes(8) + len(tables).to_bytes(8, "little") + tables + b"\x80"
-            with self.assertRaisesRegex(am.Fatal, "with 0.11.0 on all nodes"):
+            with self.assertRaisesRegex(am.Fatal, f"format {number}, but.*only format 5") as raised:
                 TestCluster(Fleet2)._replicas[0].load(saved, 0)
+            self.assertEqual(raised.exception.exit_code, 78)
 
     def test_only_a_new_group_runs_the_creation_handler(self) -> None:
         cluster = TestCluster(Fleet3)

@@ -79,7 +79,7 @@ void interpret_arguments(std::string_view bytes, const assent::schema::Method& m
     using namespace assent::machine;
     hash_meaning(bytes, method);
     is_ambiguous(bytes, method, method);
-    list_spellings(translate_arguments(bytes, method, method, true), method);
+    translate_arguments(bytes, method, method, true);
 } catch (const assent::schema::EncodingError&) {
 }
 

@@ -619,11 +619,11 @@ void machine_seeds(Seeds& seeds) {
         "\x84\xa6weight\x01\xa4"
         "data\xc4\x01x\xa5"
         "flags\x91\x92\x01\xc3\xa4tags\x91\xa1t";
-    const std::string join = "\x08\x02\x32\x00"s, leave = "\x08\x02\x3a\x00"s;
-    const std::string state = "\x04\0\0\0\0\0\0\0\x08\x01\x10\x01\x81\xa5items\x81\xa1k"s + item;
+    const std::string lead = "\x08\x04\x42\x02\x08\x01"s, upgrade = "\x08\x04\x98\x01\x01"s;
+    const std::string state = "\x04\0\0\0\0\0\0\0\x08\x05\x10\x01\x81\xa5items\x81\xa1k"s + item;
     seeds["fuzz_machine"] = {'\0' + pieces({"\x93\xa1k" + item + "\x7f"}) + '\2' +
-                                 pieces({"\x91\xa1k"}) + '\1' + pieces({join}) + '\1' +
-                                 pieces({leave}),
+                                 pieces({"\x91\xa1k"}) + '\1' + pieces({lead}) + '\1' +
+                                 pieces({upgrade}),
                              '\3' + pieces({state})};
     const std::string spec =
         R"({"disks":{"1":{"key":{"bytes_b64":"AA=="}}},"links":[[[1,true],""]],)"

@@ -135,7 +135,7 @@ class SchemaBuilder {
         if constexpr (std::is_void_v<T> || Nil<T>) {
             return make_node("nil");
         } else if constexpr (JsonValue<T>) {
-            return SchemaNode().set("is_json", true);
+            return make_node("json");
         } else if constexpr (Converted<T>) {
             SchemaNode node = describe<ConvertedTo<T>>();
             if constexpr (requires { Converter<T>::format; })

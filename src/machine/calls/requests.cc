@@ -179,8 +179,6 @@ std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
     Description description;
     description.replica = decoded.replica();
     description.schema = std::make_shared<schema::Schema>(decoded.replica().program().schema());
-    if (const std::string& bytes = decoded.replica().group_schema(); !bytes.empty())
-        description.group_schema = std::make_shared<schema::Schema>(bytes);
     for (const pb::MachineMethod& properties : decoded.methods()) {
         if (const schema::Method* types = description.schema->find_method(properties.name()))
             description.methods.push_back({properties,

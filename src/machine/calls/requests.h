@@ -57,8 +57,6 @@ struct Method {
 struct Description {
     std::vector<Method> methods;
     std::shared_ptr<const schema::Schema> schema;
-    // The schema that is in effect if the group has not switched to the program's, or null.
-    std::shared_ptr<const schema::Schema> group_schema;
     pb::MachineReplicaInfo replica;
 
     // Returns null if there is no such method.

@@ -336,24 +336,17 @@ Json describe_watch(Json path, const std::string& operation_id) {
 
 }  // namespace
 
-// The types are those of the group's version. The texts and the refusals are those of the program,
-// because they can change without a new version.
 std::string generate_openapi(const std::string& group, const calls::Description& description) {
-    const auto& in_effect =
-        description.group_schema ? description.group_schema : description.schema;
-    TypeDescriber types(*in_effect);
+    TypeDescriber types(*description.schema);
     Json json{{"openapi", "3.1.0"}, {"paths", Json::object()}};
-    const uint32_t version = description.group_schema ? description.replica.group_version()
-                                                      : description.replica.program().version();
+    const uint32_t version = description.replica.group_version();
     json["info"] = add_description({{"title", group}, {"version", std::to_string(version)}},
                                    description.schema->state().doc);
     json["servers"][0]["url"] = "/";
     json["security"][0]["key"] = Json::array();
     const Json errors = describe_errors(description.schema->refusals(), types);
-    for (calls::Method method : description.methods) {
+    for (const calls::Method& method : description.methods) {
         const std::string &name = method.types->name, &doc = method.types->doc;
-        method.types = {in_effect, in_effect->find_method(name)};
-        if (!method.types) continue;
         const std::string path = fmt::format("/v1/{}/{}", group, name);
         Json& call = json["paths"][path] = describe_call(method, errors, types);
         call.front() = add_description(call.front(), doc);

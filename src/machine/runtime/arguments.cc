@@ -204,16 +204,6 @@ bool is_ambiguous(std::string_view arguments, const schema::Method& older,
     return false;
 }
 
-std::vector<std::string> list_spellings(std::string_view arguments, const schema::Method& method) {
-    std::vector<std::string> spellings;
-    for (ArgumentValues values = split_arguments(arguments, method);; values.pop_back()) {
-        spellings.push_back(join_arguments(values, method));
-        if (values.empty()) return spellings;
-        const Field& last = method.parameters.fields[values.size() - 1];
-        if (!values.back().empty() && values.back() != last.default_value) return spellings;
-    }
-}
-
 uint64_t hash_meaning(std::string_view arguments, const schema::Method& method) {
     const ArgumentValues values = split_arguments(arguments, method);
     MeaningHasher hasher;

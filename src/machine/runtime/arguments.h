@@ -17,9 +17,6 @@ std::string translate_arguments(std::string_view arguments, const schema::Method
 bool is_ambiguous(std::string_view arguments, const schema::Method& older,
                   const schema::Method& newer);
 
-// Returns the equivalent arrays that differ in the number of trailing defaults.
-std::vector<std::string> list_spellings(std::string_view arguments, const schema::Method& method);
-
 // Returns a hash of a call that ignores the encodings of scalars, the order of parameters, fields,
 // maps and sets, and values that equal their defaults. The hash is part of the saved state.
 uint64_t hash_meaning(std::string_view arguments, const schema::Method& method);

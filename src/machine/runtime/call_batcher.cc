@@ -276,8 +276,8 @@ void CallBatcher::handle_failure(Lane& lane, const assent_reply_t& reply) {
     if (reply.outcome == ASSENT_UNKNOWN)
         return fail_batch(lane, ASSENT_CALL_OUTCOME_UNKNOWN, reply.reason, reply.exit_code,
                           reply.cause);
-    // A cancelled write never takes effect, so its other commands can safely be sent again. An
-    // ordinary invalid call cancels its write only in a group at revision 0.
+    // A replica rejects a write with a call that would stop it, for example because its class is
+    // too narrow. A cancelled write never takes effect, so its other commands can be sent again.
     const std::optional<CallRejection> rejection =
         reply.cause == ASSENT_CAUSE_WRITE_REJECTED
             ? parse_rejection({static_cast<const char*>(reply.data), reply.length})

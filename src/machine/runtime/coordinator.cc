@@ -52,6 +52,7 @@ lib::Time Coordinator::tick(lib::Time now) {
     if (!has_announced_ && is_ready(announcement_, now)) {
         pb::MachineWrite write;
         *write.mutable_program() = machine_.versions().newest_class().describe();
+        machine_.interfaces().describe_older_classes(write);
         submit_write(announcement_, std::move(write));
     }
     if (has_announced_ && is_ready(join_, now)) submit_join();
@@ -75,7 +76,7 @@ bool Coordinator::is_ready(const RequestSlot& slot, lib::Time now) {
 }
 
 void Coordinator::submit_write(RequestSlot& slot, pb::MachineWrite write) {
-    write.set_format(write.has_revision() ? kRevisionFormat : kFormat);
+    write.set_format(kFormat);
     write.set_client(client_id_);
     const std::string bytes = write.SerializeAsString();
     mark_submitted(slot, assent_write(handle_, bytes.data(), bytes.size(), 0, on_reply, &slot));

@@ -4,7 +4,7 @@
 
 #include "machine/runtime/arguments.h"
 #include "machine/runtime/fatal_error.h"
-#include "machine/runtime/kept_results.h"
+#include "machine/runtime/hash.h"
 #include "machine/runtime/output.h"
 
 namespace assent::machine {
@@ -61,6 +61,7 @@ std::string describe_problem(const EncodingError& error) {
 // The write stays as small as an announcement can be.
 void Interfaces::describe_older_classes(pb::MachineWrite& write) const {
     constexpr size_t kMaxBytes = 256 << 10;
+    if (versions_.has_group_schema()) return;
     const auto& classes = versions_.classes();
     for (auto older = classes.find(versions_.group_version()); older != classes.begin();) {
         if (write.ByteSizeLong() + (--older)->second.schema.bytes().size() > kMaxBytes) return;
@@ -68,9 +69,8 @@ void Interfaces::describe_older_classes(pb::MachineWrite& write) const {
     }
 }
 
-void Interfaces::adopt_older_classes(const pb::MachineWrite& write, bool has_run_commands) {
-    first_version_ = versions_.group_version();
-    if (!has_run_commands && versions_.group_version() > 1) add_version(0, {});
+void Interfaces::adopt_older_classes(const pb::MachineWrite& write) {
+    if (versions_.has_group_schema()) return;
     for (const pb::MachineVersion& older : write.earlier_versions())
         if (older.version() < versions_.group_version())
             add_version(older.version(), older.schema());
@@ -81,27 +81,24 @@ void Interfaces::retire_version() {
 }
 
 void Interfaces::add_version(uint32_t version, std::string_view schema) try {
-    std::optional<schema::Schema>& entry = earlier_[version];
-    if (!schema.empty()) entry.emplace(schema);
-    if (earlier_.size() > kMaxEarlierVersions + 1) earlier_.erase(earlier_.begin());
-    if (earlier_.size() > kMaxEarlierVersions) earlier_.begin()->second.reset();
+    earlier_.erase(version);
+    earlier_.try_emplace(version, schema);
+    if (earlier_.size() > kMaxEarlierVersions) earlier_.erase(earlier_.begin());
 } catch (const EncodingError& error) {
     throw FatalError(fmt::format("the schema of version {} is unreadable: {}. Upgrade libassent",
                                  version, error.what()));
 }
 
 void Interfaces::save(pb::MachineState& state) const {
-    state.set_first_version(first_version_);
     for (const auto& [version, schema] : earlier_) {
         pb::MachineVersion& saved = *state.add_earlier_versions();
         saved.set_version(version);
-        if (schema) saved.set_schema(schema->bytes());
+        saved.set_schema(schema.bytes());
     }
 }
 
 void Interfaces::load(const pb::MachineState& state) {
     earlier_.clear();
-    first_version_ = state.first_version();
     for (const auto& saved : state.earlier_versions()) add_version(saved.version(), saved.schema());
 }
 
@@ -120,10 +117,9 @@ const schema::Schema* Interfaces::find_schema(uint32_t version) const {
         }
         return &*announced_;
     }
-    if (!version || version == versions_.group_version() || earlier_.empty())
-        return &versions_.group_schema();
-    const auto found = earlier_.find(std::max(version, earlier_.begin()->first));
-    return found != earlier_.end() && found->second ? &*found->second : nullptr;
+    if (!version || version == versions_.group_version()) return &versions_.group_schema();
+    const auto found = earlier_.find(version);
+    return found != earlier_.end() ? &found->second : nullptr;
 }
 
 const schema::Method* Interfaces::find_method(uint32_t version, std::string_view name,
@@ -138,7 +134,7 @@ const schema::Method* Interfaces::find_method(uint32_t version, std::string_view
 uint32_t Interfaces::find_ambiguity(const pb::MachineCall& call,
                                     const schema::Method& target) const {
     for (const auto& [version, schema] : earlier_) {
-        const schema::Method* older = schema ? schema->find_method(call.method()) : nullptr;
+        const schema::Method* older = schema.find_method(call.method());
         if (older && is_ambiguous(call.arguments(), *older, target)) return version;
     }
     return 0;
@@ -149,8 +145,7 @@ std::optional<std::string> Interfaces::translate(const pb::MachineCall& call, bo
                                                  pb::MachineResult& result) const {
     const uint32_t current = versions_.group_version();
     const bool is_older = call.version() < current;
-    const bool is_current =
-        !call.version() || call.version() == current || (is_older && earlier_.empty());
+    const bool is_current = !call.version() || call.version() == current;
     const bool is_named = has_named_arguments(call);
     const bool may_be_ambiguous = !is_named && has_unknown_version(call) && !earlier_.empty();
     if (is_current && !is_named && !may_be_ambiguous) return std::nullopt;
@@ -186,25 +181,9 @@ std::optional<std::string> Interfaces::translate(const pb::MachineCall& call, bo
     }
 }
 
-void Interfaces::check_untranslated(const pb::MachineCall& call, pb::MachineResult& result) const
-    try {
-    if (has_named_arguments(call)) {
-        return set_failure(result, ASSENT_CALL_UNSUPPORTED,
-                           "arguments can be passed by name only after the replicas of all nodes "
-                           "have started with assent 0.12.0 or later. Use a typed call");
-    }
-    if (!call.version() || call.version() == versions_.group_version()) return;
-    const schema::Method* source = find_method(call.version(), call.method(), true);
-    const schema::Method* target = find_method(0, call.method(), true);
-    if (source && target && is_ambiguous(call.arguments(), *source, *target))
-        refuse_version(call, versions_.group_version(), "the parameters differ", result);
-} catch (const EncodingError&) {
-    // The application's decoder reports malformed arguments.
-}
-
 void Interfaces::adapt_result(const pb::MachineCall& call, pb::MachineResult& result) const {
     const uint32_t caller = call.version() ? call.version() : versions_.group_version();
-    const uint32_t version = result.version() ? result.version() : first_version_;
+    const uint32_t version = result.version();
     result.clear_version();
     result.set_is_from_newer_version(caller < version);
     if (caller == version || result.status() != ASSENT_CALL_OK) return;
@@ -221,15 +200,6 @@ void Interfaces::adapt_result(const pb::MachineCall& call, pb::MachineResult& re
                     version, caller, problem));
 }
 
-bool Interfaces::has_original_encoding(const pb::MachineCall& call) const try {
-    if (has_unknown_version(call)) return true;
-    const schema::Method* first = find_method(first_version_, call.method());
-    const schema::Method* own = find_method(call.version(), call.method());
-    return !first || !own || !is_ambiguous(call.arguments(), *first, *own);
-} catch (const EncodingError&) {
-    return true;
-}
-
 uint64_t Interfaces::hash_call(const pb::MachineCall& call) const {
     try {
         const schema::Method* method = find_method(call.version(), call.method());
@@ -237,19 +207,14 @@ uint64_t Interfaces::hash_call(const pb::MachineCall& call) const {
     } catch (const EncodingError&) {
         // Such a call does not run.
     }
-    return KeptResults::hash_encoding(call.method(), call.arguments());
+    return hash_bytes(call.arguments(), hash_bytes(call.method()));
 }
 
 std::vector<uint64_t> Interfaces::list_former_hashes(const pb::MachineCall& call) const {
     std::vector<uint64_t> hashes;
-    const schema::Method* original = find_method(first_version_, call.method());
     const auto add = [&](const schema::Method& method, const auto& make_arguments) {
         try {
-            const std::string arguments = make_arguments();
-            hashes.push_back(hash_meaning(arguments, method));
-            if (&method != original) return;
-            for (const std::string& spelling : list_spellings(arguments, method))
-                hashes.push_back(KeptResults::hash_encoding(method.name, spelling));
+            hashes.push_back(hash_meaning(make_arguments(), method));
         } catch (const EncodingError&) {
             // The command had no equivalent in that version.
         }

@@ -79,10 +79,6 @@ KeptResults::Id KeptResults::identify(std::string_view principal, std::string_vi
     return {hash_key(hash_bytes(principal)), hash_key(call_hash)};
 }
 
-uint64_t KeptResults::hash_encoding(std::string_view method, std::string_view arguments) {
-    return hash_bytes(arguments, hash_bytes(method));
-}
-
 bool KeptResults::find_result(const std::string& principal, const Id& id,
                               pb::MachineResult& result) const {
     if (const Entry* entry = find_entry(kByPrincipal, id)) {
@@ -267,10 +263,6 @@ void KeptResults::save(pb::MachineState& state) const {
 void KeptResults::load(const pb::MachineState& state) {
     *this = KeptResults();
     change_limits(state.key_limits());
-    for (const pb::MachineState::KeptResult& old : state.kept_results()) {
-        add(old.principal(), identify(old.principal(), old.key(), old.call_hash()), old.time_us(),
-            old.result());
-    }
     for (const pb::MachineState::Keys& saved : state.keys()) {
         std::string_view records = saved.records();
         uint64_t time_us = 0;

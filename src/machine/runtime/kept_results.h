@@ -31,8 +31,6 @@ class KeptResults {
     KeptResults& operator=(KeptResults&&) = default;
 
     static Id identify(std::string_view principal, std::string_view key, uint64_t call_hash);
-    // Returns the `call_hash` of revision 0.
-    static uint64_t hash_encoding(std::string_view method, std::string_view arguments);
     // Returns whether the principal has used the key for any call.
     bool has_key(const Id& id) const { return find_entry(kByPrincipal, id); }
     // Returns whether any principal has used the key for this call.

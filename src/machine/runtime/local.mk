@@ -27,7 +27,6 @@ machine_sources = \
 	src/machine/runtime/replica.cc src/machine/runtime/replica.h \
 	src/machine/runtime/result_audit.cc src/machine/runtime/result_audit.h \
 	src/machine/runtime/result_cache.h \
-	src/machine/runtime/revision_voter.cc src/machine/runtime/revision_voter.h \
 	src/machine/runtime/state_machine.cc src/machine/runtime/state_machine.h \
 	src/machine/runtime/switch_attempt.cc src/machine/runtime/switch_attempt.h \
 	src/machine/runtime/switch_voter.cc src/machine/runtime/switch_voter.h \

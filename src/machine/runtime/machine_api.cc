@@ -2,8 +2,6 @@
 // converts exceptions to error codes.
 #include <assent/machine.h>
 
-#include <cstring>
-
 #include "client/libassent/errors.h"
 #include "machine/runtime/backup_loader.h"
 #include "machine/runtime/framing.h"
@@ -96,14 +94,15 @@ StateMachine& find_mutable_machine(const assent_context_t* context) {
     return *machine;
 }
 
-pb::MachineWrite make_step_write(const assent_step_t& step) {
+pb::MachineWrite make_step_write(const StateMachine& machine, const assent_step_t& step) {
     pb::MachineWrite write;
     write.set_format(kFormat);
     write.set_client(step.client);
     if (step.call) *write.add_calls() = encode_call(*step.call);
     if (step.announced)
         *write.mutable_program() = step.announced->state.versions().newest_class().describe();
-    if (step.upgrades) write.set_hold_upgrade(false);
+    if (!machine.time_us()) machine.interfaces().describe_older_classes(write);
+    if (step.upgrades) write.set_upgrade(true);
     return write;
 }
 
@@ -147,7 +146,7 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
         machine.state.run_query(encode_call(*step.call), step.client, sender, result);
         return result;
     }
-    const pb::MachineWrite write = make_step_write(step);
+    const pb::MachineWrite write = make_step_write(machine.state, step);
     // With this elapsed time, the clock of the timers equals the simulated wall clock.
     WriteStamp stamp{step.index,   1, step.time_us, step.seed, step.node, step.version,
                      step.time_us, 0, {},           sender};
@@ -277,13 +276,6 @@ void assent_replica_close(assent_replica_t* replica) { delete replica; }
 // ---- Clients
 
 cs_error_t assent_client_open(const assent_client_options_t* options, assent_client_t** client) {
-    // A program that was compiled with an earlier header lacks the last option.
-    assent_client_options_t extended{};
-    if (options && options->size == offsetof(assent_client_options_t, acks)) {
-        std::memcpy(&extended, options, options->size);
-        extended.size = sizeof extended;
-        options = &extended;
-    }
     return run_api_call([&] {
         require_structure(options);
         require_pointers(client);

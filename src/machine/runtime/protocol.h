@@ -13,15 +13,10 @@
 
 namespace assent::machine {
 
-// The value of the `format` fields of requests.
-constexpr uint32_t kFormat = 2;
-// The newest MachineState.revision, and the format of the write that starts it.
-constexpr uint32_t kRevision = 1;
-constexpr uint32_t kRevisionFormat = 3;
-// The format of a saved state, its format at revision 0, and the oldest one that can be restored.
-constexpr uint32_t kStateFormat = 4;
-constexpr uint32_t kUnrevisedStateFormat = 3;
-constexpr uint32_t kMinStateFormat = 1;
+// The only supported formats of requests and of saved states. Raise both numbers when a write gets
+// another effect, so that replicas with different rules cannot share a group.
+constexpr uint32_t kFormat = 4;
+constexpr uint32_t kStateFormat = 5;
 // The maximum number of calls in one write or read. It bounds the time for which one request
 // occupies a replica.
 constexpr int kMaxCallsPerRequest = 256;
@@ -50,6 +45,15 @@ constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE | ASSENT_M
 // Ends the message for an unknown method, because an old replica cannot recognize a new one.
 constexpr std::string_view kUpgradeHint =
     "If the method is new, upgrade all replicas, and run 'assentctl machine upgrade'";
+
+// Returns the message that refuses stored data of another format. `subject` names that data.
+inline std::string describe_other_format(std::string_view subject, uint32_t format,
+                                         uint32_t supported_format) {
+    return fmt::format(
+        "{} has format {}, but this version of assent supports only format {}. The data is intact. "
+        "Use the version that has written it, or see OTHER FORMATS in assentctl-machine(8)",
+        subject, format, supported_format);
+}
 
 // Returns the specific cause of a status, or 0 if it has only the generic cause of its exit code.
 constexpr assent_cause_t cause_of(assent_call_status_t status) {

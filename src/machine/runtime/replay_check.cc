@@ -15,17 +15,15 @@ namespace assent::machine {
 
 namespace {
 
-constexpr size_t kMarkBytes = 4 * sizeof(uint64_t);
+constexpr size_t kMarkBytes = 3 * sizeof(uint64_t);
 constexpr size_t kRecordBytes = 2 * kMarkBytes;
 
-// The third number is unused since 0.12.0.
 std::string encode_mark(const ReplayCheck::Mark& mark) {
-    return encode_u64(mark.index) + encode_u64(mark.input_hash) + encode_u64(0) +
-           encode_u64(mark.hash);
+    return encode_u64(mark.index) + encode_u64(mark.input_hash) + encode_u64(mark.hash);
 }
 
 ReplayCheck::Mark decode_mark(const char* bytes) {
-    return {decode_u64(bytes), decode_u64(bytes + 8), decode_u64(bytes + 24)};
+    return {decode_u64(bytes), decode_u64(bytes + 8), decode_u64(bytes + 16)};
 }
 
 }  // namespace
@@ -55,9 +53,7 @@ std::string ReplayCheck::verify_write(bool is_own_write) {
     if (is_at(record_.results) && !are_results_unstable_ &&
         record_.results.hash != machine_.history().result_hash) {
         difference = "other results";
-    } else if (is_at(record_.digest) &&
-
-               record_.digest.hash != machine_.compute_digest().value) {
+    } else if (is_at(record_.digest) && record_.digest.hash != machine_.compute_digest().value) {
         difference = "another state";
     }
     if (difference) {

@@ -94,8 +94,7 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
       checkpointer_(options, handle_.get(), machine_, logger_),
       coordinator_(options, handle_.get(), machine_, logger_),
       switch_voter_(handle_.get(), machine_, coordinator_, logger_),
-      revision_voter_(handle_.get(), machine_, coordinator_), result_audit_(machine_, coordinator_),
-      watches_(handle_.get(), machine_),
+      result_audit_(machine_, coordinator_), watches_(handle_.get(), machine_),
       should_signal_readiness_(options.flags & ASSENT_SIGNAL_READINESS) {
     machine_.set_step_listener([this](uint64_t index, uint32_t step, const char* name) {
         require_ok(assent_step_begin(handle_.get(), index, step, name));
@@ -246,7 +245,6 @@ lib::Time Replica::tick_components(lib::Time now) {
     const lib::Time next_watch_tick = machine_.awaits_creation() ? lib::kNever : watches_.tick(now);
     checkpointer_.tick(now);
     return std::min({next_watch_tick, checkpointer_.next_tick(), switch_voter_.tick(now),
-                     is_state_valid_ ? revision_voter_.tick(now) : lib::kNever,
                      result_audit_.tick(now), coordinator_.tick(now)});
 }
 
@@ -403,14 +401,12 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     }
     coordinator_.observe_write(write_, stamp.epoch);
     switch_voter_.observe_write();
-    revision_voter_.observe_write(write_, stamp);
     result_audit_.observe_write(write_, !is_ready());
     watches_.observe_write();
     if (was_ready_ && on_changed_) is_change_due_ = true;
     if (machine_.versions().group_version() != previous_version)
         handle_version_change(previous_version);
-    if (write_.has_hold_upgrade() || write_.has_vote() || write_.has_clear_faults())
-        next_report_ = {};
+    if (write_.has_upgrade() || write_.has_vote() || write_.has_clear_faults()) next_report_ = {};
     // A replay from a later checkpoint is checked strictly again.
     if (write_.has_clear_faults()) checkpointer_.request_checkpoint(stamp.index);
     if (write_.has_capture() && is_state_valid_) checkpointer_.start_capture(write_.capture());
@@ -463,8 +459,8 @@ void Replica::handle_query(uint64_t token, const void* data, size_t length) {
         query_.calls_size() > kMaxCallsPerRequest ||
         (query_.has_watch() && query_.calls_size() != 1)) {
         error =
-            "the read is not a request to a state machine; use 'assentctl call' or upgrade the "
-            "client's libassent";
+            "the read is not a request to a state machine, or has another format; use 'assentctl "
+            "call' or libassent in the same version as the replicas";
     } else if (query_.has_await_resumption()) {
         return switch_voter_.answer_after_pause(token);
     } else if (query_.has_watch()) {
@@ -508,7 +504,6 @@ void Replica::describe_replica() {
     *info.mutable_program() = machine_.versions().active_class().describe();
     info.set_group_version(machine_.versions().group_version());
     info.set_is_upgrade_held(machine_.awaits_upgrade());
-    info.set_revision(machine_.revision());
     info.set_pending_version(machine_.switch_attempt().version());
     for (const Faults::Fault& fault : machine_.faults().list())
         if (fault.kind() == ASSENT_FAULT_SWITCH_FAILED) info.set_switch_error(fault.message());
@@ -587,7 +582,6 @@ void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_clust
     apply_deferred_writes();
     if (checkpointer_.load_snapshot(token, fd, index, cluster)) state_loss_.clear();
     result_audit_.restart();
-    revision_voter_.restart();
     coordinator_.handle_state_replaced();
     watches_.schedule_all();
     was_ready_ = false;

@@ -21,7 +21,6 @@
 #include "machine/runtime/parked_watches.h"
 #include "machine/runtime/result_audit.h"
 #include "machine/runtime/result_cache.h"
-#include "machine/runtime/revision_voter.h"
 #include "machine/runtime/state_machine.h"
 #include "machine/runtime/switch_voter.h"
 #include "machine/runtime/task_monitor.h"
@@ -150,7 +149,6 @@ class Replica {
     Checkpointer checkpointer_;
     Coordinator coordinator_;
     SwitchVoter switch_voter_;
-    RevisionVoter revision_voter_;
     ResultAudit result_audit_;
     ResultCache result_cache_;
     ParkedWatches watches_;

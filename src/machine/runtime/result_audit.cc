@@ -40,7 +40,7 @@ std::map<std::string, uint64_t> ResultAudit::hash_results(uint64_t after, uint64
 }
 
 void ResultAudit::compare(const pb::MachineWrite::ResultHashes& masters) {
-    if (masters.after() < known_after_ || masters.domain()) return;
+    if (masters.after() < known_after_) return;
     std::map<std::string, uint64_t> differences = hash_results(masters.after(), masters.upto());
     for (const auto& method : masters.methods()) differences[method.name()] ^= method.hash();
     pb::MachineWrite report;

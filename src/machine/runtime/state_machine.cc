@@ -47,7 +47,8 @@ bool check_call_options(const pb::MachineCall& call, pb::MachineResult& result) 
 // Returns why a control operation is not acceptable, or an empty string.
 std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
     const bool has_control = write.control_case() != pb::MachineWrite::CONTROL_NOT_SET;
-    if ((has_control || write.has_program()) && !sender.is_privileged) return kNeedsAdminPermission;
+    const bool has_classes = write.has_program() || !write.earlier_versions().empty();
+    if ((has_control || has_classes) && !sender.is_privileged) return kNeedsAdminPermission;
     if (write.has_program()) schema::Schema{write.program().schema()};
     for (const auto& earlier : write.earlier_versions()) schema::Schema{earlier.schema()};
     return {};
@@ -71,14 +72,11 @@ uint64_t hash_outcome(const pb::MachineResult& result, uint64_t previous) {
                       previous + result.status());
 }
 
-// Returns whether a call has failed before any code of its command could run.
+// Returns whether a call has failed before any code of its command could run. Replays and other
+// replicas need not reproduce such a result, because a call can be invalid in one build of a
+// version and unsupported in another, to the same effect.
 bool is_unusable_call(const pb::MachineResult& result) {
     return result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
-}
-
-bool has_known_format(const pb::MachineWrite& write) {
-    return write.format() == (write.has_revision() ? kRevisionFormat : kFormat) &&
-           write.revision() <= kRevision;
 }
 
 }  // namespace
@@ -111,13 +109,6 @@ void StateMachine::describe(pb::MachineReply& reply) const {
     for (const pb::MachineMethod& method : methods()) {
         if (method.kind() != ASSENT_METHOD_INTERNAL) *reply.add_methods() = method;
     }
-}
-
-std::optional<std::string> StateMachine::translate_call(const pb::MachineCall& call, bool is_query,
-                                                        pb::MachineResult& result) const {
-    if (revision_) return interfaces_.translate(call, is_query, result);
-    interfaces_.check_untranslated(call, result);
-    return std::nullopt;
 }
 
 void StateMachine::blame_version(const pb::MachineCall& call, pb::MachineResult& result) const {
@@ -164,7 +155,7 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
     ++counters.calls;
     if (result.status() != ASSENT_CALL_OK) ++counters.errors;
     constexpr std::string_view kNil = "\xc0";
-    if (context.machine && result.value() != kNil && is_compared(result))
+    if (context.machine && result.value() != kNil && !is_unusable_call(result))
         step_results_.push_back({method, hash_outcome(result, applied_index_)});
     counters.duration += read_stopwatch() - start;
 }
@@ -172,7 +163,7 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
 void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const Sender& sender,
                              pb::MachineResult& result, Dependencies* dependencies) {
     if (!check_call_options(call, result)) return;
-    const std::optional<std::string> translated = translate_call(call, true, result);
+    const std::optional<std::string> translated = interfaces_.translate(call, true, result);
     if (result.status() != ASSENT_CALL_OK) return;
     if (const auto method = resolve_call(call.method(), ASSENT_METHOD_QUERY, result)) {
         CallContext context = make_context(client, 0);
@@ -194,10 +185,10 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
 
 std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
                                                   const WriteStamp& stamp) {
-    if (!has_known_format(write) || write.calls_size() > kMaxCallsPerRequest)
-        return "the write is not a request to a state machine; use 'assentctl call' or upgrade the "
-               "client's libassent";
-    if (!stamp.time_us) return "the write has no time stamp; upgrade assentd on all nodes";
+    if (write.format() != kFormat || write.calls_size() > kMaxCallsPerRequest)
+        return "the write is not a request to a state machine, or has another format; use "
+               "'assentctl call' or libassent in the same version as the replicas";
+    if (!stamp.time_us) return "the write has no time stamp; send it with ASSENT_STAMP_WRITES";
     if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
     for (int i = 0; i < write.calls_size(); ++i) {
         pb::MachineResult result;
@@ -211,27 +202,15 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
 }
 
 bool StateMachine::check_call(const pb::MachineCall& call, pb::MachineResult& result) {
-    if (!check_call_options(call, result)) return revision_ != 0;
-    const std::optional<std::string> translated = translate_call(call, false, result);
-    if (result.status() != ASSENT_CALL_OK) return revision_ != 0;
+    if (!check_call_options(call, result)) return true;
+    const std::optional<std::string> translated = interfaces_.translate(call, false, result);
+    if (result.status() != ASSENT_CALL_OK) return true;
     const std::string& arguments = translated ? *translated : call.arguments();
     const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
     if (method) validate_arguments(*method, arguments, result);
-    if (revision_) {
-        return result.status() == ASSENT_CALL_INVALID
-                   ? !versions_.is_class_too_narrow(call.method(), arguments)
-                   : result.status() != ASSENT_CALL_FAILED;
-    }
-    blame_version(call, result);
-    if (result.status() == ASSENT_CALL_OK) {
-        std::string reason = versions_.explain_unsupported(call.method(), method, arguments, false);
-        if (!reason.empty()) set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(reason));
-    }
-    if (method && result.status() != ASSENT_CALL_OK) {
-        ++counters_[*method].calls;
-        ++counters_[*method].errors;
-    }
-    return result.status() == ASSENT_CALL_OK;
+    if (result.status() == ASSENT_CALL_INVALID)
+        return !versions_.is_class_too_narrow(call.method(), arguments);
+    return result.status() != ASSENT_CALL_FAILED;
 }
 
 void StateMachine::validate_arguments(size_t method, std::string_view arguments,
@@ -245,12 +224,16 @@ void StateMachine::validate_arguments(size_t method, std::string_view arguments,
 
 void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
                          pb::MachineReply& reply) {
-    if (!has_known_format(write) || !stamp.time_us) {
+    if (!write.format() || !stamp.time_us) {
         throw FatalError(
-            fmt::format("the confirmed write at index {} is not a request that this library can "
-                        "apply. Check that the group belongs to this application, and see NEWS "
-                        "if you have changed the version of libassent",
+            fmt::format("the confirmed write at index {} is not a request to a state machine. "
+                        "Check that the group belongs to this application",
                         stamp.index));
+    }
+    if (write.format() != kFormat) {
+        const std::string subject = fmt::format("the confirmed write at index {}", stamp.index);
+        throw FatalError(describe_other_format(subject, write.format(), kFormat),
+                         CS_ERR_NOT_SUPPORTED);
     }
     const bool is_first_write = time_us_ == 0;
     advance_clocks(stamp);
@@ -290,13 +273,8 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
 }
 
 void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp& stamp) {
+    interfaces_.adopt_older_classes(write);
     if (write.has_program()) versions_.announce(write.program(), stamp.node);
-    if (write.has_hold_upgrade()) is_upgrade_held_ = write.hold_upgrade();
-    if (write.revision() > revision_) {
-        revision_ = write.revision();
-        interfaces_.adopt_older_classes(write, history_.result_hash != 0);
-        switch_ = {};
-    }
     if (write.resume() && clock_.awaited_resumptions() && !switch_.pauses_commands())
         clock_.set_awaited_resumptions(clock_.awaited_resumptions() - 1);
     if (write.has_key_limits()) kept_results_.change_limits(write.key_limits());
@@ -318,13 +296,9 @@ void StateMachine::apply_control(const pb::MachineWrite& write, const WriteStamp
     }
 }
 
-// A call can be invalid in one build of a version and unsupported in another, to the same effect.
-bool StateMachine::is_compared(const pb::MachineResult& result) const {
-    return !revision_ || !is_unusable_call(result);
-}
-
 void StateMachine::record_result(const pb::MachineResult& result) {
-    if (is_compared(result)) history_.result_hash = hash_outcome(result, history_.result_hash);
+    if (!is_unusable_call(result))
+        history_.result_hash = hash_outcome(result, history_.result_hash);
 }
 
 // A refusal is no fault, because the author has raised it deliberately.
@@ -385,9 +359,6 @@ KeptResults::Id StateMachine::identify_call(const std::string& principal,
     const auto identify = [&](uint64_t call_hash) {
         return KeptResults::identify(principal, call.idempotency_key(), call_hash);
     };
-    const auto by_bytes = identify(KeptResults::hash_encoding(call.method(), call.arguments()));
-    if (!revision_ || (kept_results_.has_call(by_bytes) && interfaces_.has_original_encoding(call)))
-        return by_bytes;
     const auto by_meaning = identify(interfaces_.hash_call(call));
     if (kept_results_.has_key(by_meaning) && !kept_results_.has_call(by_meaning)) {
         for (const uint64_t hash : interfaces_.list_former_hashes(call))
@@ -398,34 +369,31 @@ KeptResults::Id StateMachine::identify_call(const std::string& principal,
 
 void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                               const char* fence, pb::MachineResult& result) {
-    if (revision_ && !check_call_options(call, result)) return;
+    if (!check_call_options(call, result)) return;
     std::string buffer;
     const std::string& principal = select_principal(call, stamp.sender, buffer);
     std::optional<KeptResults::Id> key;
     if (!call.idempotency_key().empty()) key = identify_call(principal, call);
-    if (key && kept_results_.find_result(principal, *key, result)) {
-        if (revision_) interfaces_.adapt_result(call, result);
-        return;
-    }
+    if (key && kept_results_.find_result(principal, *key, result))
+        return interfaces_.adapt_result(call, result);
     if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
     if (key && !kept_results_.check_room(principal, result)) return;
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
     context.sender_pid = stamp.pid;
-    context.needs_validation = revision_ != 0;
+    context.needs_validation = true;
     if (!run_command(call, context, result)) return;
-    if (revision_) result.set_version(type().version);
+    result.set_version(type().version);
     if (key) kept_results_.add(principal, *key, clock_.timer_us(), result);
-    if (revision_) interfaces_.adapt_result(call, result);
+    interfaces_.adapt_result(call, result);
 }
 
-// All replicas know the group's schema, so they agree on the calls that it does not support, and
-// from revision 1 on the invalid calls. Any other command must run, because skipping it would
-// silently leave this replica with another state.
+// All replicas know the group's schema, so they agree on the invalid calls and on those that it
+// does not support. Any other command must run, because skipping it would silently leave this
+// replica with another state.
 bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& context,
                                pb::MachineResult& result) {
-    std::optional<std::string> translated;
-    if (revision_) translated = interfaces_.translate(call, false, result);
+    const std::optional<std::string> translated = interfaces_.translate(call, false, result);
     if (result.status() != ASSENT_CALL_OK) return false;
     const std::string& arguments = translated ? *translated : call.arguments();
     std::optional<size_t> method;
@@ -438,9 +406,9 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
         result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     });
     // A malformed call is invalid even if the class has other parameters than the group's schema.
-    if (revision_ && !unsupported.empty()) validate_arguments(*method, arguments, result);
+    if (!unsupported.empty()) validate_arguments(*method, arguments, result);
     const bool has_failed = is_unusable_call(result);
-    if (revision_ && has_failed && !versions_.is_class_too_narrow(call.method(), arguments)) {
+    if (has_failed && !versions_.is_class_too_narrow(call.method(), arguments)) {
         blame_version(call, result);
         return false;
     }
@@ -459,13 +427,11 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
 
 // ---- Versions
 
-// The handler's seed is not taken from the generator, because 0.11.0 has no such handler.
 void StateMachine::create_group(const pb::MachineWrite& write, const WriteStamp& stamp) {
     versions_.create_group(stamp.version ? stamp.version : write.program().version());
-    if (revision_) adopt_own_classes();
     counters_.resize(methods().size());
     run_handler("the handler for a new group", type().create,
-                describe_position(hash_number(stamp.seed, 0)));
+                describe_position(next_random(seed_state_)));
 }
 
 SwitchAttempt::Start StateMachine::describe_position(uint64_t seed) const {
@@ -493,19 +459,15 @@ void StateMachine::run_handler(const char* name, decltype(assent_machine_type_t:
                          CS_ERR_NOT_SUPPORTED);
 }
 
-// At revision 0, any write starts an attempt, but SwitchVoter then holds the upgrade.
 void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp) {
-    if (!is_upgrade_held_ && versions_.take_initial_switch(stamp.version)) next_random(seed_state_);
     // A replica that announces itself may run another build than the one that has voted.
-    if (switch_.is_active() && write.has_program() && revision_)
+    if (switch_.is_active() && write.has_program())
         abort_switch(fmt::format("the replica on node {} has restarted", stamp.node));
-    if (write.has_program() || write.hold_upgrade()) switch_ = {};
-    const bool is_requested = write.has_hold_upgrade() && !write.hold_upgrade();
-    if (is_requested || (write.has_program() && !versions_.has_newer_replica()))
+    if (write.upgrade() || (write.has_program() && !versions_.has_newer_replica()))
         faults_.clear(ASSENT_FAULT_SWITCH_FAILED);
     if (!switch_.is_active()) {
         const pb::MachineVersion* target = versions_.find_target(stamp.version);
-        if (target && (revision_ ? is_requested : !is_upgrade_held_))
+        if (target && write.upgrade())
             switch_ = {*target, describe_position(next_random(seed_state_))};
         return;
     }
@@ -518,8 +480,8 @@ void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStam
     if (decision.kind == SwitchAttempt::Decision::abort) abort_switch(decision.error);
     // The master's replica sends the first resumption when it has migrated its state, and the
     // second when a majority has accepted the first, and so has migrated too. Thus, no lease
-    // expires because of the migration, and no command runs in a class that has not validated it.
-    if (revision_ && switch_.pauses_commands()) clock_.set_awaited_resumptions(2);
+    // expires because of the migration, and no command runs in a class that has not checked it.
+    if (switch_.pauses_commands()) clock_.set_awaited_resumptions(2);
 }
 
 std::set<uint32_t> StateMachine::list_running_nodes() const {
@@ -547,7 +509,6 @@ void StateMachine::commit_switch() {
 
 void StateMachine::abort_switch(const std::string& error) {
     const uint32_t version = std::exchange(switch_, {}).version();
-    is_upgrade_held_ = true;
     pb::MachineResult result;
     set_failure(result, ASSENT_CALL_FAILED, error);
     report_failure(ASSENT_FAULT_SWITCH_FAILED, fmt::format("the switch to version {}", version),
@@ -587,14 +548,11 @@ void StateMachine::decide_switch_alone() {
     }
 }
 
-// The handlers see the clocks of the round's start, so that the commit repeats what the replicas
-// voted on. From revision 1, the clock of the timers has stood still since then.
+// The handlers see the values of the round's start, so that the commit repeats what the replicas
+// voted on. The clock of the timers has stood still since then.
 void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& start) {
-    const uint64_t timer_us = clock_.timer_us();
-    if (!revision_) clock_.set_timer_us(start.timer_us());
-    if (revision_) interfaces_.retire_version();
-    const schema::Schema* previous_schema =
-        revision_ ? &interfaces_.retired_schema() : &versions_.active_class().schema;
+    interfaces_.retire_version();
+    const schema::Schema* previous_schema = &interfaces_.retired_schema();
     while (versions_.group_version() < version) {
         const MachineClass& previous = versions_.active_class();
         versions_.advance_towards(version);
@@ -614,7 +572,6 @@ void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& 
                             type().version, make_printable(name), problem));
         }
     }
-    clock_.set_timer_us(timer_us);
 }
 
 std::map<std::string, std::string> StateMachine::carry_timers(
@@ -626,7 +583,7 @@ std::map<std::string, std::string> StateMachine::carry_timers(
         const schema::Method* target = versions_.group_schema().find_method(command);
         std::string problem;
         try {
-            if (revision_ && source && target)
+            if (source && target)
                 arguments = translate_arguments(arguments, *source, *target, true);
             problem = check_timer(command, arguments);
         } catch (const schema::EncodingError& error) {
@@ -682,15 +639,7 @@ void StateMachine::advance_clocks(const WriteStamp& stamp) {
     clock_.set_elapsed_us(stamp.elapsed_us);
 }
 
-void StateMachine::adopt_own_classes() {
-    pb::MachineWrite write;
-    interfaces_.describe_older_classes(write);
-    interfaces_.adopt_older_classes(write, history_.result_hash != 0);
-}
-
 void StateMachine::adapt_to_test_kit() {
-    if (!revision_ && time_us_) adopt_own_classes();
-    revision_ = kRevision;
     clock_.clear_awaited_resumptions();
     versions_.forget_announcements();
     switch_ = {};
@@ -830,9 +779,7 @@ void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
 
 void StateMachine::save(const Sink& sink) {
     pb::MachineState state = export_tables(true);
-    state.set_format(revision_ ? kStateFormat : kUnrevisedStateFormat);
-    state.set_revision(revision_);
-    state.set_is_upgrade_held(is_upgrade_held_);
+    state.set_format(kStateFormat);
     versions_.save(state);
     interfaces_.save(state);
     faults_.save(state);
@@ -859,15 +806,16 @@ StateMachine::Digest StateMachine::compute_digest() {
 
 void StateMachine::load(std::string_view bytes, uint64_t index) {
     pb::MachineState state;
-    if (!take_message(bytes, state) || state.format() < kMinStateFormat ||
-        state.format() > kStateFormat || state.revision() > kRevision)
-        throw FatalError("the saved state has an unknown format. Upgrade libassent");
+    if (!take_message(bytes, state))
+        throw FatalError("the saved state is malformed. Use another checkpoint or backup");
+    if (state.format() != kStateFormat) {
+        throw FatalError(describe_other_format("the saved state", state.format(), kStateFormat),
+                         CS_ERR_NOT_SUPPORTED);
+    }
     const uint32_t previous_version = versions_.group_version();
     versions_.load(state);
     interfaces_.load(state);
     if (versions_.group_version() != previous_version) counters_.assign(methods().size(), {});
-    revision_ = state.revision();
-    is_upgrade_held_ = state.is_upgrade_held();
     faults_.load(state);
     switch_ = SwitchAttempt(state.pending_switch());
     deferred_change_.reset();
@@ -895,7 +843,6 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     history_ = {state.input_hash(), state.result_hash()};
     time_us_ = state.time_us();
     clock_ = state.clock();
-    if (!state.has_clock()) clock_.set_timer_us(time_us_);
     fencing_number_ = state.fencing_number();
     fencing_epoch_ = state.fencing_epoch();
     applied_index_ = index;

@@ -160,22 +160,21 @@ class StateMachine {
 
     // Writes the whole state.
     void save(const Sink& sink);
-    // Replaces the state with the output of save(), which includes the writes up to `index`.
+    // Replaces the state with the output of save(), which includes the writes up to `index`. For
+    // another format, throws FatalError with CS_ERR_NOT_SUPPORTED before it changes anything.
     void load(std::string_view bytes, uint64_t index);
     // Returns a hash of the object, the timers, the members and the idempotency keys.
     Digest compute_digest();
     // Returns the flaw that the application reported when it was last saved, or an empty string.
     const std::string& save_warning() const { return save_warning_; }
-    // Prepares the state for a test kit. The newest revision then applies, the clock of the timers
-    // follows the wall clock, and only the kit's own replicas decide about an upgrade.
+    // Prepares the state for a test kit. The clock of the timers then follows the wall clock, and
+    // only the kit's own replicas decide about an upgrade.
     void adapt_to_test_kit();
 
     // ---- Accessors
 
     // Returns the class of the group's version.
     const assent_machine_type_t& type() const { return versions_.active_class().type; }
-    // See MachineState.revision. Each change to the replicated behaviour must test this number.
-    uint32_t revision() const { return revision_; }
     // Returns whether the object must not be read, because the group's first write will prepare it.
     bool awaits_creation() const { return !time_us_ && type().has_create_handler; }
     const Versions& versions() const { return versions_; }
@@ -207,16 +206,11 @@ class StateMachine {
     std::optional<size_t> resolve_call(std::string_view name, assent_method_kind_t kind,
                                        pb::MachineResult& result) const;
     // Returns whether a write with this command can be accepted, and otherwise stores the reason in
-    // `result`. From revision 1, only a call that would stop this replica is unacceptable.
+    // `result`. Only a call that would stop this replica is unacceptable.
     bool check_call(const pb::MachineCall& call, pb::MachineResult& result);
     void validate_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
-    // Calls Interfaces::translate(), or only checks the call at revision 0.
-    std::optional<std::string> translate_call(const pb::MachineCall& call, bool is_query,
-                                              pb::MachineResult& result) const;
     // Returns the ID under which the result of a call with an idempotency key is, or will be, kept.
     KeptResults::Id identify_call(const std::string& principal, const pb::MachineCall& call) const;
-    // Replaces the write that starts revision 1 in a test kit.
-    void adopt_own_classes();
     // Reports an invalid call as unsupported if its sender was written for a later version.
     void blame_version(const pb::MachineCall& call, pb::MachineResult& result) const;
     bool is_current_member(uint64_t client, uint64_t cluster) const;
@@ -240,8 +234,6 @@ class StateMachine {
     // Returns whether the command has run.
     bool run_command(const pb::MachineCall& call, const CallContext& context,
                      pb::MachineResult& result);
-    // Returns whether replays and other replicas must reproduce `result`.
-    bool is_compared(const pb::MachineResult& result) const;
     void record_result(const pb::MachineResult& result);
     // Reports the failure of a step for which no client is waiting.
     void report_failure(assent_fault_kind_t kind, const std::string& source,
@@ -292,8 +284,6 @@ class StateMachine {
     // The replicated state. See MachineState in proto/machine.proto.
     Versions versions_;
     Interfaces interfaces_{versions_};
-    uint32_t revision_ = 0;
-    bool is_upgrade_held_ = false;
     uint64_t time_us_ = 0;
     pb::MachineClock clock_;
     uint64_t fencing_number_ = 0;

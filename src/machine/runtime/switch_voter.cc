@@ -12,12 +12,6 @@ void SwitchVoter::observe_write() {
     if (attempt.version() != machine_.versions().newest_class().type.version ||
         attempt.start().index() != machine_.applied_index())
         return;
-    // By the rules of 0.11.0, the attempt may have started without the operator's request.
-    if (!machine_.revision()) {
-        pb::MachineWrite write;
-        write.set_hold_upgrade(true);
-        return coordinator_.queue_operation(std::move(write));
-    }
     logger_.write(LOG_INFO, "{} the switch to version {} at index {}",
                   attempt.pauses_commands() ? "pausing the commands for" : "rehearsing",
                   attempt.version(), machine_.applied_index());

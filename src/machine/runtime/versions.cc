@@ -163,14 +163,9 @@ const MachineClass& Versions::require_class(uint32_t version) const {
 void Versions::create_group(uint32_t version) {
     is_version_assumed_ = version == 0;
     if (version) activate(version, {});
-    awaits_initial_switch_ = group_version() > 1;
 }
 
-bool Versions::take_initial_switch(uint32_t voters_version) {
-    return voters_version > 1 && std::exchange(awaits_initial_switch_, false);
-}
-
-// A later announcement replaces an earlier one, so that the author can correct a version on trial.
+// A later announcement replaces an earlier one, so that the author can correct an unused version.
 // The switch then waits for the nodes that run the earlier build, because it would stop them.
 void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     constexpr size_t kMaxAnnouncedVersions = 8;
@@ -206,28 +201,15 @@ void Versions::advance_towards(uint32_t target) {
 
 void Versions::save(pb::MachineState& state) const {
     state.set_version(group_version());
-    state.set_awaits_initial_switch(awaits_initial_switch_);
     if (group_schema_) state.set_schema(group_schema_->bytes());
     for (const auto& [version, announced] : announced_) *state.add_announced() = announced;
 }
 
 void Versions::load(const pb::MachineState& state) {
-    // Before its initial switch, a group of 0.11.0 has version 1, whichever class has created it.
-    const bool is_unsettled =
-        state.version() == 1 && state.schema().empty() && !state.has_awaits_initial_switch();
-    if (!state.missing_fields().empty() || (is_unsettled && !state.announced().empty())) {
-        throw FatalError(
-            "assent 0.11.0 has saved this state before the group switched to the version "
-            "of its program. Run that program with 0.11.0 on all nodes until the group "
-            "has switched; the data is intact",
-            CS_ERR_NOT_SUPPORTED);
-    }
     announced_.clear();
     for (const pb::MachineVersion& saved : state.announced()) announced_[saved.version()] = saved;
     is_version_assumed_ = false;
-    awaits_initial_switch_ = state.awaits_initial_switch();
-    activate(is_unsettled && !state.time_us() ? classes_.begin()->first : state.version(),
-             state.schema());
+    activate(state.version(), state.schema());
 }
 
 void Versions::activate(uint32_t version, std::string_view group_schema) try {
@@ -254,8 +236,7 @@ void Versions::activate(uint32_t version, std::string_view group_schema) try {
                     fmt::format("the parameter '{}' of {} has moved", found->name, method.name));
             ++i;
         }
-        plan.needs_completion = (!method.is_query && parameters.has_other_defaults) ||
-                                schema::has_former_names(plan.in_group->parameters);
+        plan.needs_completion = !method.is_query && parameters.has_other_defaults;
         plan.has_other_parameters = !parameters.is_identical;
     }
 } catch (const EncodingError& error) {

@@ -45,6 +45,8 @@ class Versions {
     const schema::Schema& group_schema() const {
         return group_schema_ ? *group_schema_ : active_->schema;
     }
+    // Returns whether a replica of the group's version has announced its schema.
+    bool has_group_schema() const { return group_schema_ != nullptr; }
     uint32_t group_version() const { return active_->type.version; }
     // Returns whether the latest announcement of any node names a newer version.
     bool has_newer_replica() const;
@@ -60,9 +62,6 @@ class Versions {
     // Sets the version of a new group. If `version` is 0 because the first write does not show it,
     // the current class stays, and the first announcement must confirm that choice.
     void create_group(uint32_t version);
-    // In 0.11.0, a new group starts at version 1, and uses up a seed when it switches to the
-    // version of its program. Returns true once, for the write in which that would happen.
-    bool take_initial_switch(uint32_t voters_version);
     // Records the program of the replica on `node`. The schema must be valid.
     void announce(const pb::MachineVersion& program, uint32_t node);
     void forget_announcements() { announced_.clear(); }
@@ -109,7 +108,6 @@ class Versions {
     std::unique_ptr<const schema::Schema> group_schema_;
     // The newer versions that replicas have announced.
     std::map<uint32_t, pb::MachineVersion> announced_;
-    bool awaits_initial_switch_ = false;
     bool is_version_assumed_ = false;
     std::vector<MethodPlan> plans_;
 };

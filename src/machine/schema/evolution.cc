@@ -278,8 +278,8 @@ std::string find_unknown_part(Reader& reader, const Type& declared) {
         if (has_names) {
             const std::string_view name = reader.read_string();
             const Field* field = type.find_field(name);
-            if (!field && !type.has_dropped(name)) return fmt::format("the field '{:.64}'", name);
-            inner = field ? field->type : nullptr;
+            if (!field) return fmt::format("the field '{:.64}'", name);
+            inner = field->type;
             given.insert(field);
         } else if (type.kind == Kind::map) {
             if (part = find_unknown_part(reader, *type.items[0]); !part.empty()) return part;
@@ -289,7 +289,7 @@ std::string find_unknown_part(Reader& reader, const Type& declared) {
         } else if (i < type.fields.size()) {
             given.insert(&type.fields[i]);
         }
-        inner ? void(part = find_unknown_part(reader, *inner)) : void(reader.skip());
+        part = find_unknown_part(reader, *inner);
     }
     const Field* missing = part.empty() ? find_missing_field(type, given) : nullptr;
     return missing ? fmt::format("a default for '{:.64}'", missing->name) : part;
@@ -307,7 +307,7 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
     size_t count = reader.read_size(item_type);
     Writer elements;
     std::set<const Field*> given;
-    for (size_t i = 0, size = count; i < size; ++i) {
+    for (size_t i = 0; i < count; ++i) {
         const Type* inner = nullptr;
         if (is_array) {
             inner = find_element_type(type, i);
@@ -316,13 +316,8 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
             inner = type.items[1];
         } else {
             const std::string_view name = reader.read_string();
-            if (type.has_dropped(name)) {
-                reader.skip();
-                --count;
-                continue;
-            }
             const Field* field = type.find_field(name);
-            elements.write_string(field ? field->name : name);
+            elements.write_string(name);
             given.insert(field);
             if (field) inner = field->type;
         }
@@ -355,23 +350,6 @@ std::string check_carry_over(const Schema& older, const Schema& newer) {
         return fmt::format("the discarded field '{}' does not exist", *unknown.begin());
     check.check_value(older.state(), newer.state(), "");
     return check.problem;
-}
-
-bool has_former_names(const Type& type) {
-    std::set<const Type*> visited{&type};
-    for (std::vector<const Type*> pending{&type}; !pending.empty();) {
-        const Type& current = *pending.back();
-        pending.pop_back();
-        if (!current.dropped_names.empty()) return true;
-        std::vector<const Type*> parts = current.items;
-        for (const Field& field : current.fields) {
-            if (!field.former_names.empty()) return true;
-            parts.push_back(field.type);
-        }
-        for (const Type* part : parts)
-            if (visited.insert(part).second) pending.push_back(part);
-    }
-    return false;
 }
 
 std::string find_unknown_part(std::string_view value, const Type& older) {

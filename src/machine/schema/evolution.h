@@ -28,15 +28,11 @@ Comparison compare_types(const Type& older, const Type& newer, const std::string
 // has not declared, or an empty string.
 std::string check_carry_over(const Schema& older, const Schema& newer);
 
-// Returns whether `type` or any of its parts declares a former or dropped name.
-bool has_former_names(const Type& type);
-
 // Returns the first part of `value` that `older` lacks, such as "the field 'zone'", or an empty
 // string.
 std::string find_unknown_part(std::string_view value, const Type& older);
 
-// Adds the omitted fields and trailing parameters for which `type` records a default. Also gives
-// renamed fields their current names, and removes dropped fields.
+// Adds the omitted fields and trailing parameters for which `type` records a default.
 std::string add_defaults(std::string_view value, const Type& type);
 
 }  // namespace assent::schema

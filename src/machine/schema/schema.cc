@@ -94,16 +94,11 @@ Refusal read_refusal(Reader& reader) {
 
 void check_names(const Type& type) {
     std::set<std::string_view> names;
-    const auto add = [&](const std::string& name) {
-        if (names.insert(name).second) return;
-        throw EncodingError("'" + name + "' is used twice among the current, former and dropped " +
-                            "names in " + (type.name.empty() ? "a type" : type.name));
-    };
     for (const Field& field : type.fields) {
-        add(field.name);
-        std::ranges::for_each(field.former_names, add);
+        if (names.insert(field.name).second) continue;
+        throw EncodingError("the name '" + field.name + "' is used twice in " +
+                            (type.name.empty() ? "a type" : type.name));
     }
-    std::ranges::for_each(type.dropped_names, add);
 }
 
 // Every other cycle of references passes through an array or a map, whose nesting is limited.
@@ -128,14 +123,8 @@ std::string_view Field::implied_value() const {
 }
 
 const Field* Type::find_field(std::string_view field_name) const {
-    const auto found = std::ranges::find_if(fields, [field_name](const Field& field) {
-        return field.name == field_name || std::ranges::count(field.former_names, field_name);
-    });
+    const auto found = std::ranges::find(fields, field_name, &Field::name);
     return found == fields.end() ? nullptr : &*found;
-}
-
-bool Type::has_dropped(std::string_view field_name) const {
-    return std::ranges::count(dropped_names, field_name) > 0;
 }
 
 Schema::Schema(std::string_view bytes) : bytes_(bytes) {
@@ -174,7 +163,6 @@ Field Schema::read_field(Reader& reader) const {
     Field field;
     read_map(reader, [&](std::string_view key) {
         if (key == "name") return read_text(reader, field.name);
-        if (key == "was") return read_names(reader, field.former_names);
         if (key == "type") field.type = read_reference(reader);
         if (key == "has_default") field.has_default = reader.skip() == "\xc3";
         if (key == "has_default") field.is_required = !field.has_default;
@@ -191,15 +179,12 @@ void Schema::read_type(Reader& reader, Type& type) const {
         if (key == "name") return read_text(reader, type.name);
         if (key == "doc") return read_text(reader, type.doc);
         if (key == "format") return read_text(reader, type.format);
-        if (key == "dropped") return read_names(reader, type.dropped_names);
         if (key == "items")
             return read_list(reader, type.items, [&] { return read_reference(reader); });
         if (key == "fields")
             return read_list(reader, type.fields, [&] { return read_field(reader); });
         if (key == "values")
             return read_list(reader, type.enumerators, [&] { return read_enumerator(reader); });
-        // Version 0.11.0 ignores an unknown key, but would refuse an unknown kind.
-        if (key == "is_json") type.kind = Kind::json;
         if (key == "kind") type.kind = read_kind(reader);
         if (key == "min") type.min = int64_t(read_number(reader));
         if (key == "max") type.max = read_number(reader);

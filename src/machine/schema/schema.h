@@ -45,8 +45,6 @@ struct Type;
 struct Field {
     std::string name;
     const Type* type = nullptr;
-    // The earlier names of a field. Only a schema of 0.11.0 has any.
-    std::vector<std::string> former_names{};
     // The input may omit the field or the parameter, because it has a default value.
     bool has_default = false;
     // The encoded default value, or empty.
@@ -84,13 +82,10 @@ struct Type {
     std::vector<const Type*> items;
     // The fields of a structure, or the alternatives of a variant.
     std::vector<Field> fields;
-    // The fields that earlier versions had. Only a schema of 0.11.0 has any.
-    std::vector<std::string> dropped_names;
     std::vector<Enumerator> enumerators;
 
-    // Returns the field that has or once had `field_name`, or null.
+    // Returns the field with this name, or null.
     const Field* find_field(std::string_view field_name) const;
-    bool has_dropped(std::string_view field_name) const;
 };
 
 struct Method {

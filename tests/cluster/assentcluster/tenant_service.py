@@ -239,9 +239,11 @@ class Release2(Undeclared):
         self.quota *= 2
 
 
-class Standalone2(Release2):
+class NoPrevious(Release2):
     PREVIOUS = None
 
+
+class Standalone2(NoPrevious):
     @on_create
     def prepare(self, context: Context) -> None:
         self.add(context, "created")

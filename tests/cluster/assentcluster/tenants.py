@@ -72,7 +72,8 @@ class Tenants:
 
 
 @contextmanager
-def start_tenants(environment=None, release="Release1", **options):
+def start_tenants(environment=None, release="Release1", nodes=None, **options):
+    """Yields a Tenants. If `nodes` is given, only the replicas of those nodes are started."""
     with example.attached_cluster(**options) as cluster, ExitStack() as stack:
         replicas = example.Example(
             cluster,
@@ -80,10 +81,13 @@ def start_tenants(environment=None, release="Release1", **options):
             lambda directory: ["/usr/bin/python3", PROGRAM, directory, release],
             env=cluster.build.python_environment() | (environment or {}),
         )
-        stack.enter_context(replicas)
+        nodes = nodes or list(replicas.by_node)
+        stack.push(replicas)
+        for node in nodes:
+            replicas.by_node[node].start()
         cluster.start()
         tenants = Tenants(cluster, replicas, stack)
-        for host in cluster:
-            tenants.wait_logged(host.node, "ready with")
-        replicas.wait_healthy()
+        for node in nodes:
+            tenants.wait_logged(node, "ready with")
+        replicas.wait_healthy(nodes)
         yield tenants

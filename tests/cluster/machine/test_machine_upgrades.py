@@ -33,10 +33,6 @@ def dump(tenants, *source):
     return tenants.run_ctl(1, "machine", "dump", *source).json
 
 
-def wait_newest_revision(tenants):
-    wait_for(lambda: dump(tenants)["revision"] == 1, DEADLINE_S, "the newest revision")
-
-
 @pytest.mark.ci
 @pytest.mark.time_limit(240)
 def test_trial_rollback_and_migration():
@@ -135,7 +131,7 @@ def wait_digest(tenants, node):
     def is_recorded():
         with open(os.path.join(tenants.replicas.store[node], "replay-record"), "rb") as file:
             record = file.read()
-        return record[:8] == record[32:40]
+        return record[:8] == record[24:32]
 
     wait_for(is_recorded, DEADLINE_S, f"the digest of node {node}")
 
@@ -176,14 +172,26 @@ def test_new_group_starts_with_the_newest_class_and_prepares_itself_once():
             tenants.deploy(node, "Standalone2", crashes=True)
         tenants.cluster[1].restore(tenants.cluster[1].back_up())
         assert tenants.open_client(2).call("get", "created") == 1
-        wait_newest_revision(tenants)
+
+
+@pytest.mark.ci
+def test_new_group_offers_the_whole_interface_with_a_majority():
+    with start_tenants(release="Release2", nodes=(1, 2)) as tenants:
+        classes, client = tenants.classes, tenants.open_client(1)
+        assert client.call("add", step=2, name="a") == 2
+        old_client = tenants.open_client(2, classes.Release1)
+        assert old_client.call(classes.Release1.create, classes.Vm1("a")) == 1
+        assert tenants.run_ctl(1, "machine", "upgrade").json["version"] == 2
+
+        # This program lacks the older class, and must nevertheless replay the old client's call.
+        tenants.deploy(3, "NoPrevious")
+        tenants.run_ctl(1, "machine", "diff", 1, 3)
 
 
 @pytest.mark.ci
 def test_invalid_calls_cancel_no_write():
     with start_tenants() as tenants:
         api, classes = tenants.api, tenants.classes
-        wait_newest_revision(tenants)
         client = tenants.open_client(1)
         pytest.raises(api.Rejected, client.call_idempotent, "key", "add", "a", -1)
         pytest.raises(api.Invalid, client.call_idempotent, "key", "add", "a", "one")
@@ -199,7 +207,6 @@ def test_invalid_calls_cancel_no_write():
 
 def test_replica_never_skips_a_command_that_only_its_program_lacks():
     with start_tenants(release="Loaded") as tenants:
-        wait_newest_revision(tenants)
         client = tenants.open_client(1, tenants.classes.Loaded)
         for node in (2, 3):
             tenants.deploy(node, "Narrowed")
@@ -214,7 +221,6 @@ def test_replica_never_skips_a_command_that_only_its_program_lacks():
 
 def test_replica_never_skips_bytes_that_only_its_program_reads_as_text():
     with start_tenants(release="Binary") as tenants:
-        wait_newest_revision(tenants)
         for node in (2, 3):
             tenants.deploy(node, "Common")
         client = tenants.open_client(1)

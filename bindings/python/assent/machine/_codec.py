@@ -345,7 +345,7 @@ class _Json(Codec):
         self._max_depth = 64 if use is Use.ARGUMENT else 128
 
     def describe(self, schema: SchemaBuilder) -> dict[str, Any]:
-        return {"is_json": True}
+        return {"kind": "json"}
 
     def write(self, value: Any, out: Writer) -> None:
         try:

@@ -405,14 +405,12 @@ struct Upgrade : Command {
         // The announcement of a replica that has just started may still be on its way.
         const TimePoint end = Clock::now() + std::chrono::seconds(3);
         while (true) {
-            if (info.revision()) {
-                pb::MachineWrite write;
-                write.set_hold_upgrade(false);
-                replicas.write(std::move(write), "cannot start the switch");
-            }
+            pb::MachineWrite write;
+            write.set_upgrade(true);
+            replicas.write(std::move(write), "cannot start the switch");
             info = replicas.wait_for_switch();
             if (info.group_version() != previous || Clock::now() > end) break;
-            if (info.revision() && !info.switch_error().empty()) break;
+            if (!info.switch_error().empty()) break;
             context.client().run(Clock::now() + std::chrono::milliseconds(500),
                                  [] { return false; });
         }
@@ -429,13 +427,6 @@ struct Upgrade : Command {
 
   private:
     static void require_nothing_to_do(const pb::MachineReplicaInfo& info, const std::string& ctl) {
-        if (!info.revision()) {
-            throw Failure(
-                "cannot switch the version, because the replica of a voter or an observer "
-                "has not yet run with libassent 0.12.0. Finish the upgrade of assent, and "
-                "start or restart the replica on every node",
-                kExitConfig);
-        }
         if (!info.switch_error().empty()) {
             throw Failure(
                 fmt::format("{}. The group continues with version {}. Remove the cause, "
@@ -467,9 +458,7 @@ const char* name_operation(const pb::MachineWrite& write) {
     switch (write.control_case()) {
         case pb::MachineWrite::kKeyLimits: return "key limits changed";
         case pb::MachineWrite::kLead: return "master started";
-        case pb::MachineWrite::kHoldUpgrade:
-            return write.hold_upgrade() ? "upgrade held" : "upgrade requested";
-        case pb::MachineWrite::kRevision: return "runtime upgraded";
+        case pb::MachineWrite::kUpgrade: return "upgrade requested";
         case pb::MachineWrite::kCapture: return "state captured";
         case pb::MachineWrite::kVote:
             return write.vote().error().empty() ? "vote for the switch" : "vote against the switch";
@@ -596,8 +585,7 @@ struct Log : Command {
 
 std::string format_machine_write(uint64_t index, std::string_view data, bool is_json) {
     pb::MachineWrite write;
-    if (!write.ParseFromArray(data.data(), int(data.size())) ||
-        (write.format() != machine::kFormat && write.format() != machine::kRevisionFormat))
+    if (!write.ParseFromArray(data.data(), int(data.size())) || write.format() != machine::kFormat)
         return format_operation(index, "not a request to a state machine", {}, is_json);
     if (const char* name = name_operation(write))
         return format_operation(index, name, write, is_json);

@@ -133,19 +133,19 @@ Result<std::string> make_document(std::string_view checkpoint) try {
         return Error{"it is not the state of a state machine"};
     if (machine::decode_u64(body.data() + body.size()) != machine::hash_bytes(body))
         return Error{"its checksum is wrong"};
-    if (!machine::take_checkpoint_header(body, header) || !machine::take_message(body, state) ||
-        state.format() < machine::kMinStateFormat || state.format() > machine::kStateFormat)
-        return Error{"its format is unknown. Upgrade assentctl"};
+    if (!machine::take_checkpoint_header(body, header) || !machine::take_message(body, state))
+        return Error{"it is malformed"};
+    if (state.format() != machine::kStateFormat)
+        return Error{machine::describe_other_format("it", state.format(), machine::kStateFormat)};
     Writer writer;
-    writer.begin_map(11);
+    writer.begin_map(10);
     write_key(writer, "schema").write_unsigned(1);
     write_key(writer, "group").write_string(header.group());
     write_key(writer, "index").write_unsigned(header.index());
     write_key(writer, "time_us").write_unsigned(state.time_us());
     write_key(writer, "version").write_unsigned(state.version());
-    write_key(writer, "revision").write_unsigned(state.revision());
     write_key(writer, "fencing_number").write_unsigned(state.fencing_number());
-    int64_t key_count = state.kept_results_size();
+    int64_t key_count = 0;
     for (const pb::MachineState::Keys& keys : state.keys()) key_count += keys.result_sizes_size();
     write_key(writer, "idempotency_keys").write_signed(key_count);
     write_members(write_key(writer, "members"), state);
