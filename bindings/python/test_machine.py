@@ -141,14 +141,6 @@ class DefinitionTest(unittest.TestCase):
         with self.assertRaisesRegex(TypeError, "schedule, parameter 'when': the type complex"):
             command(schedule)
 
-    def test_validator_is_checked_when_the_method_is_defined(self) -> None:
-        def bid(self: Any, context: Context, name: str, amount: int = 1) -> None:
-            pass
-
-        with self.assertRaisesRegex(TypeError, r"must take all parameters.*\(name, amount\)"):
-            command(validate=lambda amount: None)(bid)
-        command(validate=lambda name, amount: None)(bid)
-
     def test_method_that_hides_a_type_is_explained(self) -> None:
         with self.assertRaisesRegex(TypeError, "Shop.list hides the type 'list'"):
 
@@ -185,16 +177,9 @@ class Overdrawn(Refused):
         super().__init__(f"{name} lacks {amount}")
 
 
-def check_amount(name: str, amount: int = 1) -> None:
-    if amount <= 0:
-        raise ValueError("the amount must be positive")
-    if name in ERRORS:
-        raise ERRORS[name]
-
-
 ERRORS = {
     "key": KeyError(object()),
-    "long": ValueError("é" * 400),
+    "long": am.Fatal("é" * 400),
     "fatal": am.Fatal("the device is missing"),
     "memory": MemoryError(),
     "recursion": RecursionError(),
@@ -203,15 +188,30 @@ ERRORS = {
 }
 
 
+class Undecodable:
+    """An argument whose conversion raises the entry of ERRORS that its encoding names."""
+
+
+def raise_error(kind: str) -> Undecodable:
+    raise ERRORS[kind]
+
+
+am.register_type(Undecodable, str, str, raise_error)
+
+
 @dataclass
 class Bank:
     balances: dict[str, int] = field(default_factory=dict)
     log: list[str] = field(default_factory=list)
 
-    @command(validate=check_amount)
+    @command
     def deposit(self, name: str, amount: int = 1) -> int:
         self.balances[name] = self.balances.get(name, 0) + amount
         return self.balances[name]
+
+    @command
+    def take(self, value: Undecodable) -> None:
+        pass
 
     @command
     def withdraw(self, name: str, amount: int) -> None:
@@ -278,24 +278,13 @@ class IncompatibleBank(Bank):
         pass
 
 
-VERDICTS = [None, True, False, 0, "the amount is too low"]
-
-
 @dataclass
 class Gate:
     last: int = 0
 
-    @command(validate=lambda number: VERDICTS[number])
+    @command
     def enter(self, number: int) -> None:
         self.last = number
-
-    @command(validate=lambda numbers: numbers.pop() > 0)
-    def count(self, numbers: list[int]) -> int:
-        return len(numbers)
-
-    @command
-    def enter_by_timer(self, context: Context, number: int) -> None:
-        context.set_timer("", 1, Gate.enter, number)
 
     @command
     def enter_later(self, context: Context) -> None:
@@ -316,7 +305,6 @@ class CallTest(unittest.TestCase):
     def test_errors_are_typed(self) -> None:
         calls: list[tuple[tuple[Any, ...], type[am.CallError], int, str]] = [
             ((Bank.withdraw, "ann", 5), Overdrawn, 108, "^ann lacks 5$"),
-            ((Bank.deposit, "ann", 0), am.Rejected, 109, "must be positive"),
             ((Bank.deposit, "ann", "1"), am.Invalid, 65, "amount: expected int, got str"),
             (("replace_log", ["a", 1]), am.Invalid, 65, r"lines\[1\]: expected str, got int"),
             (("deposit",), am.Invalid, 65, "expected 2 arguments, got 0"),
@@ -330,22 +318,6 @@ class CallTest(unittest.TestCase):
                 self.bank.call(*call)
             self.assertEqual(raised.exception.exit_code, exit_code)
         self.assertEqual(self.bank.state, Bank())
-
-    def test_validator_accepts_only_with_none_or_true(self) -> None:
-        gate = TestCluster(Gate)
-        gate.call(Gate.enter, 0)
-        gate.call(Gate.enter, 1)
-        for number, pattern in ((2, "returned False"), (3, "returned int"), (4, "returned str")):
-            self.assertRaisesRegex(am.Refused, pattern, gate.call, Gate.enter, number)
-
-    def test_validator_cannot_change_the_arguments_of_its_command(self) -> None:
-        self.assertEqual(TestCluster(Gate).call(Gate.count, [1, 2, 3]), 3)
-
-    def test_validator_does_not_run_for_a_timer(self) -> None:
-        gate = TestCluster(Gate)
-        gate.call(Gate.enter_by_timer, 2)
-        gate.advance(2)
-        self.assertEqual(gate.state.last, 2)
 
     def test_timer_name_must_be_a_string(self) -> None:
         with self.assertRaisesRegex(am.Failed, "name of a timer must be a str, not int"):
@@ -408,15 +380,15 @@ class CallTest(unittest.TestCase):
         with self.assertRaises(KeyboardInterrupt):
             TestCluster(Bank).call(Bank.fail, "interrupt")
 
-    def test_exit_validation_and_queries_cannot_stop_the_replica(self) -> None:
+    def test_exit_decoding_and_queries_cannot_stop_the_replica(self) -> None:
         self.assertRaises(am.Failed, self.bank.call, Bank.fail, "exit")
         for kind in ("fatal", "memory", "recursion", "exit"):
-            self.assertRaises(am.Rejected, self.bank.call, Bank.deposit, kind)
+            self.assertRaises(am.Invalid, self.bank.call, "take", kind)
             self.assertRaises(am.Failed, self.bank.call, Bank.fail_in_query, kind)
         self.assertEqual(self.bank.call(Bank.deposit, "ann"), 1)
 
     def test_long_rejection_ends_at_a_character(self) -> None:
-        self.assertRaisesRegex(am.Rejected, "^é{120,512}$", self.bank.call, Bank.deposit, "long")
+        self.assertRaisesRegex(am.Invalid, "^é{120,512}$", self.bank.call, "take", "long")
 
     def test_timer_that_a_new_version_cannot_decode_stops_the_replica(self) -> None:
         self.bank.call(Bank.remind, "a", 1)

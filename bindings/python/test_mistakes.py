@@ -66,7 +66,7 @@ class Cron:
     def set_owner(self, name: str, owner: str | None) -> None:
         self.owners[name] = owner  # type: ignore[assignment]
 
-    @command(validate=lambda slot, *, note, options: note != "bad")
+    @command
     def book(self, slot: Slot, *, note: str = "none", options: Options) -> tuple[Slot, Options]:
         self.slots[slot] = options
         options["note"] = note
@@ -265,7 +265,6 @@ class MethodsTest(unittest.TestCase):
         self.assertEqual(result, (slot, {"level": None, "note": "none"}))
         result = cluster.call("book", {"day": "2030-01-02"}, "", options)
         self.assertEqual(result[0], {"day": "2030-01-02", "size": "small"})
-        self.assertRaises(am.Rejected, cluster.call, "book", slot, "bad", options)
         self.assertRaises(am.Invalid, cluster.call, "book", slot, "")
         self.assertRaises(am.Invalid, cluster.call, Cron.book, slot, "", options)
         for invalid in ({}, {"level": 3}, {"level": True}, {"level": 1, "other": 1}):

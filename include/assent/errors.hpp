@@ -59,10 +59,6 @@ class Refused : public Error {
 
     const std::string& name() const { return name_; }
 
-  protected:
-    // @private
-    Refused(const Error& error, const std::string& name) : Error(error), name_(name) {}
-
   private:
     std::string name_;
 };
@@ -72,13 +68,6 @@ template <assent_call_status_t kStatus, int kExitCode> struct ErrorWithStatus : 
     explicit ErrorWithStatus(const std::string& message, int exit_code = kExitCode,
                              assent_cause_t cause = ASSENT_CAUSE_NONE)
         : Error(kStatus, exit_code, message, cause) {}
-};
-
-// The refusal of a deprecated validation function; see MethodSettings::validate().
-struct Rejected : Refused {
-    explicit Rejected(const std::string& message, int exit_code = 109,
-                      assent_cause_t cause = ASSENT_CAUSE_NONE)
-        : Refused(Error(ASSENT_CALL_REJECTED, exit_code, message, cause), "Rejected") {}
 };
 
 // The method is unknown or its arguments are malformed, so nothing ran.

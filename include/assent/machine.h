@@ -43,8 +43,6 @@ typedef enum {
     ASSENT_CALL_OK = 0,
     /** The method ran and refused because of its arguments or the state. Exit code 108. */
     ASSENT_CALL_REFUSED = 1,
-    /** A deprecated validation function refused the command. Exit code 109. */
-    ASSENT_CALL_REJECTED = 2,
     /**
      * The method is unknown, the arguments are malformed, or the idempotency key was used for
      * another call or by another principal, so nothing ran. Exit code 65.
@@ -64,8 +62,8 @@ typedef enum {
     ASSENT_CALL_OUTCOME_UNKNOWN = 9,
     /**
      * Returned only by callbacks, for a failure that the other replicas may not share, such as a
-     * lack of memory. The replica stops, because its state may now differ from theirs. Validation
-     * and queries change nothing, so they should report a lack of memory as an ordinary failure.
+     * lack of memory. The replica stops, because its state may now differ from theirs. Queries
+     * and 'check_arguments' change nothing, so they should report a lack of memory as FAILED.
      */
     ASSENT_CALL_FATAL = 10
 } assent_call_status_t;
@@ -196,8 +194,6 @@ typedef struct {
     uint32_t sender_pid;
     /** In an event, why the member has joined or left. */
     assent_member_reason_t reason;
-    /** 1 if 'execute' must first call the command's validation function, and otherwise 0. */
-    uint32_t needs_validation;
 } assent_context_t;
 
 typedef enum {
@@ -213,7 +209,7 @@ typedef struct assent_output assent_output_t;
 /**
  * The methods and callbacks of one version's class. The object holds an instance of one class at a
  * time: initially the newest, and then the class whose 'create', 'upgrade' or 'load' ran last.
- * Except for 'validate', the other callbacks run only for that class.
+ * Except for 'check_arguments', the other callbacks run only for that class.
  *
  * The callbacks for one object never run at the same time, and must not call the functions for
  * replicas or clients. A callback that returns a status other than ASSENT_CALL_OK explains it with
@@ -230,16 +226,16 @@ typedef struct assent_machine_type_t {
     const void* schema;
     size_t schema_length;
     /**
-     * Decodes and validates the arguments of methods[method] before the command is confirmed. It
-     * must not read the state, because earlier commands may not have run yet. Returns OK, INVALID,
-     * REJECTED or FATAL, or FAILED if the same work would be FATAL in 'execute'.
+     * Decodes the arguments of methods[method] without running it, for example before a command is
+     * confirmed. It must not read the state, because earlier commands may not have run yet. Returns
+     * OK, INVALID or FATAL, or FAILED if the same work would be FATAL in 'execute'.
      */
-    assent_call_status_t (*validate)(void* object, size_t method, const void* arguments,
-                                     size_t length, assent_output_t* output);
+    assent_call_status_t (*check_arguments)(void* object, size_t method, const void* arguments,
+                                            size_t length, assent_output_t* output);
     /**
-     * Runs methods[method] and writes the encoded result to 'output'. Returns OK, REFUSED,
-     * REJECTED, FAILED or FATAL, or INVALID if the arguments cannot be decoded. A timer that is
-     * INVALID stops the replica, because other replicas have understood it.
+     * Runs methods[method] and writes the encoded result to 'output'. Returns OK, REFUSED, FAILED
+     * or FATAL, or INVALID if the arguments cannot be decoded. A timer that is INVALID stops the
+     * replica, because other replicas have understood it.
      */
     assent_call_status_t (*execute)(void* object, size_t method, const void* arguments,
                                     size_t length, const assent_context_t* context,
@@ -817,7 +813,7 @@ cs_error_t assent_machine_create(const assent_machine_type_t* type, void* object
                                  assent_machine_t** machine);
 
 /**
- * @brief Validate and apply one step as a replica would.
+ * @brief Check and apply one step as a replica would.
  *
  * Calls `done` once before it returns. For a step without a call, the result is the first failure
  * of a timer or event handler, or else `ASSENT_CALL_OK`. A query changes nothing and runs no

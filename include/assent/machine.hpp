@@ -194,10 +194,6 @@ template <detail::Method M> class MethodSettings {
     // @private
     explicit MethodSettings(detail::MethodEntry& entry) : entry_(entry) {}
 
-    // Deprecated: in the next version of your class, throw Refused in the command instead. Calls
-    // `check` with the arguments before a client's command runs. If it throws, the caller receives
-    // Rejected. `check` must be a deterministic function or a lambda without captures.
-    template <typename Check> MethodSettings validate(Check check);
     // Names the parameters, for callers that use JSON or another version of the class. The default
     // names are arg1, arg2 and so on.
     template <typename... Names> MethodSettings parameters(const Names&... names);

@@ -241,14 +241,13 @@ static void machines(void) {
     FIELD(assent_context_t, principal);
     FIELD(assent_context_t, sender_pid);
     FIELD(assent_context_t, reason);
-    FIELD(assent_context_t, needs_validation);
     SIZE(assent_machine_type_t);
     FIELD(assent_machine_type_t, version);
     FIELD(assent_machine_type_t, methods);
     FIELD(assent_machine_type_t, method_count);
     FIELD(assent_machine_type_t, schema);
     FIELD(assent_machine_type_t, schema_length);
-    FIELD(assent_machine_type_t, validate);
+    FIELD(assent_machine_type_t, check_arguments);
     FIELD(assent_machine_type_t, execute);
     FIELD(assent_machine_type_t, handle_event);
     FIELD(assent_machine_type_t, create);
@@ -308,7 +307,6 @@ static void machines(void) {
     NUMBER(ASSENT_MAX_RESULT_BYTES);
     NUMBER(ASSENT_CALL_OK);
     NUMBER(ASSENT_CALL_REFUSED);
-    NUMBER(ASSENT_CALL_REJECTED);
     NUMBER(ASSENT_CALL_INVALID);
     NUMBER(ASSENT_CALL_UNSUPPORTED);
     NUMBER(ASSENT_CALL_FAILED);

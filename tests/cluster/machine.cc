@@ -46,6 +46,7 @@ struct Journal {
 
     // Returns the position of the new line.
     size_t append(std::string line) {
+        if (line == "forbidden") throw assent::Refused("Forbidden", "this line is forbidden");
         lines.push_back(std::move(line));
         return lines.size() - 1;
     }
@@ -90,9 +91,7 @@ struct Journal {
     }
 
     static void describe(assent::Methods<Journal>& methods) {
-        methods.add("append", &Journal::append).validate([](const std::string& line) {
-            if (line == "forbidden") throw std::invalid_argument("this line is forbidden");
-        });
+        methods.add("append", &Journal::append);
         methods.add("stamp", &Journal::stamp);
         methods.add("schedule", &Journal::schedule);
         methods.add("fire", &Journal::fire).internal();

@@ -66,7 +66,7 @@ struct Copy {
 
 void apply_write(StateMachine& machine, const assent::pb::MachineWrite& write, uint64_t index) {
     const assent::machine::WriteStamp stamp{index, 1, index * 100, index, 1, 1};
-    if (const std::optional<std::string> reason = machine.validate(write, stamp)) {
+    if (const std::optional<std::string> reason = machine.check_write(write, stamp)) {
         (void)assent::machine::parse_rejection(*reason);
         return;
     }

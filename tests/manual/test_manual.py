@@ -201,7 +201,7 @@ class TestManual(unittest.TestCase):
     def test_fields_keep_their_types(self) -> None:
         structures = normalize_spacing(api_page("assent_replica_open"))
         self.assertIn("const assent_method_t*methods;", structures)
-        self.assertIn("assent_call_status_t(*validate)(", structures)
+        self.assertIn("assent_call_status_t(*check_arguments)(", structures)
 
     @requires_api_pages
     def test_errors_are_listed(self) -> None:

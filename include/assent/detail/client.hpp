@@ -34,7 +34,6 @@ inline std::exception_ptr make_error(const assent_result_t& result,
                     if (refusal.name == refused.name()) return refusal.make(refused);
             return std::make_exception_ptr(refused);
         }
-        case ASSENT_CALL_REJECTED: return std::make_exception_ptr(Rejected(message, code, cause));
         case ASSENT_CALL_INVALID: return std::make_exception_ptr(Invalid(message, code, cause));
         case ASSENT_CALL_UNSUPPORTED:
             return std::make_exception_ptr(Unsupported(message, code, cause));

@@ -70,12 +70,6 @@ concept MethodOf = Method<M> && std::is_base_of_v<typename Signature<M>::Class, 
 template <typename M> using ResultOf = typename Signature<M>::Result;
 template <typename M> using ArgumentsOf = typename Signature<M>::Arguments;
 
-// Whether `Check` can be called with the elements of the tuple `Arguments`.
-template <typename Check, typename Arguments> inline constexpr bool kAccepts = false;
-template <typename Check, typename... Types>
-inline constexpr bool kAccepts<Check, std::tuple<Types...>> =
-    std::is_invocable_v<const Check&, const Types&...>;
-
 // ---- Members that are missing from ASSENT_FIELDS
 
 template <typename> struct AnyMember {
@@ -226,9 +220,8 @@ struct MethodEntry {
     // The pointers to the member function, and to the inherited ones that it replaces.
     std::vector<std::any> pointers;
     bool is_inherited = false;
-    bool has_validator = false;
     // Both functions throw MalformedArguments, or the exception of the author's code.
-    std::function<void(const std::string& name, std::string_view arguments)> validate;
+    std::function<void(const std::string& name, std::string_view arguments)> check_arguments;
     std::function<void(void* object, const std::string& name, std::string_view arguments,
                        Context& context, Writer& result)>
         execute;

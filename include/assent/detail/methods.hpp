@@ -125,31 +125,6 @@ MethodSettings<M> MethodSettings<M>::parameters(const Names&... names) {
     return *this;
 }
 
-template <detail::Method M>
-template <typename Check>
-MethodSettings<M> MethodSettings<M>::validate(Check check) {
-    static_assert(!detail::Signature<M>::kIsQuery,
-                  "only commands are validated. Check the arguments in the query itself.");
-    static_assert(
-        std::is_empty_v<Check> || std::is_function_v<std::remove_pointer_t<Check>>,
-        "validate() takes a static function or a lambda without captures, because it must "
-        "not see the state. Check the state in the command and throw assent::Refused.");
-    constexpr bool kAcceptsArguments = detail::kAccepts<Check, detail::ArgumentsOf<M>>;
-    static_assert(kAcceptsArguments,
-                  "a validation function must take all parameters of the command except the "
-                  "Context, by value or by const reference");
-    if constexpr (kAcceptsArguments) {
-        entry_.has_validator = true;
-        entry_.validate = [check](const std::string& name, std::string_view bytes) {
-            const auto arguments = detail::decode_arguments<detail::ArgumentsOf<M>>(name, bytes);
-            static_assert(std::is_void_v<decltype(std::apply(check, arguments))>,
-                          "a validation function rejects by throwing, so it must return void");
-            std::apply(check, arguments);
-        };
-    }
-    return *this;
-}
-
 template <detail::Method M> MethodSettings<M> MethodSettings<M>::doc(std::string text) {
     entry_.doc = std::move(text);
     return *this;
@@ -194,7 +169,7 @@ MethodSettings<M> Methods<T>::add(std::string name, M method) {
     entry.parameters = detail::list_parameters(static_cast<Arguments*>(nullptr));
     entry.add_result_type = &detail::SchemaBuilder::add_type<R>;
     entry.pointers.emplace_back(method);
-    entry.validate = &detail::decode_arguments<Arguments>;
+    entry.check_arguments = &detail::decode_arguments<Arguments>;
     entry.execute = [method](void* object, const std::string& method_name, std::string_view bytes,
                              Context& context, detail::Writer& result) {
         const auto call = [method, object, &context](auto&&... arguments) -> decltype(auto) {
@@ -418,7 +393,7 @@ class Instance {
         type.method_count = added.methods.size();
         type.schema = schema_of<T>().data();
         type.schema_length = schema_of<T>().size();
-        type.validate = &on_validate<T>;
+        type.check_arguments = &on_check_arguments<T>;
         type.execute = &on_execute;
         type.handle_event = &on_event;
         type.create = &on_create<T>;
@@ -473,10 +448,6 @@ class Instance {
         } catch (const MalformedArguments& error) {
             assent_output_error_set(output, nullptr, error.message.c_str());
             return ASSENT_CALL_INVALID;
-        } catch (const Rejected& error) {
-            // Replicas of 0.11.0 treat this class as an ordinary exception.
-            assent_output_error_set(output, nullptr, error.what());
-            return failure;
         } catch (const Refused& error) {
             assent_output_error_set(output, error.name().c_str(), error.what());
             return failure == ASSENT_CALL_FAILED ? ASSENT_CALL_REFUSED : failure;
@@ -493,12 +464,12 @@ class Instance {
     }
 
     template <typename T>
-    static assent_call_status_t on_validate(void*, size_t method, const void* arguments,
-                                            size_t length, assent_output_t* output) {
+    static assent_call_status_t on_check_arguments(void*, size_t method, const void* arguments,
+                                                   size_t length, assent_output_t* output) {
         const MethodEntry& entry = *description_of<T>().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
-        return guard(output, ASSENT_CALL_REJECTED, false,
-                     [&entry, bytes] { entry.validate(entry.name, bytes); });
+        return guard(output, ASSENT_CALL_INVALID, false,
+                     [&entry, bytes] { entry.check_arguments(entry.name, bytes); });
     }
 
     static assent_call_status_t on_execute(void* self, size_t method, const void* arguments,
@@ -507,11 +478,6 @@ class Instance {
         Instance& instance = *static_cast<Instance*>(self);
         const MethodEntry& entry = *instance.description().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
-        if (entry.has_validator && values->needs_validation) {
-            const auto status = guard(output, ASSENT_CALL_REJECTED, true,
-                                      [&entry, bytes] { entry.validate(entry.name, bytes); });
-            if (status != ASSENT_CALL_OK) return status;
-        }
         const auto work = [&instance, &entry, bytes, values, output] {
             Context context(*values, instance.description(), instance.topic_log);
             Writer result(output);

@@ -48,7 +48,7 @@ Outcome decode_command_failure(const pb::Reply& reply) {
     }
     if (reply.cause() == ASSENT_CAUSE_WRITE_REJECTED) {
         if (const auto rejection = machine::parse_rejection(reply.result()))
-            return make_failure(rejection->status, rejection->message);
+            return make_failure(ASSENT_CALL_INVALID, rejection->message);
     }
     Outcome outcome = make_not_done(reply);
     if (reply.code() == pb::UNKNOWN) outcome.status = ASSENT_CALL_OUTCOME_UNKNOWN;
@@ -83,7 +83,6 @@ const char* name_status(assent_call_status_t status) {
     switch (status) {
         case ASSENT_CALL_OK: return "ok";
         case ASSENT_CALL_REFUSED: return "refused";
-        case ASSENT_CALL_REJECTED: return "rejected";
         case ASSENT_CALL_INVALID: return "invalid";
         case ASSENT_CALL_UNSUPPORTED: return "unsupported";
         case ASSENT_CALL_NO_RESULT: return "no_result";

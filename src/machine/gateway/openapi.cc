@@ -36,7 +36,7 @@ constexpr const char* kCommonSchemas = R"({
     "assent.Error": {
         "type": "object", "required": ["status", "cause", "error_name", "message"],
         "properties": {
-            "status": {"type": "string", "enum": ["refused", "rejected", "invalid",
+            "status": {"type": "string", "enum": ["refused", "invalid",
                 "unsupported", "failed", "no_result", "not_done", "unknown"]},
             "cause": {"type": "string"},
             "error_name": {"type": ["string", "null"]},

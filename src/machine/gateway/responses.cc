@@ -19,7 +19,6 @@ unsigned select_status_code(const calls::Outcome& outcome) {
                        : 400;
         case ASSENT_CALL_REFUSED: return outcome.refusal_status;
         case ASSENT_CALL_FENCED: return 409;
-        case ASSENT_CALL_REJECTED: return 422;
         case ASSENT_CALL_UNSUPPORTED: return 501;
         case ASSENT_CALL_NO_RESULT: return 502;
         case ASSENT_CALL_NOT_DONE:

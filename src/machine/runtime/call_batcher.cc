@@ -284,7 +284,7 @@ void CallBatcher::handle_failure(Lane& lane, const assent_reply_t& reply) {
             : std::nullopt;
     if (rejection && rejection->call < lane.sent.size()) {
         const auto rejected = lane.sent.begin() + std::ptrdiff_t(rejection->call);
-        fail_call(std::move(*rejected), rejection->status, rejection->message);
+        fail_call(std::move(*rejected), ASSENT_CALL_INVALID, rejection->message);
         lane.sent.erase(rejected);
         return requeue_batch(lane);
     }

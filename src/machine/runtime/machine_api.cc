@@ -151,9 +151,8 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
     WriteStamp stamp{step.index,   1, step.time_us, step.seed, step.node, step.version,
                      step.time_us, 0, {},           sender};
     if (step.event) stamp.members = make_step_change(machine.state, step);
-    if (const std::optional<std::string> reason = machine.state.validate(write, stamp)) {
-        const CallRejection rejection = parse_rejection(*reason).value();
-        set_failure(result, rejection.status, rejection.message);
+    if (const std::optional<std::string> reason = machine.state.check_write(write, stamp)) {
+        set_failure(result, ASSENT_CALL_INVALID, parse_rejection(*reason).value().message);
         return result;
     }
     pb::MachineReply reply;

@@ -57,9 +57,7 @@ inline std::string describe_other_format(std::string_view subject, uint32_t form
 
 // Returns the specific cause of a status, or 0 if it has only the generic cause of its exit code.
 constexpr assent_cause_t cause_of(assent_call_status_t status) {
-    return status == ASSENT_CALL_REJECTED    ? ASSENT_CAUSE_WRITE_REJECTED
-           : status == ASSENT_CALL_NO_RESULT ? ASSENT_CAUSE_RESULT_UNAVAILABLE
-                                             : ASSENT_CAUSE_NONE;
+    return status == ASSENT_CALL_NO_RESULT ? ASSENT_CAUSE_RESULT_UNAVAILABLE : ASSENT_CAUSE_NONE;
 }
 
 // Returns assentctl's exit code for a status. For ASSENT_CALL_NOT_DONE, the daemon's code is more
@@ -69,7 +67,6 @@ constexpr int exit_code_of(assent_call_status_t status) {
         case ASSENT_CALL_OK: return 0;
         case ASSENT_CALL_REFUSED:
         case ASSENT_CALL_FENCED: return 108;
-        case ASSENT_CALL_REJECTED: return 109;
         case ASSENT_CALL_INVALID: return 65;
         case ASSENT_CALL_UNSUPPORTED: return 78;
         case ASSENT_CALL_NOT_DONE: return 75;
@@ -94,26 +91,19 @@ inline bool can_resend_after_pause(std::chrono::steady_clock::time_point deadlin
     return std::chrono::steady_clock::now() + std::chrono::milliseconds(500) < deadline;
 }
 
-// A replica's reason for rejecting a write because of one of its calls. The reason travels as text,
-// because operators see it in the status and in the ledger.
+// A replica's reason for rejecting a write because it cannot decode one of the calls. The reason
+// travels as text, because operators see it in the status and in the ledger.
 struct CallRejection {
     // The position of the call in the write, starting at 0.
     size_t call = 0;
-    // Any status but ASSENT_CALL_INVALID and ASSENT_CALL_UNSUPPORTED travels as "rejected".
-    assent_call_status_t status = ASSENT_CALL_REJECTED;
     std::string message;
 };
 
-constexpr std::string_view rejection_label(assent_call_status_t status) {
-    return status == ASSENT_CALL_INVALID       ? " invalid: "
-           : status == ASSENT_CALL_UNSUPPORTED ? " unsupported: "
-                                               : " rejected: ";
-}
+constexpr std::string_view kRejectionLabel = " invalid: ";
 
 // Returns text such as "call 3 invalid: ...", in which the calls are counted from 1.
 inline std::string format_rejection(const CallRejection& rejection) {
-    return fmt::format("call {}{}{}", rejection.call + 1, rejection_label(rejection.status),
-                       rejection.message);
+    return fmt::format("call {}{}{}", rejection.call + 1, kRejectionLabel, rejection.message);
 }
 
 // Extracts the output of format_rejection() from the data of the reply to a rejected write, in
@@ -126,12 +116,8 @@ inline std::optional<CallRejection> parse_rejection(std::string_view reason) {
     size_t number = 0;
     const char* end = std::from_chars(reason.data(), reason.data() + reason.size(), number).ptr;
     reason.remove_prefix(size_t(end - reason.data()));
-    for (const auto status : {ASSENT_CALL_INVALID, ASSENT_CALL_REJECTED, ASSENT_CALL_UNSUPPORTED}) {
-        const std::string_view label = rejection_label(status);
-        if (number > 0 && reason.starts_with(label))
-            return CallRejection{number - 1, status, std::string(reason.substr(label.size()))};
-    }
-    return std::nullopt;
+    if (number == 0 || !reason.starts_with(kRejectionLabel)) return std::nullopt;
+    return CallRejection{number - 1, std::string(reason.substr(kRejectionLabel.size()))};
 }
 
 }  // namespace assent::machine

@@ -335,17 +335,17 @@ void Replica::parse_write(std::string_view payload) {
 }
 
 void Replica::handle_prepare(const assent_entry_t* entry) {
-    // A deferred write may commit the switch to the class that must validate this write.
+    // A deferred write may commit the switch to the class that must check this write.
     if (machine_.switch_attempt().is_active()) apply_deferred_writes();
     parse_write(view_bytes(entry->data, entry->length));
-    const std::optional<std::string> rejection = machine_.validate(write_, read_stamp(*entry));
+    const std::optional<std::string> rejection = machine_.check_write(write_, read_stamp(*entry));
     require_response_sent(
         rejection ? assent_reject(handle_.get(), entry->prepare_token, rejection->c_str())
                   : assent_accept(handle_.get(), entry->prepare_token));
 }
 
 // A follower receives the confirmation of one write together with the next write. It accepts the
-// next write first, which is possible because validation does not read the state. The ledger then
+// next write first, which is possible because the check does not read the state. The ledger then
 // syncs that write while the replica applies the confirmed one. For a small write, this would not
 // be worth the second message to the daemon.
 void Replica::handle_confirm(const assent_entry_t* entry) {

@@ -183,8 +183,8 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
 
 // ---- Writes
 
-std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
-                                                  const WriteStamp& stamp) {
+std::optional<std::string> StateMachine::check_write(const pb::MachineWrite& write,
+                                                     const WriteStamp& stamp) {
     if (write.format() != kFormat || write.calls_size() > kMaxCallsPerRequest)
         return "the write is not a request to a state machine, or has another format; use "
                "'assentctl call' or libassent in the same version as the replicas";
@@ -195,7 +195,7 @@ std::optional<std::string> StateMachine::validate(const pb::MachineWrite& write,
         if (check_call(write.calls(i), result)) continue;
         // The daemon would cut a longer reason in the middle of a character.
         constexpr size_t kMaxReasonBytes = 256;
-        const CallRejection rejection{size_t(i), parse_status(result.status()), result.message()};
+        const CallRejection rejection{size_t(i), result.message()};
         return truncate_text(format_rejection(rejection).c_str(), kMaxReasonBytes);
     }
     return std::nullopt;
@@ -207,18 +207,18 @@ bool StateMachine::check_call(const pb::MachineCall& call, pb::MachineResult& re
     if (result.status() != ASSENT_CALL_OK) return true;
     const std::string& arguments = translated ? *translated : call.arguments();
     const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
-    if (method) validate_arguments(*method, arguments, result);
+    if (method) check_arguments(*method, arguments, result);
     if (result.status() == ASSENT_CALL_INVALID)
         return !versions_.is_class_too_narrow(call.method(), arguments);
     return result.status() != ASSENT_CALL_FAILED;
 }
 
-void StateMachine::validate_arguments(size_t method, std::string_view arguments,
-                                      pb::MachineResult& result) {
+void StateMachine::check_arguments(size_t method, std::string_view arguments,
+                                   pb::MachineResult& result) {
     const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
     if (completed) arguments = *completed;
     assent_output output(result);
-    output.finish(run_callback(type(), type().validate, object_, method, arguments.data(),
+    output.finish(run_callback(type(), type().check_arguments, object_, method, arguments.data(),
                                arguments.size(), &output));
 }
 
@@ -381,7 +381,6 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
     context.sender_pid = stamp.pid;
-    context.needs_validation = true;
     if (!run_command(call, context, result)) return;
     result.set_version(type().version);
     if (key) kept_results_.add(principal, *key, clock_.timer_us(), result);
@@ -406,7 +405,7 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
         result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     });
     // A malformed call is invalid even if the class has other parameters than the group's schema.
-    if (!unsupported.empty()) validate_arguments(*method, arguments, result);
+    if (!unsupported.empty()) check_arguments(*method, arguments, result);
     const bool has_failed = is_unusable_call(result);
     if (has_failed && !versions_.is_class_too_narrow(call.method(), arguments)) {
         blame_version(call, result);
@@ -418,7 +417,7 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
         set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(unsupported));
         return false;
     }
-    if (!has_failed) return has_run && result.status() != ASSENT_CALL_REJECTED;
+    if (!has_failed) return has_run;
     throw FatalError(fmt::format("this program cannot run the confirmed command at index {}: {}. "
                                  "Start the same version of the application as on the other nodes",
                                  applied_index_, result.message()),
@@ -855,7 +854,7 @@ std::string StateMachine::check_timer(std::string_view command, std::string_view
     if (!method || methods()[*method].kind() == ASSENT_METHOD_QUERY)
         return fmt::format("the class has no command '{}'", make_printable(command));
     pb::MachineResult result;
-    validate_arguments(*method, arguments, result);
+    check_arguments(*method, arguments, result);
     return result.status() == ASSENT_CALL_INVALID ? result.message() : "";
 }
 

@@ -119,7 +119,7 @@ class StateMachine {
 
     // Returns the reason for rejecting an undecided write, or nothing if it can be accepted. The
     // result does not depend on the author's state.
-    std::optional<std::string> validate(const pb::MachineWrite& write, const WriteStamp& stamp);
+    std::optional<std::string> check_write(const pb::MachineWrite& write, const WriteStamp& stamp);
     // Applies a confirmed write, and appends one result per call to `reply`. Can also throw
     // SwitchFailure.
     void apply(const pb::MachineWrite& write, const WriteStamp& stamp, pb::MachineReply& reply);
@@ -208,7 +208,7 @@ class StateMachine {
     // Returns whether a write with this command can be accepted, and otherwise stores the reason in
     // `result`. Only a call that would stop this replica is unacceptable.
     bool check_call(const pb::MachineCall& call, pb::MachineResult& result);
-    void validate_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
+    void check_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
     // Returns the ID under which the result of a call with an idempotency key is, or will be, kept.
     KeptResults::Id identify_call(const std::string& principal, const pb::MachineCall& call) const;
     // Reports an invalid call as unsupported if its sender was written for a later version.

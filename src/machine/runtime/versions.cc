@@ -57,8 +57,9 @@ MachineClass::MachineClass(const assent_machine_type_t& source) try
     type.version = std::max(type.version, 1u);
     if (schema.methods().size() != type.method_count)
         throw EncodingError("it does not list all methods");
-    require_parameter(type.validate && type.execute && type.create && type.save && type.load &&
-                          (type.upgrade || !type.previous) && (type.methods || !type.method_count),
+    require_parameter(type.check_arguments && type.execute && type.create && type.save &&
+                          type.load && (type.upgrade || !type.previous) &&
+                          (type.methods || !type.method_count),
                       "the state machine's type lacks its methods or a required callback");
     for (size_t i = 0; i < type.method_count; ++i) {
         const assent_method_t& declared = type.methods[i];

@@ -20,11 +20,6 @@ class Missing(Refused):
     pass
 
 
-def check_key(key, _value):
-    if not key:
-        raise ValueError("the key is empty")
-
-
 @dataclass
 class Store:
     values: dict[str, bytes] = field(default_factory=dict)
@@ -57,7 +52,7 @@ class Store:
     def print_owners(self) -> str:
         return repr(self.owners)
 
-    @command(validate=check_key)
+    @command
     def put(self, key: str, value: bytes) -> int:
         self.values[key] = value
         self.write_count += 1

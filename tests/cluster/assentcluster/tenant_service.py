@@ -52,7 +52,7 @@ class Order:
 class Common:
     counts: dict[str, int] = field(default_factory=dict)
 
-    @command(validate=lambda name, step: step > 0)
+    @command
     def add(self, context: Context, name: str, step: int = 1) -> int:
         context.notify(name)
         self.counts[name] = self.counts.get(name, 0) + step

@@ -104,7 +104,7 @@ def test_command_and_query_work_over_http():
         gateway = Gateway(tenants, 1)
         assert gateway.post("add", ["a", 2]) == (200, 2)
         assert gateway.request("get?name=a") == (200, 2)
-        assert gateway.post("add", ["a", 0])[1]["cause"] == "write_rejected"
+        assert gateway.post("add", [5])[1]["cause"] == "bad_request"
         assert gateway.request("total", user=None)[1]["cause"] == "key_not_accepted"
 
 
@@ -196,7 +196,6 @@ def test_calls_errors_watches_and_credentials():
         expect_error(gateway.request("add", "-d", "{"), 400, "invalid", "parse error")
         expect_error(gateway.post("add", [5]), 400, "invalid", "expected str")
         expect_error(gateway.post("echo", [ORDER | {"phase": 99}]), 400, "invalid", "99")
-        expect_error(gateway.post("add", ["a", 0]), 422, "rejected")
         expect_error(gateway.post("fail", []), 500, "failed")
         replies = [gateway.post("create", [{"name": "vm"}]) for _ in range(5)]
         expect_error(replies[4], 409, "refused")

@@ -248,7 +248,7 @@ def check_rejection_in_batch(service):
         lines = ["one", "two", "forbidden", "three", 4, "five"]
         results = service.call_batch(host, [("append", line) for line in lines])
         assert isinstance(results[4], api.Invalid), results
-        assert isinstance(results[2], api.Rejected) and "is forbidden" in str(results[2]), results
+        assert isinstance(results[2], api.Refused) and "is forbidden" in str(results[2]), results
         start = results[0]
         assert [results[i] for i in (1, 3, 5)] == [start + 1, start + 2, start + 3]
         assert service.call(host, "lines")[start:] == ["one", "two", "three", "five"]

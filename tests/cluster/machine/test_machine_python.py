@@ -83,7 +83,6 @@ def test_service_survives_restart_lost_checkpoint_and_failover():
             assert clients[node % 3 + 1].call(Store.get, "node") == bytes([node])
             assert client.call_local(Store.get_process) == service.by_node[node].pid
             pytest.raises(module.Missing, client.call, Store.get, "absent")
-            pytest.raises(am.Rejected, client.call, Store.put, "", b"")
             pytest.raises(am.Invalid, client.call, "put", 1, 2)
             pytest.raises(am.Failed, client.call, Store.fail)
         with concurrent.futures.ThreadPoolExecutor(4) as threads:

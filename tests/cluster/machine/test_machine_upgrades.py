@@ -193,7 +193,6 @@ def test_invalid_calls_cancel_no_write():
     with start_tenants() as tenants:
         api, classes = tenants.api, tenants.classes
         client = tenants.open_client(1)
-        pytest.raises(api.Rejected, client.call_idempotent, "key", "add", "a", -1)
         pytest.raises(api.Invalid, client.call_idempotent, "key", "add", "a", "one")
         pytest.raises(api.Invalid, client.call_idempotent, "k" * 256, "add", "a", 1)
         pytest.raises(api.Invalid, tenants.open_client(1, classes.Sizes).call, classes.Sizes.resize)

@@ -22,9 +22,6 @@ MISTAKES = [
         "a time of a steady clock",
     ),
     ("void f(assent::Context&) const {}", 'm.add("f", &S::f);', "cannot set timers"),
-    ("void f() {}", 'm.add("f", &S::f).validate([&m] {});', "a lambda without captures"),
-    ("void f() {}", 'm.add("f", &S::f).validate([] { return false; });', "must return void"),
-    ("void f(int, int) {}", 'm.add("f", &S::f).validate([](int) {});', "must take all parameters"),
     (
         'struct R : assent::Refused { R(long) : Refused("R", "") {} };',
         "m.add_refusal<R>();",

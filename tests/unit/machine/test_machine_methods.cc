@@ -7,6 +7,16 @@
 #include <future>
 
 namespace methods_test {
+// An argument whose decoding exhausts the memory.
+struct Huge {};
+}  // namespace methods_test
+
+template <> struct assent::Converter<methods_test::Huge> {
+    static int encode(methods_test::Huge) { return 0; }
+    static methods_test::Huge decode(int) { throw std::bad_alloc(); }
+};
+
+namespace methods_test {
 
 using namespace std::chrono_literals;
 using Lines = std::vector<std::string>;
@@ -51,6 +61,7 @@ struct Journal {
     void schedule_unregistered(assent::Context& context) {
         context.set_timer("", 1s, &Journal::unregistered);
     }
+    void take_huge(Huge) {}
     void exhaust_memory(int) const { throw std::bad_alloc(); }
     size_t get_size() const noexcept { return cached_size; }
     std::vector<assent::Member> get_members(const assent::Context& context) const {
@@ -67,10 +78,8 @@ struct Journal {
     }
 
     static void describe(assent::Methods<Journal>& methods) {
-        methods.add("note", &Journal::note).validate([](const std::string& line) {
-            if (line.empty()) throw std::invalid_argument("the line is empty");
-            if (line == "memory") throw std::bad_alloc();
-        });
+        methods.add("note", &Journal::note);
+        methods.add("take_huge", &Journal::take_huge);
         methods.add("exhaust_memory", &Journal::exhaust_memory);
         methods.add("note_time", &Journal::note_time).internal();
         methods.add("schedule", &Journal::schedule);
@@ -120,12 +129,6 @@ TEST_F(MachineMethods, RefusalArrivesWithItsTypeOrName) {
     }
 }
 
-TEST_F(MachineMethods, ValidationRejectsBeforeCommandRuns) {
-    EXPECT_EQ(catch_error<assent::Refused>([&] { cluster.call(&Journal::note, ""); }),
-              "109 the line is empty");
-    EXPECT_EQ(lines(), Lines{});
-}
-
 TEST_F(MachineMethods, ExceptionFailsCall) {
     EXPECT_EQ(catch_error<assent::Failed>([&] { cluster.call(&Journal::fail, "standard"); }),
               "1 out of range");
@@ -138,8 +141,8 @@ TEST_F(MachineMethods, LackOfMemoryStopsReplica) {
     EXPECT_NE(error.find("the command 'fail' at index 1 stopped"), std::string::npos) << error;
 }
 
-TEST_F(MachineMethods, LackOfMemoryInValidationOrQueryFailsOnlyThatCall) {
-    EXPECT_THROW(cluster.call(&Journal::note, "memory"), assent::Rejected);
+TEST_F(MachineMethods, LackOfMemoryInDecodingOrQueryFailsOnlyThatCall) {
+    EXPECT_THROW(cluster.call(&Journal::take_huge, Huge{}), assent::Invalid);
     EXPECT_THROW(cluster.call(&Journal::exhaust_memory, 0), assent::Failed);
     cluster.call(&Journal::note, "alive");
     EXPECT_EQ(lines(), Lines{"alive"});

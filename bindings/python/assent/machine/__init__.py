@@ -41,7 +41,6 @@ from ._errors import (
     NotDone,
     OutcomeUnknown,
     Refused,
-    Rejected,
     Unsupported,
 )
 from ._replica import Replica
@@ -67,7 +66,6 @@ __all__ = [
     "NotDone",
     "OutcomeUnknown",
     "Refused",
-    "Rejected",
     "Replica",
     "Result",
     "Unsupported",

@@ -100,19 +100,6 @@ class Signature:
             return function
         return lambda *values: function(*values[:split], **dict(zip(names, values[split:])))
 
-    def check_validator(self, validate: Callable[..., object], where: str) -> None:
-        """Raises TypeError unless `validate` can be called with one argument per parameter."""
-        names = [parameter.name for parameter in self._parameters]
-        try:
-            self.adapt(inspect.signature(validate).bind)(*names)
-        except ValueError:
-            pass  # Some built-in functions do not describe their parameters.
-        except TypeError as error:
-            raise TypeError(
-                f"{where}: the validation function must take all parameters of the command except "
-                f"self and the context, which are ({', '.join(names)}): {error}"
-            ) from None
-
     def name_arguments(self, values: tuple[Any, ...], keywords: dict[str, Any]) -> dict[str, Any]:
         return dict(self._signature.bind(*values, **keywords).arguments)
 
@@ -168,7 +155,6 @@ class Method:
 
     function: Callable[..., Any]
     kind: Kind
-    validate: Callable[..., object] | None = None
     event: Event | None = None
     flags: int = 0
     is_upgrade: bool = False
@@ -181,10 +167,7 @@ class Method:
 
     @functools.cached_property
     def signature(self) -> Signature:
-        signature = Signature(self.function, self.is_upgrade)
-        if self.validate is not None:
-            signature.check_validator(self.validate, self.function.__qualname__)
-        return signature
+        return Signature(self.function, self.is_upgrade)
 
     @functools.cached_property
     def invoke(self) -> Callable[..., Any]:
@@ -236,36 +219,22 @@ def command(function: _F, /) -> _F:
 
 
 @overload
-def command(
-    *,
-    validate: Callable[..., object] | None = None,
-    internal: bool = False,
-    use_disk_reserve: bool = False,
-) -> Callable[[_F], _F]:
+def command(*, internal: bool = False, use_disk_reserve: bool = False) -> Callable[[_F], _F]:
     ...
 
 
 def command(
-    function: Any = None,
-    /,
-    *,
-    validate: Callable[..., object] | None = None,
-    internal: bool = False,
-    use_disk_reserve: bool = False,
+    function: Any = None, /, *, internal: bool = False, use_disk_reserve: bool = False
 ) -> Any:
     """Marks a method that may change the state. It runs on every replica, so its effect must depend
     only on the state, the arguments and the Context, which is an optional first parameter.
 
     Only timers can call an `internal` command. With `use_disk_reserve`, the command is accepted
     even if the ledgers' disks are nearly full.
-
-    `validate` is deprecated: in the next version of your class, raise Refused in the command
-    instead. It receives the arguments before a client's command runs, and must be deterministic. If
-    it raises an exception or returns False, the caller receives Rejected.
     """
     kind = Kind.INTERNAL if internal else Kind.COMMAND
     flags = MethodFlag.USE_DISK_RESERVE if use_disk_reserve else 0
-    mark = functools.partial(_mark, kind=kind, validate=validate, flags=flags)
+    mark = functools.partial(_mark, kind=kind, flags=flags)
     return mark if function is None else mark(function)
 
 

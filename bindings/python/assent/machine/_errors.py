@@ -12,12 +12,6 @@ from ._codec import describe_doc
 from ._native import Reply, Status
 
 
-class Rejected(Refused):
-    """The refusal of a command's deprecated `validate` function."""
-
-    exit_code = 109
-
-
 class Invalid(CallError):
     """The method is unknown or the arguments are malformed, so nothing ran."""
 
@@ -74,7 +68,6 @@ class Fatal(Error):
 
 
 _CLASSES: dict[int, type[CallError]] = {
-    Status.REJECTED: Rejected,
     Status.INVALID: Invalid,
     Status.UNSUPPORTED: Unsupported,
     Status.FAILED: Failed,
@@ -87,9 +80,8 @@ _CLASSES: dict[int, type[CallError]] = {
 
 def _list_refusals(base: type[Refused]) -> Iterator[type[Refused]]:
     for subclass in reversed(base.__subclasses__()):
-        if subclass is not Rejected:
-            yield subclass
-            yield from _list_refusals(subclass)
+        yield subclass
+        yield from _list_refusals(subclass)
 
 
 def describe_refusals(module: str) -> list[dict[str, Any]]:

@@ -17,7 +17,7 @@ from ._carry import plan_fields
 from ._codec import Mismatch, Tolerance, Use, Writer
 from ._context import Context
 from ._definition import Definition, Event, Method
-from ._errors import Fatal, Refused, Rejected
+from ._errors import Fatal, Refused
 from ._loader import load_state
 from ._native import Kind, Status, encode_text
 
@@ -38,20 +38,6 @@ class Failure(Exception):
     def __init__(self, status: Status, message: str, name: str = "") -> None:
         super().__init__(message)
         self.status, self.message, self.name = status, message, name
-
-
-def _run_validator(method: Method, arguments: Sequence[Any]) -> None:
-    """Raises Failure unless the validation function accepts the command."""
-    assert method.validate
-    try:
-        result = method.signature.adapt(method.validate)(*arguments)
-    except _LOCAL_ERRORS:
-        raise
-    except _METHOD_ERRORS as error:
-        raise Failure(Status.REJECTED, str(error) or type(error).__name__) from error
-    if result is not None and result is not True:
-        value = "False" if result is False else f"{type(result).__name__} instead of a bool"
-        raise Failure(Status.REJECTED, f"the validation function of {method.name} returned {value}")
 
 
 def _fork() -> int:
@@ -115,7 +101,9 @@ class Host:
             method_count=len(methods),
             schema=schema,
             schema_length=len(schema),
-            validate=_native.ValidateFn(self._guard(partial(self._validate, definition))),
+            check_arguments=_native.CheckFn(
+                self._guard(partial(self._check_arguments, definition))
+            ),
             execute=_native.ExecuteFn(self._guard(self._execute)),
             handle_event=_native.EventFn(self._guard(self._handle_event)),
             create=_native.HandlerFn(self._guard(partial(self._create, definition))),
@@ -173,22 +161,16 @@ class Host:
             message = f"decoding the arguments for {method.name} raised {type(error).__name__}"
         raise Failure(Status.INVALID, message)
 
-    def _validate(
+    def _check_arguments(
         self, definition: Definition, number: int, data: Any, length: int, _output: int
     ) -> None:
-        method = definition.methods[number]
         try:
-            arguments = self._decode_arguments(method, data[:length])
-            if method.validate:
-                _run_validator(method, arguments)
+            self._decode_arguments(definition.methods[number], data[:length])
         except _LOCAL_ERRORS as error:
             raise Failure(Status.FAILED, str(error) or type(error).__name__) from error
 
     def _execute(self, number: int, data: Any, length: int, context: int, output: int) -> None:
         method = self.definition.methods[number]
-        if method.validate and _native.Context.from_address(context).needs_validation:
-            # The function receives its own copy of the arguments, because it may change them.
-            _run_validator(method, self._decode_arguments(method, data[:length]))
         arguments = self._decode_arguments(method, data[:length])
         result = self.run(method, arguments, context)
         self._library.output_write(output, result, len(result))
@@ -235,8 +217,6 @@ class Host:
                 else:
                     value = method.invoke(self.object, *arguments)
                 return signature.result.encode(value, _RESULT)
-            except Rejected:
-                raise  # Replicas of 0.11.0 treat this class as an ordinary exception.
             except Refused as refusal:
                 name, message = refusal.name, str(refusal) or refusal.name
         except _METHOD_ERRORS as error:

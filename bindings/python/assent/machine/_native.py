@@ -34,7 +34,6 @@ Bytes = POINTER(ctypes.c_char)
 class Status(enum.IntEnum):
     OK = 0
     REFUSED = 1
-    REJECTED = 2
     INVALID = 3
     UNSUPPORTED = 4
     FAILED = 5
@@ -95,12 +94,11 @@ class Context(ctypes.Structure):
         ("principal", c_char_p),
         ("sender_pid", c_uint32),
         ("reason", c_int),
-        ("needs_validation", c_uint32),
     ]
 
 
 ResultFn = CFUNCTYPE(None, POINTER(Result), c_void_p)
-ValidateFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p)
+CheckFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p)
 ExecuteFn = CFUNCTYPE(c_int, c_void_p, c_size_t, Bytes, c_size_t, c_void_p, c_void_p)
 EventFn = CFUNCTYPE(c_int, c_void_p, c_int, c_void_p, c_void_p)
 HandlerFn = CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p)
@@ -120,7 +118,7 @@ class MachineType(ctypes.Structure):
         ("method_count", c_size_t),
         ("schema", c_char_p),
         ("schema_length", c_size_t),
-        ("validate", ValidateFn),
+        ("check_arguments", CheckFn),
         ("execute", ExecuteFn),
         ("handle_event", EventFn),
         ("create", HandlerFn),

@@ -216,9 +216,9 @@ class _Replica(Host):
     def report_exception(self, method: Method, error: BaseException) -> None:
         """Logs nothing, because the test receives the exception as the cause of Failed."""
 
-    def _validate(self, *arguments: Any) -> None:
+    def _check_arguments(self, *arguments: Any) -> None:
         if not self.is_replaying:
-            super()._validate(*arguments)
+            super()._check_arguments(*arguments)
 
     def _adopt_fields(self, source: Any) -> None:
         if not (handler := self.definition.load_handler):
@@ -780,7 +780,7 @@ class TestCluster(Caller[_S]):
             for replica, reply in zip(replicas, replies):
                 if position >= len(replica.executions):
                     problem = f"only some replicas ran it. Replica {replica.number} reported: "
-                    cause = "validate is not deterministic, or has changed without a new version"
+                    cause = "the conversion of an argument is not deterministic, or has changed"
                     self._fail(title, problem + reply.message, [cause])
             for _, execution in runs:
                 self._check_rules(title, execution)
