@@ -44,8 +44,8 @@ EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
 # Without this rule, make would try to build these directories from claims.cc and machine.cc.
 tests/cluster/claims tests/cluster/machine: ;
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
-	tests/cluster/corosync-conf tests/cluster/day tests/cluster/etcd-snapshots \
-	tests/cluster/nemesis tests/cluster/old-data tools/convert-etcd-snapshot
+	tests/cluster/corosync-conf tests/cluster/day tests/cluster/other-formats \
+	tests/cluster/nemesis tests/cluster/old-data
 
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application

@@ -546,14 +546,12 @@ void etcd_store_seeds(Seeds& seeds) {
     const std::string txn =
         command(5, bytes(1, bytes(3, "a") + number(4, 1)) + bytes(2, bytes(2, key)) +
                        bytes(2, bytes(1, range + number(4, 2))) + bytes(3, bytes(3, range)));
-    const std::string imported =
-        command(14, bytes(1, key + number(2, 2) + number(3, 9) + number(4, 3)));
     const std::string keep_alive = command(9, number(1, 7)), revoke = command(8, number(1, 7));
     const std::string compact = command(6, number(1, 3)), bump = command(13, number(1, 50));
     const std::string quota = bytes(2, number(12, 100));
     const std::string disarm = command(11, number(1, 2) + number(3, 1));
     seeds["fuzz_etcd_store"] = {put + txn + txn + compact, grant + leased_put + keep_alive + revoke,
-                                put + imported + bump + command(4, range), quota + put + disarm};
+                                put + bump + command(4, range), quota + put + disarm};
 }
 
 void arbiter_seeds(Seeds& seeds) {

@@ -535,7 +535,6 @@ class TestManual(unittest.TestCase):
                                     "ssh",
                                     "systemctl",
                                     "test",
-                                    "tools/convert-etcd-snapshot",
                                 ),
                             )
                         tested += 1

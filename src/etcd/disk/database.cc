@@ -27,16 +27,16 @@
 #include "common/base/log.h"
 #include "etcd/disk/abort_guard.h"
 #include "etcd/disk/database_files.h"
-#include "etcd/disk/encoding.h"
 #include "etcd/disk/snapshot.h"
 #include "etcd/store/checksum.h"
+#include "etcd/store/format_check.h"
 #include "common/rocks/options.h"
 #include "common/rocks/space.h"
 
 namespace assent::etcd {
 namespace {
 
-constexpr uint32_t kDatabaseFormat = 3;
+constexpr uint32_t kDatabaseFormat = 4;
 constexpr size_t kMinLargeValueBytes = 1024;
 constexpr uint64_t kIdsPerSnapshot = uint64_t{1} << 48;
 // New records are written when their batch reaches this size.
@@ -76,18 +76,6 @@ int64_t estimate_deletion_bytes(const Record& record) {
     constexpr int64_t kTombstoneBytes = 16;
     const int64_t deletion = 64 + int64_t(record.key.size()) + kTombstoneBytes;
     return kTombstoneBytes + (record.is_deletion() ? -deletion : deletion);
-}
-
-// Throws Failure if the store of version 0.9.0 is next to `directory`, because a new database would
-// appear to have lost that data.
-void refuse_obsolete_store(const std::string& directory) {
-    const size_t parent_length = directory.rfind('/', directory.find_last_not_of('/')) + 1;
-    const std::string path = directory.substr(0, parent_length) + "store.sqlite";
-    if (::access(path.c_str(), F_OK) != 0) return;
-    throw Failure(fmt::format("cannot read {}: it has the format of assent-etcd 0.9.0, which is no "
-                              "longer supported. See OLD DATA in assent-etcd(8)",
-                              path),
-                  kExitConfig);
 }
 
 void parse_stored(const DatabaseFiles& files, const rocksdb::Slice& value,
@@ -288,7 +276,6 @@ class Database::Contents {
         if (!entry->Valid() || entry->key() != kHeaderKey) return check_headerless(*entry);
         parse_stored(*files, entry->value(), header_);
         check_format(header_, kDatabaseFormat, "the database in " + files->directory());
-        if (header_.format() < kDatabaseFormat) refuse_earlier_format();
         files->check_intact(files->value_family(), "its values are missing", StorageStep::verify);
         files->check_value_files();
         for (entry->Next(); entry->Valid(); entry->Next()) {
@@ -305,18 +292,10 @@ class Database::Contents {
                             "its contents do not match its checksum", StorageStep::verify);
     }
 
-    [[noreturn]] void refuse_earlier_format() const {
-        throw Failure(fmt::format("cannot read the database in {}: it has the format of an "
-                                  "earlier version. See OLD DATA in assent-etcd(8)",
-                                  files->directory()),
-                      kExitConfig);
-    }
-
     // Returns only if the database is empty, because its creation was interrupted.
     void check_headerless(rocksdb::Iterator& entry) const {
         entry.SeekToFirst();
         files->check(entry.status(), StorageStep::read);
-        if (entry.Valid() && !files->value_family()) refuse_earlier_format();
         files->check_intact(!entry.Valid(), "its header is missing", StorageStep::verify);
     }
 
@@ -475,7 +454,6 @@ class Database::Contents {
 
 Database::Database(const std::string& directory, FaultInjector inject_fault)
     : contents_(std::make_unique<Contents>(directory, std::move(inject_fault))) {
-    if (::access((directory + "/CURRENT").c_str(), F_OK) != 0) refuse_obsolete_store(directory);
     DatabaseFiles& files = *contents_->files;
     files.run_guarded([&] {
         files.create_and_lock_directory();

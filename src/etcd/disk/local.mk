@@ -7,7 +7,6 @@ etcd_disk_sources = \
 	src/etcd/disk/database.h \
 	src/etcd/disk/database_files.cc \
 	src/etcd/disk/database_files.h \
-	src/etcd/disk/encoding.h \
 	src/etcd/disk/snapshot.cc \
 	src/etcd/disk/snapshot.h
 nodist_src_etcd_disk_libetcd_disk_a_SOURCES = src/etcd/disk/libetcd_disk_a.parts.cc

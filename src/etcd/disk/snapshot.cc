@@ -7,8 +7,8 @@
 #include <cerrno>
 #include <cstring>
 
-#include "etcd/disk/encoding.h"
 #include "etcd/store/checksum.h"
+#include "etcd/store/format_check.h"
 #include "etcd/store/snapshot_encoder.h"
 
 namespace assent::etcd {
@@ -20,13 +20,6 @@ constexpr int kSnapshotBufferBytes = 256 << 10;
 Failure make_snapshot_failure(const char* action, int error) {
     return Failure(fmt::format("cannot {} the snapshot: {}. See STORAGE ERRORS in assent-etcd(8)",
                                action, std::strerror(error)));
-}
-
-bool is_sqlite_file(int fd) {
-    constexpr char kMagic[] = "SQLite format 3";
-    char start[sizeof kMagic];
-    return ::pread(fd, start, sizeof start, 0) == ssize_t(sizeof start) &&
-           std::memcmp(start, kMagic, sizeof start) == 0;
 }
 
 }  // namespace
@@ -44,11 +37,6 @@ void write_snapshot(int fd, const StoreImage& image) {
 }
 
 StoreImage read_snapshot(int fd, uint64_t length, const StoreValueFn& store_value) {
-    if (is_sqlite_file(fd)) {
-        throw Failure(
-            "the snapshot has the format of assent-etcd 0.9.0, which is no longer "
-            "supported. See OLD DATA in assent-etcd(8)");
-    }
     if (::lseek(fd, 0, SEEK_SET) != 0) throw make_snapshot_failure("read", errno);
     google::protobuf::io::FileInputStream file(fd, kSnapshotBufferBytes);
     google::protobuf::io::LimitingInputStream input(&file, int64_t(length));

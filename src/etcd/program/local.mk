@@ -41,7 +41,6 @@ src_etcd_program_assent_etcd_LDADD = src/etcd/program/libetcd_dump.a \
 
 EXTRA_DIST += init/assent-etcd.service.in init/assent-etcd.sysusers \
 	debian/assent-etcd.dirs debian/assent-etcd.docs debian/assent-etcd.install \
-	debian/assent-etcd.maintscript \
 	debian/assent-etcd.lintian-overrides debian/assent-etcd.postinst debian/assent-etcd.postrm
 CLEANFILES += init/assent-etcd.service
 

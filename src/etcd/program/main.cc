@@ -107,20 +107,6 @@ Arguments parse_arguments(int argc, char** argv) {
     return arguments;
 }
 
-// The defaults could admit clients that the file of version 0.10.0 has excluded. The package
-// managers keep that file under another name if it was edited.
-void refuse_unconverted_file(const Section& values) {
-    if (!section_of(values, "assent-etcd").empty()) return;
-    for (const char* suffix : {"", ".dpkg-bak", ".rpmsave"}) {
-        const std::string path = fmt::format("/etc/assent-etcd/assent-etcd.conf{}", suffix);
-        if (::access(path.c_str(), F_OK) == 0)
-            throw Failure(fmt::format("{} is no longer read. Move its settings as assent-etcd(8) "
-                                      "describes, and delete the file",
-                                      path),
-                          kExitConfig);
-    }
-}
-
 Config read_config(const Arguments& arguments) {
     if (const std::string& path = arguments.config_path; !path.empty()) {
         if (::access(path.c_str(), F_OK) != 0)
@@ -146,7 +132,6 @@ Config read_config(const Arguments& arguments) {
         notify_service_manager("READY=1");
     };
     const Section values = lib::wait_for_program_settings(file, socket, report_delay);
-    refuse_unconverted_file(values);
     Config config =
         check_settings(values, fmt::format("{} or the cluster's settings", kAssentConfPath));
     config.follows_cluster = true;

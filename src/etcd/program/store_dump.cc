@@ -8,6 +8,7 @@
 #include "common/base/failure.h"
 #include "etcd/api/passwords.h"
 #include "etcd/store/auth_table.h"
+#include "etcd/store/format_check.h"
 #include "etcd/store/lease_table.h"
 #include "etcd/store/snapshot_encoder.h"
 #include "etcd/store/validation.h"
@@ -208,8 +209,7 @@ bool is_assent_dump(std::string_view data) try {
 
 StoreDump read_assent_dump(std::string_view rest) {
     const auto header = parse_dumped<pb::StoreHeader>(take_delimited(rest), "it has no header");
-    require_of_dump(header.format() == kSnapshotFormat,
-                    "another version of assent-etcd has saved it");
+    check_format(header, kSnapshotFormat, "its store");
     StoreDump dump;
     dump.revision = header.metadata().revision();
     dump.auth = header.auth();
@@ -250,12 +250,9 @@ void write_assent_dump(const StoreDump& dump, uint64_t quota_bytes,
         lease.set_renewal_index(1);
         lease.set_deadline_us(get_ttl_us(lease));
     }
-    pb::Command command;
-    pb::KeyValue& kv = *command.mutable_import_keys()->add_kvs();
     for (const auto& [name, key] : dump.keys) {
-        kv = key.decode();
-        if (const Status status = validate_command(command, {RequestLimits::kHighestBytes});
-            !status.is_ok())
+        const pb::KeyValue kv = key.decode();
+        if (const Status status = validate_imported_key(kv); !status.is_ok())
             require_storable(status, fmt::format("the key {:?}", name.substr(0, 200)));
         image.records.push_back(std::make_shared<const Record>(Record::from(kv)));
     }

@@ -2,25 +2,22 @@
 
 #include <utility>
 
+#include "etcd/store/format_check.h"
 #include "etcd/store/validation.h"
 
 namespace assent::etcd {
 
 Status parse_entry(std::string_view data, pb::Entry& entry) {
     // The parser also accepts the writes of other applications, which have no format.
-    bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) &&
-                    (!entry.wants_result() || entry.commands_size() == 1);
+    bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) && entry.format() != 0;
+    if (is_valid && entry.format() != kEntryFormat) {
+        return {Code::invalid_argument,
+                describe_other_format("the write", entry.format(), kEntryFormat)};
+    }
+    is_valid = is_valid && (!entry.wants_result() || entry.commands_size() == 1);
     for (const pb::Command& command : entry.commands())
         is_valid = is_valid && command.kind_case() != pb::Command::KIND_NOT_SET;
-    if (is_valid && entry.format() == kEntryFormat) return {};
-    const bool has_earlier_format =
-        is_valid && entry.format() < kEntryFormat &&
-        (entry.format() != 0 || entry.origin() != 0 || entry.commands_size() > 0);
-    if (has_obsolete_format(data) || has_earlier_format) {
-        return {Code::invalid_argument,
-                "the write has the format of an earlier assent-etcd, which is no longer supported. "
-                "See OLD DATA in assent-etcd(8)"};
-    }
+    if (is_valid) return {};
     return {Code::invalid_argument,
             "assent-etcd does not know the write. Use an etcd client to change this store, and run "
             "the same version of assent-etcd on all nodes"};

@@ -11,14 +11,12 @@ namespace assent::etcd {
 
 // The value of Entry.format. It changes whenever an existing command gets another meaning, so that
 // a replay cannot silently produce another state.
-inline constexpr uint32_t kEntryFormat = 2;
+inline constexpr uint32_t kEntryFormat = 3;
 
 // The maximum size of the keys and values in the result of a forwarded command. assentd passes on
 // at most 1 MiB, which must also hold the headers of a transaction's responses.
 inline constexpr uint64_t kMaxForwardedResultBytes = 1000 << 10;
 
-// Returns whether an entry has the JSON format of version 0.9.0, which is refused.
-inline bool has_obsolete_format(std::string_view data) { return data.starts_with('['); }
 // Parses an entry. If this version cannot apply it, the error has the reason and the remedy.
 Status parse_entry(std::string_view data, pb::Entry& entry);
 // Returns an entry without commands, to which the caller can add some.

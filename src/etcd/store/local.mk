@@ -9,6 +9,7 @@ etcd_store_sources = \
 	src/etcd/store/event_log.h \
 	src/etcd/store/executor.cc \
 	src/etcd/store/executor.h \
+	src/etcd/store/format_check.h \
 	src/etcd/store/key_index.cc \
 	src/etcd/store/key_index.h \
 	src/etcd/store/lease_table.cc \

@@ -7,8 +7,8 @@
 
 namespace assent::etcd {
 
-// StoreHeader.format in the snapshots that this program writes. Format 1 lacks users and roles.
-inline constexpr uint32_t kSnapshotFormat = 2;
+// StoreHeader.format in the snapshots that this program writes and reads.
+inline constexpr uint32_t kSnapshotFormat = 3;
 
 // One thread at a time may use an encoder. The image must outlive it.
 class SnapshotEncoder {

@@ -1,7 +1,6 @@
 #include "etcd/store/store.h"
 
 #include <algorithm>
-#include <unordered_map>
 
 #include "etcd/store/executor.h"
 #include "etcd/store/permissions.h"
@@ -117,9 +116,7 @@ class Store::State {
                                                     ? command.set_quota_bytes()
                                                     : kDefaultQuotaBytes);
                 return {};
-            case pb::Command::kBumpRevision:
-                return bump_revision(command.bump_revision(), context.time_us);
-            default: return import_keys(command.import_keys());
+            default: return bump_revision(command.bump_revision(), context.time_us);
         }
     }
 
@@ -188,9 +185,8 @@ class Store::State {
             return {};
         }
         pb::Command command;
-        if (!command.ParseFromString(bytes) ||
-            (!command.has_put() && !command.has_txn() && !command.has_delete_range() &&
-             !command.has_import_keys() && !command.has_auth()))
+        if (!command.ParseFromString(bytes) || (!command.has_put() && !command.has_txn() &&
+                                                !command.has_delete_range() && !command.has_auth()))
             return kTooLarge;
         return apply(command, context, work, result);
     }
@@ -252,9 +248,7 @@ class Store::State {
         pb::Lease lease;
         lease.set_id(request.id());
         lease.set_ttl_s(std::max(request.ttl(), kMinLeaseTtlSeconds));
-        const uint64_t limit_us = command.remaining_us() ? command.remaining_us() : UINT64_MAX;
-        lease.set_deadline_us(lease_time_us() +
-                              int64_t(std::min<uint64_t>(get_ttl_us(lease), limit_us)));
+        lease.set_deadline_us(lease_time_us() + get_ttl_us(lease));
         lease.set_renewal_index(index);
         lease.mutable_holder()->set_node(caller.node());
         lease.mutable_holder()->set_uid(caller.uid());
@@ -324,30 +318,6 @@ class Store::State {
         if (is_selected && request.action() == pb::AlarmRequest::DEACTIVATE) {
             metadata.set_no_space_member(0);
         }
-    }
-
-    // Only version 0.11.0 proposes this command.
-    Status import_keys(const pb::ImportKeys& request) {
-        int64_t last_revision = 0;
-        // If a key occurs more than once, its last occurrence counts.
-        std::unordered_map<std::string_view, const pb::KeyValue*> imported;
-        for (const pb::KeyValue& kv : request.kvs()) {
-            if (kv.lease() != 0 && !data.leases().find(kv.lease())) return kLeaseNotFound;
-            last_revision = std::max(last_revision, kv.mod_revision());
-            imported[kv.key()] = &kv;
-        }
-        // The import compacts the whole history.
-        uint64_t size_bytes = data.size_bytes() - data.log().size_bytes();
-        for (const auto& [key, kv] : imported) {
-            size_bytes += kRecordOverheadBytes + key.size() + kv->value().size();
-            if (const RecordPtr old = data.keys().find(key)) size_bytes -= measure_record(*old);
-        }
-        if (Status status = check_quota(size_bytes); !status.is_ok()) return status;
-
-        jump_to_revision(last_revision + 1);
-        for (const pb::KeyValue& kv : request.kvs())
-            data.import_record(Record::from(kv), kv.value());
-        return {};
     }
 };
 

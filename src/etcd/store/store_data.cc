@@ -133,14 +133,6 @@ void StoreData::jump_to_revision(int64_t revision) {
     compact(revision);
 }
 
-void StoreData::import_record(Record record, std::string_view value) {
-    RecordPtr shared = store_value(std::move(record), value);
-    leases_.move_key(keys_.find(shared->key).get(), shared.get());
-    // The old versions may be later than the imported one, so they cannot wait for collection.
-    replace_history(shared);
-    added_records_.push_back(std::move(shared));
-}
-
 void StoreData::set_auth(pb::AuthState state) {
     auth_ = std::make_shared<const AuthTable>(std::move(state));
     has_auth_changed_ = true;

@@ -33,9 +33,6 @@ class StoreData {
     void compact(int64_t revision);
     // Raises the revision and compacts all earlier ones.
     void jump_to_revision(int64_t revision);
-    // Replaces all versions of a key without an event. The record must be earlier than the
-    // compacted revision.
-    void import_record(Record record, std::string_view value);
     bool collect_garbage(size_t max_steps);
     void set_auth(pb::AuthState state);
     StoreChanges take_changes();

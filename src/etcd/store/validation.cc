@@ -167,17 +167,6 @@ Status validate_alarm(const pb::AlarmRequest& request) {
     return {};
 }
 
-Status validate_import(const pb::ImportKeys& request) {
-    for (const pb::KeyValue& kv : request.kvs()) {
-        if (Status status = validate_key(kv.key()); !status.is_ok()) return status;
-        if (kv.version() < 1 || kv.version() > kMaxRevision || kv.create_revision() < 1 ||
-            kv.mod_revision() < kv.create_revision() || kv.mod_revision() > kMaxRevision) {
-            return make_invalid("assent-etcd: an imported key has an invalid version or revision");
-        }
-    }
-    return {};
-}
-
 Status validate_txn(const pb::TxnRequest& request, int max_operations) {
     if (Status status = validate_txn_shape(request, max_operations, 1); !status.is_ok()) {
         return status;
@@ -201,7 +190,6 @@ Status validate_kind(const pb::Command& command, int max_operations) {
         case pb::Command::kBumpRevision:
             if (command.bump_revision().minimum() <= kMaxRevision) return {};
             return {Code::out_of_range, "assent-etcd: the revision must not exceed 2^62"};
-        case pb::Command::kImportKeys: return validate_import(command.import_keys());
         case pb::Command::KIND_NOT_SET:
             return {Code::unimplemented, "assent-etcd: this version does not know the command"};
         default: return {};
@@ -227,6 +215,15 @@ Status validate_command(const pb::Command& command, const RequestLimits& limits)
     if (Status status = validate_kind(command, limits.max_txn_operations); !status.is_ok())
         return status;
     return command.ByteSizeLong() > limits.max_bytes ? kTooLarge : Status{};
+}
+
+Status validate_imported_key(const pb::KeyValue& kv) {
+    if (Status status = validate_key(kv.key()); !status.is_ok()) return status;
+    if (kv.version() < 1 || kv.version() > kMaxRevision || kv.create_revision() < 1 ||
+        kv.mod_revision() < kv.create_revision() || kv.mod_revision() > kMaxRevision) {
+        return make_invalid("assent-etcd: an imported key has an invalid version or revision");
+    }
+    return kv.ByteSizeLong() > RequestLimits::kHighestBytes ? kTooLarge : Status{};
 }
 
 bool is_read_only(const pb::TxnRequest& request) {

@@ -28,6 +28,8 @@ Status validate_command(const pb::Command& command, const RequestLimits& limits 
 // Like validate_command(), but with the highest limits. Store::apply() uses it, because the nodes
 // may have different limits.
 Status validate_contents(const pb::Command& command);
+// Checks a key from a snapshot of etcd, including its size.
+Status validate_imported_key(const pb::KeyValue& kv);
 
 // Returns whether neither branch of the transaction contains a put or a delete, at any depth.
 bool is_read_only(const pb::TxnRequest& request);

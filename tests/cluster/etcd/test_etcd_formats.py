@@ -1,40 +1,29 @@
-"""Tests the format of a new group of assent-etcd, and its handling of old data and old peers."""
+"""Tests the format of a new group of assent-etcd, and its handling of other formats."""
 
-import subprocess
+import shutil
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from assentcluster import Cluster, wait_for
-from assentcluster.build import TEST_DIRECTORY, TOP
-from assentcluster.etcd import (
-    EVERYTHING,
-    GROUP,
-    LONG_TIMEOUT,
-    Client,
-    Pair,
-    Server,
-    assert_compacted,
-    logged,
-    text,
-)
+from assentcluster.build import TEST_DIRECTORY
+from assentcluster.etcd import EVERYTHING, GROUP, LONG_TIMEOUT, Client, Pair, Server, logged, text
 from assentcluster.stamps import stamp_recorders
 
 pytestmark = pytest.mark.ci
 
-CONVERTER = Path(TOP, "tools/convert-etcd-snapshot")
 EXIT_CONFIG = 78
-OLD_ENTRY = '["put",{"key":"aw=="},"",0,0]'
-# Commit 81347a87 saved both files after the same writes. It saved the second one in a group in
-# which assent-etcd had never run on one of the nodes. Do not regenerate them with a later build.
-SNAPSHOT = Path(TEST_DIRECTORY, "etcd-snapshots/81347a87.snapshot")
-SQLITE_SNAPSHOT = Path(TEST_DIRECTORY, "etcd-snapshots/81347a87-sqlite.snapshot")
-SAVED_LEASE = "-7"
-SAVED_REVISION = 6
+# This is an Entry with the format 2 and no commands.
+OLD_ENTRY = "\x20\x02"
+# Version 0.12.0 has made this backup and its export. Do not regenerate them with a later build.
+OLD_BACKUP = Path(TEST_DIRECTORY, "other-formats/etcd-0.12.0.tar")
+OLD_EXPORT = OLD_BACKUP.with_suffix(".db")
+SAVED_LEASE = "4414520165028554674"
 SAVED_KEYS = [
-    dict(key=text("a"), value=text(b"\0\xff"), create_revision="2", mod_revision="4", version="2"),
-    dict(key=text("b"), lease=SAVED_LEASE, create_revision="3", mod_revision="3", version="1"),
+    dict(key=text("a"), value=text("second"), create_revision="2", mod_revision="3", version="2"),
+    dict(key=text("b"), value=text("held"), create_revision="4", mod_revision="4", version="1")
+    | dict(lease=SAVED_LEASE),
 ]
 
 
@@ -71,21 +60,13 @@ def test_new_group_offers_the_whole_api_with_a_majority():
             assert old["value"] == text("old")
 
 
-def test_old_store_and_old_peer_are_refused():
+def test_old_peer_is_refused():
     with Cluster(1, assent=GROUP) as cluster, configured_servers(cluster) as [server]:
         host = cluster[1]
-        store = Path(host.directory, "lib/store.sqlite")
-        store.write_bytes(b"old data")
-        server.start()
-        assert server.wait_exit(30) == EXIT_CONFIG
-        assert "store.sqlite: it has the format of assent-etcd 0.9.0" in logged(server)
-        assert store.read_bytes() == b"old data" and not store.with_name("db").exists()
-
-        store.unlink()
         server.start()
         cluster.start()
         wait_for(lambda: Client(host).put("k", "kept"), 30, "the first write")
-        for command, reason in (("write", "no longer supported"), ("read", "answers no queries")):
+        for command, reason in (("write", "has format 2"), ("read", "answers no queries")):
             result = host.ctl("debug", command, input=OLD_ENTRY, timeout=20)
             assert result.rc != 0 and reason in str(result), str(result)
         assert Client(host).get("k") == "kept"
@@ -101,27 +82,23 @@ def test_old_ledger_entry_is_never_skipped():
         for attempt in (1, 2):
             server.start()
             assert server.wait_exit(30) == EXIT_CONFIG
-            assert logged(server).count("the write has the format of an earlier") == attempt
+            assert logged(server).count("the write has format 2") == attempt
 
 
 @pytest.mark.time_limit(200)
-@pytest.mark.parametrize("file", [SNAPSHOT, SQLITE_SNAPSHOT], ids=lambda file: file.stem)
-def test_saved_snapshot_is_restorable(file):
-    with Cluster(3, assent=GROUP) as cluster, configured_servers(cluster) as servers:
-        host = cluster[1]
-        cluster.start_corosync()
-        host.daemon.start()
-        servers[0].start()
-        wait_for(lambda: host.status()["application"]["state"] == "healthy", 30, "assent-etcd")
-        if file == SQLITE_SNAPSHOT:
-            result = host.try_restore(file, "--force")
-            assert result.rc != 0 and "See OLD DATA" in str(result), str(result)
-            file = Path(cluster.directory, "converted")
-            subprocess.run([CONVERTER, SQLITE_SNAPSHOT, file], check=True)
-        host.restore(file, "--force")
-
+def test_old_data_moves_only_through_export_and_import():
+    with Pair(lambda host: LONG_TIMEOUT) as pair:
+        host = pair.cluster.wait_master()
         client = Client(host)
-        response = wait_for(lambda: client.call("kv/range", **EVERYTHING), 60, "a read")
-        assert response["kvs"] == SAVED_KEYS
-        assert_compacted(client, SAVED_REVISION)
-        assert client.call("lease/timetolive", ID=SAVED_LEASE)["grantedTTL"] == "3600"
+        client.put("k", "kept")
+        refused = host.try_restore(OLD_BACKUP, "--force")
+        assert refused.rc == 65 and "OTHER FORMATS" in refused.err, str(refused)
+        assert client.get("k") == "kept"
+        target = f"{host.directory}/export.db"
+        refused = pair.run(host, "export", OLD_BACKUP, "--snapshot", target, check=False)
+        assert refused.returncode == 65 and "OTHER FORMATS" in refused.stderr, refused
+
+        pair.run(host, "import", "--yes", "--snapshot", shutil.copy(OLD_EXPORT, target))
+        client.log_in("root", "root")
+        assert client.call("kv/range", **EVERYTHING)["kvs"] == SAVED_KEYS
+        assert client.call("lease/timetolive", ID=SAVED_LEASE)["grantedTTL"] == "3000"

@@ -1,6 +1,5 @@
 """Tests assent-etcd as its own user, with the settings of the cluster and of assent.conf."""
 
-import os
 from contextlib import ExitStack, contextmanager
 
 import pytest
@@ -29,8 +28,8 @@ EXIT_CONFIG = 78
 
 
 @contextmanager
-def create_server(host, etcd_section=ETCD_SECTION):
-    host.write_assent_conf(host.read_assent_conf() + etcd_section)
+def create_server(host):
+    host.write_assent_conf(host.read_assent_conf() + ETCD_SECTION)
     host.run("install", "-d", "-o", "nobody", "/var/lib/etcd")
     server = Server(host, options=())
     # The build directory may be inaccessible to other users, so libtool's wrapper is bypassed.
@@ -45,9 +44,9 @@ def create_server(host, etcd_section=ETCD_SECTION):
 
 
 @contextmanager
-def create_node(etcd_section=ETCD_SECTION):
+def create_node():
     """Yields a cluster of one node, its host and its assent-etcd. Nothing is running yet."""
-    with Cluster(1, assent=SETTINGS) as cluster, create_server(cluster[1], etcd_section) as server:
+    with Cluster(1, assent=SETTINGS) as cluster, create_server(cluster[1]) as server:
         yield cluster, cluster[1], server
 
 
@@ -124,12 +123,3 @@ def test_key_for_another_group_cannot_follow_the_writes():
                 result = host.ctl(*remote, *command, group=group, input="x")
                 assert result.rc == EXIT_NOT_PERMITTED, str(result)
         assert host.ctl(*remote, "put", "color", "red", group="kv").rc == EXIT_NOT_PERMITTED
-
-
-def test_defaults_do_not_replace_the_file_of_an_earlier_version():
-    with create_node(etcd_section="") as (cluster, host, server):
-        os.makedirs(host.namespaces.path("/etc/assent-etcd"))
-        host.run("touch", "/etc/assent-etcd/assent-etcd.conf.dpkg-bak")
-        cluster.start()
-        server.start()
-        assert server.wait_exit(30) == EXIT_CONFIG and "is no longer read" in logged(server)

@@ -210,10 +210,7 @@ TEST_F(EtcdFiles, DatabaseFollowsRandomChanges) {
         if (choice >= 98 && history > 0) {
             command = make_compaction(store_.revision() - int64_t(random()) % history);
         } else if (choice == 97) {
-            pb::KeyValue& kv = *command.mutable_import_keys()->add_kvs();
-            Record{key, 1, std::max<int64_t>(store_.revision() - int64_t(random() % 200), 1), 1}
-                .copy_to(kv);
-            kv.set_value(value);
+            command.mutable_bump_revision()->set_minimum(store_.revision() + 1);
         }
         run(command);
         ASSERT_EQ(stored->apply(command, {index_, 0}, nullptr), Status{});
@@ -343,18 +340,36 @@ TEST_F(EtcdFiles, DatabaseThatLacksAnyKeyIsNotLoaded) {
     }
 }
 
-TEST_F(EtcdFiles, DatabaseOfTheEarlierFormatIsRefusedAndLeftUntouched) {
-    {
-        rocksdb::Options options;
-        options.create_if_missing = true;
-        RocksdbPointer opened = nullptr;
-        ASSERT_TRUE(rocksdb::DB::Open(options, path("db"), &opened).ok());
-        ASSERT_TRUE(std::unique_ptr<rocksdb::DB>(std::move(opened))->Put({}, "Ah", "").ok());
+TEST_F(EtcdFiles, DatabaseOfAnotherFormatIsRefusedAndLeftUntouched) {
+    save_to_database({7, 1, 2});
+    for (const uint32_t format : {3u, 5u}) {
+        {
+            DatabaseFiles files(path("db"), nullptr);
+            files.open(DatabaseFiles::OpenMode::read_write);
+            std::string bytes;
+            pb::StoreHeader header;
+            ASSERT_TRUE(files.db().Get({}, "h", &bytes).ok() && header.ParseFromString(bytes));
+            header.set_format(format);
+            ASSERT_TRUE(files.db().Put({}, "h", header.SerializeAsString()).ok());
+        }
+        const auto files = read_files(directory_);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, fmt::format("has format {}, but", format),
+                            capture_failure([&] { const Database database(path("db")); }));
+        EXPECT_TRUE(read_files(directory_) == files);
     }
-    const auto files = read_files(directory_);
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "See OLD DATA",
-                        capture_failure([&] { const Database database(path("db")); }));
-    EXPECT_TRUE(read_files(directory_) == files);
+}
+
+TEST_F(EtcdFiles, SnapshotOfAnotherFormatIsRefused) {
+    const uint64_t length = save();
+    for (const int format : {2, 4}) {
+        // The format is the first field of the header, whose length takes one or two bytes.
+        char start[4];
+        ASSERT_EQ(::pread(file_.get(), start, sizeof start, 0), 4);
+        const char byte = char(format);
+        ASSERT_EQ(::pwrite(file_.get(), &byte, 1, start[0] & 0x80 ? 3 : 2), 1);
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, fmt::format("has format {}, but", format),
+                            capture_failure([&] { load_snapshot(file_.get(), length); }));
+    }
 }
 
 TEST_F(EtcdFiles, DatabaseIsLocked) {
@@ -376,31 +391,18 @@ TEST_F(EtcdFiles, TruncatedSnapshotsAreRejected) {
 
 TEST_F(EtcdFiles, UnsupportedVersionsAreRefusedAndLeftUntouched) {
     for (const uint32_t version : {0u, kStoreVersion + 1}) {
-        const char* advice = version == 0 ? "See OLD DATA" : "Upgrade assent-etcd";
+        const std::string reason = fmt::format("has store version {}, but", version);
         store_.set_version(version);
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, advice,
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, reason,
                             capture_failure([&] { save_and_load(); }));
 
         std::filesystem::remove_all(path("db"));
         save_to_database({7, 1, 2});
         const auto files = read_files(directory_);
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, advice,
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, reason,
                             capture_failure([&] { const Database database(path("db")); }));
         EXPECT_TRUE(read_files(directory_) == files);
     }
-}
-
-TEST_F(EtcdFiles, SqliteFilesAreRefusedAndLeftUntouched) {
-    std::ofstream(path("store.sqlite")) << "SQLite format 3" << '\0';
-    const auto files = read_files(directory_);
-    for (const char* name : {"db", "db/"}) {
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, "store.sqlite: it has the format of",
-                            capture_failure([&] { const Database database(path(name)); }));
-    }
-    const Fd file(::open(path("store.sqlite").c_str(), O_RDONLY | O_CLOEXEC));
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "See OLD DATA",
-                        capture_failure([&] { load_snapshot(file.get(), 16); }));
-    EXPECT_EQ(read_files(directory_), files);
 }
 
 // ---- Storage errors. They are injected above RocksDB, which sees only intact files.

@@ -151,14 +151,15 @@ TEST_F(WriteBatcherTest, ExpiredCallIsAnsweredOnceAndNeverSent) {
     EXPECT_FALSE(batcher.take_proposal());
 }
 
-TEST(Entries, ObsoleteAndMalformedEntriesAreRefused) {
+TEST(Entries, OtherFormatsAndMalformedEntriesAreRefused) {
     pb::Entry entry;
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "OLD DATA",
-                        parse_entry(R"(["keepalive",{},"",0,0])", entry).message);
-    entry.Clear();
-    *entry.add_commands() = make_put();
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "OLD DATA",
-                        parse_entry(entry.SerializeAsString(), entry).message);
+    for (const uint32_t format : {0u, kEntryFormat - 1, kEntryFormat + 1}) {
+        pb::Entry other;
+        other.set_format(format);
+        *other.add_commands() = make_put();
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, format ? "OTHER FORMATS" : "does not know",
+                            parse_entry(other.SerializeAsString(), entry).message);
+    }
     EXPECT_FALSE(parse_entry(encode_forwarded_entry({}), entry).is_ok());
     ASSERT_TRUE(parse_entry(encode_no_op_entry(), entry).is_ok());
     entry.set_wants_result(true);
@@ -346,14 +347,6 @@ TEST_F(LeaseTime, OutageCountsAsOneStampInterval) {
     EXPECT_EQ(get_remaining_s(), 59);
     stamp(3, 20);
     EXPECT_EQ(get_remaining_s(), 50);
-}
-
-TEST_F(LeaseTime, ShorterFirstDeadlineDoesNotAffectRenewals) {
-    grant.set_remaining_us(8 * kSecondUs);
-    stamp(1, 0, &grant);
-    EXPECT_EQ(get_remaining_s(), 8);
-    stamp(1, 1, &renewal);
-    EXPECT_EQ(get_remaining_s(), 100);
 }
 
 TEST_F(LeaseTime, SlowConfirmationDoesNotShortenALease) {

@@ -71,7 +71,7 @@ TEST(EtcdValidation, RejectsMalformedRequests) {
     EXPECT_EQ(validate("txn { failure { request_range { key: 'a' sort_order: 7 } } }"),
               "etcdserver: invalid sort option");
     EXPECT_NE(validate("txn { success {} }"), "");
-    EXPECT_NE(validate("import_keys { kvs { key: 'a' } }"), "");
+    EXPECT_FALSE(validate_imported_key(parse<pb::KeyValue>("key: 'a'")).is_ok());
     EXPECT_NE(validate("bump_revision { minimum: 9223372036854775807 }"), "");
     EXPECT_NE(validate(""), "");
 }
@@ -377,8 +377,8 @@ TEST_F(EtcdStore, RefusesGrowthWhileTheAlarmIsActive) {
     apply("txn { success { request_delete_range { key: 'a' } } }");
     apply("revoke { ID: 7 }");
     apply("compact { revision: 3 }");
-    for (const char* command : {"put { key: 'a' }", "txn { failure { request_put { key: 'a' } } }",
-                                "grant { ID: 8 }", "import_keys {}"}) {
+    for (const char* command :
+         {"put { key: 'a' }", "txn { failure { request_put { key: 'a' } } }", "grant { ID: 8 }"}) {
         EXPECT_EQ(run(command), kNoSpace) << command;
     }
     apply("alarm { action: DEACTIVATE alarm: NOSPACE memberID: 99 }");
@@ -402,22 +402,13 @@ TEST_F(EtcdStore, RollsBackATransactionWhoseResultIsTooLarge) {
     EXPECT_TRUE(store->leases().at(7).keys.empty());
 }
 
-TEST_F(EtcdStore, BumpsAndImportsCompactAllEarlierRevisions) {
+TEST_F(EtcdStore, BumpsCompactAllEarlierRevisions) {
     put("a");
     apply("bump_revision { minimum: 50 }");
     apply("bump_revision { minimum: 10 }");
     EXPECT_EQ(store->revision(), 50);
     EXPECT_EQ(read("key: 'a' revision: 49"), kCompacted.message);
     EXPECT_EQ(read("key: 'a' revision: 50"), "a=v ");
-
-    const std::string kv = "key: 'a' value: 'w' create_revision: 7 mod_revision: 90 version: 4";
-    EXPECT_EQ(run("import_keys { kvs { lease: 3 " + kv + " } }"), kLeaseNotFound);
-    apply("import_keys { kvs { " + kv + " } }");
-    EXPECT_EQ(store->compact_revision(), 91);
-    EXPECT_EQ(read("key: 'a' revision: 91"), "a=w ");
-    EXPECT_EQ(store->find("a")->version, 4);
-    apply("set_quota_bytes: 1");
-    EXPECT_EQ(run("import_keys { kvs { " + kv + " } }"), kNoSpace);
 }
 
 TEST_F(EtcdStore, LoadsHistoryWithoutPredecessorsButNoInconsistentImage) {
@@ -526,8 +517,8 @@ TEST_F(EtcdAuth, RolesTogetherMustCoverTheRange) {
     EXPECT_EQ(run_as("u", "put { key: 'c' }"), Status{});
     EXPECT_EQ(run_as("", "put { key: 'c' }"), kUserEmpty);
     EXPECT_EQ(run_as("other", "put { key: 'c' }"), kPermissionDenied);
-    for (const char* command : {"compact { revision: 1 }", "auth { set_enabled: false }",
-                                "bump_revision { minimum: 9 }", "import_keys {}"})
+    for (const char* command :
+         {"compact { revision: 1 }", "auth { set_enabled: false }", "bump_revision { minimum: 9 }"})
         EXPECT_EQ(run_as("u", command), kPermissionDenied) << command;
 }
 
@@ -693,9 +684,8 @@ struct StoreModel {
             if (target <= compacted || target > revision()) return false;
             compacted = target;
         }
-        for (const pb::KeyValue& kv : command.import_keys().kvs()) {
-            keys[kv.key()] = {Record::from(kv), ""};
-            compacted = next = std::max({next, revision() + 2, kv.mod_revision() + 1});
+        if (const int64_t minimum = command.bump_revision().minimum(); minimum > revision()) {
+            compacted = next = std::max(revision() + 2, minimum);
             has_changed = true;
         }
         if (has_changed) states[next] = std::move(keys);
@@ -765,13 +755,7 @@ class EtcdStoreModel : public testing::TestWithParam<unsigned> {
         } else if (kind < 14) {
             command.mutable_compact()->set_revision(model.revision() + 1 - pick(20));
         } else if (kind < 15) {
-            for (int i = 0; i < 4; ++i) {
-                pb::KeyValue& kv = *command.mutable_import_keys()->add_kvs();
-                kv.set_key(pick_key());
-                kv.set_create_revision(1);
-                kv.set_mod_revision(std::max<int64_t>(1, model.revision() + 2 - pick(8)));
-                kv.set_version(3);
-            }
+            command.mutable_bump_revision()->set_minimum(model.revision() + 4 - pick(6));
         } else {
             for (int64_t i = pick(4); i >= 0; --i)
                 pick_operation(*command.mutable_txn()->add_success());
