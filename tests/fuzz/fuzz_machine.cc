@@ -1,14 +1,9 @@
 // Feeds arbitrary writes, arguments and saved states to a C++ state machine. A write that a replica
 // accepts must be safe to apply, and any state must survive being saved and loaded.
-#include <assent/machine.hpp>
-
 #include <cstdlib>
-#include <deque>
-#include <optional>
-#include <set>
-#include <unordered_map>
 
 #include "input.h"
+#include "inventory.h"
 #include "client/libassent/borrowed_reactor.h"
 #include "machine/runtime/arguments.h"
 #include "machine/runtime/fatal_error.h"
@@ -26,48 +21,16 @@ using assent::machine::StateMachine;
 // that a client sends may stop it.
 bool has_loaded_input = false;
 
-struct Item {
-    std::optional<double> weight;
-    assent::Bytes data;
-    std::deque<std::pair<int8_t, bool>> flags;
-    std::set<std::string> tags;
-    std::variant<std::monostate, int, assent::Member> owner;
-    assent::Json extra;
-    ASSENT_FIELDS(weight, data, flags, tags, owner, extra)
-};
-
-struct Inventory {
-    std::unordered_map<std::string, Item> items;
-    std::vector<assent::Member> departed;
-    ASSENT_FIELDS(items, departed)
-
-    void put(assent::Context& context, std::string name, Item item, int64_t microseconds) {
-        items[name] = std::move(item);
-        context.set_timer(name, std::chrono::microseconds(microseconds), &Inventory::erase, name);
-    }
-    void erase(std::string name) { items.erase(name); }
-    Item get(std::string name) const { return items.at(name); }
-    void record_departure(assent::Member member) { departed.push_back(member); }
-
-    static void describe(assent::Methods<Inventory>& methods) {
-        methods.add("put", &Inventory::put);
-        methods.add("erase", &Inventory::erase);
-        methods.add("get", &Inventory::get);
-        methods.on_client_left(&Inventory::record_departure);
-    }
-};
-
 struct Copy {
-    std::unique_ptr<assent::detail::Instance> instance =
-        assent::detail::Instance::make<Inventory>();
-    StateMachine machine{instance->type(), instance.get(),
+    assent::fuzz::InventoryInstance instance = assent::fuzz::make_inventory();
+    StateMachine machine{*instance.type, instance.object.get(),
                          [](std::string_view, const assent::pb::MachineResult&) {}};
 };
 
 void apply_write(StateMachine& machine, const assent::pb::MachineWrite& write, uint64_t index) {
     const assent::machine::WriteStamp stamp{index, 1, index * 100, index, 1, 1};
-    if (const std::optional<std::string> reason = machine.check_write(write, stamp)) {
-        (void)assent::machine::parse_rejection(*reason);
+    if (const assent::Result<void> checked = machine.check_write(write, stamp); !checked) {
+        (void)assent::machine::parse_rejection(checked.error());
         return;
     }
     assent::pb::MachineReply reply;

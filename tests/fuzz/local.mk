@@ -152,7 +152,8 @@ tests_fuzz_fuzz_link_LDADD = src/daemon/network/libassent_network.a src/common/n
 	src/common/net/libassent_channel.la $(fuzz_libs)
 
 # The runtime is linked statically, because libassent does not export its classes.
-tests_fuzz_fuzz_machine_SOURCES = tests/fuzz/fuzz_machine.cc
+tests_fuzz_fuzz_machine_SOURCES = tests/fuzz/fuzz_machine.cc tests/fuzz/inventory.cc \
+	tests/fuzz/inventory.h
 tests_fuzz_fuzz_machine_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_machine_LDADD = src/machine/runtime/libassent_machine.la \
 	src/machine/schema/libassent_schema.la src/client/libassent/libassent_client.la \

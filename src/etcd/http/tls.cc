@@ -29,9 +29,9 @@ bool permits_signatures(const std::string& pem) {
            usage & GNUTLS_KEY_DIGITAL_SIGNATURE;
 }
 
-// Returns why a client cannot connect, or an empty string. Like etcd's clients, this client needs
-// forward secrecy. It does not verify the certificate, because the server need not know its issuer.
-std::string try_handshake(const std::shared_ptr<const TlsCredentials>& credentials) {
+// Fails if a client cannot connect. Like etcd's clients, this client needs forward secrecy. It does
+// not verify the certificate, because the server need not know its issuer.
+Result<void> try_handshake(const std::shared_ptr<const TlsCredentials>& credentials) {
     constexpr int kMaxRoundTrips = 8;
     std::string requests, responses, plaintext;
     TlsSession server(credentials, false, responses);
@@ -48,11 +48,12 @@ std::string try_handshake(const std::shared_ptr<const TlsCredentials>& credentia
     for (int i = 0; i < kMaxRoundTrips && result == GNUTLS_E_AGAIN; ++i) {
         responses.erase(0, responses.size() - transport.input.size());
         if (server.decrypt(std::exchange(requests, {}), plaintext) != TlsSession::Outcome::open)
-            return server.error();
+            return Error{server.error()};
         transport.input = responses;
         result = gnutls_handshake(client.get());
     }
-    return result < 0 ? gnutls_strerror(result) : "";
+    if (result < 0) return Error{gnutls_strerror(result)};
+    return {};
 }
 
 }  // namespace
@@ -67,12 +68,12 @@ TlsPem read_tls_files(const TlsFiles& files) {
 
 std::shared_ptr<const TlsCredentials> load_tls_credentials(const TlsFiles& files, TlsPem pem) {
     auto credentials = std::make_shared<const TlsCredentials>(files, std::move(pem));
-    const std::string error = try_handshake(credentials);
-    if (error.empty()) return credentials;
+    const Result<void> handshake = try_handshake(credentials);
+    if (handshake) return credentials;
     throw Failure(fmt::format("no client can connect with the certificate {}, because {}",
                               files.certificate,
                               permits_signatures(credentials->pem().certificate)
-                                  ? "a trial handshake has failed: " + error +
+                                  ? "a trial handshake has failed: " + handshake.error() +
                                         " Issue another certificate"
                                   : "its key usage lacks digitalSignature. Issue it again with "
                                     "keyUsage=digitalSignature,keyEncipherment"),

@@ -329,9 +329,9 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
     model.snapshot_test = [](assent_handle_t handle, uint64_t snapshot, int fd, uint64_t length,
                              void* self) {
         static_cast<LedgerReplica*>(self)->storage_.test_snapshot(
-            fd, length, [=](const std::string& error) {
+            fd, length, [=](const Result<void>& result) {
                 (void)assent_snapshot_loaded(handle, snapshot,
-                                             error.empty() ? nullptr : error.c_str());
+                                             result ? nullptr : result.error().c_str());
             });
     };
     return model;
@@ -519,23 +519,24 @@ void LedgerReplica::save_snapshot(uint64_t snapshot, int fd) {
         frozen.outline.metadata.set_cluster_low(machine_->history().low);
     }
     storage_.save_snapshot(std::move(frozen), fd,
-                           [this, snapshot, index](const std::string& error) {
-                               if (!error.empty())
-                                   ASSENT_ERROR("cannot write a snapshot: {}", error);
+                           [this, snapshot, index](const Result<void>& result) {
+                               if (!result)
+                                   ASSENT_ERROR("cannot write a snapshot: {}", result.error());
                                (void)assent_snapshot_saved(application_.get(), snapshot, index,
-                                                           error.empty() ? nullptr : error.c_str());
+                                                           result ? nullptr
+                                                                  : result.error().c_str());
                            });
 }
 
 void LedgerReplica::load_snapshot(uint64_t snapshot, int fd, uint64_t length, Position position) {
     if (has_unreported_writes_) report_applied();
-    const auto finish = [this, snapshot](std::unique_ptr<StateMachine> machine,
-                                         const std::string& error) {
-        if (!machine) {
-            ASSENT_ERROR("cannot load a snapshot: {}", error);
-            (void)assent_snapshot_loaded(application_.get(), snapshot, error.c_str());
+    const auto finish = [this, snapshot](Result<std::unique_ptr<StateMachine>> loaded) {
+        if (!loaded) {
+            ASSENT_ERROR("cannot load a snapshot: {}", loaded.error());
+            (void)assent_snapshot_loaded(application_.get(), snapshot, loaded.error().c_str());
             return;
         }
+        std::unique_ptr<StateMachine>& machine = *loaded;
         machine->set_history(machine_->history());
         if (store().revision() > std::max<int64_t>(replaced_store_.revision(), 1))
             replaced_store_ = store().metadata();
@@ -739,8 +740,8 @@ void LedgerReplica::save_changes() {
                           storage_.is_flush_due() || !requests.empty());
     const auto defragment = [this, requests] {
         for (const DoneFn& done : requests) {
-            storage_.defragment([done](const std::string& error) {
-                done(error.empty() ? Status{} : Status{Code::internal, "assent-etcd: " + error});
+            storage_.defragment([done](const Result<void>& result) {
+                done(result ? Status{} : Status{Code::internal, "assent-etcd: " + result.error()});
             });
         }
     };

@@ -18,13 +18,13 @@ constexpr int64_t kVerificationPauseUs = 86'400'000'000;
 constexpr int64_t kUsageCheckIntervalUs = 5'000'000;
 constexpr std::chrono::milliseconds kOverloadDelay{100};
 
-// Runs `job`, and returns the message of its exception or an empty string.
-std::string capture_error(const std::function<void()>& job) {
+// Runs `job`, and converts its exception to an error.
+Result<void> capture_error(const std::function<void()>& job) {
     try {
         job();
         return {};
     } catch (const std::exception& error) {
-        return error.what();
+        return Error{error.what()};
     }
 }
 
@@ -65,7 +65,7 @@ bool Storage::save_changes(StateMachine& machine, size_t bytes, bool is_durable,
     const auto flush_us = std::make_shared<std::optional<int64_t>>();
     database_worker_->submit(
         [this, is_durable, flush_us] {
-            capture_error([&] {
+            (void)capture_error([&] {
                 // The growing queue slows down the acceptance of writes.
                 if (database_.is_overloaded()) std::this_thread::sleep_for(kOverloadDelay);
                 write_oldest_save();
@@ -119,24 +119,24 @@ void Storage::save_and_close(StateMachine& machine) {
 // ---- Snapshots
 
 void Storage::save_snapshot(FrozenStore store, int fd, DoneFn done) {
-    const auto error = std::make_shared<std::string>();
+    const auto result = std::make_shared<Result<void>>();
     snapshot_worker_.submit(
-        [store = std::move(store), fd, error] {
-            *error = capture_error([&] { write_snapshot(fd, store.make_image()); });
+        [store = std::move(store), fd, result] {
+            *result = capture_error([&] { write_snapshot(fd, store.make_image()); });
         },
-        [error, done = std::move(done)] { done(*error); });
+        [result, done = std::move(done)] { done(*result); });
 }
 
 void Storage::load_snapshot(int fd, uint64_t length, const Position& position, LoadedFn done) {
     struct Load {
         std::unique_ptr<StateMachine> machine;
-        std::string error;
+        Result<void> result;
     };
     const auto load = std::make_shared<Load>();
     ++loads_in_progress_;
     database_worker_->submit(
         [this, fd, length, position, load] {
-            load->error = capture_error([&] {
+            load->result = capture_error([&] {
                 // The store validates the image before it replaces the state of the database.
                 const StoreImage image = database_.stage_snapshot(fd, length);
                 auto machine = std::make_unique<StateMachine>(image, position);
@@ -146,21 +146,23 @@ void Storage::load_snapshot(int fd, uint64_t length, const Position& position, L
         },
         [this, position, load, done = std::move(done)] {
             --loads_in_progress_;
-            if (load->machine) queued_position_ = durable_position_ = position;
-            done(std::move(load->machine), load->error);
+            if (!load->result) return done(load->result.failure());
+            queued_position_ = durable_position_ = position;
+            done(std::move(load->machine));
         });
 }
 
 void Storage::test_snapshot(int fd, uint64_t length, DoneFn done) {
-    const auto error = std::make_shared<std::string>();
+    const auto result = std::make_shared<Result<void>>();
     ++loads_in_progress_;
     database_worker_->submit(
-        [this, fd, length, error] {
-            *error = capture_error([&] { StateMachine(database_.stage_snapshot(fd, length), {}); });
+        [this, fd, length, result] {
+            *result =
+                capture_error([&] { StateMachine(database_.stage_snapshot(fd, length), {}); });
         },
-        [this, error, done = std::move(done)] {
+        [this, result, done = std::move(done)] {
             --loads_in_progress_;
-            done(*error);
+            done(*result);
         });
 }
 
@@ -183,7 +185,8 @@ void Storage::run_due_tasks(int64_t now_us) {
         const auto next_id = std::make_shared<uint64_t>(next_verified_id_);
         upkeep_worker_.submit(
             [this, next_id] {
-                capture_error(
+                // The owner learns of errors through failure().
+                (void)capture_error(
                     [&] { *next_id = database_.verify_values(*next_id, kVerificationStepBytes); });
             },
             [this, next_id, now_us] {
@@ -201,14 +204,14 @@ void Storage::defragment(DoneFn done) {
 
 void Storage::start_defragmenting() {
     struct Run {
-        std::string error;
+        Result<void> result;
         uint64_t disk_bytes = 0;
     };
     const auto run = std::make_shared<Run>();
     is_defragmenting_ = true;
     upkeep_worker_.submit(
         [this, run] {
-            run->error = capture_error([this] {
+            run->result = capture_error([this] {
                 if (const Result<void> result = database_.defragment(); !result)
                     throw Failure("cannot defragment the database: " + result.error());
             });
@@ -217,10 +220,10 @@ void Storage::start_defragmenting() {
         [this, run, requests = std::exchange(defragmentation_requests_, {})] {
             is_defragmenting_ = false;
             statistics_.disk_bytes = run->disk_bytes;
-            if (run->error.empty())
+            if (run->result)
                 ASSENT_INFO("defragmented the database to {} MiB", run->disk_bytes >> 20);
             if (!defragmentation_requests_.empty()) start_defragmenting();
-            for (const DoneFn& done : requests) done(run->error);
+            for (const DoneFn& done : requests) done(run->result);
         });
 }
 

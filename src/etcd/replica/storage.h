@@ -17,11 +17,8 @@ namespace assent::etcd {
 // Use the methods only on the loop's thread.
 class Storage {
   public:
-    // Receives a description of the error, or an empty string.
-    using DoneFn = std::function<void(const std::string& error)>;
-    // `machine` is null if there is an error.
-    using LoadedFn =
-        std::function<void(std::unique_ptr<StateMachine> machine, const std::string& error)>;
+    using DoneFn = std::function<void(const Result<void>& result)>;
+    using LoadedFn = std::function<void(Result<std::unique_ptr<StateMachine>> machine)>;
 
     // Loads the database. Blocks and throws Failure.
     Storage(Loop& loop, const std::string& directory, FaultInjector inject_fault = {});

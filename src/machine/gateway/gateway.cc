@@ -114,14 +114,15 @@ lib::Time Gateway::run() {
     return server_.has_unsent_responses() ? now : next;
 }
 
-const std::string& Gateway::maintain() {
+Result<void> Gateway::maintain() {
     server_.close_expired_connections();
     if (key_fetch_.valid() &&
         key_fetch_.wait_for(std::chrono::seconds(0)) == std::future_status::ready)
         adopt_settings(key_fetch_.get());
     if (!key_fetch_.valid())
         key_fetch_ = std::async(std::launch::async, lib::fetch_local_settings, socket_);
-    return key_problem_;
+    if (!key_problem_.empty()) return Error{key_problem_};
+    return {};
 }
 
 bool Gateway::is_busy() const {

@@ -28,9 +28,9 @@ class Gateway {
     // Performs the pending work. Returns when it must be called again, unless the reactor has
     // events earlier.
     lib::Time run();
-    // Reloads the keys and closes expired connections. Call this function once per second. Returns
-    // why no key is accepted, or an empty string.
-    const std::string& maintain();
+    // Reloads the keys and closes expired connections. Call this function once per second. Fails
+    // while no key is accepted.
+    Result<void> maintain();
     // Refuses all further requests.
     void begin_stop() { is_stopping_ = true; }
     bool is_busy() const;

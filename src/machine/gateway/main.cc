@@ -149,9 +149,10 @@ void serve(const Settings& settings) {
         const lib::Time now = lib::Clock::now();
         if (signals.has_arrived && !gateway.is_busy()) break;
         if (now >= next_maintenance) {
-            const std::string& error = gateway.maintain();
+            const Result<void> keys = gateway.maintain();
+            const std::string error = keys ? "" : keys.error();
             if (std::exchange(logged_error, error) != error)
-                log_line(error.empty() ? "keys are accepted again" : error);
+                log_line(keys ? "keys are accepted again" : error);
             notify_service_manager("WATCHDOG=1");
             next_maintenance = now + std::chrono::seconds(1);
         }

@@ -46,8 +46,8 @@ std::string join_arguments(const ArgumentValues& values, const schema::Method& m
     return std::move(writer.buffer());
 }
 
-// Returns why a value of `source` would have another meaning for `target`, or an empty string.
-std::string explain_changed_type(const Field& source, const Field& target) {
+// Fails if a value of `source` would have another meaning for `target`.
+Result<void> check_same_meaning(const Field& source, const Field& target) {
     // This shortcut matters for a switch with many timers.
     if (source.type->kind == target.type->kind && source.type->kind <= Kind::bytes &&
         source.type->format == target.type->format)
@@ -55,7 +55,10 @@ std::string explain_changed_type(const Field& source, const Field& target) {
     if (source.type->kind == Kind::integer && target.type->kind == Kind::floating &&
         source.type->format == target.type->format)
         return {};
-    return schema::compare_types(*source.type, *target.type, source.name).changed_type;
+    std::string change =
+        schema::compare_types(*source.type, *target.type, source.name).changed_type;
+    if (!change.empty()) return Error{std::move(change)};
+    return {};
 }
 
 // Returns the parameter of `target` that corresponds to a position in `source`, or null. C++ can
@@ -69,8 +72,7 @@ const Field* find_counterpart(const schema::Method& source, size_t position,
                &longer = &shorter == &to ? from : to;
     if (position >= shorter.size()) return nullptr;
     for (size_t shift = 1; shift <= longer.size() - shorter.size(); ++shift)
-        if (explain_changed_type(shorter[position], longer[position + shift]).empty())
-            return nullptr;
+        if (check_same_meaning(shorter[position], longer[position + shift])) return nullptr;
     return &to[position];
 }
 
@@ -173,9 +175,8 @@ std::string translate_arguments(std::string_view arguments, const schema::Method
     for (size_t i = 0; i < given.size(); ++i) {
         const Field& parameter = source.parameters.fields[i];
         if (const Field* counterpart = find_counterpart(source, i, target)) {
-            if (const std::string problem = explain_changed_type(parameter, *counterpart);
-                !problem.empty())
-                throw EncodingError(problem);
+            if (const Result<void> same = check_same_meaning(parameter, *counterpart); !same)
+                throw EncodingError(same.error());
             values[size_t(counterpart - target.parameters.fields.data())] =
                 given[i].empty() ? parameter.implied_value() : given[i];
         } else if (!given[i].empty()) {
@@ -198,7 +199,7 @@ bool is_ambiguous(std::string_view arguments, const schema::Method& older,
     if (count > std::min(older.parameters.fields.size(), parameters.size())) return false;
     for (size_t i = 0; i < count; ++i) {
         if (find_counterpart(older, i, newer) != &parameters[i] ||
-            !explain_changed_type(older.parameters.fields[i], parameters[i]).empty())
+            !check_same_meaning(older.parameters.fields[i], parameters[i]))
             return schema::find_unknown_part(arguments, older.parameters).empty();
     }
     return false;

@@ -38,10 +38,10 @@ void load_backup(const std::string& path, const std::string& group, StateMachine
     const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!file) throw FatalError(fmt::format("cannot open {}: {}", path, std::strerror(errno)));
     std::optional<MappedCheckpoint> checkpoint(std::in_place, file.get());
-    if (!checkpoint->damage().empty()) checkpoint.emplace(extract_checkpoint(path, group).get());
-    if (!checkpoint->damage().empty())
+    if (!checkpoint->integrity()) checkpoint.emplace(extract_checkpoint(path, group).get());
+    if (!checkpoint->integrity())
         throw FatalError(
-            fmt::format("the state in {} is unusable: {}", path, checkpoint->damage()));
+            fmt::format("the state in {} is unusable: {}", path, checkpoint->integrity().error()));
     machine.load(checkpoint->body(), checkpoint->header().index());
 }
 

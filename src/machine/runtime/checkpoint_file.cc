@@ -103,13 +103,13 @@ MappedCheckpoint::MappedCheckpoint(int fd) {
     struct stat status {};
     if (::fstat(fd, &status) != 0) throw_file_error("examine", "the saved state");
     size_ = size_t(status.st_size);
-    damage_ = verify_checksum(fd);
-    if (!damage_.empty()) return;
+    integrity_ = verify_checksum(fd);
+    if (!integrity_) return;
     void* const mapping = ::mmap(nullptr, size_, PROT_READ, MAP_PRIVATE, fd, 0);
     if (mapping == MAP_FAILED) throw_file_error("map", "the saved state");
     mapping_ = mapping;
     body_ = {static_cast<const char*>(mapping_), size_ - kChecksumBytes};
-    if (!take_checkpoint_header(body_, header_)) damage_ = "its header is invalid";
+    if (!take_checkpoint_header(body_, header_)) integrity_ = Error{"its header is invalid"};
 }
 
 MappedCheckpoint::~MappedCheckpoint() {
@@ -117,8 +117,8 @@ MappedCheckpoint::~MappedCheckpoint() {
 }
 
 // The file is read instead of mapped, because an unreadable sector would raise SIGBUS in a mapping.
-std::string MappedCheckpoint::verify_checksum(int fd) const {
-    if (size_ < kCheckpointMagic.size() + kChecksumBytes) return "it is truncated";
+Result<void> MappedCheckpoint::verify_checksum(int fd) const {
+    if (size_ < kCheckpointMagic.size() + kChecksumBytes) return Error{"it is truncated"};
     const size_t covered_bytes = size_ - kChecksumBytes;
     std::string block(kBlockBytes, '\0');
     StreamHash hash;
@@ -128,10 +128,12 @@ std::string MappedCheckpoint::verify_checksum(int fd) const {
             is_at_checksum ? kChecksumBytes : std::min(kBlockBytes, covered_bytes - offset);
         const ssize_t count = ::pread(fd, block.data(), wanted, off_t(offset));
         if (count < 0 && errno == EINTR) continue;
-        if (count < 0) return fmt::format("it is unreadable ({})", std::strerror(errno));
-        if (count == 0) return "it is truncated";
-        if (is_at_checksum)
-            return decode_u64(block.data()) == hash.value() ? "" : "its checksum is wrong";
+        if (count < 0) return Error{fmt::format("it is unreadable ({})", std::strerror(errno))};
+        if (count == 0) return Error{"it is truncated"};
+        if (is_at_checksum) {
+            if (decode_u64(block.data()) != hash.value()) return Error{"its checksum is wrong"};
+            return {};
+        }
         hash.add({block.data(), size_t(count)});
         offset += size_t(count);
     }

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "common/base/failure.h"
 #include "common/base/fd.h"
 #include "machine/runtime/output.h"
 #include "proto/machine.pb.h"
@@ -22,22 +23,22 @@ uint64_t write_checkpoint(int fd, const pb::CheckpointHeader& header, const Body
 // A checkpoint that has been verified and mapped into memory.
 class MappedCheckpoint {
   public:
-    // Reads the file `fd`, which may be closed afterwards. Check damage() before any other use.
+    // Reads the file `fd`, which may be closed afterwards. Check integrity() before any other use.
     explicit MappedCheckpoint(int fd);
     MappedCheckpoint(const MappedCheckpoint&) = delete;
     ~MappedCheckpoint();
 
-    // Returns how the file is damaged, or an empty string if it is intact.
-    const std::string& damage() const { return damage_; }
+    // Returns an error that describes the damage, unless the file is intact.
+    const Result<void>& integrity() const { return integrity_; }
     const pb::CheckpointHeader& header() const { return header_; }
     // Returns the saved state. The bytes are valid for the lifetime of this object.
     std::string_view body() const { return body_; }
     uint64_t file_bytes() const { return size_; }
 
   private:
-    std::string verify_checksum(int fd) const;
+    Result<void> verify_checksum(int fd) const;
 
-    std::string damage_;
+    Result<void> integrity_;
     void* mapping_ = nullptr;
     size_t size_ = 0;
     pb::CheckpointHeader header_;

@@ -35,11 +35,11 @@ StateMachine& Checkpointer::load_checkpoint() {
     const Fd file = directory_.open_checkpoint();
     if (!file) return machine_;
     const MappedCheckpoint checkpoint(file.get());
-    if (!checkpoint.damage().empty()) {
+    if (!checkpoint.integrity()) {
         logger_.write(LOG_ERR,
                       "the checkpoint is damaged, because {}. It was renamed to {}, and the state "
                       "will be restored from the ledger or from another node",
-                      checkpoint.damage(), directory_.quarantine());
+                      checkpoint.integrity().error(), directory_.quarantine());
         return machine_;
     }
     load_file(checkpoint);
@@ -89,7 +89,7 @@ void Checkpointer::tick(lib::Time now) {
     // The following call fails if the daemon no longer needs the result, which is harmless.
     if (const auto outcome = trial_job_.take_outcome()) {
         (void)assent_snapshot_loaded(handle_, trial_job_.index,
-                                     outcome->error.empty() ? nullptr : outcome->error.c_str());
+                                     *outcome ? nullptr : outcome->error().c_str());
     }
     if (const auto outcome = digest_job_.take_outcome()) finish_digest(*outcome, now);
     tick_capture(now);
@@ -140,15 +140,15 @@ void Checkpointer::save_synchronously(const assent_cluster_id_t& cluster) try {
                   error.what());
 }
 
-std::string Checkpointer::record_write(size_t bytes, bool is_own_write) {
+Result<void> Checkpointer::record_write(size_t bytes, bool is_own_write) {
     // The ledger stores about this much in addition to the data of a write.
     constexpr size_t kOverheadBytes = 96;
     unsaved_bytes_ += bytes + kOverheadBytes;
     pacer_.record_write(bytes + kOverheadBytes);
-    std::string difference = replay_check_.verify_write(is_own_write);
+    Result<void> verified = replay_check_.verify_write(is_own_write);
     if (is_checkpoint_due()) next_tick_ = std::min(next_tick_, retry_time_);
     if (is_digest_due()) next_tick_ = std::min(next_tick_, digest_pause_end_);
-    return difference;
+    return verified;
 }
 
 void Checkpointer::request_checkpoint(uint64_t index) {
@@ -184,17 +184,17 @@ void Checkpointer::start_checkpoint(lib::Time now) {
 }
 
 void Checkpointer::finish_checkpoint(const ForkedJob::Outcome& outcome, lib::Time now) {
-    if (!outcome.error.empty()) {
+    if (!outcome) {
         logger_.write(LOG_ERR,
                       "the checkpoint in {} failed and will be retried: {}. No data is lost, but "
                       "the ledger grows until a checkpoint succeeds",
-                      directory_.path(), outcome.error);
+                      directory_.path(), outcome.error());
         retry_time_ = now + kCheckpointRetryDelay;
         return;
     }
     durable_index_ = checkpoint_job_.index;
-    if (durable_index_ >= digest_mark_.index) record_state_flaw(outcome.summary.warning);
-    state_bytes_ = outcome.summary.bytes;
+    if (durable_index_ >= digest_mark_.index) record_state_flaw(outcome->warning);
+    state_bytes_ = outcome->bytes;
     unsaved_bytes_ -= bytes_being_saved_;
     logger_.write(LOG_INFO, "finished the checkpoint at index {} ({:.1f} MiB in {:.2f} s)",
                   durable_index_, to_mebibytes(state_bytes_),
@@ -243,10 +243,10 @@ void Checkpointer::start_digest_job(uint64_t requested_index) {
 void Checkpointer::finish_digest(const ForkedJob::Outcome& outcome, lib::Time now) {
     constexpr int kPausePerDigest = 50;
     digest_pause_end_ = now + kPausePerDigest * (now - digest_start_);
-    if (!outcome.error.empty()) return record_state_flaw(outcome.error);
-    record_state_flaw(outcome.summary.warning);
-    state_bytes_ = outcome.summary.bytes;
-    digest_mark_.hash = outcome.summary.digest;
+    if (!outcome) return record_state_flaw(outcome.error());
+    record_state_flaw(outcome->warning);
+    state_bytes_ = outcome->bytes;
+    digest_mark_.hash = outcome->digest;
     replay_check_.record_digest(digest_mark_);
     // The call fails if the daemon no longer needs the result, which is harmless.
     if (digest_job_.index) (void)assent_digest(handle_, digest_job_.index, digest_mark_.hash);
@@ -276,9 +276,11 @@ void Checkpointer::start_capture(uint64_t id) try {
 
 void Checkpointer::tick_capture(lib::Time now) {
     if (const auto outcome = capture_job_.take_outcome()) {
-        capture_.bytes = outcome->summary.bytes;
-        if (!outcome->error.empty())
-            logger_.write(LOG_ERR, "cannot capture the state: {}", outcome->error);
+        if (*outcome) {
+            capture_.bytes = (*outcome)->bytes;
+        } else {
+            logger_.write(LOG_ERR, "cannot capture the state: {}", outcome->error());
+        }
     }
     if (now >= capture_.expiry) capture_ = {};
 }
@@ -310,7 +312,7 @@ void Checkpointer::start_snapshot(uint64_t token, int fd) {
 }
 
 void Checkpointer::finish_snapshot(const ForkedJob::Outcome& outcome) {
-    const char* error = outcome.error.empty() ? nullptr : outcome.error.c_str();
+    const char* error = outcome ? nullptr : outcome.error().c_str();
     if (error) logger_.write(LOG_ERR, "cannot save a snapshot: {}", error);
     if (error && snapshot_fd_ >= 0 && assent_snapshot_may_lag(handle_, snapshot_token_) == CS_OK &&
         start_checkpoint_copy())
@@ -329,7 +331,7 @@ bool Checkpointer::start_checkpoint_copy() {
     snapshot_job_.process.emplace(
         machine_.type().fork, std::initializer_list<int>{fd, file.get()}, [&] {
             const MappedCheckpoint checkpoint(file.get());
-            if (!checkpoint.damage().empty() || checkpoint.header().index() != durable_index_)
+            if (!checkpoint.integrity() || checkpoint.header().index() != durable_index_)
                 throw FatalError("the checkpoint is damaged or has just been replaced");
             if (::ftruncate(fd, 0) != 0 || ::lseek(fd, 0, SEEK_SET) != 0)
                 throw FatalError("cannot empty the snapshot's file");
@@ -344,7 +346,8 @@ bool Checkpointer::start_checkpoint_copy() {
 void Checkpointer::start_trial(uint64_t token, int fd) {
     start_job(trial_job_, token, fd, [this, fd] {
         const MappedCheckpoint snapshot(fd);
-        if (!snapshot.damage().empty()) throw FatalError(kDamagedSnapshot + snapshot.damage());
+        if (!snapshot.integrity())
+            throw FatalError(kDamagedSnapshot + snapshot.integrity().error());
         machine_.load(snapshot.body(), snapshot.header().index());
         return ForkedJob::Summary{};
     });
@@ -373,7 +376,7 @@ bool Checkpointer::load_snapshot(uint64_t token, int fd, uint64_t index,
 Result<void> Checkpointer::install_snapshot(int fd, uint64_t index,
                                             const assent_cluster_id_t& cluster) {
     const MappedCheckpoint snapshot(fd);
-    if (!snapshot.damage().empty()) return Error{kDamagedSnapshot + snapshot.damage()};
+    if (!snapshot.integrity()) return Error{kDamagedSnapshot + snapshot.integrity().error()};
     logger_.write(LOG_NOTICE, "loading a snapshot of {:.1f} MiB at index {}",
                   to_mebibytes(snapshot.file_bytes()), index);
     // A running checkpoint would later replace the new state on disk with the old one.

@@ -40,9 +40,9 @@ class Checkpointer {
     // Writes a checkpoint of the initial state unless the directory has a checkpoint. A later
     // program, whose default values may differ, then replays the commands from the same start.
     void save_initial_state();
-    // Counts an applied write of `bytes` towards the next checkpoint. Returns the error message of
-    // ReplayCheck::verify_write(), or an empty string.
-    std::string record_write(size_t bytes, bool is_own_write);
+    // Counts an applied write of `bytes` towards the next checkpoint. Returns the result of
+    // ReplayCheck::verify_write().
+    Result<void> record_write(size_t bytes, bool is_own_write);
     // See ReplayCheck::is_pending().
     bool is_replay_unverified() const { return replay_check_.is_pending(); }
     // Writes a checkpoint in this process, for an orderly stop. Failures are logged.

@@ -69,7 +69,7 @@ ForkedJob::ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const W
                      Priority priority) {
     int pipe_fds[2];
     if (::pipe2(pipe_fds, O_CLOEXEC | O_NONBLOCK) != 0) {
-        start_error_ = fmt::format("cannot create a pipe: {}", std::strerror(errno));
+        start_ = Error{fmt::format("cannot create a pipe: {}", std::strerror(errno))};
         return;
     }
     pipe_ = Fd(pipe_fds[0]);
@@ -82,10 +82,10 @@ ForkedJob::ForkedJob(int (*fork)(), std::initializer_list<int> kept_fds, const W
     const pid_t pid = fork ? fork() : ::fork();
     if (pid == 0) run_child(parent, write_end.get(), child_fds, work, priority);
     if (pid < 0) {
-        start_error_ = fmt::format(
-            "cannot fork: {}. Check the available memory, the limit on "
-            "processes and vm.overcommit_memory",
-            std::strerror(errno));
+        start_ =
+            Error{fmt::format("cannot fork: {}. Check the available memory, the limit on "
+                              "processes and vm.overcommit_memory",
+                              std::strerror(errno))};
     }
     pid_ = std::max(pid, 0);
 }
@@ -112,7 +112,7 @@ void ForkedJob::kill_if_stalled(std::chrono::milliseconds max_stall) {
 // The outcome comes from the pipe and not from the exit status, which is lost if the author ignores
 // SIGCHLD or reaps all children.
 std::optional<ForkedJob::Outcome> ForkedJob::poll(std::chrono::milliseconds max_stall) {
-    if (!start_error_.empty()) return Outcome{{}, start_error_};
+    if (!start_) return start_.failure();
     int status = 0;
     if (::waitpid(pid_, &status, WNOHANG) == 0) {
         kill_if_stalled(max_stall);
@@ -123,19 +123,18 @@ std::optional<ForkedJob::Outcome> ForkedJob::poll(std::chrono::milliseconds max_
     const ssize_t size = ::read(pipe_.get(), report, sizeof report);
     constexpr ssize_t kWarningOffset = 1 + 2 * sizeof(uint64_t);
     if (size >= kWarningOffset && report[0] == kReportSuccess) {
-        return Outcome{{decode_u64(report + 1), decode_u64(report + 1 + sizeof(uint64_t)),
-                        std::string(report + kWarningOffset, report + size)},
-                       ""};
+        return Summary{decode_u64(report + 1), decode_u64(report + 1 + sizeof(uint64_t)),
+                       std::string(report + kWarningOffset, report + size)};
     }
-    if (size > 1) return Outcome{{}, std::string(report + 1, size_t(size) - 1)};
+    if (size > 1) return Error{std::string(report + 1, size_t(size) - 1)};
     if (has_stalled_) {
-        return Outcome{{},
-                       "the child process was killed, because it made no progress. Check the disk, "
-                       "and the program's handlers for fork()"};
+        return Error{
+            "the child process was killed, because it made no progress. Check the disk, "
+            "and the program's handlers for fork()"};
     }
     if (WIFSIGNALED(status))
-        return Outcome{{}, fmt::format("the child process received signal {}", WTERMSIG(status))};
-    return Outcome{{}, "the child process exited without a result"};
+        return Error{fmt::format("the child process received signal {}", WTERMSIG(status))};
+    return Error{"the child process exited without a result"};
 }
 
 }  // namespace assent::machine

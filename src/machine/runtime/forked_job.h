@@ -10,6 +10,7 @@
 #include <optional>
 #include <string>
 
+#include "common/base/failure.h"
 #include "common/base/fd.h"
 
 namespace assent::machine {
@@ -25,11 +26,7 @@ class ForkedJob {
     };
     // Does the work, or throws an exception whose message describes the failure.
     using Work = std::function<Summary()>;
-    struct Outcome {
-        Summary summary;
-        // Why the job failed, or empty if it succeeded.
-        std::string error;
-    };
+    using Outcome = Result<Summary>;
     enum class Priority { low, normal };
 
     // Starts `work` in a child that has only the standard descriptors and `kept_fds`. The child is
@@ -52,7 +49,7 @@ class ForkedJob {
     pid_t pid_ = 0;
     // The pipe through which the child reports its outcome.
     Fd pipe_;
-    std::string start_error_;
+    Result<void> start_;
     // The child's processor time, and when poll() last saw it change.
     std::chrono::nanoseconds processor_time_{};
     std::chrono::steady_clock::time_point last_progress_ = std::chrono::steady_clock::now();

@@ -29,13 +29,16 @@ std::string list_arguments(const pb::MachineCall& call, const schema::Method& me
     return has_named_arguments(call) ? order_arguments(call.arguments(), method) : call.arguments();
 }
 
-// Returns why a caller of `expected` could not read the result of `actual`, or an empty string.
-std::string explain_changed_result(const schema::Method& expected, const schema::Method& actual,
+// Fails if a caller of `expected` could not read the result of `actual`.
+Result<void> check_result_readable(const schema::Method& expected, const schema::Method& actual,
                                    bool is_caller_older) {
     if (expected.result->kind == schema::Kind::nil) return {};
-    return schema::compare_types(*(is_caller_older ? expected : actual).result,
-                                 *(is_caller_older ? actual : expected).result, "result")
-        .conflict;
+    std::string conflict =
+        schema::compare_types(*(is_caller_older ? expected : actual).result,
+                              *(is_caller_older ? actual : expected).result, "result")
+            .conflict;
+    if (!conflict.empty()) return Error{std::move(conflict)};
+    return {};
 }
 
 void refuse_version(const pb::MachineCall& call, uint32_t group_version, std::string_view reason,
@@ -165,9 +168,9 @@ std::optional<std::string> Interfaces::translate(const pb::MachineCall& call, bo
             return is_named ? std::optional(list_arguments(call, *target)) : std::nullopt;
         const schema::Method* source = find_method(call.version(), call.method(), is_query);
         if (!source) throw EncodingError("the caller's form of the method is unknown");
-        if (const std::string problem = explain_changed_result(*source, *target, is_older);
-            !problem.empty())
-            throw EncodingError(problem);
+        if (const Result<void> readable = check_result_readable(*source, *target, is_older);
+            !readable)
+            throw EncodingError(readable.error());
         return translate_arguments(list_arguments(call, *source), *source, *target, is_older);
     } catch (const EncodingError& error) {
         if (is_current) {
@@ -191,13 +194,13 @@ void Interfaces::adapt_result(const pb::MachineCall& call, pb::MachineResult& re
     const schema::Method* actual = find_method(version, call.method());
     if (!expected || !actual) return;
     if (expected->result->kind == schema::Kind::nil) result.set_value("\xc0");
-    const std::string problem = explain_changed_result(*expected, *actual, caller < version);
-    if (problem.empty()) return;
+    const Result<void> readable = check_result_readable(*expected, *actual, caller < version);
+    if (readable) return;
     set_failure(
         result, ASSENT_CALL_NO_RESULT,
         fmt::format("the command has run in version {}, but version {} cannot read its result, "
                     "because {}. Use a query to check its effect",
-                    version, caller, problem));
+                    version, caller, readable.error()));
 }
 
 uint64_t Interfaces::hash_call(const pb::MachineCall& call) const {

@@ -39,6 +39,7 @@ struct assent_machine {
 namespace {
 
 namespace pb = assent::pb;
+using assent::Result;
 using assent::lib::calls::catch_exceptions;
 using assent::lib::calls::set_error;
 
@@ -151,8 +152,8 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
     WriteStamp stamp{step.index,   1, step.time_us, step.seed, step.node, step.version,
                      step.time_us, 0, {},           sender};
     if (step.event) stamp.members = make_step_change(machine.state, step);
-    if (const std::optional<std::string> reason = machine.state.check_write(write, stamp)) {
-        set_failure(result, ASSENT_CALL_INVALID, parse_rejection(*reason).value().message);
+    if (const Result<void> checked = machine.state.check_write(write, stamp); !checked) {
+        set_failure(result, ASSENT_CALL_INVALID, parse_rejection(checked.error()).value().message);
         return result;
     }
     pb::MachineReply reply;

@@ -45,7 +45,7 @@ bool ReplayCheck::is_at(const Mark& mark) const {
            mark.input_hash == machine_.history().input_hash;
 }
 
-std::string ReplayCheck::verify_write(bool is_own_write) {
+Result<void> ReplayCheck::verify_write(bool is_own_write) {
     if (!is_pending_) return {};
     const char* difference = nullptr;
     // No program could reproduce results that already differed between the running replicas.
@@ -57,12 +57,12 @@ std::string ReplayCheck::verify_write(bool is_own_write) {
         difference = "another state";
     }
     if (difference) {
-        return fmt::format(
+        return Error{fmt::format(
             "the replay up to index {} has produced {} than before the restart, so this program "
             "changes the effect of confirmed commands or is not deterministic. The data is intact. "
             "Run the previous program and stop it in an orderly way, or correct the new program. "
             "To accept the difference, delete {}",
-            machine_.applied_index(), difference, path_);
+            machine_.applied_index(), difference, path_)};
     }
     if (is_own_write || machine_.applied_index() >= record_.results.index) {
         is_pending_ = false;

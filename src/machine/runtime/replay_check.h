@@ -32,9 +32,9 @@ class ReplayCheck {
     // Returns whether the replay has yet to reach the recorded position. Until then, the state must
     // not replace the checkpoint.
     bool is_pending() const { return is_pending_; }
-    // Compares the state after a write with the record. Returns an error message, or an empty
-    // string. `is_own_write` marks a write of this process, which no record can be ahead of.
-    std::string verify_write(bool is_own_write);
+    // Compares the state after a write with the record. Fails if they differ.
+    // `is_own_write` marks a write of this process, which no record can be ahead of.
+    Result<void> verify_write(bool is_own_write);
     // Forgets the record, because a snapshot is about to replace the state.
     void discard();
 

@@ -338,10 +338,10 @@ void Replica::handle_prepare(const assent_entry_t* entry) {
     // A deferred write may commit the switch to the class that must check this write.
     if (machine_.switch_attempt().is_active()) apply_deferred_writes();
     parse_write(view_bytes(entry->data, entry->length));
-    const std::optional<std::string> rejection = machine_.check_write(write_, read_stamp(*entry));
+    const Result<void> checked = machine_.check_write(write_, read_stamp(*entry));
     require_response_sent(
-        rejection ? assent_reject(handle_.get(), entry->prepare_token, rejection->c_str())
-                  : assent_accept(handle_.get(), entry->prepare_token));
+        checked ? assent_accept(handle_.get(), entry->prepare_token)
+                : assent_reject(handle_.get(), entry->prepare_token, checked.error().c_str()));
 }
 
 // A follower receives the confirmation of one write together with the next write. It accepts the
@@ -390,14 +390,14 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     } catch (const SwitchFailure& failure) {
         return discard_state(stamp.index, failure);
     }
-    const std::string difference =
+    const Result<void> verified =
         checkpointer_.record_write(payload.size(), write_.has_program() &&
                                                        write_.client() == coordinator_.client_id());
-    if (!difference.empty()) {
+    if (!verified) {
         // The write counts as applied, because the daemon would otherwise suggest skipping it.
         (void)assent_applied(handle_.get(), stamp.index, checkpointer_.durable_index(), nullptr,
                              ASSENT_NO_RESULT);
-        throw FatalError(difference, CS_ERR_NOT_SUPPORTED);
+        throw FatalError(verified.error(), CS_ERR_NOT_SUPPORTED);
     }
     coordinator_.observe_write(write_, stamp.epoch);
     switch_voter_.observe_write();
@@ -453,27 +453,27 @@ void Replica::handle_query(uint64_t token, const void* data, size_t length) {
     assent_caller_t caller{"", 0};
     require_response_sent(assent_query_caller_get(handle_.get(), token, &caller));
     Sender sender{caller.principal, caller.is_privileged != 0};
-    const char* error = nullptr;
+    Result<void> result;
     reply_.Clear();
     if (!query_.ParseFromArray(data, int(length)) || query_.format() != kFormat ||
         query_.calls_size() > kMaxCallsPerRequest ||
         (query_.has_watch() && query_.calls_size() != 1)) {
-        error =
+        result = Error{
             "the read is not a request to a state machine, or has another format; use 'assentctl "
-            "call' or libassent in the same version as the replicas";
+            "call' or libassent in the same version as the replicas"};
     } else if (query_.has_await_resumption()) {
         return switch_voter_.answer_after_pause(token);
     } else if (query_.has_watch()) {
         return watches_.start(token, query_, std::move(sender));
     } else if (query_.control_case() != pb::MachineQuery::CONTROL_NOT_SET) {
-        error = run_control_query(sender);
+        result = run_control_query(sender);
     } else if (waiting_reads_.empty() && query_time_ < kQueryTimePerTurn &&
                !machine_.awaits_creation()) {
         return run_queries(token, query_, sender);
     } else {
         return waiting_reads_.push_back({token, query_, std::move(sender), lib::Clock::now()});
     }
-    send_reply(token, error);
+    send_reply(token, result ? nullptr : result.error().c_str());
 }
 
 void Replica::send_reply(uint64_t token, const char* error) {
@@ -482,10 +482,10 @@ void Replica::send_reply(uint64_t token, const char* error) {
         assent_answer(handle_.get(), token, error, encoded_reply_.data(), encoded_reply_.size()));
 }
 
-const char* Replica::run_control_query(const Sender& sender) {
+Result<void> Replica::run_control_query(const Sender& sender) {
     if ((query_.has_captured() || query_.has_checkpoint() || query_.has_key_usage()) &&
         !sender.is_privileged)
-        return kNeedsAdminPermission;
+        return Error{kNeedsAdminPermission};
     if (query_.has_cancel_watch()) watches_.cancel(query_.client(), query_.cancel_watch());
     if (query_.has_results())
         result_cache_.copy_results(query_.results().index(), query_.results().first(), reply_);
@@ -496,7 +496,7 @@ const char* Replica::run_control_query(const Sender& sender) {
             machine_.kept_results().describe_usage(machine_.timer_clock_us());
     if (query_.has_describe()) machine_.describe(reply_);
     if (query_.has_describe() || query_.has_checkpoint()) describe_replica();
-    return nullptr;
+    return {};
 }
 
 void Replica::describe_replica() {

@@ -114,8 +114,8 @@ class Replica {
     void handle_version_change(uint32_t previous_version);
     // Gives up the state after a failed commit of a switch at `index`, and requests a snapshot.
     void discard_state(uint64_t index, const SwitchFailure& failure);
-    // Fills `reply_`, or returns why the query is refused.
-    const char* run_control_query(const Sender& sender);
+    // Fills `reply_`, or fails if the query is refused.
+    Result<void> run_control_query(const Sender& sender);
     // Runs the calls of `query`, and answers the read.
     void run_queries(uint64_t token, const pb::MachineQuery& query, const Sender& sender);
     // Runs waiting reads for the rest of this turn, and refuses those that have waited too long.

@@ -44,16 +44,16 @@ bool check_call_options(const pb::MachineCall& call, pb::MachineResult& result) 
     return false;
 }
 
-// Returns why a control operation is not acceptable, or an empty string.
-std::string check_control(const pb::MachineWrite& write, const Sender& sender) try {
+// Fails if a control operation is not acceptable.
+Result<void> check_control(const pb::MachineWrite& write, const Sender& sender) try {
     const bool has_control = write.control_case() != pb::MachineWrite::CONTROL_NOT_SET;
     const bool has_classes = write.has_program() || !write.earlier_versions().empty();
-    if ((has_control || has_classes) && !sender.is_privileged) return kNeedsAdminPermission;
+    if ((has_control || has_classes) && !sender.is_privileged) return Error{kNeedsAdminPermission};
     if (write.has_program()) schema::Schema{write.program().schema()};
     for (const auto& earlier : write.earlier_versions()) schema::Schema{earlier.schema()};
     return {};
 } catch (const schema::EncodingError& error) {
-    return fmt::format("the announced schema is invalid: {}", make_printable(error.what()));
+    return Error{"the announced schema is invalid: " + make_printable(error.what())};
 }
 
 // Runs a callback of `type`, and returns its status.
@@ -183,22 +183,23 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
 
 // ---- Writes
 
-std::optional<std::string> StateMachine::check_write(const pb::MachineWrite& write,
-                                                     const WriteStamp& stamp) {
+Result<void> StateMachine::check_write(const pb::MachineWrite& write, const WriteStamp& stamp) {
     if (write.format() != kFormat || write.calls_size() > kMaxCallsPerRequest)
-        return "the write is not a request to a state machine, or has another format; use "
-               "'assentctl call' or libassent in the same version as the replicas";
-    if (!stamp.time_us) return "the write has no time stamp; send it with ASSENT_STAMP_WRITES";
-    if (std::string problem = check_control(write, stamp.sender); !problem.empty()) return problem;
+        return Error{
+            "the write is not a request to a state machine, or has another format; use "
+            "'assentctl call' or libassent in the same version as the replicas"};
+    if (!stamp.time_us)
+        return Error{"the write has no time stamp; send it with ASSENT_STAMP_WRITES"};
+    if (Result<void> checked = check_control(write, stamp.sender); !checked) return checked;
     for (int i = 0; i < write.calls_size(); ++i) {
         pb::MachineResult result;
         if (check_call(write.calls(i), result)) continue;
         // The daemon would cut a longer reason in the middle of a character.
         constexpr size_t kMaxReasonBytes = 256;
         const CallRejection rejection{size_t(i), result.message()};
-        return truncate_text(format_rejection(rejection).c_str(), kMaxReasonBytes);
+        return Error{truncate_text(format_rejection(rejection).c_str(), kMaxReasonBytes)};
     }
-    return std::nullopt;
+    return {};
 }
 
 bool StateMachine::check_call(const pb::MachineCall& call, pb::MachineResult& result) {
@@ -257,11 +258,11 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     if (stamp.members) update_members(*stamp.members, stamp.cluster);
 
     constexpr size_t kMaxBytesOfAllResults = 32 << 20;
-    const char* const fence = check_fence(write, stamp);
+    const Result<void> fence_check = check_fence(write, stamp);
     size_t result_bytes = 0;
     for (const pb::MachineCall& call : write.calls()) {
         pb::MachineResult& result = *reply.add_results();
-        apply_call(call, write.client(), stamp, fence, result);
+        apply_call(call, write.client(), stamp, fence_check, result);
         record_result(result);
         if (result_bytes + result.value().size() > kMaxBytesOfAllResults) {
             set_failure(result, ASSENT_CALL_NO_RESULT,
@@ -317,16 +318,18 @@ bool StateMachine::is_current_member(uint64_t client, uint64_t cluster) const {
            (found->second.replica() || found->second.cluster() == cluster);
 }
 
-const char* StateMachine::check_fence(const pb::MachineWrite& write,
-                                      const WriteStamp& stamp) const {
+Result<void> StateMachine::check_fence(const pb::MachineWrite& write,
+                                       const WriteStamp& stamp) const {
     if (write.as_member() && !is_current_member(write.client(), stamp.cluster))
-        return "the client is no longer a member, because the master did not hear from it in time. "
-               "Join again";
+        return Error{
+            "the client is no longer a member, because the master did not hear from it in time. "
+            "Join again"};
     const bool is_current =
         write.fencing_number() == fencing_number_ && stamp.epoch == fencing_epoch_;
     if (write.fencing_number() && !is_current)
-        return "the client's fencing number is no longer current, because mastership has changed";
-    return nullptr;
+        return Error{
+            "the client's fencing number is no longer current, because mastership has changed"};
+    return {};
 }
 
 template <typename Work>
@@ -368,7 +371,7 @@ KeptResults::Id StateMachine::identify_call(const std::string& principal,
 }
 
 void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
-                              const char* fence, pb::MachineResult& result) {
+                              const Result<void>& fence_check, pb::MachineResult& result) {
     if (!check_call_options(call, result)) return;
     std::string buffer;
     const std::string& principal = select_principal(call, stamp.sender, buffer);
@@ -376,7 +379,7 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     if (!call.idempotency_key().empty()) key = identify_call(principal, call);
     if (key && kept_results_.find_result(principal, *key, result))
         return interfaces_.adapt_result(call, result);
-    if (fence) return set_failure(result, ASSENT_CALL_FENCED, fence);
+    if (!fence_check) return set_failure(result, ASSENT_CALL_FENCED, fence_check.error());
     if (key && !kept_results_.check_room(principal, result)) return;
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
@@ -396,25 +399,24 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
     if (result.status() != ASSENT_CALL_OK) return false;
     const std::string& arguments = translated ? *translated : call.arguments();
     std::optional<size_t> method;
-    std::string unsupported;
+    Result<void> supported;
     const bool has_run = run_step("command", call.method().c_str(), result, [&] {
         method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
         if (!method) return;
-        unsupported = versions_.explain_unsupported(call.method(), method, arguments, false);
-        if (unsupported.empty()) execute(*method, arguments, context, result);
+        supported = versions_.check_supported(call.method(), method, arguments, false);
+        if (supported) execute(*method, arguments, context, result);
         result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
     });
     // A malformed call is invalid even if the class has other parameters than the group's schema.
-    if (!unsupported.empty()) check_arguments(*method, arguments, result);
+    if (!supported) check_arguments(*method, arguments, result);
     const bool has_failed = is_unusable_call(result);
     if (has_failed && !versions_.is_class_too_narrow(call.method(), arguments)) {
         blame_version(call, result);
         return false;
     }
-    if (has_failed)
-        unsupported = versions_.explain_unsupported(call.method(), method, arguments, true);
-    if (!unsupported.empty()) {
-        set_failure(result, ASSENT_CALL_UNSUPPORTED, std::move(unsupported));
+    if (has_failed) supported = versions_.check_supported(call.method(), method, arguments, true);
+    if (!supported) {
+        set_failure(result, ASSENT_CALL_UNSUPPORTED, supported.error());
         return false;
     }
     if (!has_failed) return has_run;
@@ -580,17 +582,16 @@ std::map<std::string, std::string> StateMachine::carry_timers(
         const std::string& command = previous.methods[method].name();
         const schema::Method* source = previous_schema.find_method(command);
         const schema::Method* target = versions_.group_schema().find_method(command);
-        std::string problem;
+        Result<void> checked;
         try {
             if (source && target)
                 arguments = translate_arguments(arguments, *source, *target, true);
-            problem = check_timer(command, arguments);
+            checked = check_timer(command, arguments);
         } catch (const schema::EncodingError& error) {
-            problem = error.what();
+            checked = Error{error.what()};
         }
-        method =
-            problem.empty() ? *versions_.active_class().find_method(command) : Timer::kNoMethod;
-        if (!problem.empty()) problems[name] = problem;
+        method = checked ? *versions_.active_class().find_method(command) : Timer::kNoMethod;
+        if (!checked) problems[name] = checked.error();
     });
     return problems;
 }
@@ -655,9 +656,9 @@ void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::stri
                                      make_printable(command), type().version),
                          CS_ERR_INVALID_PARAM);
     }
-    if (const std::string reason = versions_.explain_unsupported(command, method, arguments, false);
-        !reason.empty())
-        throw FatalError("cannot set a timer, because " + reason, CS_ERR_INVALID_PARAM);
+    const Result<void> supported = versions_.check_supported(command, method, arguments, false);
+    if (!supported)
+        throw FatalError("cannot set a timer, because " + supported.error(), CS_ERR_INVALID_PARAM);
     // The minimum delay defers the timer to a later write, so that a timer which sets itself again
     // cannot keep run_due_timers() from returning.
     delay_us = std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
@@ -824,11 +825,12 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
         const pb::MachineCall& call = timer.call();
         const std::optional<size_t> method = versions_.active_class().find_method(call.method());
         const bool is_suspect = !method || versions_.has_other_parameters(*method);
-        const std::string problem = is_suspect ? check_timer(call.method(), call.arguments()) : "";
-        if (!problem.empty()) {
+        const Result<void> checked =
+            is_suspect ? check_timer(call.method(), call.arguments()) : Result<void>();
+        if (!checked) {
             throw FatalError(fmt::format("this program cannot run a saved timer: {}. Make the "
                                          "change in a new version instead. The data is intact",
-                                         problem),
+                                         checked.error()),
                              CS_ERR_NOT_SUPPORTED);
         }
         timers_.set(timer.name(), {timer.due_us(), *method, call.arguments(),
@@ -849,13 +851,14 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
 }
 
 // The mistake would otherwise stop all replicas at once when the timer is due.
-std::string StateMachine::check_timer(std::string_view command, std::string_view arguments) {
+Result<void> StateMachine::check_timer(std::string_view command, std::string_view arguments) {
     const std::optional<size_t> method = versions_.active_class().find_method(command);
     if (!method || methods()[*method].kind() == ASSENT_METHOD_QUERY)
-        return fmt::format("the class has no command '{}'", make_printable(command));
+        return Error{fmt::format("the class has no command '{}'", make_printable(command))};
     pb::MachineResult result;
     check_arguments(*method, arguments, result);
-    return result.status() == ASSENT_CALL_INVALID ? result.message() : "";
+    if (result.status() == ASSENT_CALL_INVALID) return Error{result.message()};
+    return {};
 }
 
 void StateMachine::load_object(std::string_view bytes) {

@@ -17,6 +17,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/failure.h"
 #include "machine/runtime/faults.h"
 #include "machine/runtime/interfaces.h"
 #include "machine/runtime/kept_results.h"
@@ -117,9 +118,9 @@ class StateMachine {
 
     // ---- Writes and queries
 
-    // Returns the reason for rejecting an undecided write, or nothing if it can be accepted. The
-    // result does not depend on the author's state.
-    std::optional<std::string> check_write(const pb::MachineWrite& write, const WriteStamp& stamp);
+    // Fails with the reason for rejecting an undecided write, unless it can be accepted. The result
+    // does not depend on the author's state.
+    Result<void> check_write(const pb::MachineWrite& write, const WriteStamp& stamp);
     // Applies a confirmed write, and appends one result per call to `reply`. Can also throw
     // SwitchFailure.
     void apply(const pb::MachineWrite& write, const WriteStamp& stamp, pb::MachineReply& reply);
@@ -214,8 +215,8 @@ class StateMachine {
     // Reports an invalid call as unsupported if its sender was written for a later version.
     void blame_version(const pb::MachineCall& call, pb::MachineResult& result) const;
     bool is_current_member(uint64_t client, uint64_t cluster) const;
-    // Returns why the calls of `write` must not run, or null.
-    const char* check_fence(const pb::MachineWrite& write, const WriteStamp& stamp) const;
+    // Fails if the calls of `write` must not run.
+    Result<void> check_fence(const pb::MachineWrite& write, const WriteStamp& stamp) const;
 
     CallContext make_context(uint64_t client, uint32_t node) const;
     // Starts the next step of the current write, and returns its context.
@@ -228,9 +229,9 @@ class StateMachine {
     bool run_step(std::string_view kind, const char* name, pb::MachineResult& result,
                   const Work& work);
     void apply_control(const pb::MachineWrite& write, const WriteStamp& stamp);
-    // Runs a call unless its idempotency key is known or `fence` is set.
+    // Runs a call unless its idempotency key is known or `fence_check` has failed.
     void apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
-                    const char* fence, pb::MachineResult& result);
+                    const Result<void>& fence_check, pb::MachineResult& result);
     // Returns whether the command has run.
     bool run_command(const pb::MachineCall& call, const CallContext& context,
                      pb::MachineResult& result);
@@ -272,9 +273,8 @@ class StateMachine {
     pb::MachineState export_tables(bool includes_results) const;
     void save_object(const Sink& sink);
     void save_with(const pb::MachineState& state, const Sink& sink);
-    // Returns why the active class cannot run a timer of another class or build, or an empty
-    // string.
-    std::string check_timer(std::string_view command, std::string_view arguments);
+    // Fails if the active class cannot run a timer of another class or build.
+    Result<void> check_timer(std::string_view command, std::string_view arguments);
     void load_object(std::string_view bytes);
 
     void* const object_;

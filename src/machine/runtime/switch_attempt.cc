@@ -32,22 +32,22 @@ void SwitchAttempt::add_vote(uint32_t node, const pb::MachineSwitch::Vote& vote)
     (*state_.add_votes() = vote).set_node(node);
 }
 
-std::string SwitchAttempt::find_objection() const {
+Result<void> SwitchAttempt::check_votes() const {
     for (const pb::MachineSwitch::Vote& vote : state_.votes()) {
-        if (!vote.error().empty()) return fmt::format("on node {}, {}", vote.node(), vote.error());
+        if (!vote.error().empty())
+            return Error{fmt::format("on node {}, {}", vote.node(), vote.error())};
         if (vote.digest() == state_.votes(0).digest()) continue;
-        return fmt::format(
+        return Error{fmt::format(
             "nodes {} and {} would have different states. Either the migration is not "
             "deterministic, or the nodes run different builds, or their states already differ",
-            state_.votes(0).node(), vote.node());
+            state_.votes(0).node(), vote.node())};
     }
     return {};
 }
 
 SwitchAttempt::Decision SwitchAttempt::advance(const Start& now,
                                                const std::set<uint32_t>& running_nodes) {
-    if (std::string objection = find_objection(); !objection.empty())
-        return {Decision::abort, std::move(objection)};
+    if (const Result<void> votes = check_votes(); !votes) return {Decision::abort, votes.error()};
     const uint64_t elapsed_us = now.timer_us() - start().timer_us();
     const auto& awaited = state_.awaited_nodes();
     const bool lacks_vote =

@@ -12,6 +12,7 @@
 #include <set>
 #include <string>
 
+#include "common/base/failure.h"
 #include "proto/machine.pb.h"
 
 namespace assent::machine {
@@ -44,8 +45,8 @@ class SwitchAttempt {
     Decision advance(const Start& now, const std::set<uint32_t>& running_nodes);
 
   private:
-    // Returns why the votes so far rule out a commit, or an empty string.
-    std::string find_objection() const;
+    // Fails if the votes so far rule out a commit.
+    Result<void> check_votes() const;
     void start_final_round(const Start& now);
 
     pb::MachineSwitch state_;

@@ -31,8 +31,11 @@ lib::Time SwitchVoter::tick(lib::Time now) {
     job_.reset();
     pb::MachineWrite write;
     write.mutable_vote()->set_round(round_);
-    write.mutable_vote()->set_digest(outcome->summary.digest);
-    write.mutable_vote()->set_error(outcome->error);
+    if (*outcome) {
+        write.mutable_vote()->set_digest((*outcome)->digest);
+    } else {
+        write.mutable_vote()->set_error(outcome->error());
+    }
     coordinator_.queue_operation(std::move(write));
     return lib::kNever;
 }

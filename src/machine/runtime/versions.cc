@@ -104,15 +104,15 @@ Versions::Versions(const assent_machine_type_t& newest) {
         require_parameter(!newer || version < newer->type.version,
                           "a class must have a higher version than its previous class");
         const MachineClass& older = classes_.try_emplace(version, *type).first->second;
-        const std::string problem =
-            newer ? schema::check_carry_over(older.schema, newer->schema) : "";
-        if (!problem.empty()) {
+        const Result<void> carried =
+            newer ? schema::check_carry_over(older.schema, newer->schema) : Result<void>();
+        if (!carried) {
             throw FatalError(
                 fmt::format("version {} cannot carry over the state of version {}, because {}. "
                             "Correct the class, or list each field that is not carried over in "
                             "DISCARDS (Python) or discard() (C++). The upgrade handler can still "
                             "read such a field",
-                            newer->type.version, version, problem),
+                            newer->type.version, version, carried.error()),
                 CS_ERR_NOT_SUPPORTED);
         }
         if (newer) require_internal_commands_hidden(older, *newer);
@@ -265,8 +265,8 @@ void Versions::refuse_class(const std::string& difference) const {
 
 // ---- Values
 
-std::string Versions::explain_unsupported(std::string_view name, std::optional<size_t> method,
-                                          std::string_view arguments, bool is_suspect) const {
+Result<void> Versions::check_supported(std::string_view name, std::optional<size_t> method,
+                                       std::string_view arguments, bool is_suspect) const {
     if (!group_schema_) return {};
     const schema::Method* in_group =
         method ? plans_[*method].in_group : group_schema_->find_method(name);
@@ -279,10 +279,10 @@ std::string Versions::explain_unsupported(std::string_view name, std::optional<s
                }).value_or("");
     }
     if (part.empty()) return {};
-    return fmt::format(
-        "the call of '{}' needs {}, which the group's version {} lacks. Add it in a "
-        "new version, and run 'assentctl machine upgrade'",
-        make_printable(name), make_printable(part), group_version());
+    return Error{
+        fmt::format("the call of '{}' needs {}, which the group's version {} lacks. Add it in a "
+                    "new version, and run 'assentctl machine upgrade'",
+                    make_printable(name), make_printable(part), group_version())};
 }
 
 bool Versions::is_class_too_narrow(std::string_view name, std::string_view arguments) const try {

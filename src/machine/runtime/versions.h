@@ -72,10 +72,10 @@ class Versions {
 
     // ---- Values. `method` is a position in the active class.
 
-    // Returns why the group's schema does not permit a call, or an empty string. Unless
-    // `is_suspect`, the arguments are examined only if the class has other parameters.
-    std::string explain_unsupported(std::string_view name, std::optional<size_t> method,
-                                    std::string_view arguments, bool is_suspect) const;
+    // Fails if the group's schema does not permit a call. Unless `is_suspect`, the arguments are
+    // examined only if the class has other parameters.
+    Result<void> check_supported(std::string_view name, std::optional<size_t> method,
+                                 std::string_view arguments, bool is_suspect) const;
     // Given a call that the class cannot decode, returns whether other replicas may run it, because
     // the class has lost a command or a part of a parameter that the group's schema has.
     bool is_class_too_narrow(std::string_view name, std::string_view arguments) const;

@@ -341,15 +341,16 @@ Comparison compare_types(const Type& older, const Type& newer, const std::string
     return Comparer().compare(older, newer, path);
 }
 
-std::string check_carry_over(const Schema& older, const Schema& newer) {
+Result<void> check_carry_over(const Schema& older, const Schema& newer) {
     CarryOverCheck check{older.state(), newer.discards()};
     std::set<std::string> unknown(newer.discards().begin(), newer.discards().end());
     for (const Type& type : older.types())
         for (const Field& field : type.fields) unknown.erase(check.name_field(type, field));
     if (!unknown.empty())
-        return fmt::format("the discarded field '{}' does not exist", *unknown.begin());
+        return Error{fmt::format("the discarded field '{}' does not exist", *unknown.begin())};
     check.check_value(older.state(), newer.state(), "");
-    return check.problem;
+    if (!check.problem.empty()) return Error{check.problem};
+    return {};
 }
 
 std::string find_unknown_part(std::string_view value, const Type& older) {

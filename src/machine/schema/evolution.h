@@ -2,6 +2,7 @@
 // them. The functions for values throw EncodingError only for malformed MessagePack.
 #pragma once
 
+#include "common/base/failure.h"
 #include "machine/schema/schema.h"
 
 namespace assent::schema {
@@ -24,9 +25,9 @@ struct Comparison {
 // `path` is the name of the compared value in messages.
 Comparison compare_types(const Type& older, const Type& newer, const std::string& path);
 
-// Returns why the state of `older` cannot be carried over to `newer` without a loss that `newer`
-// has not declared, or an empty string.
-std::string check_carry_over(const Schema& older, const Schema& newer);
+// Fails if the state of `older` cannot be carried over to `newer` without a loss that `newer` has
+// not declared. The error can follow "because".
+Result<void> check_carry_over(const Schema& older, const Schema& newer);
 
 // Returns the first part of `value` that `older` lacks, such as "the field 'zone'", or an empty
 // string.

@@ -444,7 +444,7 @@ struct FailingStorage : testing::Test {
         std::filesystem::remove_all(directory);
     }
     Storage::DoneFn record_outcome() {
-        return [this](const std::string& error) { outcome = error; };
+        return [this](const Result<void>& result) { outcome = result ? "" : result.error(); };
     }
     std::string wait_for_outcome() {
         test::run_until(loop, [this] { return outcome.has_value(); });
@@ -476,10 +476,10 @@ TEST_F(FailingStorage, FailedSnapshotIsFatalOnlyIfTheDatabaseHasFailed) {
     ASSERT_EQ(wait_for_outcome(), "");
     const auto length = uint64_t(::lseek(file.get(), 0, SEEK_END));
     for (const bool is_complete : {false, true}) {
-        const auto done = [&](std::unique_ptr<StateMachine> loaded, const std::string& error) {
-            EXPECT_FALSE(loaded);
+        const auto done = [&](Result<std::unique_ptr<StateMachine>> loaded) {
+            ASSERT_FALSE(loaded);
             EXPECT_EQ(storage->failure().has_value(), is_complete);
-            outcome = error;
+            outcome = loaded.error();
         };
         storage->load_snapshot(file.get(), is_complete ? length : 1, {5, 1, 2}, done);
         EXPECT_PRED_FORMAT2(testing::IsSubstring, is_complete ? "No space left" : "truncated",

@@ -19,22 +19,22 @@ ForkedJob::Outcome wait_for_outcome(ForkedJob& job, std::chrono::milliseconds ma
         if (const auto outcome = job.poll(max_stall)) return *outcome;
         std::this_thread::sleep_for(5ms);
     }
-    return {{}, "the job is still running"};
+    return assent::Error{"the job is still running"};
 }
 
 TEST(ForkedJob, ReportsValueOrException) {
     ForkedJob working(nullptr, {}, [] { return ForkedJob::Summary{7, 8}; });
-    const ForkedJob::Summary summary = wait_for_outcome(working, 60s).summary;
+    const ForkedJob::Summary summary = *wait_for_outcome(working, 60s);
     EXPECT_EQ(summary.bytes, 7u);
     EXPECT_EQ(summary.digest, 8u);
     ForkedJob failing(nullptr, {},
                       []() -> ForkedJob::Summary { throw std::runtime_error("disk full"); });
-    EXPECT_EQ(wait_for_outcome(failing, 60s).error, "disk full");
+    EXPECT_EQ(wait_for_outcome(failing, 60s).error(), "disk full");
 }
 
 TEST(ForkedJob, StalledChildIsKilled) {
     ForkedJob job(nullptr, {}, [] { return ForkedJob::Summary{uint64_t(::pause())}; });
-    const std::string error = wait_for_outcome(job, 50ms).error;
+    const std::string error = wait_for_outcome(job, 50ms).error();
     EXPECT_NE(error.find("made no progress"), std::string::npos) << error;
 }
 
@@ -50,7 +50,7 @@ TEST(CheckpointPacer, WritesOfParentLetChildContinue) {
         return ForkedJob::Summary{pacer.compute_allowance(start)};
     });
     pacer.record_write(kStateBytes / CheckpointPacer::kBytesPerLedgerByte);
-    EXPECT_EQ(wait_for_outcome(job, 60s).summary.bytes, kStateBytes);
+    EXPECT_EQ(wait_for_outcome(job, 60s)->bytes, kStateBytes);
 }
 
 }  // namespace
