@@ -60,7 +60,11 @@ class Carrier {
         } else if constexpr (Struct<Old> && Struct<New>) {
             carry_fields(old, value, name_class<Old>());
         } else if constexpr (Optional<Old> && Optional<New>) {
-            old ? carry(*old, value.emplace()) : value.reset();
+            if (old) {
+                carry(*old, value.emplace());
+            } else {
+                value.reset();
+            }
         } else if constexpr (Optional<New> && !kCanBeNil<Old>) {
             carry(old, value.emplace());
         } else if constexpr (Variant<Old> && Variant<New>) {

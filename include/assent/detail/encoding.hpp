@@ -237,7 +237,11 @@ template <typename T> void encode_container(Writer& writer, const T& container) 
                                 [&] { return "element " + std::to_string(position); });
         }
     };
-    Map<T> ? writer.begin_map(container.size()) : writer.begin_array(container.size());
+    if constexpr (Map<T>) {
+        writer.begin_map(container.size());
+    } else {
+        writer.begin_array(container.size());
+    }
     if constexpr (Unordered<T>) {
         for (const auto& element : detail::sort_elements(container, writer.depth))
             encode_element(*element.position);
@@ -310,7 +314,11 @@ template <typename T> void encode(Writer& writer, const T& value) {
             !kCanBeNil<typename T::value_type>,
             "assent cannot encode nested optionals or an optional Json, because two values would "
             "be encoded as nil");
-        value ? detail::encode(writer, *value) : writer.write_nil();
+        if (value) {
+            detail::encode(writer, *value);
+        } else {
+            writer.write_nil();
+        }
     } else if constexpr (Duration<T>) {
         detail::encode(writer, value.count());
     } else if constexpr (TimePoint<T>) {

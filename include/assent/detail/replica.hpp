@@ -245,7 +245,13 @@ class Server {
     }
 
     // The replica keeps serving until the task has ended, so that the group does not wait for it.
-    void stop() { supervisor_ ? supervisor_->finish() : assent_replica_stop(handle_); }
+    void stop() {
+        if (supervisor_) {
+            supervisor_->finish();
+        } else {
+            assent_replica_stop(handle_);
+        }
+    }
 
     void start_supervisor() {
         if (!supervisor_)

@@ -83,7 +83,13 @@ class Writer {
     explicit Writer(assent_output_t* output) : output_(output), write_(&assent_output_write) {}
 
     void write_nil() { packer().pack_nil(); }
-    void write_bool(bool value) { value ? packer().pack_true() : packer().pack_false(); }
+    void write_bool(bool value) {
+        if (value) {
+            packer().pack_true();
+        } else {
+            packer().pack_false();
+        }
+    }
     void write_signed(int64_t value) { packer().pack_int64(value); }
     void write_unsigned(uint64_t value) { packer().pack_uint64(value); }
     // The packer is not used here, because some of its versions write whole numbers as integers,

@@ -119,7 +119,11 @@ void AuthService::rehash_password(const CallPtr& call, const std::string& name,
     const pb::AuthUser* user = access.auth().find_user(name);
     const std::string hash = user ? user->password_hash() : "";
     passwords_.check(call, user, password, [=, this](bool is_unchanged) {
-        is_unchanged ? done(hash) : passwords_.hash(call, password, done);
+        if (is_unchanged) {
+            done(hash);
+        } else {
+            passwords_.hash(call, password, done);
+        }
     });
 }
 

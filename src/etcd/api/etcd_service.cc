@@ -343,7 +343,8 @@ void ReplicaService::handle_range(const CallPtr& call, const pb::Caller& caller,
     auto answer = [this, request = std::move(request)](const CallPtr& reader) {
         answer_range(reader, request);
     };
-    if (may_be_stale) return is_scan ? runner_.scan(call, std::move(answer)) : answer(call);
+    if (may_be_stale && is_scan) return runner_.scan(call, std::move(answer));
+    if (may_be_stale) return answer(call);
     if (is_scan) return runner_.scan_linearizably(call, std::move(answer));
     runner_.read_linearizably(call, std::move(answer));
 }

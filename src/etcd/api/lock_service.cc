@@ -151,7 +151,11 @@ void LockService::contend(const CallPtr& call, const pb::Caller& caller,
     waiter->caller = caller;
     waiter->lease = request.lease();
     admit(waiter, [this, waiter, value = request.value()] {
-        waiter->lease != 0 ? create_key(waiter, value) : create_lease(waiter, value);
+        if (waiter->lease != 0) {
+            create_key(waiter, value);
+        } else {
+            create_lease(waiter, value);
+        }
     });
 }
 
@@ -208,7 +212,11 @@ void LockService::confirm_ownership(const WaiterPtr& waiter) {
         if (!owner || owner->key != waiter->key ||
             owner->create_revision != waiter->create_revision)
             return update_waiter(waiter, owner);
-        owner->mod_revision == waiter->mod_revision ? grant(waiter) : adopt_key(waiter);
+        if (owner->mod_revision == waiter->mod_revision) {
+            grant(waiter);
+        } else {
+            adopt_key(waiter);
+        }
     });
 }
 

@@ -187,7 +187,11 @@ void MaintenanceService::defragment(const CallPtr& call) {
     node_.defragment([this, call](const Status& status) {
         --pending_count_;
         pb::HeaderResponse response;
-        status.is_ok() ? runner_.respond(*call, response) : call->finish(status);
+        if (status.is_ok()) {
+            runner_.respond(*call, response);
+        } else {
+            call->finish(status);
+        }
     });
 }
 

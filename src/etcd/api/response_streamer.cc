@@ -101,7 +101,11 @@ void ResponseStreamer::produce_part(const TransferPtr& transfer) {
             } else if (part->status.is_ok()) {
                 transfer->call->send(std::move(part->bytes));
             }
-            part->is_last ? finish(transfer, part->status) : ready_.push_back(transfer);
+            if (part->is_last) {
+                finish(transfer, part->status);
+            } else {
+                ready_.push_back(transfer);
+            }
             start_jobs();
         });
 }

@@ -330,7 +330,11 @@ class WatchService::Impl {
             return false;
         }
         if (!access.is_ok()) {
-            is_json ? finish(stream, access) : refuse_watcher(stream, format_watch_denial(access));
+            if (is_json) {
+                finish(stream, access);
+            } else {
+                refuse_watcher(stream, format_watch_denial(access));
+            }
             return true;
         }
         // Without a master, other watchers start at the local revision, as in etcd. They receive

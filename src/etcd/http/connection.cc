@@ -233,7 +233,8 @@ void Connection::receive_ciphertext(std::string_view data) {
         if (context_.tls_log.allows(context_.now_us)) {
             ASSENT_WARNING("TLS with {} failed: {}", origin_, tls_->error());
         }
-        return was_established ? close() : close_after_output();
+        if (was_established) return close();
+        return close_after_output();
     }
     if (!was_established && tls_->is_established()) {
         peer_->certificate_name = tls_->client_name();

@@ -136,7 +136,8 @@ void Exchange::process_input() {
         if (!route_) {
             // Waiting for the end of a refused request keeps an HTTP/1.1 connection usable.
             if (!has_body_ended_) return;
-            return refusal_.is_ok() ? request_page() : finish(refusal_);
+            if (refusal_.is_ok()) return request_page();
+            return finish(refusal_);
         }
         const size_t size = head_.is_grpc ? take_grpc_request(input) : take_json_request(input);
         if (!is_open()) return recycle_buffer(input_);
@@ -166,7 +167,11 @@ size_t Exchange::take_grpc_request(std::string_view input) {
         cancel({Code::invalid_argument, "assent-etcd: this method takes only one request"});
     } else if (input.size() - kGrpcPrefixBytes >= size) {
         const std::string_view request = input.substr(kGrpcPrefixBytes, size);
-        is_compressed ? deliver_compressed(request) : deliver(request);
+        if (is_compressed) {
+            deliver_compressed(request);
+        } else {
+            deliver(request);
+        }
         return kGrpcPrefixBytes + size;
     }
     return 0;

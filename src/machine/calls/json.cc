@@ -132,7 +132,11 @@ class JsonEncoder {
         const Type* type = unwrap(declared);
         const Json& value = node.value;
         if (value.is_structured()) {
-            value.is_array() ? write_array(node.children, type) : write_object(node, type);
+            if (value.is_array()) {
+                write_array(node.children, type);
+            } else {
+                write_object(node, type);
+            }
         } else if (value.is_string()) {
             write_text(value.get_ref<const std::string&>(), type);
         } else if (value.is_number() && find_time_format(type)) {
@@ -143,8 +147,10 @@ class JsonEncoder {
             writer_.write_signed(value);
         } else if (value.is_number()) {
             writer_.write_double(value);
+        } else if (value.is_null()) {
+            writer_.write_nil();
         } else {
-            value.is_null() ? writer_.write_nil() : writer_.write_bool(value);
+            writer_.write_bool(value);
         }
     }
 
@@ -161,7 +167,11 @@ class JsonEncoder {
         }
         const bool is_scalar =
             type->kind == Kind::floating || type->kind == Kind::bytes || is_object_key(*type);
-        is_scalar ? write_text(text, type) : write_value(parse_json(text), type);
+        if (is_scalar) {
+            write_text(text, type);
+        } else {
+            write_value(parse_json(text), type);
+        }
     }
 
   private:
@@ -172,7 +182,11 @@ class JsonEncoder {
             format.is_duration && format.unit == "seconds" && parse_number(text, seconds))
             return writer_.write_signed(seconds);
         const __int128_t count = format.parse(text);
-        count < 0 ? writer_.write_signed(int64_t(count)) : writer_.write_unsigned(uint64_t(count));
+        if (count < 0) {
+            writer_.write_signed(int64_t(count));
+        } else {
+            writer_.write_unsigned(uint64_t(count));
+        }
     }
 
     // A number can be a string, because JSON has no other keys and JavaScript has no 64-bit

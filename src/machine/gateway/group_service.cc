@@ -68,8 +68,11 @@ lib::Time GroupService::tick(lib::Time now) {
 void GroupService::serve(Visit visit) {
     visit.uses_cached_description = lib::Clock::now() < description_expiry_;
     await_description({visit.deadline, [this, visit](const calls::Outcome* failure) {
-                           failure ? visit.exchange->respond(make_response(*failure))
-                                   : dispatch(visit);
+                           if (failure) {
+                               visit.exchange->respond(make_response(*failure));
+                           } else {
+                               dispatch(visit);
+                           }
                        }});
 }
 
@@ -161,7 +164,11 @@ void GroupService::dispatch(const Visit& visit) {
         std::make_shared<Watch>(Watch{visit,
                                       {std::move(encoded), *method},
                                       has_watch_path ? EventStyle::wrapped : EventStyle::named});
-    is_wait ? start_wait(watch) : read_change(watch);
+    if (is_wait) {
+        start_wait(watch);
+    } else {
+        read_change(watch);
+    }
 }
 
 void GroupService::call(const Visit& visit, pb::MachineCall call, const calls::Method& method) {
@@ -215,8 +222,10 @@ void GroupService::send_change(const std::shared_ptr<Watch>& watch, const pb::Re
     if (auto refusal = watch->visit.find_refusal()) change = {std::move(*refusal), false, true};
     const std::string text = change ? format_events(*change, watch->style) : ": keepalive\n\n";
     const bool is_final = change && change->is_final;
-    if (std::exchange(watch->is_streaming, true))
-        return is_final ? exchange.finish(text) : exchange.append(text);
+    if (std::exchange(watch->is_streaming, true)) {
+        if (is_final) return exchange.finish(text);
+        return exchange.append(text);
+    }
     if (is_final) return exchange.respond(make_response(change->outcome));
     exchange.start_stream(
         {200, kEventStreamType, text, {{"X-Accel-Buffering", "no"}}},

@@ -633,8 +633,11 @@ void StateMachine::advance_clocks(const WriteStamp& stamp) {
     // A restored group reuses epoch numbers, so the value can also decrease within one epoch.
     const uint64_t counted_us = stamp.epoch == clock_.epoch() ? clock_.elapsed_us() : 0;
     const uint64_t step_us = std::max(stamp.elapsed_us, counted_us) - counted_us;
-    clock_.awaited_resumptions() ? clock_.set_paused_us(clock_.paused_us() + step_us)
-                                 : clock_.set_timer_us(clock_.timer_us() + step_us);
+    if (clock_.awaited_resumptions()) {
+        clock_.set_paused_us(clock_.paused_us() + step_us);
+    } else {
+        clock_.set_timer_us(clock_.timer_us() + step_us);
+    }
     clock_.set_epoch(stamp.epoch);
     clock_.set_elapsed_us(stamp.elapsed_us);
 }

@@ -331,7 +331,11 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
         elements.buffer() += field.default_value;
         ++count;
     }
-    is_array ? writer.begin_array(count) : writer.begin_map(count);
+    if (is_array) {
+        writer.begin_array(count);
+    } else {
+        writer.begin_map(count);
+    }
     writer.buffer() += elements.buffer();
 }
 

@@ -63,8 +63,11 @@ class DocumentComparer {
             Reader(second).peek_type() != type)
             return differences.push_back({path, print(first), print(second)});
         const detail::Nesting nesting(depth_);
-        type == Item::kArray ? compare_arrays(Reader(first), Reader(second), path)
-                             : compare_maps(Reader(first), Reader(second), path);
+        if (type == Item::kArray) {
+            compare_arrays(Reader(first), Reader(second), path);
+        } else {
+            compare_maps(Reader(first), Reader(second), path);
+        }
     }
 
     std::vector<Difference> differences;
