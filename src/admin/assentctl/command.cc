@@ -78,12 +78,6 @@ bool Arguments::can_name_node(const std::string& text) {
     return text.find_first_not_of("-0123456789") != text.npos || (parse_number(text, node) && node);
 }
 
-void Arguments::add_former_name(const char* name) {
-    Parameter& alias = parameters_.emplace_back(parameters_.back());
-    alias.names = name;
-    alias.is_hidden = true;
-}
-
 void Arguments::add_consent(admin::Consent& consent, const std::vector<admin::Check>& checks) {
     add_flag("--dry-run", consent.is_dry_run, "check everything and show the plan, but do nothing");
     add_flag("-y,--yes", consent.is_confirmed, "do not ask for confirmation");

@@ -35,8 +35,6 @@ struct Parameter {
     std::string help;
     Store store;
     bool is_required = false;
-    // If set, the help and the completion omit the parameter.
-    bool is_hidden = false;
     // The names of earlier parameters that must, or must not, accompany this parameter.
     std::vector<std::string> needed{}, excluded{};
 
@@ -74,9 +72,6 @@ class Arguments {
                            reject_value(text, "a positive integer");
                    });
     }
-
-    // Also accepts the option that was added last under the name that it had in version 0.11.0.
-    void add_former_name(const char* name);
 
     // Declares --dry-run and --yes. Also declares --force if one of `checks` can be forced.
     void add_consent(admin::Consent& consent, const std::vector<admin::Check>& checks = {});
@@ -136,8 +131,6 @@ struct CommandSection {
 
 struct CommandTable {
     std::vector<CommandSection> sections;
-    // The advice for each former command, by its one or two words.
-    std::map<std::string, const char*> successors;
     // The text at the end of --help.
     const char* footer = "";
 };

@@ -31,7 +31,6 @@ struct Vocabulary {
 
     void add(const std::string& path, const Arguments& arguments) {
         for (const Parameter& parameter : arguments.parameters()) {
-            if (parameter.is_hidden) continue;
             if (is_file(parameter.names)) commands[path].accepts_files = true;
             if (is_node(parameter.names)) commands[path].accepts_nodes = true;
             std::istringstream names(parameter.is_option() ? parameter.names : "");

@@ -34,7 +34,6 @@ struct ParserNode {
                                       : app->add_option(names, CLI::callback_t(), help);
             if (parameter.kind == Kind::list || parameter.kind == Kind::command)
                 option->expected(-1)->take_all()->allow_extra_args(!parameter.is_option());
-            if (parameter.is_hidden) option->group("");
             option->required(parameter.is_required);
             option->type_name(parameter.is_option() ? parameter.placeholder : "");
             for (const std::string& name : parameter.needed) option->needs(name);
@@ -136,7 +135,6 @@ ParsedLine parse_command_line(const CommandTable& table, const Arguments& global
 
     const std::vector<size_t> plain_words = find_plain_words(app, words);
     const std::string first = plain_words.empty() ? "" : words[plain_words[0]];
-    const std::string second = plain_words.size() < 2 ? "" : words[plain_words[1]];
     const bool is_known = nodes.contains(first) && first.find(' ') == first.npos;
     const std::vector<std::string> command_words =
         extract_command(nodes[is_known ? first : ""].arguments, plain_words, words);
@@ -166,10 +164,6 @@ ParsedLine parse_command_line(const CommandTable& table, const Arguments& global
     ParserNode& selected = nodes[path];
     if (needs_help && is_known) return {.help = selected.app->help(parent_path)};
     if (!is_known) line.error = fmt::format("unknown subcommand \"{}\"", first);
-    for (const std::string& former : {first, first + " " + second})
-        if (table.successors.contains(former))
-            line.error = fmt::format("the subcommand \"{}\" no longer exists. Use {}", former,
-                                     table.successors.at(former));
     try {
         // The global options also determine the format of a usage error.
         root.store_values({});

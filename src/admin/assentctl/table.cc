@@ -131,26 +131,6 @@ const CommandTable& get_command_table() {
         {"debug sessions", "list this node's clients and their keys", make_debug_sessions}}},
     {"Shell", {
         {"completion", "print a shell completion script", make_completion}}}},
-    .successors = {
-        {"bootstrap", "'assentctl repair bootstrap'"},
-        {"claims", "'assentctl claim --list'"},
-        {"cluster status", "'assentctl status'"},
-        {"history", "'assentctl repair new-history'"},
-        {"ledger", "'assentctl debug ledger'"},
-        {"loss", "'assentctl repair accept-loss'"},
-        {"machine hold", "'assentctl machine upgrade' to switch the version"},
-        {"members", "'assentctl status' or 'assentctl member list'"},
-        {"node list", "'assentctl status'"},
-        {"outcome", "'assentctl debug outcome'"},
-        {"quarantine", "'assentctl backup --quarantined'"},
-        {"read", "'assentctl debug read'"},
-        {"recover", "'assentctl repair recover'"},
-        {"release", "'assentctl claim --release'"},
-        {"sessions", "'assentctl debug sessions'"},
-        {"skip", "'assentctl repair skip'"},
-        {"snapshot", "'assentctl backup', 'assentctl backup --verify' or "
-                     "'assentctl repair replica'"},
-        {"write", "'assentctl debug write'"}},
     .footer = kHelpFooter};
     // clang-format on
     return table;

@@ -394,7 +394,7 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
     SetupPlan plan;
     plan.node = node;
     if (!needs_new_corosync(host) && host.state.phase() >= pb::AgentState::STARTING) {
-        if (host.state.command() != (saved.empty() ? "create" : "create --from"))
+        if (host.state.command() != (saved.empty() ? "create" : "create --backup"))
             plan.refuse(
                 kAlreadyMember,
                 "this node already belongs to a cluster. Use 'assentctl restore' to restore a "
@@ -462,7 +462,7 @@ Outcome create_cluster(const Session& session, const Consent& consent,
     std::string missing;
     Outcome outcome = plan.run(consent, [&](SetupStep step) {
         if (step == SetupStep::install)
-            return install(plan.installation, saved.empty() ? "create" : "create --from");
+            return install(plan.installation, saved.empty() ? "create" : "create --backup");
         if (step == SetupStep::start)
             return start_services(session, is_owned_by_assent(read_conf_text(kCorosyncConfPath)));
         if ((missing = bootstrap_if_last(session)).empty())

@@ -373,7 +373,7 @@ def test_secrets_appear_in_no_output():
                 "check",
                 "debug ledger status",
                 "repair recover --dry-run",
-                "key rotate web --from /etc/corosync/typo.key",
+                "key rotate web --secret-file /etc/corosync/typo.key",
                 "key list",
                 "config export",
                 "report -",

@@ -529,7 +529,7 @@ def test_pending_edit_on_another_node_is_not_reloaded():
         wait_no_findings(alpha, beta)
 
         operator.run(arbiter, "assent-arbiterctl token\n")
-        assert "Delete" not in operator.ctl(alpha, f"{add} --replace {arbiter.address}")
+        assert "Delete" not in operator.ctl(alpha, f"{add} --instead-of {arbiter.address}")
         assert "already belongs" in operator.ctl(alpha, "cluster create other", 108)
         key = arbiter.status()["clusters"][0]["key"]
         assert arbiter.ctl("remove", key, check=False).returncode == 75
@@ -645,7 +645,7 @@ def test_cluster_reports_that_a_former_node_has_disabled_the_arbiter(command):
         else:
             operator.ctl(beta, "cluster leave --yes")
             operator.ctl(alpha, "cluster leave --yes --force=last-node")
-            operator.ctl(alpha, f"cluster create --yes --from {backup}")
+            operator.ctl(alpha, f"cluster create --yes --backup {backup}")
             checks = "other-cluster,unknown-leases,unsaved-data"
             operator.ctl(alpha, f"restore {backup} --yes --force={checks}")
             operator.join(beta, "--yes")

@@ -107,7 +107,7 @@ def test_key_stays_in_use_if_an_address_replaces_the_name_of_an_arbiter():
             operator.run(host, f"echo {arbiter.address} third >h; mount --bind h /etc/hosts\n")
         operator.ctl(alpha, "cluster create")
         operator.join(beta)
-        to_address = f"--replace third {arbiter.address}"
+        to_address = f"--instead-of third {arbiter.address}"
         for arguments in ("third", to_address, f"--instead-of {arbiter.address} third", to_address):
             operator.run(arbiter, "assent-arbiterctl token\n")
             assert "Delete" not in operator.ctl(alpha, f"-t 30 arbiter add {arguments} TOKEN")

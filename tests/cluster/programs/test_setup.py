@@ -86,8 +86,8 @@ def test_mistaken_commands_leave_a_fresh_host_unchanged():
         alpha.run("mkfifo", "/run/silent")
         for arguments, code, text in (
             ("create --address 192.0.2.1", 64, "not an address of this host"),
-            ("create --keep /missing", 64, "existing file"),
-            ("create --from /missing", 65, "/missing"),
+            ("create --keep-file /missing", 64, "existing file"),
+            ("create --backup /missing", 65, "/missing"),
             ("create --dry-run", 0, f"({alpha.address}), which creates /etc/corosync/corosync"),
             ("token", 78, "was not set up"),
             (f"join {token}", 65, "not a join token"),
@@ -139,7 +139,7 @@ def test_creation_names_what_is_wrong_with_the_host():
         alpha.run("rm", "/etc/corosync/corosync.conf")
         operator.ctl(alpha, "cluster create")
         backup = alpha.back_up("--no-settings")
-        assert "contains no settings" in operator.ctl(alpha, f"cluster create --from {backup}", 65)
+        assert "contains no settings" in operator.ctl(alpha, f"cluster create --backup {backup}", 65)
 
 
 @pytest.mark.parametrize("kind", ["mount_point", "trailing_slash"])
@@ -196,7 +196,7 @@ def test_applied_file_removes_no_arbiter_group_or_right_of_a_key():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
         operator.ctl(alpha, "group add jobs application=subscribers read=games")
-        operator.ctl(alpha, "key add web --write kv --read jobs --gateway")
+        operator.ctl(alpha, "key add web --write kv --read jobs --allow-gateway")
         operator.ctl(alpha, "config set client_port=5408 admins=games,key:web lease_ms=400 --yes")
         expected = alpha.ctl("config", "get").json["settings"]
 

@@ -20,7 +20,6 @@ void add_node_options(Arguments& arguments, admin::NodeOptions& options) {
                        "this node's address; repeat it for each further link of corosync");
     arguments.add_list("--keep-file FILE", options.kept_files,
                        "keep this host's version of a file, such as its certificate; repeatable");
-    arguments.add_former_name("--keep");
 }
 
 struct CreateCluster : ChangeCommand {
@@ -35,7 +34,6 @@ struct CreateCluster : ChangeCommand {
             .add_text("--backup FILE", options.backup,
                       "take the settings and keys from a backup, which you then restore")
             .excludes("--etcd");
-        arguments.add_former_name("--from");
         add_node_options(arguments, options);
         arguments.add_consent(consent);
     }

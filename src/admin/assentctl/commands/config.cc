@@ -191,7 +191,6 @@ struct AddArbiter : ChangeCommand {
         arguments.add_text("TOKEN", token,
                            "the output of 'assent-arbiterctl token', or \"-\" for standard input");
         arguments.add_text("--instead-of HOST", replaced, "stop using this arbiter");
-        arguments.add_former_name("--replace");
         arguments.add_consent(consent, admin::kSettingsChecks);
     }
     admin::Outcome change(Context& context) override {
@@ -236,7 +235,6 @@ struct ChangeKey : ClusterCommand {
                 "--allow-gateway", "let the key use assent-gateway",
                 [this](const std::string&) { change.grants.emplace_back("assent-gateway.keys"); },
                 Parameter::Kind::flag);
-            arguments.add_former_name("--gateway");
         }
         if (change.kind == Kind::revoke) {
             arguments.add_flag("--previous", is_previous,
@@ -244,7 +242,6 @@ struct ChangeKey : ClusterCommand {
         } else {
             arguments.add_text("--secret-file FILE", file,
                                "take the secret from a key file instead of generating it");
-            arguments.add_former_name("--from");
         }
         arguments.add_consent(consent);
     }

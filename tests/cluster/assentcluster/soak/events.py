@@ -400,7 +400,7 @@ def rebuild_from_backup(site):
             node.power_off()
         for node in site.nodes:
             node.reinstall()
-        site.administer(first, f"cluster create --yes --from {file}")
+        site.administer(first, f"cluster create --yes --backup {file}")
         first.systemctl("enable", *APPLICATIONS)
         force = "--force=other-cluster,unknown-leases,unsaved-data"
         site.administer(first, f"restore --yes {force} {file}")

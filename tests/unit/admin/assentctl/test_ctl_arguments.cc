@@ -33,7 +33,7 @@ struct CtlArguments : ::testing::Test {
         };
         Arguments options;
         context.declare(options);
-        line = parse_command_line({{{"Title", {{"run", "", create}}}}, {}}, options, words);
+        line = parse_command_line({{{"Title", {{"run", "", create}}}}}, options, words);
         if (!line.command) line.command = create();
         return static_cast<SampleCommand&>(*line.command);
     }
@@ -117,15 +117,6 @@ TEST(CtlTable, UsageErrorSendsNothingAndExitsWith64) {
         EXPECT_TRUE(output.err.starts_with("assentctl: ")) << output.err;
         EXPECT_EQ(Json::parse(output.out)["error"]["cause"], "usage") << output.err;
         EXPECT_TRUE(daemon.requests.empty());
-    }
-}
-
-TEST(CtlTable, FormerCommandNamesItsSuccessor) {
-    for (const auto& [word, successor] : get_command_table().successors) {
-        // The second word is a current command, which must not run.
-        const Printout output = FakeDaemon().run({"-g", "jobs", word, "restore", "file"});
-        EXPECT_EQ(output.code, ExitCode::usage);
-        EXPECT_NE(output.err.find(successor), std::string::npos) << output.err;
     }
 }
 

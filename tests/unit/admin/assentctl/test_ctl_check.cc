@@ -353,11 +353,5 @@ TEST_F(HealthCommands, CheckFailsWithoutTheStatusOfAnyGroup) {
     EXPECT_EQ(run({"check"}, healthy_cluster(), pb::NOT_PERMITTED).code, ExitCode::error);
 }
 
-TEST_F(HealthCommands, FormerCommandsNameTheirSuccessor) {
-    for (const Ids& words : {Ids{"cluster", "status"}, Ids{"node", "list"}})
-        EXPECT_NE(daemon.run(words).err.find("Use 'assentctl status'"), std::string::npos);
-    EXPECT_NE(daemon.run({"machine", "hold"}).err.find("machine upgrade"), std::string::npos);
-}
-
 }  // namespace
 }  // namespace assent::ctl

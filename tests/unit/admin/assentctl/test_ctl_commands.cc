@@ -105,7 +105,7 @@ TEST_F(CtlCommands, AdministrativeCommandsExplainMistakesWithoutWriting) {
         {"belongs to a single host", {"config", "get", "port"}},
         {"expected KEY=VALUE", {"-s", "/socket", "config", "set"}},
         {"typo", {"-s", "/socket", "config", "set", "--unset", "typo"}},
-        {"/missing", {"key", "add", "web", "--from", "/missing"}},
+        {"/missing", {"key", "add", "web", "--secret-file", "/missing"}},
         {"Node 2 has newer settings", {"repair", "accept-loss", "--dry-run"}},
         {"no group with data", {"-g", "_settings", "backup", "/missing"}},
         {"add --no-settings", {"-s", "alpha:1", "backup", "/missing"}},
