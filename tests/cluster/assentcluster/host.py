@@ -264,7 +264,9 @@ class Host:
         result = self.ctl("status", group=self._default_group, as_json=as_json, **options)
         if result.rc not in (65, 75):
             return result
-        self._default_group = self.ctl("status", **options).json.get("group", self._default_group)
+        groups = [row["group"] for row in self.ctl("status", **options).json["health"]["groups"]]
+        if groups:
+            self._default_group = "kv" if "kv" in groups else groups[0]
         return self.ctl("status", group=self._default_group, as_json=as_json, **options)
 
     def status(self, timeout=1):

@@ -227,7 +227,7 @@ def has_detected_rollback(host):
     result = host.ctl("get", "--level", "local", "k")
     if result.rc == 0 and result.json["value"] == "new":
         return True
-    status = host.ctl("status").out
+    status = host.show_group().out
     return "rolled back" in status
 
 

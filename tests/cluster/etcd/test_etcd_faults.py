@@ -95,7 +95,7 @@ def test_time_without_a_majority_does_not_count_against_a_lease():
         for server in followers:
             server.kill()
         wait_for(
-            lambda: master.ctl("status").json["can_write"] is False and time.monotonic() >= end,
+            lambda: master.show_group().json["can_write"] is False and time.monotonic() >= end,
             30,
             "an outage that is longer than the TTL",
             interval=0.5,

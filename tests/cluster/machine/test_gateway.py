@@ -58,7 +58,13 @@ class Gateway:
         for name, secret in KEYS.items():
             self.host.write_secret("new.key", f"{name}:{secret}\n".encode())
             tenants.run_ctl(
-                node, "key", "add", name, "--allow-gateway", "--secret-file", "/etc/corosync/new.key"
+                node,
+                "key",
+                "add",
+                name,
+                "--allow-gateway",
+                "--secret-file",
+                "/etc/corosync/new.key",
             )
         program = self.host.build.program("assent-gateway")
         self.process = tenants.start_process(node, "gateway", *user, program, *options, *groups)

@@ -63,9 +63,9 @@ def test_commands_return_documented_exit_codes():
             assert str(master.node) in host.ctl("master", as_json=False).out
             members = host.show_group()
             assert members.rc == 0, str(members)
-        assert master.ctl("status").json["state"] == "master"
+        assert master.show_group().json["state"] == "master"
         for host in cluster.others(master.node):
-            assert host.ctl("status").json["state"] == "follower"
+            assert host.show_group().json["state"] == "follower"
 
 
 def check_commands(host):
@@ -111,7 +111,7 @@ def test_status_and_cmap_keys_describe_cluster():
     with Cluster(assent=STEADY_MASTER) as cluster:
         master = cluster.start()
         for host in cluster:
-            status = host.ctl("status").json
+            status = host.show_group().json
             assert (
                 status["schema"] == 1 and status["group"] == "kv" and status["node"] == host.node
             ), status
@@ -125,7 +125,7 @@ def test_status_and_cmap_keys_describe_cluster():
                 5,
                 f"node {host.node}'s key runtime.assent.kv.master to be {master.node}",
             )
-        ids = {host.ctl("status").json["cluster_id"] for host in cluster}
+        ids = {host.show_group().json["cluster_id"] for host in cluster}
         assert len(ids) == 1, ids
         cluster[3].daemon.stop()
         wait_for(

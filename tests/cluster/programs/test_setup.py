@@ -139,7 +139,9 @@ def test_creation_names_what_is_wrong_with_the_host():
         alpha.run("rm", "/etc/corosync/corosync.conf")
         operator.ctl(alpha, "cluster create")
         backup = alpha.back_up("--no-settings")
-        assert "contains no settings" in operator.ctl(alpha, f"cluster create --backup {backup}", 65)
+        assert "contains no settings" in operator.ctl(
+            alpha, f"cluster create --backup {backup}", 65
+        )
 
 
 @pytest.mark.parametrize("kind", ["mount_point", "trailing_slash"])

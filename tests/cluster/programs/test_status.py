@@ -18,8 +18,8 @@ def refused_immediately(host, *command, **options):
     return result if result.rc == 106 and result.seconds < 2 else None
 
 
-def reports_cannot_write(host, part, **options):
-    status = host.ctl("status", **options).json
+def reports_cannot_write(host, part, group="kv"):
+    status = host.ctl("status", group=group).json
     return not status["can_write"] and part in status["reason"]
 
 

@@ -137,7 +137,6 @@ struct ShowStatus : Command {
         return output;
     }
 
-    // The JSON output also has the fields of the default group, on which scripts for 0.11.0 rely.
     Output show_cluster(Context& context) {
         const diagnosis::Facts facts = observe_cluster(context.session, checker);
         const Overview overview = make_overview(facts);
@@ -145,13 +144,13 @@ struct ShowStatus : Command {
         std::optional<pb::Reply> error = facts.daemon_error;
         for (const auto& [group, reply] : facts.group_errors)
             if (group != kSettingsGroup && reply.code() != pb::NOT_PERMITTED) error = reply;
+        bool has_status = false;
         for (const status::Status& status : facts.groups) {
             if (status.group == kSettingsGroup) continue;
+            has_status = true;
             if (output.code == ExitCode::done) output.code = status_to_exit_code(status);
-            if (output.json.is_null() || status.group == admin::kDefaultGroup)
-                output.json = Json::parse(to_json(status));
         }
-        if (error && output.json.is_null() && context.is_json()) output = make_error(*error);
+        if (error && !has_status && context.is_json()) output = make_error(*error);
         if (error) output.code = to_exit_code(error->code());
         output.text = format_overview(overview, context.should_use_color());
         output.json["health"] = Json::parse(to_json(overview));

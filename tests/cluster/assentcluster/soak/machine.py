@@ -64,7 +64,8 @@ def leak_resources():
 def hang_after_loss_of_node():
     most_members = 0
     while True:
-        output = subprocess.run(["assentctl", "-o", "json", "status"], capture_output=True).stdout
+        argv = ["assentctl", "-o", "json", "-g", "kv", "status"]
+        output = subprocess.run(argv, capture_output=True).stdout
         members = len(json.loads(output).get("view", {}).get("members", []))
         if is_armed() and 0 < members < most_members:
             os.kill(os.getpid(), signal.SIGSTOP)

@@ -334,8 +334,7 @@ TEST_F(HealthCommands, CheckSortsBySeverityAndIgnoresAdviceInExitCode) {
     EXPECT_EQ(json["findings"][0]["severity"], "danger");
     EXPECT_EQ(json["findings"][1]["id"], "slow-token");
     const Json status = Json::parse(run({"-o", "json", "status"}, observed).out);
-    EXPECT_EQ(status["health"], json);
-    EXPECT_EQ(status["can_write"], true);
+    EXPECT_EQ(status, (Json{{"schema", 1}, {"health", json}}));
 }
 
 TEST_F(HealthCommands, CheckPrintsSafeConfigurationBelowFinding) {
