@@ -43,10 +43,6 @@ void ProblemFinder::check_corosync_conf() {
                   fmt::format("corosync cannot start on $NODES, because {} does not exist",
                               facts_.missing_key_file),
                   "Copy that file from another node");
-    if (facts_.file_conf && !section_of(*facts_.file_conf, "assent").empty())
-        add_local("obsolete-section", Severity::advice,
-                  "assentd ignores the 'assent' section of corosync.conf on $NODES",
-                  "Delete that section, and change the settings with 'assentctl config'");
 }
 
 void ProblemFinder::check_assent_conf() {

@@ -58,26 +58,12 @@ bool is_unconfigured(const std::vector<Node>& nodes) {
     });
 }
 
-void refuse_obsolete_section(const DaemonOptions& options, const NodeSettings& settings) {
-    if (!settings.is_provisional || settings.document.version()) return;
-    try {
-        if (section_of(parse_corosync_conf(read_conf_text(options.conf)), "assent").empty()) return;
-    } catch (const Failure&) {
-        return;  // corosync reports an error in its own file.
-    }
-    throw Failure(fmt::format("assentd no longer reads the 'assent' section of {}. Move that "
-                              "section to {}; see assent.conf(5)",
-                              options.conf, options.assent_conf),
-                  kExitConfig);
-}
-
 Daemon::Daemon(const DaemonOptions& options, Guard& guard)
     : options_(create_directories(options)), guard_(guard),
       keeper_(loop_, ledger::posix_env(), options, [this] { apply_settings(); }),
       groups_(loop_, ledger::posix_env(), options, make_group_hooks()),
       clients_(loop_, options.run_dir + "/assentd.sock", keeper_, groups_, make_client_hooks()),
       voter_(options.run_dir, std::bind_front(&Daemon::is_running, this)) {
-    refuse_obsolete_section(options, keeper_.settings());
     apply_settings();
     // Register the hook now, so that clients get replies before corosync is connected.
     register_flush_hook();

@@ -26,10 +26,6 @@ namespace assent {
 // cluster.
 bool is_unconfigured(const std::vector<Node>& nodes);
 
-// Throws Failure if a node without a copy of the settings would ignore an 'assent' section in
-// corosync.conf.
-void refuse_obsolete_section(const DaemonOptions& options, const NodeSettings& settings);
-
 class Daemon {
   public:
     // Throws Failure if the settings are invalid, or if the directories or the client socket cannot

@@ -115,7 +115,6 @@ Arguments parse_arguments(int argc, char** argv) {
 
 int test_configuration(const DaemonOptions& options) {
     const NodeSettings settings = read_node_settings(options);
-    refuse_obsolete_section(options, settings);
     const DaemonConfig& config = settings.config;
     for (const std::string& warning : ResolvedPermissions(list_grants(config)).unknown_names)
         print_error("assentd: warning: {}\n", warning);

@@ -244,15 +244,3 @@ def test_reload_applies_valid_settings_of_the_host_and_rejects_others():
         assert host.daemon.stop(30) == 0
         host.daemon.start()
         wait_group(host, "jobs")
-
-
-def test_section_in_corosync_conf_is_refused_instead_of_being_ignored():
-    with Cluster(1) as cluster:
-        host = cluster[1]
-        host.write_assent_conf("")
-        host.write_conf(host.read_conf() + assent_conf("groups: jobs"))
-        cluster.start_corosync()
-        host.daemon.start()
-        assert host.daemon.wait_exit(30) == EXIT_CONFIG
-        assert count_log_lines(host, "Move that section to /etc/assent/assent.conf")
-        assert not os.path.exists(f"{host.state_directory}/kv")

@@ -91,9 +91,6 @@ TEST(Findings, ReportsFileThatDiffersFromRunningConfiguration) {
     (*observed.file_conf)["quorum.wait_for_all"] = "1";
     EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     observed = healthy_cluster();
-    (*observed.file_conf)["assent.client_port"] = "5408";
-    EXPECT_EQ(finding_ids(observed), Ids{"obsolete-section"});
-    observed = healthy_cluster();
     observed.file_conf.reset();
     observed.file_error = "corosync.conf, line 3: neither a key nor a section";
     EXPECT_EQ(finding_ids(observed), Ids{"conf-broken"});
