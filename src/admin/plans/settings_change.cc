@@ -179,24 +179,6 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
                   "tool, such as 'pcs quorum device remove'.";
 }
 
-// A node that does not understand the settings cannot apply any later change, such as a revocation.
-void require_support_for_tcp_mode(const ClusterFacts& facts, SettingsPlan& plan) {
-    std::set<uint32_t> nodes;
-    for (const pb::NodeIntent& node : facts.nodes) nodes.insert(node.id());
-    for (const auto& member : status::list_members(facts.groups.back())) nodes.insert(member.node);
-    for (const uint32_t node : nodes) {
-        const auto host = facts.hosts.find(node);
-        const bool is_offline = host == facts.hosts.end();
-        if (!is_offline && host->second.settings_level() >= settings::kTcpModeLevel) continue;
-        plan.refuse(kNotUpgraded,
-                    fmt::format("replication=tcp needs version 0.12.0 on all nodes, but {} {}",
-                                facts.describe(node),
-                                is_offline ? "is offline, so its version is unknown. Start or "
-                                             "remove that node first"
-                                           : "runs an older version. Upgrade that node first"));
-    }
-}
-
 // Describes the effects that the operator may not expect from each changed key.
 void plan_effects(const Section& before, const Section& after, const Names& keys,
                   SettingsPlan& plan) {
@@ -443,6 +425,25 @@ Outcome run_settings_change(
 
 }  // namespace
 
+void require_settings_level(const ClusterFacts& facts, const std::string& key, uint32_t level,
+                            Plan& plan) {
+    if (level == 0) return;
+    std::set<uint32_t> nodes;
+    for (const pb::NodeIntent& node : facts.nodes) nodes.insert(node.id());
+    for (const auto& member : status::list_members(facts.groups.back())) nodes.insert(member.node);
+    for (const uint32_t node : nodes) {
+        const auto host = facts.hosts.find(node);
+        const bool is_offline = host == facts.hosts.end();
+        if (!is_offline && host->second.settings_level() >= level) continue;
+        plan.refuse(kNotUpgraded,
+                    fmt::format("all nodes must support the setting {}, but {} {}", key,
+                                facts.describe(node),
+                                is_offline ? "is offline, so its version is unknown. Start or "
+                                             "remove that node first"
+                                           : "runs an older version. Upgrade that node first"));
+    }
+}
+
 SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
                                   const SettingsProbes& probes) {
     SettingsPlan plan;
@@ -461,12 +462,13 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
             !problem.empty())
             throw Failure(problem, kExitConfig);
     }
-    if (next.replication != facts.config().replication &&
-        next.replication == status::ReplicationMode::tcp)
-        require_support_for_tcp_mode(facts, plan);
     plan.document = facts.document;
     settings::set_values(plan.document, values);
     const Section before = settings::get_values(facts.document);
+    for (const auto& [key, value] : values) {
+        if (!before.contains(key))
+            require_settings_level(facts, key, settings::find_setting(key)->level, plan);
+    }
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
     plan_arbiters(facts, next, probes.arbiter_problems, plan);

@@ -47,6 +47,11 @@ struct SettingsProbes {
     std::set<std::string> unknown_names{};
 };
 
+// Refuses the setting `key` unless all nodes are known to support `level`, because a node that does
+// not understand the settings cannot apply any later change, such as a revocation.
+void require_settings_level(const ClusterFacts& facts, const std::string& key, uint32_t level,
+                            Plan& plan);
+
 // Plans to replace the cluster's values. Throws Failure if they are invalid. Performs no I/O.
 SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
                                   const SettingsProbes& probes = {});

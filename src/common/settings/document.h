@@ -12,9 +12,8 @@
 namespace assent::settings {
 
 // A release that adds a key or a value raises the level that its nodes report. A command writes
-// such a setting only if all nodes have its level. Version 0.11.0 has level 0.
-inline constexpr uint32_t kTcpModeLevel = 1;
-inline constexpr uint32_t kSupportedLevel = kTcpModeLevel;
+// such a setting only if all nodes have its level; see Setting::level.
+inline constexpr uint32_t kSupportedLevel = 0;
 
 inline constexpr size_t kMaxDocumentBytes = 256u << 10;
 // The name of a node's copy in the state directory. No group can have this name.

@@ -21,8 +21,8 @@ constexpr Scope kNode = Scope::node, kHost = Scope::host, kCluster = Scope::clus
 constexpr Applies kReload = Applies::on_reload, kRestart = Applies::on_restart;
 
 // The columns are the name, the type, the scope, when a change applies, the default, the minimum,
-// the maximum, the choices, and whether the value is secret. The comment "tuning" marks an unstable
-// key. test_manual.py compares these marks with TUNING KEYS in assent.conf(5).
+// the maximum, the choices, whether the value is secret, and the level. The comment "tuning" marks
+// an unstable key. test_manual.py compares these marks with TUNING KEYS in assent.conf(5).
 constexpr Setting kSettings[] = {
     {"listen", address, kNode, kRestart},
     {"port", number, kHost, kRestart, "5407", 1, 65535},

@@ -61,6 +61,8 @@ struct Setting {
     std::string_view choices{};
     // Only administrators and the program that needs the value can read it.
     bool is_secret = false;
+    // The kSupportedLevel of the release that has added the key.
+    uint32_t level = 0;
 
     bool is_list() const { return type >= Type::groups; }
     // Returns whether the value lists clients that have some access.

@@ -237,19 +237,19 @@ TEST(SettingsChange, WarnsOfAccessForEveryoneAndRefusesUnencryptedWrites) {
     EXPECT_FAILURE(plan_settings_change(facts, {{"replication", "cpg"}}), "unencrypted");
 }
 
-TEST(SettingsChange, RefusesTcpModeUntilEveryNodeSupportsIt) {
-    const Section tcp{{"replication", "tcp"}};
+TEST(SettingsChange, RefusesANewSettingUntilEveryNodeReportsItsLevel) {
+    const auto refuse = [](const ClusterFacts& facts, uint32_t level) {
+        Plan plan;
+        require_settings_level(facts, "new_key", level, plan);
+        return list_refusals(plan);
+    };
     ClusterFacts facts = make_cluster(3);
-    for (const uint32_t node : {1, 2})
-        facts.hosts[node].set_settings_level(settings::kTcpModeLevel);
-    EXPECT_EQ(refuse_values(facts, tcp), "not-upgraded");
-    EXPECT_EQ(refuse_values(facts, {{"replication", "cpg"}}), "");
-    facts.hosts[3].set_settings_level(settings::kTcpModeLevel);
-    EXPECT_EQ(refuse_values(facts, tcp), "");
-    EXPECT_EQ(refuse_values(without_node(facts, 3), tcp), "not-upgraded");
-    settings::set_values(facts.document, tcp);
-    EXPECT_EQ(refuse_values(without_node(facts, 3), {{"replication", "tcp"}, {"kv.read", "a"}}),
-              "");
+    for (const uint32_t node : {1, 2}) facts.hosts[node].set_settings_level(1);
+    EXPECT_EQ(refuse(facts, 1), "not-upgraded");
+    facts.hosts[3].set_settings_level(2);
+    EXPECT_EQ(refuse(facts, 1), "");
+    EXPECT_EQ(refuse(without_node(facts, 3), 1), "not-upgraded");
+    EXPECT_EQ(refuse(without_node(facts, 3), 0), "");
 }
 
 TEST(SettingsChange, ExplainsAnUnfinishedRemovalAndAMissingSection) {
