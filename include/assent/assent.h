@@ -732,7 +732,7 @@ const char* assent_cause_name(assent_cause_t cause);
  *
  * Returns the version of the library that is loaded at run time.
  *
- * @return A static string such as "0.10.0".
+ * @return A static string such as "1.0.0".
  */
 const char* assent_version(void);
 

@@ -4,7 +4,6 @@
 //
 // NODES has one letter for each of up to five nodes:
 //   s  is in sync and ready
-//   o  is like s, but sends no summary, like version 0.11.0
 //   b  is behind, and therefore not in sync
 //   a  is in sync, but lacks the application of the group "orders"
 //   x  is in sync, but does not connect
@@ -52,7 +51,7 @@ class SimulatedNode {
             report_.report->push_back({cluster, LedgerId(id), is_ready});
             if (!is_ready) summary.unwritable_groups.insert(group);
         }
-        if (kind != 'o') report_.summary = summary;
+        report_.summary = summary;
         report_periodically();
     }
 

@@ -89,7 +89,7 @@ void RemovalWatch::poll() {
 
 void RemovalWatch::compare(const pb::RemovalState& other, const std::string& address,
                            bool is_listed) {
-    // An agent of version 0.11.0 sends no state.
+    // The state is empty if the other agent has not responded, or has refused the request.
     if (!other.self().id() || other.ByteSizeLong() > settings::kMaxDocumentBytes) return;
     const std::lock_guard lock(mutex_);
     pb::SettingsFile copy;

@@ -49,7 +49,7 @@ void ProblemFinder::check_inspection(uint32_t node, const pb::HostInspection& fo
     const char* const release_host =
         "Run 'assentctl cluster join TOKEN' or 'assentctl cluster leave' on that host";
     // A host without corosync or with an invalid file has its own finding. Another host reports the
-    // error itself, unless it runs version 0.11.0.
+    // error itself, provided that its check is recent.
     const pb::Host* host = facts_.find_host(node);
     const bool is_covered = node == facts_.node
                                 ? !facts_.running_conf || facts_.is_unlisted ||

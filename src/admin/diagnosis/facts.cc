@@ -26,7 +26,7 @@ void Facts::add_hosts(const pb::Reply& reply) {
         daemon_error = to_error(reply);
         return;
     }
-    if (reports.now_ms()) now_ms = reports.now_ms();
+    now_ms = reports.now_ms();
     if (!check && reports.hosts(0).has_check()) check = reports.hosts(0).check();
     for (int i = 1; i < reports.hosts_size(); ++i) parse_statuses(reports.hosts(i), peer_groups);
     std::stable_partition(peer_groups.begin(), peer_groups.end(),

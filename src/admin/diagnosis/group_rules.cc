@@ -119,8 +119,7 @@ class GroupRules {
     }
 
     void check_backlogs() {
-        if (!status_.backlog) return;
-        for (const Status::LaggingSubscriber& item : status_.backlog->lagging)
+        for (const Status::LaggingSubscriber& item : status_.backlog.lagging)
             add({"subscriber-backlog",
                  item.has_gap ? danger : advice,
                  fmt::format("The subscriber {} of $GROUPS on $NODES is {} behind, and {} messages "
@@ -128,7 +127,7 @@ class GroupRules {
                              item.name.empty() ? fmt::format("process {}", item.pid)
                                                : "'" + item.name + "'",
                              format_size(item.bytes), item.has_gap ? "has lost the" : "will lose",
-                             format_size(status_.backlog->limit_bytes)),
+                             format_size(status_.backlog.limit_bytes)),
                  "Start it, or see \"A subscriber is behind\" in the runbook",
                  {item.node}});
     }

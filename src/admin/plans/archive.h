@@ -44,7 +44,7 @@ struct Manifest {
     // The kind of each group's application, such as "kv", by the group's name.
     std::map<std::string, std::string> applications;
     std::vector<HostFile> files;
-    // The groups that have a backlog file, which version 0.11.0 did not write.
+    // The groups that have a backlog file.
     std::set<std::string> backlogs{};
 };
 

@@ -138,8 +138,7 @@ void save_group(const Session& session, bool allows_stale, const status::Status&
     if (!allows_stale) require_done(check, "cannot save group " + group);
     const SnapshotHeader header =
         save_snapshot(client, time_limit, staging / make_snapshot_path(group));
-    if (status.backlog)
-        save_backlog(client, time_limit, header, staging / make_backlog_path(group));
+    save_backlog(client, time_limit, header, staging / make_backlog_path(group));
     backup.groups.emplace(group, header);
     if (check.code() != pb::DONE) backup.is_stale = true;
 }
@@ -200,7 +199,7 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
             const status::Status status =
                 require_group_status(session, group, halve(time_limit).end);
             save_group(session, options.allows_stale, status, staging.path(), time_limit, backup);
-            if (status.backlog) manifest.backlogs.insert(group);
+            manifest.backlogs.insert(group);
             manifest.applications[group] = to_string(status.application.kind);
         } catch (const Failure& failure) {
             backup.missing_groups[group] = failure.what();

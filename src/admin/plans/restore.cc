@@ -180,10 +180,6 @@ pb::Request Restore::make_request(const RestoreTarget& target) const {
     const std::optional<SavedBacklog>& backlog = archive_.require_group(target.name).backlog;
     if (backlog) *restore.mutable_backlog() = backlog->summary;
     if (!backlog || !target.status) return request;
-    if (backlog->summary.bytes() && !target.status->backlog)
-        throw Failure(
-            "nothing was changed, because this node's assentd is too old to restore the "
-            "subscribers' backlog. Upgrade and restart assentd");
     lib::Reactor reactor;
     lib::Client client(reactor, session_.make_client_options(target.name));
     add_later_names(*restore.mutable_backlog(), read_member_table(client, time_limit_.end));

@@ -108,10 +108,9 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
     }
     if (target.name == facts.group_needed_for_quorum && !target.assessment.keeps_device_vote()) {
         refuse(checks::kQuorumPause,
-               "a node can lose corosync's quorum during the restore, because it runs assentd "
-               "0.11.0 or is outside this node's ring. Pacemaker would stop its resources, and SBD "
-               "or Proxmox's watchdog could reset it. First bring all nodes into the ring, or "
-               "upgrade assentd");
+               "a node can lose corosync's quorum during the restore, because it is outside "
+               "this node's ring. Pacemaker would stop its resources, and SBD or Proxmox's "
+               "watchdog could reset it. First bring all nodes into the ring");
     }
     // A node with a master receives the remaining writes once they have stopped.
     const bool can_save_all =

@@ -74,7 +74,6 @@ class SiteJudge {
         for (const Server::Node& node : facts_.connections) {
             if (!node.report) continue;
             has_duplicates_ |= !contacts_.emplace(node.node, &node).second;
-            has_nodelist_ |= node.summary.has_value();
             versions.insert(node.software);
             for (const GroupReadiness& reported : *node.report) {
                 const auto found = cluster_.groups.find(reported.cluster);
@@ -98,7 +97,6 @@ class SiteJudge {
                 voters_[node] = name.empty() ? fmt::format("node {}", node) : name;
         };
         for (const auto& [id, contact] : contacts_) {
-            if (!has_nodelist_) add(id);
             if (!contact->summary) continue;
             for (const auto& [node, name] : contact->summary->voters) add(node, name);
         }
@@ -210,8 +208,6 @@ class SiteJudge {
                    fmt::format("A clone at {} is being refused.", facts_.clones[0]));
         if (has_duplicates_)
             report(pb::Site::DEGRADED, "The arbiter is configured under several addresses.");
-        if (!has_nodelist_ && site_.state() == pb::Site::HEALTHY)
-            report(pb::Site::HEALTHY, "This version cannot report missing nodes.");
     }
 
     const ClusterRecord& cluster_;
@@ -223,7 +219,7 @@ class SiteJudge {
     // The reported groups that have an in-sync set and are not retired.
     std::map<ClusterId, const GroupRecord*> groups_;
     GroupNames retired_groups_;
-    bool has_nodelist_ = false, has_duplicates_ = false, has_unrecorded_group_ = false;
+    bool has_duplicates_ = false, has_unrecorded_group_ = false;
     pb::Site site_;
 };
 

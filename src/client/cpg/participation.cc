@@ -23,8 +23,6 @@ constexpr std::chrono::seconds kJoinTimeout{5};
 // How long a call waits for a view that may follow more messages than the daemon sends before the
 // program dispatches.
 constexpr std::chrono::milliseconds kViewTimeout{200};
-// Only version 0.11.0 applies this timeout, which must outlast a slow restart of assentd.
-constexpr uint32_t kOldMasterTimeoutMs = 60'000;
 
 // The sum of Participation::unsent_count_ in this process.
 std::atomic<size_t> total_unsent_count = 0;
@@ -221,7 +219,6 @@ cs_error_t Participation::join_group() {
                     (keeps_position ? 0 : ASSENT_JOIN_START_NOW) |
                     (translator_.is_cut_off() ? ASSENT_JOIN_RETURNING : 0);
     options.name = name.c_str();
-    options.member_timeout_ms = kOldMasterTimeoutMs;
     return assent_ring_join(handle_, &options, cpg_name_.value, cpg_name_.length, on_event, on_ring,
                             this);
 }

@@ -230,7 +230,7 @@ void visit(auto& field, Status& value) {
     field("quarantined", value.quarantined)("replaced_data", value.replaced_data);
     field("mismatch", value.mismatch)("links", value.links)("replication", value.replication);
     field("application", value.application)("ledger", value.ledger);
-    field("backlog", value.backlog, kOmitIfEmpty);
+    field("backlog", value.backlog);
     field("leases", value.leases, kOmitIfEmpty)("claims", value.claims, kOmitIfEmpty);
     field("writes", value.writes)("reads", value.reads)("master_changes", value.master_changes);
     field("sessions", value.sessions)("latency", value.latency)("elections", value.elections);
@@ -354,14 +354,7 @@ std::string to_json(const Status& status) { return write_document(status); }
 std::string to_json(const Membership& membership) { return write_document(membership); }
 std::string to_json(const Sessions& sessions) { return write_document(sessions); }
 
-std::optional<Status> parse_status(std::string_view json) {
-    std::optional<Status> status = read_document<Status>(json);
-    // Version 0.11.0 reports only the names of the group's members.
-    if (status && status->names.nodes.empty())
-        for (const Member& member : list_members(*status))
-            if (!member.name.empty()) status->names.nodes.push_back({member.node, member.name});
-    return status;
-}
+std::optional<Status> parse_status(std::string_view json) { return read_document<Status>(json); }
 std::optional<Sessions> parse_sessions(std::string_view json) {
     return read_document<Sessions>(json);
 }

@@ -17,7 +17,7 @@ struct Names {
         // It is empty if the nodelist has no name for the node.
         std::string name;
     };
-    // The value of totem.cluster_name. Version 0.11.0 does not report it.
+    // The value of totem.cluster_name.
     std::string cluster;
     // All nodes of the nodelist, including those that are offline.
     std::vector<Node> nodes;

@@ -231,8 +231,7 @@ struct Status : Membership {
         uint64_t bytes = 0, limit_bytes = 0;
         std::vector<LaggingSubscriber> lagging;
     };
-    // Version 0.11.0 does not report this field.
-    std::optional<Backlog> backlog;
+    Backlog backlog;
     struct Leases {
         uint64_t count = 0, keys = 0, bytes = 0, quota_bytes = 0;
     };

@@ -114,11 +114,7 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
         return malformed_compaction_point("too many epoch runs, retained entries or clients");
     auto compaction_point = std::make_shared<CompactionPoint>();
     compaction_point->position = position(encoded.position());
-    compaction_point->last_cancel =
-        encoded.has_last_cancel()
-            ? position(encoded.last_cancel())
-            : Position{compaction_point->position.epoch,
-                       std::max(Index(encoded.stored()), compaction_point->position.index)};
+    compaction_point->last_cancel = position(encoded.last_cancel());
     if (compaction_point->last_cancel.index < compaction_point->position.index)
         return malformed_compaction_point(
             "the index of the last CANCEL entry is below the compaction index");

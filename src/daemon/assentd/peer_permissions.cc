@@ -22,9 +22,8 @@ void PeerPermissions::observe(uint32_t node, const pb::HostState& state, uint64_
         previous.permissions_digest() == state.permissions_digest())
         return;
     report.was_higher = state.settings_version() > own_version;
-    const bool was_confirmed_later = (previous.settings_version() || !is_current) &&
-                                     state.has_applied_settings() &&
-                                     !state.permissions_digest().empty();
+    const bool was_confirmed_later =
+        (previous.settings_version() || !is_current) && state.has_applied_settings();
     if (!report.was_higher && !was_confirmed_later) return;
     report.observed_us = now_us;
     report.pending_since_us = std::min(report.pending_since_us, now_us);

@@ -452,10 +452,10 @@ def test_fleet_page_shows_200_sites_with_the_worst_first():
     sites = {
         "dark": ["tromso-03:ss", "vigo-01:sss"],
         "blocked": ["basel-02:aa", "riga-07:bx"],
-        "one-node": ["arles-04:s-", "brno-11:as", "kiel-02:o-", "shop:sb", "split-05:sx"],
+        "one-node": ["arles-04:s-", "brno-11:as", "kiel-02:s-", "shop:sb", "split-05:sx"],
         "degraded": ["depot-north:ss-", "depot-south:ssbss"],
         "new": ["unused:--"],
-        "healthy": ["shop:ss", "aarhus-01:oo", 'z<i>"\\\n\udcff:ss']
+        "healthy": ["shop:ss", "aarhus-01:ss", 'z<i>"\\\n\udcff:ss']
         + [f"{towns[n % 10]}-{n // 10 + 1:02}:ss" for n in range(185)],
     }
     states = [state for state, names in sites.items() for _ in names]

@@ -50,7 +50,6 @@ pb::GroupMember make_subscriber(const std::string& name, bool keeps_position) {
     return member;
 }
 
-// An assentd of version 0.11.0 takes this for an unnamed member that receives nothing.
 pb::GroupMember make_observer(const std::string& name) {
     pb::GroupMember observer;
     observer.set_timeout_ms(5'000);
@@ -149,12 +148,6 @@ struct Subscribe : Command {
         if (output_) return;
         if (event.kind == ASSENT_EVENT_ENDED) output_ = make_member_error(event);
         if (event.kind == ASSENT_EVENT_JOINED && !acknowledges) {
-            if (event.process.node)
-                return void(
-                    output_ =
-                        make_plain_error(ExitCode::error,
-                                         "cannot observe the group, because assentd is too old",
-                                         "Upgrade and restart assentd"));
             fmt::print(stderr, "assentctl: observing from index {}, without acknowledging\n",
                        event.index);
         }

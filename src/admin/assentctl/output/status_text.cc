@@ -199,9 +199,9 @@ std::string format_application_lines(const status::Status& status) {
 }
 
 std::string format_backlog_line(const status::Status& status) {
-    if (!status.backlog || !status.backlog->bytes) return "";
+    if (!status.backlog.bytes) return "";
     return fmt::format("backlog:     {} of at most {}; see '{} member list'\n",
-                       format_size(status.backlog->bytes), format_size(status.backlog->limit_bytes),
+                       format_size(status.backlog.bytes), format_size(status.backlog.limit_bytes),
                        diagnosis::name_assentctl(escape_text(status.group)));
 }
 

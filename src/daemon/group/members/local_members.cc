@@ -67,7 +67,6 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
     pb::GroupMember member = request.join().member();
     member.set_node(options_.node.value);
     member.set_pid(request.pid());
-    member.set_stops_at_departure(member.keeps_position());
     member.set_follows_ring(request.join().follows_ring() && member.is_subscriber());
     std::optional<pb::Reply> refusal = check_join(member);
     if (!refusal && member.follows_ring()) {
@@ -215,7 +214,6 @@ std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
     }
     const pb::GroupMember* row = find_row(local.member);
     if (!local.member.join_index()) {
-        // This also refuses a member that a master of version 0.11.0 has admitted.
         if (const auto problem = explain_other_spelling(roster_.table(), local.member);
             !problem.empty()) {
             if (!catch_up_for(local)) return std::nullopt;
@@ -510,7 +508,6 @@ void LocalMembers::flush() {
     pb::MemberReport report = make_report();
     report_progress(report);
     if (!report.ByteSizeLong()) return;
-    report.set_reports_progress(true);
     *report.mutable_decided() = history_point(core_, cache_.last());
     options_.send_report(std::move(report));
 }
@@ -524,7 +521,7 @@ pb::MemberReport LocalMembers::make_report() {
     for (auto& [key, local] : members_) {
         const pb::GroupMember& member = local.member;
         const pb::GroupMember* row = find_row(member);
-        if (!member.needs_keepalives())
+        if (!member.needs_keepalives() && !member.follows_ring())
             next_alive_report_us_ =
                 std::min(next_alive_report_us_, now_us + int64_t(member.timeout_ms()) * 1000 / 4);
         if (!member.join_index() && !is_blocked) *report.add_joining() = member;
@@ -532,7 +529,7 @@ pb::MemberReport LocalMembers::make_report() {
         if (!row && Index(member.join_index()) <= cache_.last()) continue;
         if (row && local.wants_to_leave)
             *report.add_leaving() = describe_leaving(*row, pb::GroupMember::LEFT);
-        if (is_blocked && member.is_subscriber() && !member.follows_ring()) continue;
+        if (member.follows_ring() || (is_blocked && member.is_subscriber())) continue;
         if (std::exchange(local.has_sent_keepalive, false) ||
             (are_all_due && !member.needs_keepalives()))
             report.add_alive(member.id());
@@ -564,13 +561,11 @@ void LocalMembers::report_departures(pb::MemberReport& report, int64_t now_us) {
     std::erase_if(departures_, [&](const auto& item) {
         const auto& [member, session, time_us] = item.second;
         const pb::GroupMember* row = find_row(member);
-        if (row && member.reason() == pb::GroupMember::DISCONNECTED && is_handle_open(*row)) {
-            // A master of version 0.11.0 applies the timeout to every member.
-            report.add_alive(member.id());
-        } else if (row && !options_.has_pending_writes(session)) {
-            // The writes that a process has sent before its exit precede its departure.
+        if (row && member.reason() == pb::GroupMember::DISCONNECTED && is_handle_open(*row))
+            return false;
+        // The writes that a process has sent before its exit precede its departure.
+        if (row && !options_.has_pending_writes(session))
             *report.add_leaving() = describe_leaving(*row, member.reason());
-        }
         const bool has_left = member.join_index() && Index(member.join_index()) <= cache_.last();
         return !row && (has_left || now_us - time_us >= kAbandonedJoinUs);
     });

@@ -61,7 +61,7 @@ class MemberKeeper::TableEditor {
         left.set_reason(reason);
         if (const auto kept = positions_.find({left.node(), left.name()});
             left.keeps_position() && kept != positions_.end()) {
-            kept->second.set_received_upto(left.stops_at_departure() ? index_ : 0);
+            kept->second.set_received_upto(index_);
             if (!left.cpg_name().empty()) kept->second.set_cpg_name(left.cpg_name());
         }
         progress_.erase(found->first);
@@ -296,7 +296,7 @@ void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
             editor.remove(*known, pb::GroupMember::REPLACED);
         if (const pb::GroupMember* current = editor.find(member.id()); !current) {
             editor.add(member, may_have_lost_positions(core_, roster_.table()));
-            if (report.reports_progress()) editor.advance_progress(node, member.id(), 0);
+            editor.advance_progress(node, member.id(), 0);
         } else if (has_same_identity(*current, member)) {
             editor.set_timeout(member.id(), member.timeout_ms());
         }

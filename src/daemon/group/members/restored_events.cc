@@ -10,7 +10,7 @@ void RestoredEvents::add(const Entry& entry) {
     pb::MemberTable table;
     table.ParseFromString(entry.data);
     const std::string& piece = table.restored().piece();
-    // A master of version 0.11.0 omits the restored backlog from its tables.
+    // No further piece follows a table that lacks the restored backlog or has abandoned it.
     is_broken_ |=
         !table.has_restored() || table.restored().is_abandoned() || piece.size() > missing_bytes_;
     if (is_broken_) return;

@@ -74,7 +74,7 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
     Assessment assessment = assess_restore(attempt_->survey);
     assessment.summary.set_keeps_device_vote(
         std::ranges::all_of(attempt_->survey.reports, [this](const auto& item) {
-            return item.second.keeps_device_vote() && participant_.is_in_ring(item.first);
+            return participant_.is_in_ring(item.first);
         }));
     pb::Reply reply = advance(request, assessment);
     if (reply.code() != pb::BUSY && request.phase() != pb::RestoreRequest::STOP_WRITES)

@@ -139,7 +139,6 @@ pb::RestoreReport Participant::make_report() const {
     if (replica_.cluster()) *report.mutable_current() = summarize_ledger();
     *report.mutable_record() = record_;
     report.set_is_master(replica_.is_master());
-    report.set_keeps_device_vote(true);
     // The writes of the batch in which the stop began may not have reached the core yet.
     constexpr int64_t kSettlingUs = 50'000;
     const bool is_settled = stop_ && ports_.clock.raw_us() - stop_->start_us >= kSettlingUs;

@@ -53,7 +53,7 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
                "; there is not enough disk space to keep entries for offline nodes";
     if (ledger.exceeds_retention && held_for)
         return fmt::format("node {}, which is catching up", held_for);
-    if (ledger.exceeds_retention && status.backlog && status.backlog->bytes > ledger.retain_bytes)
+    if (ledger.exceeds_retention && status.backlog.bytes > ledger.retain_bytes)
         return "a subscriber that is behind (see 'assentctl member list')";
     if (ledger.exceeds_retention) return describe_local_retention(status, ledger);
     std::string text = fmt::format(

@@ -29,6 +29,7 @@ Json healthy_status() {
         voter["node"] = status["voters"].size() + 1;
         voter["name"] = name;
         status["voters"].push_back(voter);
+        status["nodelist"].push_back({{"node", voter["node"]}, {"name", name}});
     }
     return status;
 }

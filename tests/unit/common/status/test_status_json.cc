@@ -67,10 +67,6 @@ TEST(Names, IdReplacesNameThatCannotIdentifyTheNode) {
     EXPECT_EQ(names.find("twin") + names.find(""), 0u);
 }
 
-TEST(Names, ComeFromMembersIfStatusLacksNodelist) {
-    EXPECT_EQ(parse_status(R"({"voters": [{"node": 2, "name": "beta"}]})")->names.name(2), "beta");
-}
-
 TEST(Causes, EveryErrorHasACause) {
     EXPECT_EQ(select_cause(0, ASSENT_CAUSE_BUSY), ASSENT_CAUSE_NONE);
     EXPECT_STREQ(cause_name(75, ASSENT_CAUSE_DISKS_FULL), "disks_full");

@@ -56,14 +56,6 @@ TEST_F(PeerReports, PeerInDoubtWithdrawsOnlyALowerVersionUntilItsNextRead) {
     EXPECT_EQ(observe(60, 6, "new", false), 40);
 }
 
-TEST_F(PeerReports, PeerWithoutADigestCountsByItsVersion) {
-    observe(10, 4, "");
-    EXPECT_EQ(observe(20, 5, ""), kNever);
-    EXPECT_EQ(observe(30, 6, ""), 30);
-    peers.dismiss_adopted(6, "new");
-    EXPECT_EQ(peers.pending_since_us(), kNever);
-}
-
 TEST(Grants, OnlyAWithdrawalReducesAccess) {
     const auto reduces = [](const Section& from, const Section& to) {
         pb::ClusterSettings before, after;

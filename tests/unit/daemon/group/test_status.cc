@@ -117,6 +117,7 @@ TEST(Status, JsonHasDocumentedFields) {
     Json j = Json::parse(to_json(sample()));
     EXPECT_EQ(keys_of(j), (std::vector<std::string>{"application",
                                                     "arbiters",
+                                                    "backlog",
                                                     "bottleneck",
                                                     "can_read",
                                                     "can_write",
