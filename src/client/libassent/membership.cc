@@ -116,7 +116,8 @@ void Membership::send_update(pb::MemberUpdate update) {
     session_.push(frame);
 }
 
-// Every member sends keepalives, because their responses reveal an outage.
+// Even a member whose session keeps it alive sends keepalives, because their responses reveal an
+// outage.
 void Membership::send_keepalive(Time now) {
     pb::MemberUpdate update;
     update.set_is_keepalive(true);
@@ -215,7 +216,8 @@ void Membership::handle_keepalive_response(const std::string& outage, Time now) 
         attempt_.keepalive_at = now + std::min(timeout() / 4, kOutageKeepaliveInterval);
         return record_outage(pb::NO_MAJORITY, 0, outage, now);
     }
-    attempt_.keepalive_at = sent_at + timeout() / 4;
+    // A member that follows the ring has no timeout, and learns of an outage from the ring.
+    if (!follows_ring() || stage_ != Stage::member) attempt_.keepalive_at = sent_at + timeout() / 4;
     attempt_.failover_at = state_.suspect_since = kNever;
     state_.contact_at = std::max(state_.contact_at, sent_at);
     state_.outage.Clear();
