@@ -198,7 +198,7 @@ class Library {
         if (selector & 8) return;
         pb::ServerFrame frame;
         pb::HelloReply& hello = *frame.mutable_hello();
-        hello.set_protocol(6);
+        hello.set_protocol(7);
         hello.set_cluster_high(selector % 4);
         hello.mutable_client()->set_random(selector & 4 ? 0 : ++randoms_ << 32);
         send_from_daemon(fuzz::framed(frame.SerializeAsString()));

@@ -88,14 +88,15 @@ void check_offer(fuzz::Input& input, bool replaces_node) {
     });
 }
 
-void check_old_backup(fuzz::Input& input) {
+void check_saved_settings(fuzz::Input& input) {
+    pb::ClusterSettings document;
+    if (!document.ParseFromString(std::string(input.piece()))) return;
     HostFiles files;
-    for (const char* path : {kAssentConfPath, kCorosyncConfPath, "/etc/assent/clients.keys",
-                             "/etc/assent-etcd/assent-etcd.conf"})
+    put_document(files, document);
+    for (const char* path : {kAssentConfPath, kCorosyncConfPath})
         put_file(files, path, 0600, std::string(input.piece()));
-    if (!is_accepted([&] { files = upgrade_host_files(files); })) return;
-    ASSENT_ASSERT(upgrade_host_files(files) == files);
-    parse_assent_conf(find_contents(files, kAssentConfPath), "converted");
+    if (!is_accepted([&] { files = adapt_saved_settings(files).files; })) return;
+    ASSENT_ASSERT(adapt_saved_settings(files).notices.empty());
     if (check_document(get_document(files)))
         is_accepted([&] { plan_creation({}, make_first_node(), files, {}); });
 }
@@ -116,7 +117,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     switch (selector % 4) {
         case 0: check_request(input); break;
         case 1: check_offer(input, selector & 4); break;
-        case 2: check_old_backup(input); break;
+        case 2: check_saved_settings(input); break;
         default: check_text(std::string(input.rest()));
     }
     return 0;

@@ -599,15 +599,12 @@ void setup_seeds(Seeds& seeds) {
         offer.mutable_files()->rbegin()->set_contents(contents);
     }
     const std::string encoded = document.SerializeAsString();
-    seeds["fuzz_setup"] = {
-        '\0' + pieces({encoded, request.SerializeAsString()}) + conf,
-        '\1' + pieces({encoded}) + offer.SerializeAsString(),
-        '\5' + pieces({encoded}) + offer.SerializeAsString(),
-        '\2' + pieces({kConf, conf, key,
-                       "[assent-etcd]\nlisten = 127.0.0.1:1\n [::1]:1\n[node 1]\naddresses = ::1\n"
-                       "agent: a\nparameters =\n a=b\n"}),
-        '\3' + key + "@alpha",
-        '\3' + settings::seal_message(file)};
+    seeds["fuzz_setup"] = {'\0' + pieces({encoded, request.SerializeAsString()}) + conf,
+                           '\1' + pieces({encoded}) + offer.SerializeAsString(),
+                           '\5' + pieces({encoded}) + offer.SerializeAsString(),
+                           '\2' + pieces({encoded, "assent {\nport: 9\nretired: 1\n}\n", conf}),
+                           '\3' + key + "@alpha",
+                           '\3' + settings::seal_message(file)};
 }
 
 // See fuzz_machine.cc for the meaning of the byte that precedes each piece.

@@ -13,7 +13,7 @@
 namespace assent::admin {
 
 // The version of the messages in proto/agent.proto.
-inline constexpr uint32_t kAgentProtocol = 3;
+inline constexpr uint32_t kAgentProtocol = 4;
 // A joining or leaving node returns to its previous state if its intent is not renewed in time.
 inline constexpr Seconds kIntentLifetime(20), kIntentRenewalInterval(4);
 

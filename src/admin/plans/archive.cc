@@ -134,7 +134,6 @@ Manifest parse_manifest(const std::string& text,
     Manifest manifest{
         json.at("time"), json.at("host"), json.at("stale"), json.at("arbiter_key"), {}, {}};
     json.at("groups").get_to(manifest.applications);
-    if (json.contains("backlogs")) json.at("backlogs").get_to(manifest.backlogs);
     if (manifest.applications.empty() ||
         manifest.applications.size() + json.at("files").size() > kMaxItems)
         reject_archive("its manifest lists no group or too many items");
@@ -154,6 +153,9 @@ Manifest parse_manifest(const std::string& text,
     if (checksum != crc32c(dump_manifest(json)) ||
         std::ranges::any_of(manifest.time + manifest.host, is_control))
         reject_archive("its manifest is corrupt");
+    if (!json.contains("backlogs"))
+        reject_archive("it was made by a version of assent before 0.12.0, which is not supported");
+    json.at("backlogs").get_to(manifest.backlogs);
     return manifest;
 } catch (const ManifestJson::exception&) {
     reject_archive("its manifest is corrupt");

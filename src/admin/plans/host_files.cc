@@ -82,6 +82,26 @@ void set_host_file_permissions(HostFile& file, const struct stat& status) {
     file.mode = status.st_mode & 0777;
 }
 
+pb::ClusterSettings unseal_document(const HostFiles& files, uint32_t min_format) {
+    pb::SettingsFile copy;
+    const std::string contents = find_contents(files, kSettingsCopyPath);
+    if (!contents.empty() && !settings::unseal_message(contents, copy, min_format))
+        throw Failure("the settings are damaged, or require another version of assent",
+                      kExitConfig);
+    return copy.settings();
+}
+
+// Removes the invalid settings from `values`, and adds a notice for each. Returns their number.
+size_t drop_invalid_settings(Section& values, std::set<std::string>& notices) {
+    return std::erase_if(values, [&notices](const auto& item) {
+        const std::string problem = settings::explain_invalid_setting(item.first, item.second);
+        if (!problem.empty())
+            notices.insert("Ignoring a setting of the backup that this version does not accept: " +
+                           problem);
+        return !problem.empty();
+    });
+}
+
 }  // namespace
 
 HostFiles collect_host_files(const pb::ClusterSettings& document, const std::string& root) {
@@ -136,12 +156,22 @@ void put_document(HostFiles& files, const pb::ClusterSettings& document) {
 }
 
 pb::ClusterSettings get_document(const HostFiles& files) {
-    pb::SettingsFile copy;
-    const std::string contents = find_contents(files, kSettingsCopyPath);
-    if (!contents.empty() && !settings::unseal_message(contents, copy))
-        throw Failure("the settings are damaged, or require another version of assent",
-                      kExitConfig);
-    return copy.settings();
+    return unseal_document(files, settings::kSealFormat);
+}
+
+SavedSettings adapt_saved_settings(HostFiles files) {
+    SavedSettings saved{std::move(files), {}};
+    if (saved.files.empty()) return saved;
+    pb::ClusterSettings document = unseal_document(saved.files, settings::kMinBackupSealFormat);
+    Section values;
+    for (const pb::SettingValue& item : document.values()) values[item.key()] = item.value();
+    drop_invalid_settings(values, saved.notices);
+    settings::set_values(document, values);
+    put_document(saved.files, document);
+    values = parse_assent_conf(find_contents(saved.files, kAssentConfPath), kAssentConfPath);
+    if (drop_invalid_settings(values, saved.notices))
+        put_file(saved.files, kAssentConfPath, 0644, format_assent_conf(values));
+    return saved;
 }
 
 }  // namespace assent::admin

@@ -2,6 +2,7 @@
 // backup contains them. The functions throw Failure if a file is inaccessible or invalid.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -39,8 +40,16 @@ void put_file(HostFiles& files, const std::string& path, uint32_t mode,
 void put_document(HostFiles& files, const pb::ClusterSettings& document);
 // Returns the cluster's settings, which have the version 0 if `files` lack them.
 pb::ClusterSettings get_document(const HostFiles& files);
-// Converts the files of a backup of version 0.10.0, which has all settings in configuration files.
-// Returns other files unchanged.
-HostFiles upgrade_host_files(HostFiles files);
+
+// The host files of a backup, in the form that this version accepts.
+struct SavedSettings {
+    HostFiles files;
+    // A sentence for each setting that was dropped. No sentence contains a secret value.
+    std::set<std::string> notices;
+};
+
+// Drops the keys and values that this version does not accept from the cluster's settings and from
+// assent.conf, so that their defaults apply. The backup may have been made by version 0.12.0.
+SavedSettings adapt_saved_settings(HostFiles files);
 
 }  // namespace assent::admin

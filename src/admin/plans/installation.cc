@@ -146,6 +146,7 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                              path),
                  ExitCode::usage);
     }
+    settings::refuse_older_file(kSettingsCopyPath);
     pb::SettingsFile copy;
     (void)settings::read_sealed_file(kSettingsCopyPath, copy);
     HostFacts host{read_host_name(),

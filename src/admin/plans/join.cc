@@ -437,7 +437,9 @@ Outcome create_cluster(const Session& session, const Consent& consent,
     HostFiles saved;
     if (!options.backup.empty()) {
         print_progress("Verifying " + options.backup);
-        saved = upgrade_host_files(open_archive(options.backup).manifest.files);
+        SavedSettings adapted = adapt_saved_settings(open_archive(options.backup).manifest.files);
+        for (const std::string& notice : adapted.notices) print_progress(notice);
+        saved = std::move(adapted.files);
         if (saved.empty())
             fail(options.backup + " contains no settings. Use a complete backup, or omit --backup",
                  ExitCode::bad_data);

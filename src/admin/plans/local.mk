@@ -20,8 +20,7 @@ host_admin_sources = \
 	src/admin/plans/host_files.cc src/admin/plans/host_files.h \
 	src/admin/plans/inspection.cc src/admin/plans/inspection.h \
 	src/admin/plans/nodelist.cc src/admin/plans/nodelist.h \
-	src/admin/plans/system.cc src/admin/plans/system.h \
-	src/admin/plans/old_backup.cc
+	src/admin/plans/system.cc src/admin/plans/system.h
 nodist_src_admin_plans_libassent_host_a_SOURCES = src/admin/plans/libassent_host_a.parts.cc
 EXTRA_src_admin_plans_libassent_host_a_SOURCES = $(host_admin_sources)
 host_admin_libs = src/admin/plans/libassent_host.a src/admin/plans/libassent_admin.a \

@@ -95,9 +95,14 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
                                   "cluster. Correct the settings",
                                   to_string(target.backup_kind), to_string(application.kind)));
     }
-    if (target.trial.code() == pb::BAD_REQUEST)
+    if (target.trial.code() == pb::BAD_REQUEST) {
+        const char* const alternative =
+            facts.targets.size() > 1
+                ? ". To restore the other groups, run the command with -g GROUP for each of them"
+                : "";
         return refuse(checks::kLoadFailed, "the application on this node cannot load the backup: " +
-                                               target.trial.reason());
+                                               target.trial.reason() + alternative);
+    }
     // A group without data, or one that is stopped already, loses nothing if the load fails.
     if (target.trial.code() != pb::DONE && target.assessment.last_index() &&
         !target.is_interrupted()) {

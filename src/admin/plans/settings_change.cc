@@ -678,7 +678,7 @@ void bootstrap_missing_settings(const Session& session, const HostFiles& files,
                                 bool omits_absent_nodes) {
     const uint64_t version = read_local_settings(session).settings().version();
     if (version > 1 || !read_group_status(session, kSettingsGroup).cluster_id.empty()) return;
-    const pb::ClusterSettings saved = get_document(upgrade_host_files(files));
+    const pb::ClusterSettings saved = get_document(files);
     const bool takes_saved = !version && saved.version();
     print_progress(takes_saved
                        ? "The new cluster takes the settings and keys of the backup. Revoke "
@@ -701,7 +701,7 @@ void add_group_from_backup(const Session& session, const std::string& group,
     if (!read_group_status(session, group).cluster_id.empty())
         fail(fmt::format("another command has just added group {}. Try again", group),
              ExitCode::busy);
-    Section saved = settings::get_values(get_document(upgrade_host_files(files)));
+    Section saved = settings::get_values(get_document(files));
     std::erase_if(saved, [&group](const auto& item) {
         return !item.first.starts_with(group + ".") ||
                settings::find_setting(item.first)->type == settings::Type::principals;

@@ -33,6 +33,12 @@ constexpr const char* kAdvice =
     "this as a new arbiter. Do not restore the file from a backup, because an arbiter that has "
     "lost some records could contradict its earlier votes.";
 
+constexpr const char* kOlderRecordsMessage =
+    " was written by an older version of assent, in a format that this version cannot read. "
+    "Nothing was changed. What to do: if no cluster of the older version needs this arbiter, move "
+    "the file aside, and add the arbiter to each new cluster. Otherwise, reinstall that version. "
+    "See 'Data from older versions' in the runbook.";
+
 uint64_t random_number() {
     std::random_device device;
     return uint64_t(device()) << 32 | device();
@@ -172,7 +178,7 @@ void RecordFile::load_header() {
         switch (decode_segment(std::string_view(*page).substr(0, ledger::kBlockBytes), block)) {
             case ledger::BlockError::none: break;
             case ledger::BlockError::newer: throw Failure(path_ + ledger::kNewerVersionMessage);
-            case ledger::BlockError::older: throw Failure(path_ + ledger::kOlderVersionMessage);
+            case ledger::BlockError::older: throw Failure(path_ + kOlderRecordsMessage);
             case ledger::BlockError::damaged: continue;
         }
         if (block.number != kSegmentNumber || 2 * block.capacity != file_bytes ||

@@ -23,6 +23,7 @@ base_sources = \
 	src/common/base/event_fd.cc src/common/base/event_fd.h \
 	src/common/base/exit_code.h \
 	src/common/base/failure.h \
+	src/common/base/older_data.h \
 	src/common/base/fd.h \
 	src/common/base/file_system_space.h \
 	src/common/base/file_watch.h \

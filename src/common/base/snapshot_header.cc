@@ -14,7 +14,6 @@ constexpr size_t kEtcdDatabaseMagicOffset = 16;
 constexpr size_t kFixedHeaderBytes = 56;
 // The size of the history fields, which follow the group name.
 constexpr size_t kHistoryBytes = 40;
-constexpr size_t kVersion2HistoryBytes = 24;
 
 void append_little_endian(std::string& out, uint64_t value, int bytes) {
     for (int i = 0; i < bytes; ++i) out.push_back(char(value >> (8 * i)));
@@ -62,15 +61,13 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes, size_t& he
         bytes.substr(0, kSnapshotMagic.size()) != kSnapshotMagic)
         return Error{"not an assent snapshot file"};
     const auto version = uint32_t(read_little_endian(bytes, 8, 4));
-    if (version < kMinSnapshotVersion || version > kSnapshotVersion)
+    if (version != kSnapshotVersion)
         return Error{
             fmt::format("the snapshot has format version {}, but this assentctl supports only "
-                        "versions {} to {}. Restore it with the {} version of assent that saved it",
-                        version, kMinSnapshotVersion, kSnapshotVersion,
-                        version < kSnapshotVersion ? "older" : "newer")};
+                        "version {}. Restore it with the {} version of assent that saved it",
+                        version, kSnapshotVersion, version < kSnapshotVersion ? "older" : "newer")};
     const uint64_t name_size = read_little_endian(bytes, 52, 4);
-    const uint64_t checksummed_size =
-        kFixedHeaderBytes + name_size + (version == 2 ? kVersion2HistoryBytes : kHistoryBytes);
+    const uint64_t checksummed_size = kFixedHeaderBytes + name_size + kHistoryBytes;
     if (name_size > kMaxGroupNameBytes ||
         read_little_endian(bytes, 12, 4) != checksummed_size + 4 ||
         bytes.size() < checksummed_size + 4)
@@ -88,10 +85,9 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes, size_t& he
     const size_t offset = kFixedHeaderBytes + name_size;
     header.history = {read_little_endian(bytes, offset, 8),
                       read_little_endian(bytes, offset + 8, 8),
-                      read_little_endian(bytes, offset + 16, 8)};
-    if (version == 2) return header;
-    header.history.skip_digest = read_little_endian(bytes, offset + 24, 8);
-    header.history.fencing_number = read_little_endian(bytes, offset + 32, 8);
+                      read_little_endian(bytes, offset + 16, 8),
+                      read_little_endian(bytes, offset + 24, 8),
+                      read_little_endian(bytes, offset + 32, 8)};
     return header;
 }
 

@@ -15,14 +15,12 @@ struct SnapshotHistory {
     uint64_t epoch = 0;
     uint64_t digest = 0;
     uint64_t epoch_digest = 0;
-    // These two fields are 0 in files of format version 2.
     uint64_t skip_digest = 0;
     uint64_t fencing_number = 0;
     bool operator==(const SnapshotHistory&) const = default;
 };
 
 constexpr uint32_t kSnapshotVersion = 3;
-constexpr uint32_t kMinSnapshotVersion = 2;
 
 struct SnapshotHeader {
     uint64_t cluster_high = 0;

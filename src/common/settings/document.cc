@@ -7,6 +7,7 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/files.h"
+#include "common/base/older_data.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
 
@@ -17,8 +18,19 @@ void require_valid(bool is_valid, const std::string& problem) {
     if (!is_valid) throw Failure(problem, kExitConfig);
 }
 
-std::string make_seal(std::string_view bytes) {
-    return fmt::format("assent 1 {:08x}\n", crc32c(bytes));
+std::string make_seal(std::string_view bytes, uint32_t format) {
+    return fmt::format("assent {} {:08x}\n", format, crc32c(bytes));
+}
+
+std::string_view strip_seal(std::string_view contents) {
+    return contents.substr(contents.find('\n') + 1);
+}
+
+// Returns the format of a file, or 0 if the file is damaged or has a newer format.
+uint32_t find_seal_format(std::string_view contents) {
+    uint32_t format = kSealFormat;
+    while (format && !contents.starts_with(make_seal(strip_seal(contents), format))) --format;
+    return format;
 }
 
 }  // namespace
@@ -180,13 +192,20 @@ void validate_document(const pb::ClusterSettings& document) {
 
 std::string seal_message(const google::protobuf::MessageLite& message) {
     const std::string bytes = message.SerializeAsString();
-    return make_seal(bytes) + bytes;
+    return make_seal(bytes, kSealFormat) + bytes;
 }
 
-bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message) {
-    const std::string_view bytes = contents.substr(contents.find('\n') + 1);
-    return contents.starts_with(make_seal(bytes)) &&
+bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message,
+                    uint32_t min_format) {
+    const std::string_view bytes = strip_seal(contents);
+    return find_seal_format(contents) >= min_format &&
            message.ParseFromArray(bytes.data(), int(bytes.size()));
+}
+
+void refuse_older_file(const std::string& path) {
+    const auto contents = read_file(path, 2 * kMaxDocumentBytes);
+    const uint32_t format = contents && *contents ? find_seal_format(**contents) : 0;
+    if (format && format < kSealFormat) throw make_older_data_error(path);
 }
 
 Result<bool> read_sealed_file(const std::string& path, google::protobuf::MessageLite& message) {

@@ -15,6 +15,11 @@ namespace assent::settings {
 // such a setting only if all nodes have its level; see Setting::level.
 inline constexpr uint32_t kSupportedLevel = 0;
 
+// The format of the files that seal_message() writes.
+inline constexpr uint32_t kSealFormat = 2;
+// The oldest such format in a backup that can be restored. Its messages are valid in kSealFormat.
+inline constexpr uint32_t kMinBackupSealFormat = 1;
+
 inline constexpr size_t kMaxDocumentBytes = 256u << 10;
 // The name of a node's copy in the state directory. No group can have this name.
 inline constexpr char kCopyName[] = "settings.copy";
@@ -68,8 +73,13 @@ void validate_document(const pb::ClusterSettings& document);
 
 // Returns the contents of a file that consists of a format number, a checksum and `message`.
 std::string seal_message(const google::protobuf::MessageLite& message);
-// Parses such contents. Returns false if they are damaged or have another format.
-bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message);
+// Parses such contents. Returns false if they are damaged, or if their format is not between
+// `min_format` and kSealFormat.
+bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message,
+                    uint32_t min_format = kSealFormat);
+// Throws Failure if `path` is an intact file of an older format. Call it before read_sealed_file()
+// wherever an unusable file would be ignored, replaced or treated as damage.
+void refuse_older_file(const std::string& path);
 // Reads such a file. Returns false if it is missing, and an error if it is unusable.
 Result<bool> read_sealed_file(const std::string& path, google::protobuf::MessageLite& message);
 

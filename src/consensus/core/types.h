@@ -14,8 +14,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 11;
-constexpr uint32_t kProtocolMax = 11;
+constexpr uint32_t kProtocolMin = 12;
+constexpr uint32_t kProtocolMax = 12;
 
 // The epoch and index of an entry. Positions are ordered by epoch and then by index, so the ledger
 // with the greater last position is more up to date (Raft paper, section 5.4.1).

@@ -7,15 +7,10 @@
 
 namespace assent::ledger {
 
-// These two messages follow the name of a file that has an unsupported format version.
+// This message follows the name of a file that has a newer format version.
 constexpr const char* kNewerVersionMessage =
     " was written by a newer version of assent. Nothing was changed. What to do: install that "
     "version or a later one.";
-
-constexpr const char* kOlderVersionMessage =
-    " was written by an older version of assent, in a format that this version cannot read. "
-    "Nothing was changed. What to do: reinstall the older version, or see 'Data from older "
-    "versions' in the runbook.";
 
 // Returns the instructions for a damaged ledger in `dir`. The precondition comes first, because
 // moving the directory away costs this node its vote, and doing so on a majority of the nodes loses

@@ -15,7 +15,7 @@ constexpr std::string_view kStateMagic = "assentST";
 constexpr std::string_view kSegmentMagic = "assentSG";
 // The format version of both kinds of block. It must also be raised when the meaning of existing
 // entries changes, because a replay would otherwise produce a different state.
-constexpr uint32_t kFormatVersion = 8;
+constexpr uint32_t kFormatVersion = 9;
 constexpr uint32_t kChecksumOffset = kBlockBytes - 4;
 // The flags of a state block.
 constexpr uint32_t kRolledBackFlag = 1;

@@ -6,6 +6,7 @@
 
 #include "common/base/quarantine_files.h"
 #include "consensus/core/text.h"
+#include "common/base/older_data.h"
 #include "consensus/ledger/advice.h"
 #include "consensus/ledger/state_file.h"
 #include "consensus/wire/compaction_point_codec.h"
@@ -238,7 +239,7 @@ bool has_records(Env& env, const std::string& dir, const StateBlock& state, uint
     SegmentBlock block;
     const BlockError error = decode_segment(reader.read(0, kBlockBytes), block);
     if (error == BlockError::newer) throw Failure(path + kNewerVersionMessage);
-    if (error == BlockError::older) throw Failure(path + kOlderVersionMessage);
+    if (error == BlockError::older) throw make_older_data_error(path);
     if (error != BlockError::none) block = {state.state.ledger, number, 0, state.salt};
     const Segment segment{number, compute_segment_tag(block), 0, 0, path, std::move(*file)};
     return read_record(reader, segment, kFirstRecordOffset).is_valid;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "common/base/older_data.h"
 #include "consensus/ledger/advice.h"
 
 namespace assent::ledger {
@@ -196,7 +197,7 @@ Segment open_segment(Env& env, const std::string& dir, uint32_t number, const St
     switch (error) {
         case BlockError::none: break;
         case BlockError::newer: throw Failure(path + kNewerVersionMessage);
-        case BlockError::older: throw Failure(path + kOlderVersionMessage);
+        case BlockError::older: throw make_older_data_error(path);
         case BlockError::damaged:
             block = {state.state.ledger, number,
                      std::clamp(page_start(*size), kMinSegmentBytes, kMaxSegmentBytes), state.salt};

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "common/base/older_data.h"
 #include "consensus/ledger/advice.h"
 #include "consensus/ledger/segment.h"
 
@@ -42,7 +43,7 @@ bool StateFile::load(StateBlock& block, Env::Access access) {
         auto error = read_copy(**file, access, candidate);
         if (!error) throw Failure(error.error() + "." + recovery_advice(dir_));
         if (*error == BlockError::newer) throw Failure(path(copy) + kNewerVersionMessage);
-        if (*error == BlockError::older) throw Failure(path(copy) + kOlderVersionMessage);
+        if (*error == BlockError::older) throw make_older_data_error(path(copy));
         if (*error == BlockError::none &&
             (!has_valid_copy || candidate.sequence > block.sequence)) {
             block = candidate;

@@ -19,8 +19,8 @@ class Member;
 namespace assent::wire {
 
 // The lowest and highest versions of the arbiter protocol that this build supports.
-constexpr uint32_t kMinArbiterVersion = 4;
-constexpr uint32_t kArbiterVersion = 4;
+constexpr uint32_t kMinArbiterVersion = 5;
+constexpr uint32_t kArbiterVersion = 5;
 constexpr size_t kMaxArbiterAddressBytes = 255;
 constexpr size_t kMaxArbiterMembers = 64;
 constexpr size_t kMaxReportedGroups = 64;

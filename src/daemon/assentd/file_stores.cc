@@ -19,6 +19,7 @@ class FileStore : public Application {
         : env_(env), path_(directory + file) {
         if (const auto made = ledger::make_durable_directory(env, directory, 0700); !made)
             throw Failure(made.error() + ". Check the disk");
+        settings::refuse_older_file(path_);
         if (const auto read = settings::read_sealed_file(path_, state_); !read)
             throw DamagedStore(read.error());
         durable_ = state_.applied();
@@ -48,7 +49,8 @@ class FileStore : public Application {
     }
     Result<void> check_snapshot(Index index, const ClusterId& cluster) const override {
         pb::SettingsFile loaded;
-        if (!settings::unseal_message(incoming_, loaded) || loaded.applied() != index.value ||
+        if (!settings::unseal_message(incoming_, loaded, settings::kMinBackupSealFormat) ||
+            loaded.applied() != index.value ||
             (cluster && ClusterId{loaded.cluster_high(), loaded.cluster_low()} != cluster))
             return Error{"the snapshot is damaged, or belongs to another application or history"};
         return {};
@@ -56,7 +58,7 @@ class FileStore : public Application {
     Result<void> install_snapshot(Index index, const ClusterId& cluster) override {
         if (Result<void> checked = check_snapshot(index, cluster); !checked) return checked;
         pb::SettingsFile loaded;
-        settings::unseal_message(incoming_, loaded);
+        settings::unseal_message(incoming_, loaded, settings::kMinBackupSealFormat);
         if (Result<void> stored = store(loaded); !stored) return stored;
         state_ = std::move(loaded);
         durable_ = index.value;

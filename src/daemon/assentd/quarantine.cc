@@ -17,7 +17,7 @@
 #include "common/base/fd.h"
 #include "common/base/files.h"
 #include "common/base/log.h"
-#include "consensus/ledger/advice.h"
+#include "common/base/older_data.h"
 #include "consensus/ledger/directory.h"
 #include "consensus/ledger/state_file.h"
 
@@ -131,7 +131,7 @@ void refuse_older_ledger(const std::string& dir) {
         std::ifstream(path, std::ios::binary).read(bytes.data(), ledger::kBlockBytes);
         ledger::StateBlock block;
         if (ledger::decode_state(bytes, block) == ledger::BlockError::older)
-            throw Failure(path + ledger::kOlderVersionMessage);
+            throw make_older_data_error(path);
     }
 }
 

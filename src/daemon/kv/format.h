@@ -18,14 +18,12 @@ constexpr std::string_view kAppliedKey = "m:applied";
 constexpr std::string_view kClusterKey = "m:cluster";
 constexpr std::string_view kDiscardedResultsKey = "m:forgotten";
 constexpr std::string_view kDefaultVersionKey = "m:versions";
-// Exists only in snapshots whose header has no fencing number, and in stores restored from them.
-constexpr std::string_view kFencingBaseKey = "m:numbers";
 // The last index of the backup that was last restored. Earlier leases cannot be renewed.
 constexpr std::string_view kRestoredKey = "m:restored";
 // The format of the store, which is also the application version that the node reports.
-constexpr uint64_t kFormat = 3;
+constexpr uint64_t kFormat = 4;
 // The oldest format of a snapshot that can be restored. Its records are also valid in kFormat.
-constexpr uint64_t kMinSnapshotFormat = 1;
+constexpr uint64_t kMinSnapshotFormat = 3;
 
 // Appends a number as 8 big-endian bytes, so that keys sort in numeric order.
 inline void put_number(uint64_t value, std::string& out) {

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <iterator>
 
-#include "consensus/core/fencing_number.h"
 #include "daemon/kv/format.h"
 
 namespace assent::kv {
@@ -43,13 +42,8 @@ void Leases::load() {
     queue_.clear();
     keys_.clear();
     lease_bytes_ = claim_bytes_ = leases_with_claim_ = claims_held_ = 0;
-    const auto load_number = [this](std::string_view key) {
-        std::string encoded;
-        return store_.get(key, encoded) ? read_number(encoded).value_or(0) : 0;
-    };
-    restored_index_ = load_number(kRestoredKey);
-    const uint64_t saved_base = load_number(kFencingBaseKey);
-    restored_fencing_base_ = saved_base ? (saved_base >> 1) + kGapForLostEntries : 0;
+    std::string restored;
+    restored_index_ = store_.get(kRestoredKey, restored) ? read_number(restored).value_or(0) : 0;
     const std::string leases(kLeasePrefix), keys(kLeasedKeyPrefix);
     store_.scan(leases, prefix_end(leases), [this](std::string_view, std::string_view value) {
         pb::KvLease lease;
@@ -266,7 +260,7 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
 }
 
 void Leases::begin_write(const Entry& entry) {
-    fencing_number_ = std::max(entry.fencing_number, restored_fencing_base_ + entry.index.value);
+    fencing_number_ = std::max(entry.fencing_number, entry.index.value);
 }
 
 void Leases::attach(const std::string& key, uint64_t secret) {

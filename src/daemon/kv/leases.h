@@ -101,8 +101,6 @@ class Leases {
     // The secrets of the leases that lost their last key in the current write.
     std::vector<uint64_t> emptied_leases_;
     uint64_t fencing_number_ = 0;
-    // The value of kFencingBaseKey plus a gap for lost entries, or 0 if that key does not exist.
-    uint64_t restored_fencing_base_ = 0;
     uint64_t restored_index_ = 0;
     std::vector<LeaseChange> changes_;
 };

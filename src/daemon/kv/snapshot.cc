@@ -93,8 +93,8 @@ Result<void> SnapshotLoader::load_record(std::string_view key, std::string_view 
     if (key <= last_key_) return invalid_snapshot("the keys are not in ascending order");
     last_key_ = key;
     const bool is_number = key == kFormatKey || key == kAppliedKey || key == kDiscardedResultsKey ||
-                           key == kDefaultVersionKey || key == kFencingBaseKey ||
-                           key == kRestoredKey || key.starts_with(kVersionPrefix);
+                           key == kDefaultVersionKey || key == kRestoredKey ||
+                           key.starts_with(kVersionPrefix);
     const bool is_result = key.substr(0, kResultPrefix.size()) == kResultPrefix;
     if ((is_number && !read_number(value)) ||
         (is_result && !read_number(key.substr(kResultPrefix.size()))))

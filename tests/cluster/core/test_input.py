@@ -39,15 +39,15 @@ def malformed_inputs():
         yield struct.pack("<I", size) + rng.randbytes(size)
         yield struct.pack("<I", size + 100) + rng.randbytes(size)
     # A Hello whose name is too long, and a Hello with a huge inner length.
-    yield frame(field(1, b"\x08\x06" + field(2, b"p" * 5000)))
+    yield frame(field(1, b"\x08\x07" + field(2, b"p" * 5000)))
     yield frame(b"\x0a\xff\xff\xff\xff\x0f")
     # A request before any Hello, a Hello for protocol version 99, and two Hellos.
     yield frame(field(2, b"\x08\x01" + field(2, b"kv")))
     yield frame(field(1, b"\x08\x63"))
-    yield frame(field(1, b"\x08\x06")) * 2
+    yield frame(field(1, b"\x08\x07")) * 2
     # A valid Hello followed by an invalid request: no group, an unknown group, no operation, or
     # random bytes as a write.
-    hello = frame(field(1, b"\x08\x06"))
+    hello = frame(field(1, b"\x08\x07"))
     for request in (
         b"",
         b"\x08\x01",

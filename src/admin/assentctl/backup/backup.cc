@@ -152,20 +152,22 @@ struct RestoreCommand : Command {
         require_single_address(context.session);
         fmt::print(stderr, "assentctl: verifying {}\n", file == "/dev/stdin" ? "the data" : file);
         const admin::Archive archive = admin::open_archive(file);
+        const admin::SavedSettings saved = admin::adapt_saved_settings(archive.manifest.files);
+        for (const std::string& notice : saved.notices) report_progress(notice);
         if (options.directory.empty())
             options.directory = std::filesystem::absolute(file).parent_path();
         options.arbiter_key = decode_arbiter_key(archive.manifest);
         options.report = report_progress;
         options.group_needed_for_quorum = admin::find_group_needed_for_quorum(context.session);
         const auto bootstrap_settings = [&] {
-            admin::bootstrap_missing_settings(context.session, archive.manifest.files,
+            admin::bootstrap_missing_settings(context.session, saved.files,
                                               options.consent.overrides(
                                                   admin::restore_check::kAbsentNodes));
         };
-        if (!archive.manifest.files.empty() && context.session.address == admin::kDefaultAddress) {
+        if (!saved.files.empty() && context.session.address == admin::kDefaultAddress) {
             options.add_group = [&](const std::string& group) {
                 bootstrap_settings();
-                admin::add_group_from_backup(context.session, group, archive.manifest.files);
+                admin::add_group_from_backup(context.session, group, saved.files);
             };
         }
         const admin::RestoreResult result =

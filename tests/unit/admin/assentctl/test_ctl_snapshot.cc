@@ -64,7 +64,7 @@ TEST_F(SnapshotFile, ReadsBackWrittenSnapshot) {
 TEST_F(SnapshotFile, RefusesOtherFormatVersions) {
     write();
     std::string file = contents();
-    file[8] = char(kMinSnapshotVersion - 1);
+    file[8] = char(kSnapshotVersion - 1);
     EXPECT_NE(error_of(file).find("with the older version"), std::string::npos);
     file[8] = char(kSnapshotVersion + 1);
     EXPECT_NE(error_of(file).find("with the newer version"), std::string::npos);
@@ -111,7 +111,7 @@ TEST_F(SnapshotFile, DoesNotReplaceNonRegularFile) {
     ::unlink(path_.c_str());
 }
 
-// Version 0.10.0 wrote its backups with these options. A long name takes additional headers.
+// An operator may have packed a backup again with GNU tar. A long name takes additional headers.
 TEST_F(SnapshotFile, IsFoundInArchiveOfGnuTar) {
     write();
     const std::string member = "groups/" + std::string(150, 'g'), archive = directory_ + "/old.tar";

@@ -3,6 +3,7 @@
 
 #include "tests/support/temporary_directory.h"
 #include "admin/plans/archive.h"
+#include "common/base/crc32c.h"
 #include "common/tar/tar_file.h"
 #include "admin_support.h"
 
@@ -57,6 +58,13 @@ TEST_F(BackupFile, UnusableBackupIsNoticedWhenItIsWritten) {
         change(manifest);
         EXPECT_FAILURE(write(manifest), expected);
     }
+}
+
+TEST(BackupManifest, OfAnUnsupportedVersionIsRefused) {
+    const std::string fields = R"({"format":1,"time":"noon","host":"alpha","stale":false,)"
+                               R"("arbiter_key":"","groups":{"kv":"kv"},"files":[])";
+    const std::string text = fmt::format(R"({},"checksum":{}}})", fields, crc32c(fields + "}"));
+    EXPECT_FAILURE(parse_manifest(text, nullptr), "before 0.12.0");
 }
 
 TEST_F(BackupFile, ErrorsNameTheirCause) {

@@ -1,4 +1,6 @@
-// Tests which files a backup contains, and the conversion of those of version 0.10.0.
+// Tests which files a backup contains, and how a later version adapts them.
+#include <fmt/ranges.h>
+
 #include "tests/support/temporary_directory.h"
 #include "admin/plans/host_files.h"
 #include "admin/plans/system.h"
@@ -48,109 +50,36 @@ TEST(HostFiles, IncludeReferencedKeysWithTheProtectionOfTheirDirectory) {
     EXPECT_EQ(files[1].mode, 0600u);
     EXPECT_EQ(files[2].mode, 0600u);
     EXPECT_EQ(get_document(files).version(), 2u);
-    EXPECT_TRUE(upgrade_host_files(files) == files);
+    EXPECT_TRUE(adapt_saved_settings(files).files == files);
 }
 
-constexpr char kOldKeysPath[] = "/etc/assent/clients.keys";
-constexpr char kOldEtcdPath[] = "/etc/assent-etcd/assent-etcd.conf";
-
-std::string make_key_line(const std::string& name) {
-    return name + ":" + std::string(32, 'a') + "\n";
-}
-
-HostFiles upgrade(const Section& contents_by_path) {
+TEST(SavedSettings, UnsupportedKeysAndValuesAreDroppedAndNamed) {
+    pb::ClusterSettings document = make_cluster(1).document;
+    settings::set_values(document, {{"client_port", "5408"},
+                                    {"retired_password", "secret"},
+                                    {"replication", "retired_mode"}});
     HostFiles files;
-    for (const auto& [path, contents] : contents_by_path) put_file(files, path, 0600, contents);
-    files = upgrade_host_files(files);
-    settings::validate_document(get_document(files));
-    return files;
+    put_document(files, document);
+    put_file(files, kAssentConfPath, 0644, "assent {\nport: 9\nlog_level: loud\nretired: 1\n}\n");
+
+    const SavedSettings saved = adapt_saved_settings(files);
+    settings::validate_document(get_document(saved.files));
+    EXPECT_EQ(settings::get_values(get_document(saved.files)), (Section{{"client_port", "5408"}}));
+    EXPECT_EQ(parse_assent_conf(find_contents(saved.files, kAssentConfPath), ""),
+              (Section{{"port", "9"}}));
+    ASSERT_EQ(saved.notices.size(), 4u);
+    const std::string text = fmt::format("{}", fmt::join(saved.notices, "\n"));
+    for (const char* word : {"retired_password", "retired_mode", "log_level", "\"retired\""})
+        EXPECT_PRED2(contains, text, word);
+    EXPECT_FALSE(contains(text, "secret"));
 }
 
-TEST(OldBackup, ConvertsAllSettingsAndKeys) {
-    const HostFiles files = upgrade({{kAssentConfPath, R"(assent {
-    groups: kv etcd, jobs
-    client_port: 5408
-    tls: yes
-    ack_transport: cpg
-    arbiter_1: third
-    arbiter_2: off
-    etcd {
-        application: attached
-        user: assent-etcd
-    }
-    jobs {
-        generation: 2
-        priority: 5
-        read: key:web alice alice
-    }
-    removed {
-        generation: 1
-        application: attached
-    }
-})"},
-                                     {kOldEtcdPath, R"(; a comment
-[assent-etcd]
-listen =
-TLS_Listen: [::]:2379,
-    192.0.2.1:2380
-tls_key = /etc/assent-etcd/server.key
-tls_client_ca =
-other_daemons_key = /etc/assent-etcd/peer.key
-max_request_bytes = 1536K
-#quota_bytes = 2G
-
-[node 1]
-addresses = 192.0.2.1
-agent = /usr/sbin/fence_ipmilan
-parameters =
-    ip=198.51.100.1
-    # a comment
-
-    password = a=b:{c
-)"},
-                                     {"/etc/assent-etcd/peer.key", make_key_line("peer")},
-                                     {kOldKeysPath, make_key_line("web") + make_key_line("peer")}});
-    const pb::ClusterSettings document = get_document(files);
-    EXPECT_EQ(settings::get_values(document),
-              (Section{{"groups", "kv,etcd,jobs"},
-                       {"client_port", "5408"},
-                       {"kv.write", "key:web,key:peer"},
-                       {"etcd.application", "attached"},
-                       {"etcd.user", "assent-etcd"},
-                       {"etcd.write", "key:peer"},
-                       {"jobs.read", "key:web,alice"},
-                       {"assent-etcd.max_request_bytes", "1536K"},
-                       {"assent-etcd.fence.1.addresses", "192.0.2.1"},
-                       {"assent-etcd.fence.1.agent", "/usr/sbin/fence_ipmilan"},
-                       {"assent-etcd.fence.1.parameters.ip", "198.51.100.1"},
-                       {"assent-etcd.fence.1.parameters.password", "a=b:{c"}}));
-    EXPECT_EQ(parse_assent_conf(find_contents(files, kAssentConfPath), ""),
-              (Section{{"tls", "on"},
-                       {"jobs.priority", "5"},
-                       {"assent-etcd.listen", ""},
-                       {"assent-etcd.tls_listen", "[::]:2379,192.0.2.1:2380"},
-                       {"assent-etcd.tls_key", "/etc/assent-etcd/server.key"},
-                       {"assent-etcd.other_daemons_key", "/etc/assent-etcd/peer.key"}}));
-    ASSERT_EQ(document.keys_size(), 2);
-    EXPECT_EQ(document.keys(0).secret(), std::string(16, '\xaa'));
-    EXPECT_EQ(list_paths(files),
-              (Names{"/etc/assent-etcd/peer.key", kAssentConfPath, kSettingsCopyPath}));
-}
-
-TEST(OldBackup, ReadsTheSectionOfCorosyncConf) {
-    const HostFiles files =
-        upgrade({{kCorosyncConfPath, "assent {\nclient_keys: off\nlease_ms: 0\n}\n"},
-                 {kOldKeysPath, make_key_line("unused")}});
-    EXPECT_EQ(settings::get_values(get_document(files)),
-              (Section{{"client_tls", "off"}, {"lease_ms", "0"}, {"kv.write", "key:*"}}));
-    EXPECT_TRUE(get_document(files).keys().empty());
-}
-
-TEST(OldBackup, RenamesKeysWhoseNamesHaveBecomeInvalid) {
-    const HostFiles files =
-        upgrade({{kOldKeysPath, make_key_line("web/2") + make_key_line("a b,root")}});
-    EXPECT_EQ(settings::get_values(get_document(files)),
-              (Section{{"kv.write", "key:web_2,key:a_b_root"}}));
+TEST(SavedSettings, OlderSealIsAcceptedOnlyInABackup) {
+    HostFiles files;
+    put_document(files, make_cluster(1).document);
+    files[0].contents.replace(0, 8, fmt::format("assent {}", settings::kMinBackupSealFormat));
+    EXPECT_FAILURE(get_document(files), "another version");
+    EXPECT_EQ(get_document(adapt_saved_settings(files).files).version(), 2u);
 }
 
 }  // namespace

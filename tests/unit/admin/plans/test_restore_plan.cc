@@ -78,6 +78,13 @@ TEST_F(PlanRestore, RefusesBackupThatDoesNotLoad) {
     expect_refusal("load-failed", "it needs version 2", false);
 }
 
+TEST_F(PlanRestore, ExplainsHowToRestoreTheGroupsThatLoad) {
+    const RestoreTarget healthy = target_;
+    target_.trial.set_code(pb::BAD_REQUEST);
+    facts_.targets.push_back(healthy);
+    expect_refusal("load-failed", "with -g GROUP", false);
+}
+
 TEST_F(PlanRestore, UntestedLoadNeedsForceOnlyIfTheGroupHasData) {
     target_.trial.set_code(pb::NEEDS_FORCE);
     expect_refusal("load-untested", "not tested");

@@ -136,6 +136,13 @@ TEST_F(ArbiterServer, ServesClustersOfDifferentVersions) {
     EXPECT_TRUE(one.connection.is_up() && newer.connection.is_up());
 }
 
+TEST_F(ArbiterServer, TellsAnOlderNodeWhyItIsRefused) {
+    Connection older(loop_, port_, key('a'), 1, {.version = wire::kMinArbiterVersion - 1});
+    EXPECT_TRUE(until([&] { return older.failures > 0; }));
+    EXPECT_NE(older.last_error.find("Upgrade assent on the node"), std::string::npos)
+        << older.last_error;
+}
+
 TEST_F(ArbiterServer, RejectsUnknownOrIncorrectKey) {
     net::TlsKey invalid = key('a');
     invalid.secret = key('b').secret;

@@ -261,17 +261,16 @@ TEST_F(LeasesTest, SnapshotOfAnOlderFormatIsLoadedInTheCurrentFormat) {
     EXPECT_EQ(list_leases(), (LeaseList{{7, 1}}));
 }
 
-TEST_F(LeasesTest, SnapshotOfANewerFormatIsRefused) {
-    store_->put(kFormatKey, encode_number(kFormat + 1));
+TEST_F(LeasesTest, SnapshotOfATooOldFormatIsRefused) {
+    store_->put(kFormatKey, encode_number(kMinSnapshotFormat - 1));
     write(encode_put("a", "1"));
     EXPECT_FALSE(machine_->load_snapshot_chunk(machine_->save_snapshot_chunk(1'000)->bytes));
 }
 
-TEST_F(LeasesTest, NumbersExceedTheBaseInAnOldSnapshot) {
-    store_->put(kFencingBaseKey, encode_number(7'000 << 1 | 1));
+TEST_F(LeasesTest, SnapshotOfANewerFormatIsRefused) {
+    store_->put(kFormatKey, encode_number(kFormat + 1));
     write(encode_put("a", "1"));
-    reload_from_snapshot();
-    EXPECT_EQ(open(1, "a").fencing_number(), 100'007'002u);
+    EXPECT_FALSE(machine_->load_snapshot_chunk(machine_->save_snapshot_chunk(1'000)->bytes));
 }
 
 TEST_F(LeasesTest, NumbersGrowAfterARestoreFromBackup) {
