@@ -207,6 +207,9 @@ class GroupRules {
                    "is running, but rejects this cluster's key, probably because it has lost its "
                    "state",
                    "Add it again; see \"Two nodes\" in the runbook");
+        } else if (!arbiter.refusal.empty()) {
+            report("arbiter-missing", if_unusable, "is running, but unusable: " + arbiter.refusal,
+                   "Remove that cause, after which the node connects by itself");
         } else if (!arbiter.is_reachable) {
             report("arbiter-missing", if_unusable,
                    "is unreachable from " + names_.describe(status_.node),

@@ -187,19 +187,22 @@ void ArbiterClient::handle_welcome(std::string_view frame) {
         return handle_failure("the arbiter sent a malformed welcome message");
     if (welcome.is_clone()) is_refused_as_clone_ = true;
     if (!welcome.refused().empty())
-        return handle_failure(
-            fmt::format("the arbiter refused the connection: {}", welcome.refused()));
+        return handle_failure(fmt::format("the arbiter refused the connection: {}",
+                                          welcome.refused()),
+                              /*is_refusal=*/true);
     if (welcome.arbiter() == 0) return handle_failure("the arbiter did not send its ID");
     if (welcome.version() < wire::kMinArbiterVersion || welcome.version() > options_.version)
         return handle_failure(
             fmt::format("the arbiter selected protocol version {}, which this node does not "
                         "support. Install the same version of assent on the arbiter and the nodes",
-                        welcome.version()));
+                        welcome.version()),
+            /*is_refusal=*/true);
     arbiter_ = ArbiterId(welcome.arbiter());
     is_refused_as_clone_ = false;
     failure_count_ = 0;
     loop_.cancel(timer_);
     last_error_.clear();
+    refusal_.clear();
     on_changed_(true, arbiter_, "");
 }
 
@@ -219,7 +222,8 @@ void ArbiterClient::check_timeout() {
 
 // Closes the connection, reports the failure and schedules the next attempt. The next address is
 // tried immediately. Once all addresses have failed, the delay grows exponentially.
-void ArbiterClient::handle_failure(const std::string& reason) {
+void ArbiterClient::handle_failure(const std::string& reason, bool is_refusal) {
+    constexpr size_t kMaxRefusalBytes = 256;
     const bool was_up = is_up();
     const bool was_rejected = !was_up && stream_ && stream_->was_closed_by_peer();
     rejection_count_ = was_rejected ? rejection_count_ + 1 : 0;
@@ -229,6 +233,7 @@ void ArbiterClient::handle_failure(const std::string& reason) {
     stream_.reset();
     arbiter_ = ArbiterId();
     refused_clones_.clear();
+    refusal_ = is_refusal ? reason.substr(0, kMaxRefusalBytes) : "";
     pending_requests_ = 0;
     const int64_t max_delay_us =
         std::min(options_.reconnect_min_us << std::min<size_t>(failure_count_, 20),

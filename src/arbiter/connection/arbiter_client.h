@@ -82,6 +82,9 @@ class ArbiterClient {
     // Returns whether the arbiter has closed the last attempts during the handshake, as it does if
     // it lacks the key. A single failure can also be caused by its shutdown.
     bool is_key_rejected() const { return !is_up() && rejection_count_ > 1; }
+    // Returns why the arbiter and this node have refused each other in the last attempt, for
+    // example because of their versions. Returns an empty string after any other outcome.
+    const std::string& refusal() const { return refusal_; }
     // Returns the IP addresses of any clones of this cluster that the arbiter is currently
     // rejecting.
     const std::string& refused_clones() const { return refused_clones_; }
@@ -92,7 +95,7 @@ class ArbiterClient {
     void handle_frame(std::string_view frame);
     void handle_welcome(std::string_view frame);
     void handle_notice(const wire::ArbiterNotice& notice);
-    void handle_failure(const std::string& reason);
+    void handle_failure(const std::string& reason, bool is_refusal = false);
     // Ends the current exchange, if any, if it was retransmitted or `has_response` is true.
     void check_exchange(bool has_response);
     void check_timeout();
@@ -112,6 +115,7 @@ class ArbiterClient {
     // The ID of the arbiter, or 0 while the connection is down.
     ArbiterId arbiter_;
     std::string last_error_;
+    std::string refusal_;
     bool is_refused_as_clone_ = false;
     size_t rejection_count_ = 0;
     std::string refused_clones_;

@@ -107,6 +107,7 @@ void visit(auto& field, Arbiter& value) {
     field("refused_clones", value.refused_clones, kNullIfEmpty);
     field("group_retired", value.has_retired_group)("rejects_key", value.rejects_key);
     field("duplicate_of", value.duplicate_of, kNullIfEmpty)("running_nodes", value.running_nodes);
+    field("refusal", value.refusal);
 }
 void visit(auto& field, Link& value) {
     field("node", value.node)("up", value.is_up)("address", value.address)("reason", value.reason);

@@ -104,6 +104,8 @@ struct Arbiter {
     bool rejects_key = false;
     // The nodes that the arbiter has heard from in the last few seconds.
     Nodes running_nodes;
+    // Why the last handshake was refused, for example because of the versions, or empty.
+    std::string refusal;
     std::string problem, refused_clones, duplicate_of;
 };
 

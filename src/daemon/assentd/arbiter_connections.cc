@@ -250,6 +250,7 @@ void ArbiterConnections::fill_status(const std::string& group, status::Arbiter& 
     out.refuses_this_node_as_clone = client.is_refused_as_clone();
     out.is_up_to_date &= !out.refuses_this_node_as_clone;
     out.running_nodes = found->second.running_nodes;
+    out.refusal = client.refusal();
     out.rejects_key = client.is_key_rejected();
     out.refused_clones = client.refused_clones();
     out.has_retired_group = has_retired(found->second, group);

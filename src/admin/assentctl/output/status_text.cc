@@ -260,6 +260,7 @@ std::string describe_arbiter_problem(const status::Arbiter& arbiter) {
     if (!arbiter.duplicate_of.empty())
         return fmt::format("same arbiter as {}", arbiter.duplicate_of);
     if (arbiter.rejects_key) return "rejects this cluster's key";
+    if (!arbiter.refusal.empty()) return fmt::format("NOT USABLE: {}", arbiter.refusal);
     if (!arbiter.is_reachable) return "not responding";
     if (!arbiter.problem.empty()) return fmt::format("NOT USABLE: {}", arbiter.problem);
     return arbiter.is_up_to_date ? "" : "not up to date";

@@ -155,6 +155,8 @@ TEST(Findings, ReportsMissingAndUnreachableArbiters) {
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::advice);
     observed.status.arbiters[2] = make_arbiter("fifth", false);
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::warning);
+    observed.status.arbiters[1].refusal = "it has another version";
+    EXPECT_NE(find_problems(observed)[0].cause.find("another version"), std::string::npos);
     observed.status.arbiters[2].rejects_key = true;
     EXPECT_EQ(finding_ids(observed), (Ids{"arbiter-missing", "arbiter-lacks-key"}));
 }

@@ -139,7 +139,7 @@ TEST_F(ArbiterServer, ServesClustersOfDifferentVersions) {
 TEST_F(ArbiterServer, TellsAnOlderNodeWhyItIsRefused) {
     Connection older(loop_, port_, key('a'), 1, {.version = wire::kMinArbiterVersion - 1});
     EXPECT_TRUE(until([&] { return older.failures > 0; }));
-    EXPECT_NE(older.last_error.find("Upgrade assent on the node"), std::string::npos)
+    EXPECT_NE(older.connection.refusal().find("Upgrade assent on the node"), std::string::npos)
         << older.last_error;
 }
 
