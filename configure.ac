@@ -24,7 +24,8 @@ AC_ARG_ENABLE([werror],
     [AS_HELP_STRING([--enable-werror], [treat compiler warnings as errors])],
     [], [enable_werror=no])
 AC_ARG_ENABLE([debug],
-    [AS_HELP_STRING([--enable-debug], [check the protocol invariants after every step])],
+    [AS_HELP_STRING([--enable-debug],
+        [check the preconditions in the core, and the protocol invariants after every step])],
     [], [enable_debug=no])
 AC_ARG_ENABLE([single-files],
     [AS_HELP_STRING([--enable-single-files],
@@ -187,6 +188,8 @@ AS_IF([test "x$enable_werror" = xyes], [
 ])
 AS_IF([test "x$enable_debug" = xyes],
     [ASSENT_CPPFLAGS="$ASSENT_CPPFLAGS -DASSENT_CHECK_INVARIANTS -D_GLIBCXX_ASSERTIONS"])
+AS_IF([test "x$enable_debug" = xyes || test "x$enable_fuzz" = xyes],
+    [ASSENT_CPPFLAGS="$ASSENT_CPPFLAGS -DASSENT_CHECK_PRECONDITIONS=1"])
 AC_SUBST([ASSENT_CPPFLAGS])
 AC_SUBST([ASSENT_CXXFLAGS])
 AC_SUBST([ASSENT_CFLAGS])

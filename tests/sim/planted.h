@@ -40,6 +40,11 @@ inline bool (*rarely)(uint64_t id, const char* name, std::optional<int64_t> key)
 
 }  // namespace assent::planted
 
+// The simulator checks the core's preconditions, except while a mutant is active. A precondition
+// could otherwise stop a mutant before it has shown that the simulator detects the consequences.
+#undef ASSENT_CHECK_PRECONDITIONS
+#define ASSENT_CHECK_PRECONDITIONS (assent::planted::chosen == 0)
+
 // True if this mutant is active for the run.
 #define ASSENT_MUTANT(name) \
     (assent::planted::chosen == assent::planted::compile_time_id<assent::planted::id(#name)>)

@@ -4,6 +4,7 @@
 #include <utility>
 #include <variant>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/options.h"
@@ -19,6 +20,7 @@ Outbox::Outbox(const Components& components)
       update_(components.update) {}
 
 void Outbox::send(NodeId to, Message message, PersistSeq after) {
+    ASSENT_PRECONDITION(after <= durability_.next_persist_seq());
     queue_.push_back({after, to, std::move(message)});
 }
 

@@ -7,6 +7,7 @@
 #include <variant>
 
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/departure.h"
@@ -155,6 +156,7 @@ void ArbiterClient::refresh_records(int64_t max_age_us) {
 
 void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch last_epoch,
                                   const std::map<ArbiterId, ArbiterRecord>& received_votes) {
+    ASSENT_PRECONDITION(election_.role() != Role::follower);
     const Index last_index =
         master_state_.is_master() ? prior(master_state_.epoch_entry_index()) : log_.last_index();
     send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch,
@@ -163,6 +165,7 @@ void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch las
 }
 
 bool ArbiterClient::poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter) {
+    ASSENT_PRECONDITION(log_.has_arbiters());
     const ArbiterBid bid{members};
     if (bids_.renew(bid, context_.now_us())) sessions_.forget_bids();
     send_request(bid, filter);
@@ -223,6 +226,7 @@ bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters,
 }
 
 void ArbiterClient::retire_ancestor_cluster() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     constexpr int64_t kRetirementRetryUs = 1'000'000;
     if (sessions_.all().empty() || hard_state_.cluster() != log_.config().cluster) return;
     const std::vector<EntryPtr>& configs = log_.configs();
@@ -241,6 +245,7 @@ void ArbiterClient::retire_ancestor_cluster() {
 }
 
 void ArbiterClient::retire_replaced_arbiters() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     // A replaced arbiter has usually failed, so each master tries for a limited time.
     constexpr int64_t kRetirementTimeoutUs = 600'000'000;
     const Config* previous = log_.previous_config();

@@ -5,6 +5,7 @@
 #include <variant>
 
 #include "consensus/core/arbiters/arbiter_client.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
@@ -43,6 +44,7 @@ int64_t InSyncTracker::next_deadline_us() const {
 }
 
 void InSyncTracker::review() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     if (!log_.has_arbiters()) {
         required_members_.clear();
         joining_members_.clear();
@@ -99,6 +101,7 @@ bool InSyncTracker::can_propose_sets() const {
 }
 
 bool InSyncTracker::maybe_propose_set() {
+    ASSENT_PRECONDITION(log_.has_arbiters() && can_propose_sets());
     // Propose one set at a time, and only while it can be recorded, because all members of an
     // unrecorded set are required in addition to those of the current one.
     if (!proposed_sets_.empty() &&
@@ -127,6 +130,7 @@ bool InSyncTracker::maybe_propose_set() {
 // A set can remain unrecorded for long, and must not exclude a node for a fault that has ended.
 // Replacing it requires no additional node, because the previous members are still required.
 void InSyncTracker::maybe_withdraw_exclusion() {
+    ASSENT_PRECONDITION(!proposed_sets_.empty());
     if (proposed_sets_.size() > 2 || is_recorded(proposed_sets_.back()) ||
         !arbiters_.is_majority_connected())
         return;
@@ -166,6 +170,7 @@ void InSyncTracker::send_newest_set() {
 }
 
 void InSyncTracker::propose_set(std::vector<Member> members) {
+    ASSENT_PRECONDITION(!members.empty());
     update_.log_debug("proposing the in-sync set: {}", describe(node_ids_of(members)));
     const uint64_t generation =
         proposed_sets_.empty() ? 1 : proposed_sets_.back().set.generation + 1;
@@ -348,6 +353,7 @@ void InSyncTracker::handle_config_changed() {
 
 void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& request,
                                             const event::ArbiterResponse& response) {
+    ASSENT_PRECONDITION(master_state_.is_master());
     schedule_review();
     // An arbiter that has been restored from a backup no longer has the sets that it acknowledged.
     for (ProposedSet& proposed : proposed_sets_) {

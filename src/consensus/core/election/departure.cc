@@ -6,6 +6,7 @@
 
 #include "consensus/core/arbiters/arbiter_client.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/election.h"
@@ -70,6 +71,7 @@ void Departure::advance() {
 }
 
 void Departure::close_epoch() {
+    ASSENT_PRECONDITION(master_state_.is_master() && log_.has_arbiters());
     // A master that has sent no set has decided only with majorities, so the arbiters' record is
     // still valid. Otherwise the members stay the same, because they are the evidence of which
     // applications have accepted the confirmed writes (rule R7).
@@ -98,6 +100,7 @@ EpochEnd Departure::describe_end() const {
 }
 
 void Departure::send_closing_set() {
+    ASSENT_PRECONDITION(closing_set_ && closing_set_->end);
     const auto has_recorded = [this](ArbiterId id) {
         const ArbiterSession* session = arbiters_.find_connected(id);
         return session && session->record.in_sync == *closing_set_;

@@ -77,6 +77,7 @@ bool Election::enter_epoch(const Header& header, Epoch epoch) {
 }
 
 bool Election::follow_master(const Header& header, Epoch epoch) {
+    ASSENT_PRECONDITION(header.from != options_.node);
     if (!enter_epoch(header, epoch)) {
         // A STATUS tells a deposed master about the higher ballot.
         if (epoch < hard_state_.ballot()) stale_.invalidate_status();
@@ -134,12 +135,14 @@ void Election::reset_follower_state() {
 }
 
 void Election::handle_mastership_ended() {
+    ASSENT_PRECONDITION(!master_state_.is_master());
     reset_follower_state();
     reports_.clear();
     status_sender_.start_round();
 }
 
 void Election::forget_master(const LogText& cause) {
+    ASSENT_PRECONDITION(!master_state_.is_master());
     if (master_state_.master()) update_.log("no master: {}", cause);
     master_state_.set_master(NodeId());
     restart_round();
@@ -448,6 +451,7 @@ int64_t Election::next_deadline_us() const {
 // The candidate
 
 void Election::start_election(bool is_handover, const LogText& cause) {
+    ASSENT_PRECONDITION(is_eligible());
     Campaign campaign(hard_state_.self());
     campaign.has_most_recent_ledger = has_most_recent_ledger();
     campaign.is_handover = campaign.expects_unreported_votes = is_handover;
@@ -487,6 +491,7 @@ void Election::advance_campaign() {
 }
 
 void Election::become_master() {
+    ASSENT_PRECONDITION(campaign_ && campaign_->tally.has_won(log_.config()));
     const VoteTally tally = std::move(campaign_->tally);
     campaign_.reset();
     deferred_requests_.clear();
@@ -529,6 +534,7 @@ void Election::handle_vote(const Header& header, const Vote& vote) {
 }
 
 void Election::handle_refusal(const Header& header, const Vote& vote) {
+    ASSENT_PRECONDITION(campaign_ && vote.epoch == hard_state_.ballot());
     update_.log("node {} denied its vote: it is at epoch {}, and its last entry is {}", header.from,
                 vote.ballot, vote.last);
     if (!view_.is_group_member(header)) return;
@@ -548,6 +554,7 @@ void Election::record_arbiter_vote(ArbiterId id, const ArbiterRecord& record) {
 }
 
 void Election::handle_arbiter_response(const ArbiterRecord& record, bool is_granted) {
+    ASSENT_PRECONDITION(!master_state_.is_master());
     if (!campaign_) return;
     if (record.min_vote_epoch() > hard_state_.ballot()) {
         // The arbiter has moved to a higher epoch, so the next campaign must use a higher one too.
@@ -559,6 +566,7 @@ void Election::handle_arbiter_response(const ArbiterRecord& record, bool is_gran
 }
 
 bool Election::can_still_win() const {
+    ASSENT_PRECONDITION(campaign_);
     const auto may_vote = [this](const Voter& voter) {
         if (voter.node == options_.node) return true;
         const bool may_respond = reports_.contains(voter.node) ||
@@ -588,6 +596,7 @@ void Election::abandon_campaign_if_lost() {
 // A campaign that cannot be won is abandoned before it times out. This node may be the only one
 // that can win an election, and if it waited, other candidates would repeatedly preempt it.
 void Election::abandon_campaign(const LogText& cause) {
+    ASSENT_PRECONDITION(campaign_);
     update_.log("cannot be elected in epoch {}: {}", hard_state_.ballot(), cause);
     campaign_.reset();
     postponed_until_us_ = context_.now_us() + context_.draw_delay_us(2 * kRankDelayUs);
@@ -674,6 +683,7 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
 }
 
 void Election::cast_vote(const Header& header, const VoteRequest& request) {
+    ASSENT_PRECONDITION(request.last >= log_.last());
     // A new node joins the candidate's cluster if the first CONFIG names it as a voter (rule R9).
     const bool is_new_node = !hard_state_.cluster() && !log_.last_index();
     const Config* first_config =

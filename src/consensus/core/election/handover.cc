@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/election/mastership.h"
@@ -40,6 +41,7 @@ void Handover::begin_mastership() {
 }
 
 void Handover::start(NodeId successor, const LogText& cause, Token token) {
+    ASSENT_PRECONDITION(master_state_.is_master() && successor != options_.node);
     update_.log("handing over to node {}: {}", successor, cause);
     heartbeats_.send();
     attempt_ = Attempt{successor, token, context_.now_us() + options_.master_timeout_us,
@@ -76,6 +78,7 @@ void Handover::cancel_request(Token token) {
 }
 
 void Handover::abandon_successor() {
+    ASSENT_PRECONDITION(attempt_);
     update_.log("handover cancelled: node {} did not respond or catch up in time",
                 attempt_->successor);
     const Attempt failed = *attempt_;
@@ -89,6 +92,7 @@ void Handover::abandon_successor() {
 }
 
 bool Handover::maybe_complete() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     if (!attempt_) return false;
     const NodeId successor = attempt_->successor;
     const FollowerProgress* follower = progress_.find_node(successor);
@@ -137,6 +141,7 @@ void Handover::handle_move_master(const event::MoveMaster& request) {
 }
 
 void Handover::handle_tick() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     const int64_t now_us = context_.now_us();
     if (attempt_ && (now_us >= attempt_->deadline_us || !view_.contains(attempt_->successor) ||
                      suitability_.is_silent(attempt_->successor)))
@@ -149,6 +154,7 @@ void Handover::handle_tick() {
 }
 
 bool Handover::is_ready_successor(NodeId successor, int64_t max_silence_us) const {
+    ASSENT_PRECONDITION(progress_.find_node(successor) && peers_.latest_status(successor));
     const FollowerProgress& follower = *progress_.find_node(successor);
     const SuitabilityScore score = suitability_.score(successor, *peers_.latest_status(successor));
     const bool is_keeping_up = !progress_.is_lagging(follower) &&
@@ -190,6 +196,7 @@ void Handover::maybe_hand_over_for_packet_loss() {
 }
 
 void Handover::maybe_hand_over_for_local_problem() {
+    ASSENT_PRECONDITION(!attempt_);
     // A slow disk counts only if it stays slow and this master is not new, so that a brief stall
     // does not make mastership move back and forth.
     constexpr int64_t kMinSlowDiskUs = 3'000'000;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/options.h"
@@ -50,6 +51,7 @@ void MasterState::record_master_contact() { last_master_contact_us_ = context_.n
 
 void MasterState::begin_mastership(std::vector<Member> electors,
                                    std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
+    ASSENT_PRECONDITION(!is_master_ && master_ == options_.node);
     is_master_ = true;
     started_at_us_ = context_.now_us();
     epoch_entry_index_ = next(log_.last_index());

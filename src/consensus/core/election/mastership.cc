@@ -5,6 +5,7 @@
 
 #include "consensus/core/arbiters/arbiter_client.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/handover.h"
@@ -42,6 +43,7 @@ Mastership::Mastership(const Components& components)
 
 void Mastership::begin(std::vector<Member> electors,
                        std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
+    ASSENT_PRECONDITION(hard_state_.voted_for() == options_.node && hard_state_.is_durable());
     update_.log("became master of epoch {} at {}", hard_state_.ballot(), log_.last());
     master_state_.begin_mastership(std::move(electors), std::move(arbiter_votes));
     proposer_.begin_mastership();
@@ -61,6 +63,7 @@ void Mastership::begin(std::vector<Member> electors,
 }
 
 void Mastership::end(const LogText& cause) {
+    ASSENT_PRECONDITION(master_state_.is_master());
     update_.log("no longer master of epoch {}: {}", hard_state_.ballot(), cause);
     update_.report_step_down();
     master_state_.end_mastership();
@@ -102,6 +105,7 @@ void Mastership::revoke_unstored_epoch() {
 }
 
 void Mastership::handle_tick() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     heartbeats_.send_if_due();
     read_lease_grantor_.maybe_shorten_startup_wait();
     arbiters_.retire_ancestor_cluster();

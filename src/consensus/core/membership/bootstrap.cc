@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "consensus/core/arbiters/arbiter_client.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
@@ -121,11 +122,13 @@ Reason Bootstrap::explain_wait() const {
 }
 
 void Bootstrap::bootstrap_with_all_nodes() {
+    ASSENT_PRECONDITION(are_all_nodes_ready() && is_initiator());
     bootstrap_from_nodelist({"all {} nodes of the nodelist are present and have empty ledgers",
                              view_.nodelist().size()});
 }
 
 void Bootstrap::bootstrap_from_nodelist(const LogText& cause) {
+    ASSENT_PRECONDITION(can_bootstrap());
     Config config;
     config.cluster = options_.new_cluster_id;
     config.arbiter_key = options_.new_arbiter_key;
@@ -142,6 +145,7 @@ void Bootstrap::bootstrap_from_nodelist(const LogText& cause) {
 }
 
 void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
+    ASSENT_PRECONDITION(!hard_state_.cluster() && !log_.last_index());
     const Ancestor& snapshot = request.ancestor;
     Config config;
     config.cluster = request.cluster;
@@ -296,6 +300,7 @@ void Bootstrap::handle_recover_request(const event::Recover& request) {
 }
 
 void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
+    ASSENT_PRECONDITION(hard_state_.cluster() && view_.is_quorate());
     // The new entries need an epoch of their own, because the master of the current epoch may have
     // created different entries at the same indexes (rule R9).
     election_.raise_ballot(next(hard_state_.ballot()), options_.node,

@@ -4,6 +4,7 @@
 #include <functional>
 #include <variant>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/voter_sets.h"
@@ -70,6 +71,7 @@ bool PeerTable::admit(const event::MessageReceived& received) {
 }
 
 bool PeerTable::admit_incarnation(Peer& peer, const event::MessageReceived& received) {
+    ASSENT_PRECONDITION(peer.incarnation() != received.header.incarnation);
     constexpr size_t kMaxDroppedIncarnations = 16;
     const Header& header = received.header;
     // CPG may deliver a message from an old process after a connection has delivered one from its
@@ -99,6 +101,7 @@ bool PeerTable::drop(const char* cause, const event::MessageReceived& received) 
 }
 
 bool PeerTable::record_status(const Header& header, const Status& status) {
+    ASSENT_PRECONDITION(header.from != options_.node);
     if (!peers_by_node_[header.from].advance_status_sequence(header.sequence)) return false;
     latest_statuses_[header.from] = status;
     return true;

@@ -9,6 +9,7 @@
 
 #include "consensus/core/arbiters/arbiter_client.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/event.h"
@@ -81,6 +82,7 @@ bool Reconfiguration::is_self_removed() const {
 }
 
 void Reconfiguration::maybe_propose_config() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     if (context_.now_us() < next_check_us_) return;
     next_check_us_ = context_.next_tick_us(options_.heartbeat_us);
     blocked_changes_.clear();
@@ -115,6 +117,7 @@ bool Reconfiguration::is_config_stored() const {
 }
 
 Config Reconfiguration::plan_next_change() {
+    ASSENT_PRECONDITION(log_.config().outgoing.empty());
     Config config = log_.config();
     if (!is_config_stored() || view_.nodelist().empty()) return config;
     // A cluster that was created before arbiters were supported has no key for them yet.
@@ -145,6 +148,7 @@ Config Reconfiguration::plan_next_change() {
 }
 
 Config Reconfiguration::plan_joint_config_exit() const {
+    ASSENT_PRECONDITION(!log_.config().outgoing.empty());
     Config config = log_.config();
     const bool can_complete = is_config_stored() && are_new_arbiters_ready();
     if (!can_complete) {
@@ -212,6 +216,7 @@ bool Reconfiguration::can_decide_writes(const VoterSet& voter_set) const {
 }
 
 std::vector<Voter> Reconfiguration::plan_voters() {
+    ASSENT_PRECONDITION(is_config_stored() && !view_.nodelist().empty());
     const std::vector<Voter>& current_voters = log_.config().voters;
     std::vector<Voter> voters;
     bool any_node_catching_up = false;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/cluster_view.h"
@@ -64,6 +65,7 @@ void Heartbeats::send_if_due() {
 }
 
 void Heartbeats::send() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     constexpr size_t kMaxRememberedHeartbeats = 64;
     ++last_id_;
     sent_heartbeats_.push_back({last_id_, context_.clock(), outcomes_.unstored_bytes()});
@@ -146,6 +148,7 @@ const Heartbeats::SentHeartbeat* Heartbeats::find_sent_heartbeat(uint64_t id) co
 }
 
 void Heartbeats::record_quorum_response(const SentHeartbeat& heartbeat, int64_t base_us) {
+    ASSENT_PRECONDITION(heartbeat.id <= quorum_acknowledged_id());
     proved_us_ = std::max(proved_us_, heartbeat.sent_at.raw_us);
     if (heartbeat.sent_at.raw_us <= last_quorum_contact_us_) return;
     last_quorum_contact_us_ = heartbeat.sent_at.raw_us;

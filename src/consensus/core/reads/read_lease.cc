@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/cluster_view.h"
@@ -76,6 +77,7 @@ std::vector<Voter> ReadLease::grantors(Now now) const {
 
 void ReadLease::record_grant(NodeId node, bool is_delegated_grant, uint64_t heartbeat_id,
                              Now sent_at) {
+    ASSENT_PRECONDITION(master_state_.is_master() && heartbeat_id <= heartbeats_.last_id());
     const auto reconnect = last_id_before_reconnect_.find(node);
     const bool predates_connection =
         reconnect != last_id_before_reconnect_.end() && heartbeat_id <= reconnect->second;
@@ -97,6 +99,7 @@ void ReadLease::grant_to_self() {
 // and revoke its grant early (see ReadLeaseGrantor::revoke_if_holder_exited()). The master must
 // therefore rely on a grant only while the connection stays open (rule R8).
 void ReadLease::handle_connections_changed() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     const std::vector<NodeId>& current = view_.connections();
     std::vector<NodeId> changed;
     std::set_symmetric_difference(known_connections_.begin(), known_connections_.end(),

@@ -2,6 +2,7 @@
 
 #include <optional>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
@@ -24,6 +25,7 @@ void ReadLeaseGrantor::start() {
 }
 
 bool ReadLeaseGrantor::handle_request(const Header& header, const Heartbeat& heartbeat) {
+    ASSENT_PRECONDITION(heartbeat.epoch == hard_state_.ballot());
     // The limit keeps a faulty master from blocking elections indefinitely.
     constexpr uint64_t kMaxReadLeaseUs = 60'000'000;
     const bool is_acceptable =
@@ -53,6 +55,7 @@ void ReadLeaseGrantor::maybe_shorten_startup_wait() {
 // A process that has exited serves no reads, so waiting for its lease would only delay the election
 // (rule R8). Its application may still serve reads under a delegated grant (rule R17).
 void ReadLeaseGrantor::revoke_if_holder_exited(NodeId node) {
+    ASSENT_PRECONDITION(peers_.find(node));
     const Incarnation exited = peers_.find(node)->exited_incarnation();
     if (!exited || !promise_.is_held_by(node, exited, context_.now_us())) return;
     update_.log_debug("assentd on node {} has exited, so its read lease has ended", node);

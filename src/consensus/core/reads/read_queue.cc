@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/reads/heartbeats.h"
@@ -46,6 +47,7 @@ void ReadQueue::handle_read(Token token) {
 }
 
 void ReadQueue::release_ready_reads() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     if (waiting_reads_.empty() || !is_confirm_index_current()) return;
     const uint64_t acknowledged_id = heartbeats_.quorum_acknowledged_id();
     const bool has_read_lease = read_lease_.is_valid(context_.clock());

@@ -10,6 +10,7 @@
 
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/voter_sets.h"
 #include "consensus/core/options.h"
@@ -35,6 +36,7 @@ Canceller::Canceller(const Components& components)
       proposer_(components.proposer) {}
 
 void Canceller::cancel_rejected_writes() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     constexpr size_t kMaxCancelsPerBatch = 64;
     if (!proposer_.can_propose()) return;
     std::vector<std::shared_ptr<Entry>> batch;
@@ -88,6 +90,7 @@ bool Canceller::is_blocked_by_rejections(Index index) const {
 }
 
 bool Canceller::is_provably_unconfirmed(Index index, LostAcceptances lost) const {
+    ASSENT_PRECONDITION(index > outcomes_.confirm_index());
     // No earlier master has seen an entry of the current epoch.
     if (log_.epoch_at(index) == hard_state_.ballot()) return true;
     // Another host has seen the entry confirmed, so the voters have forgotten their acceptance.

@@ -1,5 +1,6 @@
 #include "consensus/core/replication/directive_proposer.h"
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
@@ -43,6 +44,7 @@ bool DirectiveProposer::can_propose() const {
 
 std::shared_ptr<Entry> DirectiveProposer::make_history_entry(int64_t wall_ms,
                                                              uint64_t min_fencing_number) {
+    ASSENT_PRECONDITION(can_propose());
     auto entry = proposer_.make_entry(EntryKind::history);
     entry->data = std::to_string(context_.draw_random());
     entry->fencing_number =
@@ -170,6 +172,7 @@ void DirectiveProposer::handle_accept_loss(const event::AcceptLoss& request) {
 }
 
 void DirectiveProposer::advance_accept_request() {
+    ASSENT_PRECONDITION(accept_request_);
     if (!master_state_.is_master()) {
         if (acknowledgement_ || master_state_.has_live_master() || trust_.missing())
             cancel_request(accept_request_);

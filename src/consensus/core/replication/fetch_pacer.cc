@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/update.h"
 
 namespace assent::core {
@@ -46,6 +47,7 @@ std::optional<int64_t> FetchPacer::response_time_us(uint64_t id, int64_t now_us)
 }
 
 void FetchPacer::complete_request(int64_t response_us) {
+    ASSENT_PRECONDITION(outstanding_request_);
     timeout_us_ = 4 * response_us;
     end_pipeline();
     outstanding_request_.reset();
@@ -96,6 +98,7 @@ void FetchPacer::adjust_piece_size(int64_t response_us, uint64_t bytes, int64_t 
 // grows as long as it is what limits the throughput. Beyond that point, it limits how long
 // heartbeats wait behind the pieces.
 void FetchPacer::record_pipelined_piece(int64_t now_us, uint64_t bytes, int64_t master_timeout_us) {
+    ASSENT_PRECONDITION(is_pipelining());
     constexpr int64_t kProcessingTimeUs = 100'000;  // allows for reading and appending a piece
     // The piece size applies whenever a request is served without a pipeline.
     adjust_piece_size(now_us - outstanding_request_->sent_us, bytes, master_timeout_us);
@@ -114,6 +117,7 @@ void FetchPacer::record_pipelined_piece(int64_t now_us, uint64_t bytes, int64_t 
 }
 
 FetchPacer::Request FetchPacer::continue_pipeline(int64_t now_us) {
+    ASSENT_PRECONDITION(is_pipelining());
     outstanding_request_ = OutstandingRequest{now_us, now_us + timeout_us_};
     return {last_id_, piece_bytes_, window_bytes_};
 }

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
@@ -42,6 +43,7 @@ void FetchServer::handle_fetch(const Header& header, const Fetch& fetch) {
 }
 
 void FetchServer::serve_as_master(NodeId requester, const Fetch& fetch) {
+    ASSENT_PRECONDITION(master_state_.is_master() && fetch.epoch == hard_state_.ballot());
     constexpr int64_t kMaxDeferralUs = 1'000'000;
     const Position previous = find_common_position(fetch);
     if (start_serving(requester, fetch, previous)) return;
@@ -53,6 +55,7 @@ void FetchServer::serve_as_master(NodeId requester, const Fetch& fetch) {
 }
 
 void FetchServer::serve_as_follower(NodeId requester, const Fetch& fetch) {
+    ASSENT_PRECONDITION(!master_state_.is_master() && fetch.epoch == hard_state_.ballot());
     if (!follower_.matched_index()) return;
     Position previous = find_common_position(fetch);
     if (start_serving(requester, fetch, previous)) return;
@@ -118,6 +121,7 @@ bool FetchServer::start_serving(NodeId requester, const Fetch& fetch, const Posi
 }
 
 void FetchServer::start_read(const ReadEntriesRequest& read) {
+    ASSENT_PRECONDITION(read.first_index <= read.last_index && read.last_index <= servable_index());
     // On a slow disk the requester may time out and repeat its request. The pending read serves the
     // repeated request too, whereas a second read would only queue behind the first.
     constexpr int64_t kReadRetryUs = 60'000'000;
@@ -174,6 +178,7 @@ void FetchServer::handle_entries_read(event::EntriesRead& result) {
 }
 
 std::optional<FetchServer::SentPiece> FetchServer::send_entries(event::EntriesRead& result) {
+    ASSENT_PRECONDITION(result.epoch == hard_state_.ballot());
     if (result.entries.empty()) return std::nullopt;
     // The ledger may have been truncated while the read was in progress.
     const Index limit = servable_index();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
@@ -83,6 +84,7 @@ void Follower::handle_propose(const Header& header, Propose& proposal) {
 }
 
 bool Follower::append_entries(const Position& previous, const std::vector<EntryPtr>& entries) {
+    ASSENT_PRECONDITION(log_.contains(previous));
     Index last_matching = previous.index;
     for (const EntryPtr& entry : entries) {
         if (entry->index != next(last_matching) || entry->epoch > hard_state_.ballot())
@@ -104,6 +106,7 @@ bool Follower::append_entries(const Position& previous, const std::vector<EntryP
 }
 
 bool Follower::truncate_conflict(Index from, Epoch master_entry_epoch) {
+    ASSENT_PRECONDITION(from <= log_.last_index());
     if (!trust_.verify_truncation(from)) return false;
     // The entries are undecided, so the master's version wins (rule R3; Raft paper, section 5.3).
     const Epoch local_epoch = *log_.epoch_at(from);
@@ -181,6 +184,7 @@ void Follower::append_buffered_proposals() {
 }
 
 void Follower::handle_persisted() {
+    ASSENT_PRECONDITION(!master_state_.is_master());
     update_fetch_pause();
     append_buffered_pieces();
     // Resume only the proposals that were waiting for the disk. A proposal that did not match this
@@ -253,6 +257,7 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
 }
 
 void Follower::record_master_durability(NodeId master, const Heartbeat& heartbeat) {
+    ASSENT_PRECONDITION(heartbeat.epoch == hard_state_.ballot());
     // The heartbeat contains the master's durable index but not the epoch of that entry. At or
     // above the stored index, the entry belongs to the master's own epoch (rule R6). Below it, the
     // epoch is known only if this ledger matches the master's.
@@ -362,6 +367,7 @@ void Follower::handle_entries(const Header& header, Entries& response) {
 }
 
 bool Follower::append_fetched_entries(const Entries& response) {
+    ASSENT_PRECONDITION(response.epoch == hard_state_.ballot());
     if (!response.entries.empty()) {
         epoch_state_.skip_target = response.skip_target;
         epoch_state_.server_last_index = response.last.index;
@@ -375,6 +381,7 @@ void Follower::update_fetch_pause() {
 }
 
 void Follower::handle_pipelined_piece(NodeId server, Entries&& response) {
+    ASSENT_PRECONDITION(!response.entries.empty() && !response.compaction_point);
     const uint64_t bytes = total_accounted_bytes(response.entries);
     if (pacer_.is_pipelining())
         pacer_.record_pipelined_piece(context_.now_us(), bytes, options_.master_timeout_us);
@@ -439,6 +446,7 @@ void Follower::abandon_pipeline() {
 }
 
 void Follower::handle_tick() {
+    ASSENT_PRECONDITION(!master_state_.is_master());
     // If no FETCH can be sent now, a later heartbeat reveals the gap again.
     if (pacer_.expire_pause(context_.now_us())) maybe_fetch({});
     if (pacer_.expire_request(context_.now_us())) maybe_fetch({"the previous fetch timed out"});

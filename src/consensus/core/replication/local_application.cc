@@ -157,6 +157,7 @@ void LocalApplication::retry_rejected_entries() {
 // A response applies to one particular entry, so it must not carry over to a different entry that
 // later takes the same index (rule R5).
 void LocalApplication::truncate_from(Index from) {
+    ASSENT_PRECONDITION(from > outcomes_.delivered_index());
     accepted_index_ = std::min(accepted_index_, prior(from));
     prepare_log_.truncate_from(from);
     update_.withdraw_prepares_from(from);

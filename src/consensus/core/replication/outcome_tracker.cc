@@ -3,6 +3,7 @@
 #include <optional>
 #include <utility>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/storage/durability.h"
 #include "consensus/core/storage/log.h"
@@ -108,6 +109,8 @@ void OutcomeTracker::deliver_decided_entries() {
 }
 
 void OutcomeTracker::deliver_entry(Index index, Index stored) {
+    ASSENT_PRECONDITION(index == next(delivered_index_) && index <= confirm_index_);
+    ASSENT_PRECONDITION(stored >= index && stored <= durability_.durable_index());
     DecidedEntry decided{log_.entry(index), find_stored_cancel(index, stored)};
     const Entry& entry = *decided.entry;
     const EntryPtr& cancel = decided.cancel;
@@ -152,11 +155,13 @@ const SequenceWindow<OutcomeTracker::PendingWrite>& OutcomeTracker::pending_writ
 }
 
 void OutcomeTracker::begin_mastership() {
+    ASSENT_PRECONDITION(pending_writes_.empty());
     for (Index index = next(delivered_index_); index <= log_.last_index(); index = next(index))
         add_pending_write(*log_.entry(index));
 }
 
 void OutcomeTracker::add_pending_write(const Entry& entry) {
+    ASSENT_PRECONDITION(entry.index > delivered_index_);
     const auto id = write_id_of(entry);
     if (!id) return;
     const uint32_t hash = entry.kind == EntryKind::write ? hash_write_data(entry.data) : 0;
@@ -221,6 +226,7 @@ void OutcomeTracker::reset_to(const CompactionPoint& point) {
 }
 
 void OutcomeTracker::add_waiter(Index index, Token token) {
+    ASSENT_PRECONDITION(index > delivered_index_);
     const auto is_earlier = [index](const auto& waiter) { return waiter.first <= index; };
     const bool is_last = waiters_.empty() || is_earlier(waiters_.back());
     waiters_.emplace(is_last ? waiters_.end()

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/election/mastership.h"
@@ -67,6 +68,7 @@ void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
 }
 
 void ProgressTracker::advance_indexes() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     const Index stored = quorum_index(&Progress::durable, storage_.matched_durable_index());
     // Do not advance until a quorum has stored this master's EPOCH entry. An entry from an earlier
     // epoch can still be overwritten by a later master even when a majority has it, so counting its
@@ -93,6 +95,7 @@ Index ProgressTracker::quorum_index(Index Progress::*field, Index own_index) con
 }
 
 void ProgressTracker::advance_confirm_index(Index accepted) {
+    ASSENT_PRECONDITION(master_state_.is_epoch_entry_stored());
     const Index stored = outcomes_.stored_index();
     const Index old_confirm = outcomes_.confirm_index();
     Index new_confirm = old_confirm;
@@ -160,6 +163,7 @@ bool ProgressTracker::is_confirm_index_stalled() const {
 }
 
 FollowerProgress* ProgressTracker::record_contact(const Header& header) {
+    ASSENT_PRECONDITION(master_state_.is_master() && header.from != options_.node);
     constexpr size_t kMaxFollowers = 256;
     if (followers_.size() >= kMaxFollowers && !followers_.contains(header.from)) return nullptr;
     FollowerProgress& follower = followers_[header.from];
@@ -180,6 +184,7 @@ FollowerProgress* ProgressTracker::record_contact(const Header& header) {
 
 const FollowerProgress* ProgressTracker::record_heartbeat_response(
     const Header& header, const HeartbeatResponse& response) {
+    ASSENT_PRECONDITION(response.epoch == hard_state_.ballot());
     FollowerProgress* follower = record_contact(header);
     if (!follower) return nullptr;
     if (response.id > heartbeats_.last_id() || response.id <= follower->last_heartbeat_id)
@@ -225,7 +230,10 @@ void ProgressTracker::measure_lag() {
     }
 }
 
-void ProgressTracker::begin_mastership() { last_progress_us_ = context_.now_us(); }
+void ProgressTracker::begin_mastership() {
+    ASSENT_PRECONDITION(followers_.empty());
+    last_progress_us_ = context_.now_us();
+}
 
 void ProgressTracker::end_mastership() {
     followers_.clear();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/handover.h"
@@ -108,6 +109,7 @@ std::optional<size_t> Proposer::find_urgent_position() const {
 }
 
 bool Proposer::resolve_duplicate(Token token, const WriteId& id, const std::string* data) {
+    ASSENT_PRECONDITION(master_state_.is_master());
     if (id.client.random == 0) return false;  // an anonymous write cannot be recognized
     const auto has_different_data = [data](uint32_t hash) {
         return data && hash && hash != hash_write_data(*data);
@@ -147,6 +149,7 @@ bool Proposer::resolve_duplicate(Token token, const WriteId& id, const std::stri
 }
 
 void Proposer::propose_queued_writes() {
+    ASSENT_PRECONDITION(master_state_.is_master() || queue_.empty());
     if (queue_.empty()) return;
     if (const Reason no_space = voter_health_.explain_lack_of_space()) {
         refuse_writes(ResponseKind::busy, no_space, voter_health_.has_space_for_deletes());
@@ -197,6 +200,7 @@ bool Proposer::can_transport(const std::string& data) const {
 }
 
 std::vector<std::shared_ptr<Entry>> Proposer::take_batch(uint64_t max_bytes) {
+    ASSENT_PRECONDITION(can_propose());
     std::vector<std::shared_ptr<Entry>> batch;
     batch.reserve(std::min<size_t>(queue_.size(), 1024));
     uint64_t batch_bytes = 0;
@@ -298,6 +302,8 @@ std::shared_ptr<Entry> Proposer::make_replacement_cancel(const WriteId& id, size
 }
 
 void Proposer::propose(const std::vector<std::shared_ptr<Entry>>& batch) {
+    ASSENT_PRECONDITION(master_state_.is_master());
+    ASSENT_PRECONDITION(!batch.empty() && batch.back()->epoch == hard_state_.ballot());
     Propose proposal;
     proposal.epoch = hard_state_.ballot();
     proposal.previous = log_.last();
@@ -323,6 +329,7 @@ void Proposer::retire_stored_proposals() {
 }
 
 void Proposer::resend_unstored_entries() {
+    ASSENT_PRECONDITION(master_state_.is_master());
     const Index last_inherited(master_state_.epoch_entry_index().value - 1);
     Propose proposal{hard_state_.ballot(),
                      log_.position_at(std::max(outcomes_.stored_index(), last_inherited)),
@@ -421,7 +428,10 @@ int64_t Proposer::next_deadline_us() const {
     return !queue_.empty() && allowed_us > context_.now_us() ? allowed_us : kNever;
 }
 
-void Proposer::begin_mastership() { outcomes_.begin_mastership(); }
+void Proposer::begin_mastership() {
+    ASSENT_PRECONDITION(queue_.empty() && in_flight_.empty());
+    outcomes_.begin_mastership();
+}
 
 void Proposer::end_mastership() {
     outcomes_.end_mastership();

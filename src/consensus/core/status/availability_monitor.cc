@@ -7,6 +7,7 @@
 
 #include "consensus/core/arbiters/arbiter_client.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/handover.h"
@@ -260,6 +261,7 @@ Reason AvailabilityMonitor::explain_election_obstacle() const {
 }
 
 WriteAvailability AvailabilityMonitor::evaluate_without_master() const {
+    ASSENT_PRECONDITION(!master_state_.has_live_master());
     if (log_.config().voters.empty()) {
         const Reason wait = trust_.explain_wait();
         return lasting_outage(wait ? wait : Reason{ReasonCode::ledger_empty});
@@ -391,6 +393,7 @@ Reason AvailabilityMonitor::explain_missing_voters() const {
 }
 
 Reason AvailabilityMonitor::explain_entry_in_doubt() const {
+    ASSENT_PRECONDITION(master_state_.is_master());
     const Index index = next(outcomes_.confirm_index());
     const bool is_rejected = !holds_for_all_voters(log_.config(), [&](const Voter& voter) {
         return !canceller_.is_rejected_by(voter, index);

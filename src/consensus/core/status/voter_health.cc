@@ -4,6 +4,7 @@
 
 #include "consensus/core/arbiters/arbiter_client.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/election/suitability.h"
@@ -53,6 +54,7 @@ ProblemKind VoterHealth::diagnose(const Voter& voter) const {
 }
 
 ProblemKind VoterHealth::diagnose_progress(const Voter& voter) const {
+    ASSENT_PRECONDITION(master_state_.is_master());
     constexpr int kMaxMissedHeartbeats = 5;
     const bool is_self = voter.node == options_.node;
     const FollowerProgress* follower = progress_.find(voter);

@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/options.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
@@ -107,6 +108,7 @@ bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& 
 }
 
 void Compaction::install_point(const CompactionPointPtr& point) {
+    ASSENT_PRECONDITION(point->position.index > outcomes_.confirm_index());
     update_.withdraw_all_prepares(next(outcomes_.delivered_index()));
     outcomes_.reset_to(*point);
     application_.reset_to(point->position.index);

@@ -138,6 +138,7 @@ void Log::truncate_from(Index from) {
 }
 
 void Log::release(Index upto) {
+    ASSENT_PRECONDITION(upto <= last_.index);
     while (!entries_.empty() && first_in_memory_ <= upto) {
         released_bytes_ = cumulative_bytes_.front();
         released_fencing_number_ = entries_.front()->fencing_number;

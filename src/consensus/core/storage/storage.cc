@@ -50,6 +50,7 @@ bool Storage::has_space_for(const Entry& entry) const {
 void Storage::start() { stamp_clock_.restart(context_.now_us()); }
 
 void Storage::append(const EntryPtr& entry) {
+    ASSENT_PRECONDITION(entry->epoch <= hard_state_.ballot());
     log_.append(entry);
     if (entry->stamp) stamp_clock_.record_append(entry->epoch, context_.now_us());
     appended_entries_.push_back(entry);
@@ -125,6 +126,7 @@ void Storage::report_invalidated_cancel_target(Index target) {
 }
 
 void Storage::save_compaction_point(const CompactionPointPtr& point) {
+    ASSENT_PRECONDITION(point->position.index <= outcomes_.delivered_index());
     new_compaction_point_ = point;
 }
 

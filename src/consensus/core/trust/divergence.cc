@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "consensus/core/arbiters/arbiter_client.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/cluster_view.h"
@@ -99,6 +100,7 @@ bool LedgerTrust::verify_truncation(Index from) {
 }
 
 bool LedgerTrust::verify_outcomes_unchanged(const Entry& entry) {
+    ASSENT_PRECONDITION(entry.index == next(log_.last_index()));
     const Index changed = find_outcome_changed_by(entry);
     if (!changed) return true;
     handle_outcome_conflict(changed);
@@ -179,6 +181,7 @@ void LedgerTrust::report_master_rollback(Index index) {
 // Comparing with a compacted history
 
 bool LedgerTrust::verify_compaction_point(const CompactionPoint& point) {
+    ASSENT_PRECONDITION(point.position.epoch <= hard_state_.ballot());
     const Index confirm = protected_index();
     const Index index = point.position.index;
     // Below the confirm index, the digest may no longer be known.

@@ -3,6 +3,7 @@
 // entry up only if its own history has confirmed other writes, or if an operator accepts the loss.
 #include <algorithm>
 
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/master_state.h"
@@ -180,6 +181,7 @@ EntryId LedgerTrust::missing() const {
 }
 
 Reason LedgerTrust::explain_missing() const {
+    ASSENT_PRECONDITION(find_missing());
     const Evidence& evidence = *find_missing();
     return {.code = ReasonCode::confirmed_entries_missing,
             .node = view_.contains(evidence.holder) ? evidence.holder : NodeId(),

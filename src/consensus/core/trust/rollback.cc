@@ -5,6 +5,7 @@
 #include <set>
 
 #include "consensus/core/arbiters/arbiter_client.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/election/master_state.h"
@@ -228,6 +229,7 @@ Verdict LedgerTrust::check_observations(NodeId sender, const Status& status) {
 
 // A follower acknowledges only entries that match this master's ledger (rule R16).
 bool LedgerTrust::verify_ack(NodeId follower, const Position& acknowledged) {
+    ASSENT_PRECONDITION(master_state_.is_master());
     if (!log_.contains(acknowledged)) {
         exit_after_live_rollback(follower, {"this node at entry {}", acknowledged});
         return false;
