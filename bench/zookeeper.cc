@@ -111,7 +111,10 @@ class ZooKeeper : public Connection {
             const auto size = size_t(get_int(in.substr(consumed)));
             if (in.size() - consumed - 4 < size) break;
             const std::string_view frame = in.substr(consumed + 4, size);
-            has_session_ ? handle_reply(frame) : handle_connect_response(frame);
+            if (has_session_)
+                handle_reply(frame);
+            else
+                handle_connect_response(frame);
             consumed += 4 + size;
         }
         return consumed;
@@ -191,7 +194,10 @@ class ZooKeeperLock : public ZooKeeper {
                             if (const std::string_view child = consume_string(bytes);
                                 child < own_znode_)
                                 predecessor = std::max(predecessor, child);
-                        predecessor.empty() ? release_lock() : watch(std::string(predecessor));
+                        if (predecessor.empty())
+                            release_lock();
+                        else
+                            watch(std::string(predecessor));
                     });
     }
 
@@ -201,7 +207,10 @@ class ZooKeeperLock : public ZooKeeper {
             if (reason == kMissing) return list_contenders();
             if (!reason.empty()) return done_(code, reason);
             await_reply(kWatchEvent, [this](int event_code, const std::string& message) {
-                message.empty() ? list_contenders() : done_(event_code, message);
+                if (message.empty())
+                    list_contenders();
+                else
+                    done_(event_code, message);
             });
         });
     }

@@ -169,7 +169,10 @@ int main(int argc, char** argv) try {
     const std::vector<std::string> words(argv + 1, argv + argc);
     history_fd = ::open(words.at(0).c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
     if (words.at(1) == "serve") {
-        words.at(3) == "1" ? serve<Pool>(words.at(2)) : serve<Pool2>(words.at(2));
+        if (words.at(3) == "1")
+            serve<Pool>(words.at(2));
+        else
+            serve<Pool2>(words.at(2));
     } else {
         std::signal(SIGTERM, [](int) { is_stopping = 1; });
         Caller(std::stoi(words.at(2)), std::stoull(words.at(3))).run();

@@ -6,11 +6,12 @@
 #include <cstdlib>
 #include <thread>
 
-#define MUST(condition)                                                                     \
-    ((condition)                                                                            \
-         ? void()                                                                           \
-         : (std::printf("line %d: %s (%s)\n", __LINE__, #condition, assent_error_detail()), \
-            std::exit(1)))
+#define MUST(condition)                                                                 \
+    do {                                                                                \
+        if (condition) break;                                                           \
+        std::printf("line %d: %s (%s)\n", __LINE__, #condition, assent_error_detail()); \
+        std::exit(1);                                                                   \
+    } while (0)
 
 namespace {
 

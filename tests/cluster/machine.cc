@@ -172,7 +172,10 @@ template <typename T> void serve(const std::vector<std::string>& words) {
     replica.template on_change<Journal>([](const Journal& state) {
         if (!state.lines.empty() && state.lines.back() == "seen") report("changed to seen");
     });
-    words[0] == "poll" ? run_own_loop(replica) : replica.run_until_signal();
+    if (words[0] == "poll")
+        run_own_loop(replica);
+    else
+        replica.run_until_signal();
 }
 
 void run_member(assent::Client<Journal>& client, std::chrono::milliseconds timeout) {
@@ -234,7 +237,10 @@ void run_watch(assent::Client<Journal>& client, const std::string& last_line) {
 int main(int argc, char** argv) try {
     const std::vector<std::string> words(argv + 1, argv + argc);
     if (words.at(0) == "serve" || words[0] == "poll") {
-        words.at(3) == "1" ? serve<Journal>(words) : serve<Journal2>(words);
+        if (words.at(3) == "1")
+            serve<Journal>(words);
+        else
+            serve<Journal2>(words);
         return 0;
     }
     const bool is_remote = words[0] == "remote";

@@ -196,7 +196,10 @@ class Client {
             case pb::CANCELLED: finish_write("cancelled", 0); break;
             case pb::UNKNOWN:
                 resent_ = !reply.index() && now_us() - start_us_ < kDeadlineMs * 1'000;
-                resent_ ? submit() : finish_write("unknown", 0);
+                if (resent_)
+                    submit();
+                else
+                    finish_write("unknown", 0);
                 break;
             case pb::BUSY:
             case pb::NO_MAJORITY:
@@ -407,7 +410,8 @@ int main(int argc, char** argv) {
     try {
         Options options = parse_options(argc, argv);
         signal(SIGTERM, [](int) { stop_requested = 1; });
-        return options.verify.empty() ? run_load(options) : Verifier(options).run();
+        if (options.verify.empty()) return run_load(options);
+        return Verifier(options).run();
     } catch (const std::exception& error) {
         fprintf(stderr, "assent-test-writer: %s\n", error.what());
         return 1;

@@ -86,5 +86,6 @@ int main(int argc, char** argv) {
             return report_invalid_file(read.error());
         ++files;
     }
-    return files ? check_and_report(history, limits) : usage();
+    if (files) return check_and_report(history, limits);
+    return usage();
 }

@@ -79,7 +79,10 @@ void Nemesis::aim_bad_disk(NodeId n, Random& random) {
     if ((hits_arbiter || lagging != n) && !random.one_in(3)) {
         const int64_t delay_us = random.between(0, age_us / 2);
         schedule(delay_us, [this, lagging, age_us, is_off = random.one_in(2)] {
-            is_off ? power_cycle(lagging, age_us) : isolate(lagging, 2 * age_us);
+            if (is_off)
+                power_cycle(lagging, age_us);
+            else
+                isolate(lagging, 2 * age_us);
         });
     }
     schedule(age_us, [this, n, copy = world_.node(n).copy(), age_us, max_off_us, hits_arbiter,
@@ -173,8 +176,10 @@ void Nemesis::aim_rolled_back_voter(NodeId voter, Random& random) {
     component[voter.value] = component[master.value] = 1;
     world_.split(component);
     schedule(lag_us, [this, voter, master, copy, lag_us] {
-        roll_back(voter, *copy, lag_us, 1'000) ? crash_master_after_rollback_detected(master, voter)
-                                               : world_.heal();
+        if (roll_back(voter, *copy, lag_us, 1'000))
+            crash_master_after_rollback_detected(master, voter);
+        else
+            world_.heal();
     });
 }
 

@@ -55,7 +55,10 @@ void BackupRestores::run_round() {
     if (random.one_in(3)) start_command(commands_[1], false);
     for (uint64_t steps = random.below(4); steps > 0; --steps) {
         run_for(random.between(0, random.one_in(2) ? 500'000 : 4'000'000));
-        random.one_in(3) ? start_command(commands_[random.below(2)], false) : inject_fault();
+        if (random.one_in(3))
+            start_command(commands_[random.below(2)], false);
+        else
+            inject_fault();
     }
     run_for(30'000'000,
             [this] { return !commands_[0].is_running() && !commands_[1].is_running(); });

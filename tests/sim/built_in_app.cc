@@ -77,8 +77,12 @@ void BuiltInApp::step() {
         }
     }
     std::vector<PendingRequest> held;
-    for (const PendingRequest& pending : std::exchange(held_, {}))
-        pending.after > app_.applied() ? held.push_back(pending) : respond(pending);
+    for (const PendingRequest& pending : std::exchange(held_, {})) {
+        if (pending.after > app_.applied())
+            held.push_back(pending);
+        else
+            respond(pending);
+    }
     held_ = std::move(held);
     busy_since_us_ = items_.empty() ? 0 : hooks_.raw_us();
     hooks_.on_completions();

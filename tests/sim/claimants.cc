@@ -215,7 +215,10 @@ bool Claimants::relies_on_claim(const Claimant& claimant) const {
 }
 
 void Claimants::fail(const std::string& violation) {
-    expects_restores_ ? world_.fail_divergence(violation) : world_.require(violation);
+    if (expects_restores_)
+        world_.fail_divergence(violation);
+    else
+        world_.require(violation);
 }
 
 // Called after each reply, because only a reply can make a claimant start to rely on a claim.

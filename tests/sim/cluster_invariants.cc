@@ -7,8 +7,10 @@
 namespace assent {
 
 // A macro, so that the message is only formatted when the check fails. These checks run every step.
-#define require(holds, rule, ...) \
-    ((holds) ? void() : record_violation(rule, fmt::format(__VA_ARGS__)))
+#define require(holds, rule, ...)                                       \
+    do {                                                                \
+        if (!(holds)) record_violation(rule, fmt::format(__VA_ARGS__)); \
+    } while (0)
 
 const Entry* ClusterInvariants::Ledger::at(Index i) const {
     return i && i <= last() ? entries[i.value - 1].get() : nullptr;

@@ -127,7 +127,10 @@ Disk::OpenResult Disk::open(LedgerId fresh) {
                          [&](const EntryPtr& entry) { result.content.entries.push_back(entry); });
     } catch (const SimulatedCrash&) {
         result.reason = "crashed during startup";
-        consume_crash() == ExitCause::power ? power_loss() : kill();
+        if (consume_crash() == ExitCause::power)
+            power_loss();
+        else
+            kill();
         return result;
     } catch (const ledger::LedgerDamage& damage) {
         result.reason = damage.what();
@@ -195,7 +198,10 @@ void Disk::repair_closed_ledger() {
             repair::DamagedLedger::Outcome::unchanged)
             damaged_ledger_.emplace(std::move(ledger));
     } catch (const SimulatedCrash&) {
-        consume_crash() == ExitCause::power ? power_loss() : kill();
+        if (consume_crash() == ExitCause::power)
+            power_loss();
+        else
+            kill();
     } catch (const Failure&) {
         kill();
     }

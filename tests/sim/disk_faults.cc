@@ -60,8 +60,10 @@ void crash_twice_during_io(World& world, NodeId n, Random& random) {
     log_fault(world, n, "the power will fail during a large write, followed by a second crash");
     Disk& disk = world.node(n).disk();
     disk.hang(random.between(50'000, 800'000));
-    random.one_in(2) ? disk.lose_a_batch()
-                     : disk.crash_at(uint64_t(random.between(1, 4)), Disk::ExitCause::power);
+    if (random.one_in(2))
+        disk.lose_a_batch();
+    else
+        disk.crash_at(uint64_t(random.between(1, 4)), Disk::ExitCause::power);
     const bool loses_power = random.one_in(4);
     disk.crash_again_at(uint64_t(random.between(8, 40)),
                         loses_power ? Disk::ExitCause::power : Disk::ExitCause::kill);
@@ -103,7 +105,10 @@ void wipe_disk(World& world, NodeId n, Random& random) {
 }  // namespace
 
 void destroy_disk_data(World& world, NodeId n, Random& random) {
-    random.one_in(4) ? wipe_disk(world, n, random) : damage_disk(world, n, random);
+    if (random.one_in(4))
+        wipe_disk(world, n, random);
+    else
+        damage_disk(world, n, random);
 }
 
 void inject_disk_fault(World& world, NodeId n, Random& random) {

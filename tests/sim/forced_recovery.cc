@@ -46,7 +46,12 @@ NodeId ForcedRecovery::survivor() const {
 void ForcedRecovery::lose_arbiters() {
     const bool permanently = random_.one_in(2);
     Arbiters& arbiters = world_.arbiters();
-    for (size_t i = 0; i < arbiters.size(); ++i) permanently ? arbiters.wipe(i) : arbiters.stop(i);
+    for (size_t i = 0; i < arbiters.size(); ++i) {
+        if (permanently)
+            arbiters.wipe(i);
+        else
+            arbiters.stop(i);
+    }
 }
 
 void ForcedRecovery::begin(NodeId survivor) {

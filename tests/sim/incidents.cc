@@ -161,7 +161,10 @@ void Incidents::run_replays() {
         return;
     required_indexes_[node.id()] = required;
     world_.power_off(node.id());
-    world_.random().one_in(2) ? node.wipe() : node.app().wipe();
+    if (world_.random().one_in(2))
+        node.wipe();
+    else
+        node.app().wipe();
     world_.boot(node.id());
     pb::Request request;
     request.mutable_read()->set_query(kv::encode_get("incident"));
@@ -283,7 +286,10 @@ std::shared_ptr<std::optional<pb::Reply>> Incidents::send(NodeId node, pb::Reque
         sessions_.open(node, {.reply = [result](const pb::Reply& reply) { *result = reply; },
                               .lost = on_lost});
     request.set_id(++request_count_);
-    session ? sessions_.send_request(session, request) : on_lost();
+    if (session)
+        sessions_.send_request(session, request);
+    else
+        on_lost();
     return result;
 }
 

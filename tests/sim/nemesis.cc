@@ -71,7 +71,10 @@ bool Nemesis::inject_network_fault(const Fault& fault, Random& random) {
             const uint64_t seed = random.next();
             schedule(random.between(100, 400'000), [this, heals, seed] {
                 Random second_random(seed);
-                heals ? world_.heal() : split(second_random);
+                if (heals)
+                    world_.heal();
+                else
+                    split(second_random);
             });
             return true;
         }
@@ -88,7 +91,10 @@ void Nemesis::split(Random& random) {
         line += fmt::format(" {}", component.back());
     }
     note(line);
-    random.one_in(4) ? world_.cpg().set_components(component) : world_.split(component);
+    if (random.one_in(4))
+        world_.cpg().set_components(component);
+    else
+        world_.split(component);
 }
 
 bool Nemesis::inject_connection_fault(const Fault& fault, Random& random) {
@@ -153,8 +159,10 @@ bool Nemesis::inject_host_fault(const Fault& fault, Random& random) {
                 power_cycle(NodeId(m), random.between(1'000, 4'000'000));
             return true;
         case FaultKind::pause:
-            random.one_in(3) ? world_.node(n).pause_within_step(duration_us)
-                             : world_.node(n).pause(duration_us);
+            if (random.one_in(3))
+                world_.node(n).pause_within_step(duration_us);
+            else
+                world_.node(n).pause(duration_us);
             break;
         case FaultKind::freeze: world_.node(n).freeze(duration_us); break;
         case FaultKind::suspend: world_.node(n).suspend(duration_us); break;
@@ -395,8 +403,10 @@ bool Nemesis::inject_master_fault(const Fault& fault, Random& random) {
         return false;
     Node* master = world_.master();
     if (!master) return true;
-    fault.kind == FaultKind::isolated_master ? isolate_master(*master, random)
-                                             : hand_over_repeatedly(*master, random);
+    if (fault.kind == FaultKind::isolated_master)
+        isolate_master(*master, random);
+    else
+        hand_over_repeatedly(*master, random);
     return true;
 }
 

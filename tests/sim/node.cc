@@ -402,7 +402,10 @@ bool Node::terminate_daemon() {
 
 void Node::handle_disk_exit(Disk::ExitCause cause, const std::string& reason) {
     world_.log(fmt::format("node {} exits: {}", id_.value, reason));
-    cause == Disk::ExitCause::power ? world_.power_off(id_) : stop();
+    if (cause == Disk::ExitCause::power)
+        world_.power_off(id_);
+    else
+        stop();
     boot_later(world_.random().pick(kRestart));
 }
 
@@ -775,7 +778,10 @@ void Node::quarantine_data() {
     diverged_.clear();
     write_gap_ = {};
     options_.quarantined = true;
-    process_ ? void(invalid_from_ = Index(1)) : app_.wipe();
+    if (process_)
+        invalid_from_ = Index(1);
+    else
+        app_.wipe();
     refused_ = abandoned_ = false;
 }
 

@@ -176,7 +176,10 @@ TEST_F(SimDisk, RecoversFromCrashDuringAnyOperation) {
         disk_->crash_at(nth, nth % 2 ? Disk::ExitCause::power : Disk::ExitCause::kill);
         write_and_run(1, 80);
         ASSERT_EQ(exit_cause_, nth % 2 ? Disk::ExitCause::power : Disk::ExitCause::kill);
-        nth % 2 ? disk_->power_loss() : disk_->kill();
+        if (nth % 2)
+            disk_->power_loss();
+        else
+            disk_->kill();
         const Disk::OpenResult found = start();
         ASSERT_TRUE(found.open) << found.reason;
         EXPECT_EQ(found.violation, "");

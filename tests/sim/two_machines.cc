@@ -87,10 +87,16 @@ class TwoMachines {
         expect_writes(group, first);
         // A request that was resent may still be in flight.
         run_for(2'000'000);
-        random_.one_in(2) ? shut_down(world, first) : world.power_off(first);
+        if (random_.one_in(2))
+            shut_down(world, first);
+        else
+            world.power_off(first);
         for (int64_t restarts = random_.between(0, 2); restarts > 0; --restarts) {
             expect_lone_master(world, last);
-            random_.one_in(2) ? shut_down(world, last) : world.node(last).stop();
+            if (random_.one_in(2))
+                shut_down(world, last);
+            else
+                world.node(last).stop();
             world.boot(last);
         }
         expect_lone_master(world, last);
@@ -214,8 +220,10 @@ class TwoMachines {
     void set_link(bool is_up) {
         for (SimulatedGroup& group : groups_) {
             group.world.log(is_up ? "the link is up" : "the link is down");
-            is_up ? group.world.heal()
-                  : group.world.split(group.world.isolating_partition(NodeId(1)));
+            if (is_up)
+                group.world.heal();
+            else
+                group.world.split(group.world.isolating_partition(NodeId(1)));
         }
     }
 

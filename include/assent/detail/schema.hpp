@@ -121,10 +121,10 @@ class SchemaBuilder {
 
     template <typename... Types> SchemaNode describe_variant(const std::variant<Types...>*) {
         std::vector<SchemaNode> fields;
-        ((Nil<Types>
-              ? void()
-              : fields.push_back(make_field(name_alternative<Types>(), add_type<Types>(*this)))),
-         ...);
+        const auto add_field = [&]<typename T>(T*) {
+            if (!Nil<T>) fields.push_back(make_field(name_alternative<T>(), add_type<T>(*this)));
+        };
+        (add_field(static_cast<Types*>(nullptr)), ...);
         const SchemaNode node = make_node("variant").set_nodes("fields", fields);
         if (fields.size() == sizeof...(Types)) return node;
         types_.push_back(node);

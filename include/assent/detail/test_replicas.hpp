@@ -359,9 +359,10 @@ class TestReplicas {
         assent_step_t step = make_step(caller.id, caller.node);
         step.call = &view;
         step.principal = caller.principal.c_str();
-        if (view.kind == ASSENT_METHOD_COMMAND)
-            return expelled_.contains(caller.id) ? make_expulsion()
-                                                 : run_write(step, print_call(call));
+        if (view.kind == ASSENT_METHOD_COMMAND) {
+            if (expelled_.contains(caller.id)) return make_expulsion();
+            return run_write(step, print_call(call));
+        }
         const StepResult result = run_query(step, print_call(call));
         constexpr size_t kMaxCheckedQueries = 32;
         if (!machines_[kReference]->topics.empty() && watches_.size() < kMaxCheckedQueries)

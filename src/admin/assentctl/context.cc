@@ -52,8 +52,8 @@ bool Context::is_group_rejected() const {
 }
 
 pb::Reply Context::send(pb::Request request) {
-    return session.fake_daemon ? session.fake_daemon(request)
-                               : client().call(std::move(request), session.deadline());
+    if (session.fake_daemon) return session.fake_daemon(request);
+    return client().call(std::move(request), session.deadline());
 }
 
 pb::Reply Context::send_write(std::string data) {

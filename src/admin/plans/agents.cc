@@ -176,8 +176,10 @@ pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {
     std::vector<std::future<void>> attempts;
     for (int i = 0; i < std::min(probe.targets_size(), kMaxTargets); ++i) {
         attempts.push_back(std::async(std::launch::async, [&target = probe.targets(i), self] {
-            target.is_udp() ? send_datagrams(target, self)
-                            : void(connect_socket(target.host(), uint16_t(target.port())));
+            if (target.is_udp())
+                send_datagrams(target, self);
+            else
+                connect_socket(target.host(), uint16_t(target.port()));
         }));
     }
     pb::ProbeResult result;

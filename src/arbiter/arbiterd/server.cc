@@ -207,8 +207,10 @@ void Server::handle_frame(Id id, std::string_view frame) {
         return close_connection(id, "the node sent a request before it was admitted");
     if (!connection.cluster && tokens_.find_secret(connection.stream->identity(), raw_now_us()))
         return handle_cluster_key(id, connection, frame);
-    connection.cluster ? handle_request(id, connection, frame)
-                       : handle_hello(id, connection, frame);
+    if (connection.cluster)
+        handle_request(id, connection, frame);
+    else
+        handle_hello(id, connection, frame);
 }
 
 // The holder of a token sends its cluster's key line, and receives an error message, or "ok" once

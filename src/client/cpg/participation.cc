@@ -304,8 +304,10 @@ void Participation::handle_end(const assent_member_event_t& event) {
     queue_.acknowledgements().set_member(0, 0);
     has_unreported_loss_ |= std::exchange(undelivered_count_, 0) > 0;
     // The waits for acknowledgements outlast a departure, and stop() then closes the handle.
-    if (stage_ == Stage::leaving)
-        return pending_acks_.empty() ? finish_leaving() : translator_.report_leave();
+    if (stage_ == Stage::leaving) {
+        if (pending_acks_.empty()) return finish_leaving();
+        return translator_.report_leave();
+    }
     if (event.cause != ASSENT_CAUSE_MEMBERSHIP_ENDED)
         return fail(explain_failed_join(group_, event));
     translator_.report_removal();

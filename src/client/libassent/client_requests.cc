@@ -200,7 +200,10 @@ void ClientRequests::submit_urgent(pb::Request&& request, Time deadline, Complet
 // ---- Sending
 
 void ClientRequests::enqueue(uint64_t id, const Pending& pending) {
-    pending.urgent ? send_queue_.push_front(id) : send_queue_.push_back(id);
+    if (pending.urgent)
+        send_queue_.push_front(id);
+    else
+        send_queue_.push_back(id);
 }
 
 bool ClientRequests::has_room_to_send() const {

@@ -92,7 +92,10 @@ void Stream::pause(bool is_paused) {
 
 void Stream::process_input() {
     if (is_closed()) return;
-    on_input_ && !finishing_ ? on_input_() : deliver_all_frames();
+    if (on_input_ && !finishing_)
+        on_input_();
+    else
+        deliver_all_frames();
 }
 
 void Stream::finish() {
@@ -182,9 +185,10 @@ bool Stream::deliver_frames(size_t frames) {
     if (frames == 0 && !finishing_) return true;
     schedule_read();
     if (in_.is_broken() && !finishing_) {
-        on_broken_ ? on_broken_()
-                   : end(fmt::format("received a frame that exceeds the limit of {} bytes",
-                                     limits_.frame));
+        if (on_broken_)
+            on_broken_();
+        else
+            end(fmt::format("received a frame that exceeds the limit of {} bytes", limits_.frame));
     } else if (!end_reason_.empty()) {
         end(end_reason_);
     }

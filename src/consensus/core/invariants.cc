@@ -32,8 +32,10 @@ void Invariants::record_violation(const char* rule, const std::string& detail) {
 
 // This is a macro so that the message is formatted only when the check fails. That matters because
 // the checks run after every step.
-#define require(condition, rule, ...) \
-    ((condition) ? void() : record_violation(rule, fmt::format(__VA_ARGS__)))
+#define require(condition, rule, ...)                                       \
+    do {                                                                    \
+        if (!(condition)) record_violation(rule, fmt::format(__VA_ARGS__)); \
+    } while (0)
 
 std::string Invariants::check(const ReplicaView& before, const ReplicaView& after,
                               const Update& update) {

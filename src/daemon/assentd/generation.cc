@@ -34,7 +34,10 @@ void advance_generation(ledger::Env& env, const std::string& group_directory,
         check(ledger::replace_file_durably(env, path, fmt::format("{0} {0}\n", value)));
     };
     constexpr int64_t kUnknown = -1;
-    if (!generation) return may_exist(group_directory) ? void() : record(kUnknown);
+    if (!generation) {
+        if (!may_exist(group_directory)) record(kUnknown);
+        return;
+    }
     int64_t recorded = kUnknown, repeated = 0;
     const bool is_intact = std::ifstream(path) >> recorded >> repeated && recorded == repeated;
     if (!is_intact) {

@@ -269,10 +269,16 @@ void Machine::set(std::string_view key, std::optional<std::string_view> value) {
 // Writes or deletes the value and the version of a key that has no lease.
 void Machine::store_value(std::string_view key, std::optional<std::string_view> value) {
     key_.assign(kDataPrefix).append(key);
-    value ? store_.put(key_, *value) : store_.erase(key_);
+    if (value)
+        store_.put(key_, *value);
+    else
+        store_.erase(key_);
     if (!default_version_) return;
     key_.assign(kVersionPrefix).append(key);
-    value ? store_.put(key_, encode_number(current_version().value)) : store_.erase(key_);
+    if (value)
+        store_.put(key_, encode_number(current_version().value));
+    else
+        store_.erase(key_);
 }
 
 // Returns the value of a user key, if it exists. The view is valid until the next call.

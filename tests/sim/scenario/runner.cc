@@ -168,8 +168,10 @@ class Scenario {
             world_->node(n).restore(copies_.at(n));
         } else if (verb == "corosync") {
             NodeId n = node_of(argument(arguments, 1));
-            argument(arguments, 0) == "stop" ? world_->crash_corosync(n)
-                                             : world_->start_corosync(n);
+            if (argument(arguments, 0) == "stop")
+                world_->crash_corosync(n);
+            else
+                world_->start_corosync(n);
         } else if (verb == "hang") {
             world_->node(node_of(argument(arguments, 0))).pause(int64_t(1) << 50);
         } else if (verb == "go") {

@@ -302,8 +302,10 @@ TEST_F(EtcdFiles, DamagedValueIsNeverReturnedAndEndsTheDatabase) {
             is_damaged = true;
             EXPECT_PRED_FORMAT2(testing::IsSubstring, "sets the damaged files aside",
                                 capture_failure([&] {
-                                    is_read ? void(read(*store_.find("large")))
-                                            : void(database.verify_values(0, SIZE_MAX));
+                                    if (is_read)
+                                        read(*store_.find("large"));
+                                    else
+                                        database.verify_values(0, SIZE_MAX);
                                 }));
             EXPECT_TRUE(database.failure());
         }
@@ -474,8 +476,10 @@ TEST_F(EtcdStorageErrors, ErrorInAnyStepLeavesACompleteStateAndStopsLaterWrites)
             for (const pb::Command& command : commands) stored.apply(command, {}, nullptr);
             stored.collect_garbage(100);
             const std::string error = capture_failure([&] {
-                is_replacement ? void(replace_state(database, store_.make_image(), kNew))
-                               : save_changes(database, stored.take_changes(), kNew);
+                if (is_replacement)
+                    replace_state(database, store_.make_image(), kNew);
+                else
+                    save_changes(database, stored.take_changes(), kNew);
             });
             EXPECT_EQ(database.failure().has_value(), !error.empty());
             if (error.empty()) return;

@@ -173,8 +173,8 @@ struct ForceQuorum : ChangeCommand {
         arguments.add_consent(consent, {admin::kNodeAlive});
     }
     admin::Outcome change(Context& context) override {
-        return should_end ? end_forced_quorum(context.session, consent)
-                          : force_quorum(context.session, consent);
+        if (should_end) return end_forced_quorum(context.session, consent);
+        return force_quorum(context.session, consent);
     }
 };
 

@@ -115,11 +115,15 @@ struct ShowStatus : Command {
         return code == ExitCode::timed_out ? "assentd may be hung. Run 'systemctl status assentd'"
                                            : nullptr;
     }
-    Output run(Context& context) override { return should_watch ? watch(context) : show(context); }
+    Output run(Context& context) override {
+        if (should_watch) return watch(context);
+        return show(context);
+    }
 
   private:
     Output show(Context& context) {
-        return context.session.has_group ? show_group(context) : show_cluster(context);
+        if (context.session.has_group) return show_group(context);
+        return show_cluster(context);
     }
 
     Output show_group(Context& context) {

@@ -286,7 +286,10 @@ class Guard {
         for (GuardRequest request; socket_;) {
             const ssize_t length = ::recv(socket_.get(), &request, sizeof request, MSG_DONTWAIT);
             if (length < 0 && errno == EAGAIN) break;
-            length == sizeof request ? handle_request(request) : socket_.reset();
+            if (length == sizeof request)
+                handle_request(request);
+            else
+                socket_.reset();
         }
     }
 

@@ -104,8 +104,8 @@ struct Call : Command {
         call.set_arguments(*encoded);
         call.set_is_version_assumed(calls::is_positional(text));
         call.set_idempotency_key(idempotency_key);
-        return watches ? watch(calls::WatchCursor(call, *method), context)
-                       : send(call, *method, context);
+        if (watches) return watch(calls::WatchCursor(call, *method), context);
+        return send(call, *method, context);
     }
 
     static Output reject(const std::string& message) {

@@ -37,7 +37,10 @@ class KvAdapter {
 
     void set(const std::string& key, const std::string& value) {
         ASSERT_TRUE(wait_until([&] { return store_.poll_ready(); }));
-        value.empty() ? store_.erase(key) : store_.put(key, value);
+        if (value.empty())
+            store_.erase(key);
+        else
+            store_.put(key, value);
         store_.put("m:applied", std::to_string(++index_));
         store_.commit(Index(index_), key.size() + value.size());
     }

@@ -372,7 +372,10 @@ TEST_F(LedgerRepairs, IncompleteSegmentNeedsAPeerUnlessNoRecordIsLost) {
                 EXPECT_EQ(outcome, number == last ? Outcome::cut : Outcome::repaired);
             }
             ASSERT_TRUE(open());
-            outcome == Outcome::cut ? expect_no_unnoticed_loss() : expect_complete();
+            if (outcome == Outcome::cut)
+                expect_no_unnoticed_loss();
+            else
+                expect_complete();
         }
     }
 }

@@ -470,8 +470,10 @@ TEST(LeavingCpg, FollowerRepeatsItsAckWhicheverNodeNoticesTheStall) {
         bench.receive(2, proposal);
         bench.sync();
         ASSERT_TRUE(bench.take_sent<Ack>().at(0).route.cpg);
-        is_master_first ? bench.receive(2, proposal, 0, /*by_cpg=*/false)
-                        : bench.sleep(Transport::kCpgStallTimeoutUs);
+        if (is_master_first)
+            bench.receive(2, proposal, 0, /*by_cpg=*/false);
+        else
+            bench.sleep(Transport::kCpgStallTimeoutUs);
         EXPECT_EQ(bench.take_sent<Ack>().at(0).route.connections.size(), 1u);
     }
 }

@@ -513,7 +513,10 @@ TEST_F(KvTest, BehavesLikeReferenceMap) {
         ASSERT_EQ(get(key), expected) << key;
         if (n % 3 == 0) continue;
         const std::string value(random_() % 60, char('a' + n % 26));
-        n % 7 == 0 ? model.erase(key) : (model[key] = value, 0);
+        if (n % 7 == 0)
+            model.erase(key);
+        else
+            model[key] = value;
         write({n % 7 == 0 ? encode_del(key) : encode_put(key, value)});
         if (n % 1000 != 1) continue;
         const auto all = scan("key").entries;

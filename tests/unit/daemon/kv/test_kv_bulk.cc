@@ -65,7 +65,10 @@ TEST_F(BulkChanges, SpaceIsFreedAcrossSwitchesToAndFromLeveledCompaction) {
     reopen();
     for (uint64_t index = 1; index <= 4; ++index) {
         const bool is_filled = index % 2;
-        is_filled ? put_keys() : erase_keys();
+        if (is_filled)
+            put_keys();
+        else
+            erase_keys();
         store_->commit(Index(index), 100);
         const int64_t deadline_us = raw_now_us() + 60'000'000;
         while (store_->durable() < Index(index) ||

@@ -28,7 +28,10 @@ Op op(Op::Kind kind, const std::string& key, const std::string& value = {}, uint
     one.set_kind(kind);
     one.set_key(key);
     one.set_value(value);
-    kind == Op::PUT ? one.set_lease(number) : one.set_number(number);
+    if (kind == Op::PUT)
+        one.set_lease(number);
+    else
+        one.set_number(number);
     return one;
 }
 

@@ -469,8 +469,10 @@ TEST_F(ClientServerTest, WatchDoesNotConsumeGuaranteedRequest) {
     const auto request_frame = [](uint64_t id, bool watch) {
         pb::ClientFrame frame;
         frame.mutable_request()->set_id(id);
-        watch ? (void)frame.mutable_request()->mutable_watch()
-              : (void)frame.mutable_request()->mutable_read();
+        if (watch)
+            frame.mutable_request()->mutable_watch();
+        else
+            frame.mutable_request()->mutable_read();
         return framed(frame);
     };
     const Fd other = open_session();
