@@ -860,8 +860,8 @@ bool Node::after_step(const Replica& replica, const Update& update) {
                         id_.value, truncated_from.value, app_.applied().value));
     world_.durability().on_step(*this, update);
     ReplicaView after = replica.view();
-    const std::string violation = invariants_->check(before_, after, update);
-    if (!violation.empty() && !world_.durability().is_stopped()) world_.fail_divergence(violation);
+    const auto violation = invariants_->find_violation(before_, after, update);
+    if (violation && !world_.durability().is_stopped()) world_.fail_divergence(*violation);
     if (after.state.rolled_back != before_.state.rolled_back) {
         world_.count_recovery(after.state.rolled_back ? RecoveryPath::rollback_detected
                                                       : RecoveryPath::caught_up_after_rollback);

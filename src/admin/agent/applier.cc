@@ -99,8 +99,7 @@ void require_no_pending_edit() {
 
 // `replies` are from the agents of the other members of the ring.
 void require_same_conf(const std::map<uint32_t, pb::AgentReply>& replies) {
-    if (const auto problem = describe_other_conf(list_other_nodes(), replies); !problem.empty())
-        fail(problem);
+    if (const auto same = check_same_conf(list_other_nodes(), replies); !same) fail(same.error());
 }
 
 // Makes all members of the ring read their corosync.conf.

@@ -159,16 +159,16 @@ uint32_t digest_corosync_conf() {
     return digest;
 }
 
-std::string describe_other_conf(const Nodelist& nodes,
-                                const std::map<uint32_t, pb::AgentReply>& replies) {
+Result<void> check_same_conf(const Nodelist& nodes,
+                             const std::map<uint32_t, pb::AgentReply>& replies) {
     for (const auto& [node, reply] : replies) {
         if (reply.conf_digest() && reply.conf_digest() != digest_corosync_conf())
-            return fmt::format(
-                "a reload of corosync could split the cluster, because corosync.conf "
-                "differs on {}. Run 'assentctl check' there",
-                describe_node(nodes, node));
+            return Error{
+                fmt::format("a reload of corosync could split the cluster, because corosync.conf "
+                            "differs on {}. Run 'assentctl check' there",
+                            describe_node(nodes, node))};
     }
-    return "";
+    return {};
 }
 
 pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self) {

@@ -36,10 +36,9 @@ bool is_local_node(const pb::NodeIntent& node);
 std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request);
 // Returns a checksum of the sections totem, nodelist and quorum of this host's corosync.conf.
 uint32_t digest_corosync_conf();
-// Returns why a reload could split the cluster because one of `replies` has another digest, or an
-// empty string.
-std::string describe_other_conf(const Nodelist& nodes,
-                                const std::map<uint32_t, pb::AgentReply>& replies);
+// Fails if one of `replies` has another digest, because a reload could then split the cluster.
+Result<void> check_same_conf(const Nodelist& nodes,
+                             const std::map<uint32_t, pb::AgentReply>& replies);
 // Returns the problems with reaching the targets from this host, which is node `self`.
 pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self);
 // Returns whether this host can connect to a TCP port at the node's first address.

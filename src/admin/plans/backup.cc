@@ -143,24 +143,25 @@ void save_group(const Session& session, bool allows_stale, const status::Status&
     if (check.code() != pb::DONE) backup.is_stale = true;
 }
 
-// Returns why this node may not know all groups and keys, or an empty string. A client that may not
-// read the settings cannot find that out.
-std::string wait_for_current_settings(const Session& session, TimePoint deadline) {
+// Fails if this node may not know all groups and keys. A client that may not read the settings
+// cannot find that out.
+Result<void> wait_for_current_settings(const Session& session, TimePoint deadline) {
     pb::Request read_confirmed, read_local;
     read_confirmed.mutable_read()->set_level(pb::LEVEL_MASTER);
     read_local.mutable_settings();
     do {
         const pb::Reply reply = session.send_once(kSettingsGroup, read_confirmed, deadline);
-        if (reply.code() == pb::NOT_PERMITTED) return "";
+        if (reply.code() == pb::NOT_PERMITTED) return {};
         pb::ClusterSettings confirmed;
         pb::LocalSettings local;
         if (reply.code() == pb::DONE && confirmed.ParseFromString(reply.result()) &&
             local.ParseFromString(session.send_once("", read_local, deadline).result()) &&
             !local.is_provisional() && local.settings().version() >= confirmed.version())
-            return "";
+            return {};
     } while (pause_before_retry(deadline));
-    return "no quorum has confirmed this node's settings, so the cluster may have further groups. "
-           "Run 'assentctl check', and repeat the backup";
+    return Error{
+        "no quorum has confirmed this node's settings, so the cluster may have further groups. "
+        "Run 'assentctl check', and repeat the backup"};
 }
 
 }  // namespace
@@ -177,7 +178,7 @@ status::Status require_group_status(const Session& session, const std::string& g
 
 SavedBackup save_backup(const Session& session, const BackupOptions& options,
                         const std::vector<std::string>& groups, const std::string& prefix,
-                        TransferDeadline& time_limit, const std::string& settings_error) try {
+                        TransferDeadline& time_limit, const Result<void>& settings_check) try {
     utsname system{};
     ::uname(&system);
     const int64_t now_ms = wall_now_ms();
@@ -206,10 +207,10 @@ SavedBackup save_backup(const Session& session, const BackupOptions& options,
             if (backup.missing_groups.size() == groups.size()) throw;
         }
     }
-    if (!settings_error.empty() && options.allows_stale)
+    if (!settings_check && options.allows_stale)
         backup.is_stale = true;
-    else if (!settings_error.empty())
-        backup.missing_groups[kSettingsGroup] = settings_error;
+    else if (!settings_check)
+        backup.missing_groups[kSettingsGroup] = settings_check.error();
     manifest.is_stale = backup.is_stale;
     if (wall_now_ms() - now_ms > 1000)
         fmt::print(stderr, "assentctl: writing and verifying the backup\n");
@@ -244,9 +245,9 @@ SavedBackup back_up(const Session& session, const BackupOptions& options) {
     }
     TransferDeadline time_limit{session.deadline(), session.has_timeout};
     std::vector<std::string> groups = session.select_groups(time_limit.end);
-    std::string settings_error;
+    Result<void> settings_check;
     if (!session.has_group) {
-        settings_error = wait_for_current_settings(session, std::min(halve(time_limit).end,
+        settings_check = wait_for_current_settings(session, std::min(halve(time_limit).end,
                                                                      deadline_after(Seconds(5))));
         groups = session.list_groups(time_limit.end);
     }
@@ -257,7 +258,7 @@ SavedBackup back_up(const Session& session, const BackupOptions& options) {
                       int(ExitCode::usage));
     SavedBackup backup = save_backup(session, options, groups,
                                      session.has_group ? "assent." + session.group : "assent",
-                                     time_limit, settings_error);
+                                     time_limit, settings_check);
     if (!backup.missing_groups.empty()) {
         std::vector<std::string> problems;
         for (const auto& [group, reason] : backup.missing_groups)

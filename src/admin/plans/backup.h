@@ -31,10 +31,10 @@ struct SavedBackup {
 };
 
 // Saves at least one of `groups` in a new file whose name starts with `prefix`. If
-// `settings_error` is not empty, the list may be incomplete, so the backup is partial or stale.
+// `settings_check` has failed, the list may be incomplete, so the backup is partial or stale.
 SavedBackup save_backup(const Session& session, const BackupOptions& options,
                         const std::vector<std::string>& groups, const std::string& prefix,
-                        TransferDeadline& time_limit, const std::string& settings_error = "");
+                        TransferDeadline& time_limit, const Result<void>& settings_check = {});
 
 // Saves all groups that the session selects, and lets assentd record the time of a current backup.
 SavedBackup back_up(const Session& session, const BackupOptions& options);

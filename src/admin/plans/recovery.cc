@@ -155,21 +155,22 @@ auto count_non_voters(const Section& keys) {
 }
 
 // A node whose removal was interrupted has no vote. Its agent must no longer have current settings.
-// Returns why corosync could not reload its configuration, or an empty string.
-std::string return_own_vote(const ClusterFacts& facts) {
+// Fails if corosync cannot reload its configuration.
+Result<void> return_own_vote(const ClusterFacts& facts) {
     const std::string conf = read_conf_text(kCorosyncConfPath);
-    if (!is_owned_by_assent(conf)) return "";
+    if (!is_owned_by_assent(conf)) return {};
     // An earlier attempt may have changed the settings and the file without a successful reload.
     const auto loaded_non_voters = count_non_voters(
         query_corosync_until(deadline_after(Seconds(5))).value_or(CorosyncInfo()).keys);
     pb::ClusterSettings document = facts.document;
-    if (!settings::cancel_removals(document) && !loaded_non_voters) return "";
+    if (!settings::cancel_removals(document) && !loaded_non_voters) return {};
     if (const std::string next = apply_intents(conf, document, facts.node); next != conf)
         rewrite_file(kCorosyncConfPath, next);
     else if (loaded_non_voters <= count_non_voters(parse_corosync_conf(conf)))
-        return "";
+        return {};
     const auto output = run_program({"corosync-cfgtool", "-R"}, Seconds(5));
-    return output ? "" : output.error();
+    if (!output) return Error{output.error()};
+    return {};
 }
 
 void lower_corosync_quorum(const Session& session) {
@@ -318,8 +319,8 @@ static Outcome run_recovery(const Session& session, const Consent& consent,
                 call_node(session, facts.cluster, step.node, step.group, request);
             // A reload of corosync interrupts its quorum briefly.
             if (reply.cause() == ASSENT_CAUSE_FIX_NODELIST) {
-                if (std::string error = return_own_vote(facts.cluster); !error.empty())
-                    return error;
+                if (const auto returned = return_own_vote(facts.cluster); !returned)
+                    return returned.error();
                 lower_corosync_quorum(session);
                 return reply.reason();
             }

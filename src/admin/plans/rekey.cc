@@ -25,7 +25,8 @@ std::string find_late_node(const Nodelist& nodes, const std::string& digest,
     for (const auto& [node, reply] : replies)
         if (reply.node() != node || !wanted.contains(reply.authkey_state()))
             return describe_node(nodes, node) + " is still changing its key";
-    return describe_other_conf(nodes, replies);
+    const Result<void> same = check_same_conf(nodes, replies);
+    return same ? "" : same.error();
 }
 
 TypedPlan<RekeyStep> probe_and_plan(const ClusterFacts& facts) {

@@ -458,9 +458,9 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     const DaemonConfig next = parse_config(on_this_host, "the new settings");
     if (next.replication != facts.config().replication && !facts.nodes.empty()) {
         const Section totem = section_of(parse_corosync_conf(facts.corosync_conf), "totem");
-        if (auto problem = describe_encryption_problem(next, is_encryption_enabled(totem));
-            !problem.empty())
-            throw Failure(problem, kExitConfig);
+        if (const auto checked = check_peer_encryption(next, is_encryption_enabled(totem));
+            !checked)
+            throw Failure(checked.error(), kExitConfig);
     }
     plan.document = facts.document;
     settings::set_values(plan.document, values);

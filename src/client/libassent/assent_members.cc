@@ -91,8 +91,8 @@ cs_error_t assent_ring_join(assent_handle_t handle, const assent_join_options_t*
         member.set_cpg_name(cpg_name, length);
         assent::pb::GroupMember checked = member;
         checked.set_id(1);
-        if (const char* problem = assent::wire::explain_invalid_member(checked))
-            return api::invalid_argument(problem);
+        if (const auto valid = assent::wire::validate_member(checked); !valid)
+            return api::invalid_argument(valid.error().c_str());
         const cs_error_t error =
             self.join(std::move(member), options->timeout_ms, callback, on_ring, user);
         if (error == CS_ERR_EXIST) api::last_error_detail = "the handle is already a member";

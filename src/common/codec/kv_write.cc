@@ -65,19 +65,20 @@ constexpr MessageSchema kWriteSchema{7,
                                      {nullptr, nullptr, nullptr, &kTxnSchema, &kOpenSchema,
                                       &kRenewSchema, &kEndSchema}};
 
-// Returns an error message if `bytes` does not match `schema`, and null otherwise. The number of
-// fields is limited because the parser may allocate an object for each one.
-const char* check_schema(std::string_view bytes, const MessageSchema& schema) {
+// Fails if `bytes` does not match `schema`. The number of fields is limited because the parser may
+// allocate an object for each one.
+Result<void> check_schema(std::string_view bytes, const MessageSchema& schema) {
     wire::Scanner scan(bytes);
     for (int fields = 0; scan.next(); ++fields) {
-        if (scan.field() > schema.last_field) return kUnknownField;
-        if (fields > kMaxOperations) return "it has more than 128 operations";
+        if (scan.field() > schema.last_field) return malformed(kUnknownField);
+        if (fields > kMaxOperations) return malformed("it has more than 128 operations");
         const MessageSchema* nested = schema.nested[scan.field() - 1];
-        if (nested && !scan.is_length_delimited()) return kUnknownField;
-        if (const char* error = nested ? check_schema(scan.value(), *nested) : nullptr)
-            return error;
+        if (!nested) continue;
+        if (!scan.is_length_delimited()) return malformed(kUnknownField);
+        if (auto checked = check_schema(scan.value(), *nested); !checked) return checked;
     }
-    return scan.ok() ? nullptr : kTruncated;
+    if (!scan.ok()) return malformed(kTruncated);
+    return {};
 }
 
 Result<void> validate(const pb::KvOpen& open) {
@@ -129,7 +130,8 @@ Result<void> validate(const pb::KvWrite& write) {
 
 Result<Write> decode_extended_write(std::string_view request, Write write) {
     if (kind_of(request) != write.kind) return malformed(kTruncated);
-    if (const char* error = check_schema(request, kWriteSchema)) return malformed(error);
+    if (const auto checked = check_schema(request, kWriteSchema); !checked)
+        return checked.failure();
     auto parsed = std::make_shared<pb::KvWrite>();
     if (!parsed->ParseFromArray(request.data(), int(request.size()))) return malformed(kTruncated);
     if (const Result<void> result = validate(*parsed); !result) return result.failure();

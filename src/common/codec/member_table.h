@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/base/failure.h"
 #include "proto/client.pb.h"
 
 namespace assent::wire {
@@ -31,18 +32,19 @@ inline bool is_valid_member_name(std::string_view name) {
            std::ranges::all_of(name, [](char byte) { return byte >= ' ' && byte <= '~'; });
 }
 
-// Returns why `member` cannot join a group, or null if it is valid.
-inline const char* explain_invalid_member(const pb::GroupMember& member) {
-    if (!member.id()) return "a member's ID must not be 0";
+// Fails if `member` cannot join a group.
+inline Result<void> validate_member(const pb::GroupMember& member) {
+    if (!member.id()) return Error{"a member's ID must not be 0"};
     if (!is_valid_member_name(member.name()))
-        return "a member's name must consist of at most 64 printable ASCII characters";
+        return Error{"a member's name must consist of at most 64 printable ASCII characters"};
     if (member.timeout_ms() < kMinMemberTimeoutMs || member.timeout_ms() > kMaxMemberTimeoutMs)
-        return "a member's timeout must be between 500 ms and one hour";
+        return Error{"a member's timeout must be between 500 ms and one hour"};
     if (member.keeps_position() && (!member.is_subscriber() || member.name().empty()))
-        return "only a subscriber with a name can keep its position";
+        return Error{"only a subscriber with a name can keep its position"};
     if (member.is_application() && member.is_subscriber())
-        return "an attached application cannot be a subscriber, because it receives all writes";
-    return nullptr;
+        return Error{
+            "an attached application cannot be a subscriber, because it receives all writes"};
+    return {};
 }
 
 // Returns whether the entry at `index` may contain `backlog`.
@@ -70,8 +72,7 @@ inline bool is_valid_table(const pb::MemberTable& table, uint64_t index) {
         return false;
     uint64_t previous_id = 0;
     for (const pb::GroupMember& member : table.members()) {
-        if (member.id() <= previous_id || member.join_index() > index ||
-            explain_invalid_member(member))
+        if (member.id() <= previous_id || member.join_index() > index || !validate_member(member))
             return false;
         previous_id = member.id();
     }

@@ -158,21 +158,23 @@ DaemonConfig parse_config(const Section& section, const std::string& source) {
     return config;
 }
 
-std::string describe_encryption_problem(const DaemonConfig& config, bool encrypted) {
+Result<void> check_peer_encryption(const DaemonConfig& config, bool encrypted) {
     if (config.replication == status::ReplicationMode::cpg && !config.tls_keys.empty() &&
         !encrypted) {
-        return "'replication: cpg' would send writes unencrypted, because corosync does not "
-               "encrypt its traffic and 'tls: FILE' protects only the TCP connections. Either set "
-               "crypto_cipher and crypto_hash in the 'totem' section of corosync.conf and restart "
-               "corosync, or use 'replication: auto'";
+        return Error{
+            "'replication: cpg' would send writes unencrypted, because corosync does not "
+            "encrypt its traffic and 'tls: FILE' protects only the TCP connections. Either set "
+            "crypto_cipher and crypto_hash in the 'totem' section of corosync.conf and restart "
+            "corosync, or use 'replication: auto'"};
     }
     if (!config.tls || !config.tls_keys.empty() || encrypted) return {};
-    return "corosync does not encrypt its traffic, which carries the TLS keys for the connections "
-           "between nodes. To enable encryption, run corosync-keygen and copy "
-           "/etc/corosync/authkey to all nodes. Then set crypto_cipher: aes256 and crypto_hash: "
-           "sha256 in the 'totem' section of corosync.conf and restart corosync. Alternatively, "
-           "set 'tls: FILE' in assent.conf to use a key file, or 'tls: off' if the "
-           "network is dedicated to the cluster";
+    return Error{
+        "corosync does not encrypt its traffic, which carries the TLS keys for the connections "
+        "between nodes. To enable encryption, run corosync-keygen and copy "
+        "/etc/corosync/authkey to all nodes. Then set crypto_cipher: aes256 and crypto_hash: "
+        "sha256 in the 'totem' section of corosync.conf and restart corosync. Alternatively, "
+        "set 'tls: FILE' in assent.conf to use a key file, or 'tls: off' if the "
+        "network is dedicated to the cluster"};
 }
 
 std::vector<std::string> list_critical_arbiters(const std::vector<std::string>& arbiters,

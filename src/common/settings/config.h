@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "common/base/failure.h"
 #include "common/settings/syntax.h"
 #include "common/status/replication.h"
 
@@ -85,9 +86,9 @@ struct DaemonConfig {
 // message names `source` as the origin of the settings.
 DaemonConfig parse_config(const Section& settings, const std::string& source = "the settings");
 
-// Returns why the traffic between nodes would be unprotected although `config` asks for TLS, or an
-// empty string. `encrypted` specifies whether corosync encrypts its traffic.
-std::string describe_encryption_problem(const DaemonConfig& config, bool encrypted);
+// Fails if the traffic between nodes would be unprotected although `config` asks for TLS.
+// `encrypted` specifies whether corosync encrypts its traffic.
+Result<void> check_peer_encryption(const DaemonConfig& config, bool encrypted);
 
 // Returns those of `arbiters` that run on the host with `host_addresses`, provided that the
 // remaining ones are no majority. Otherwise returns none. Names are not resolved.

@@ -139,9 +139,11 @@ bool is_host_and_port(std::string host, bool is_numeric) {
     return host.size() <= 253 && consists_of(host, ".-_") && (!is_numeric || is_ip_address(host));
 }
 
-// Returns a description of the valid items if `item` is not one of them, and otherwise null.
-const char* check_item(Type type, const std::string& item) {
-    const auto expect = [](bool is_valid, const char* what) { return is_valid ? nullptr : what; };
+// If `item` is invalid, the error describes the valid items.
+Result<void> check_item(Type type, const std::string& item) {
+    const auto expect = [](bool is_valid, const char* what) {
+        return is_valid ? Result<void>() : Error{what};
+    };
     const size_t slash = item.find('/');
     switch (type) {
         case address:
@@ -168,34 +170,37 @@ const char* check_item(Type type, const std::string& item) {
                               *length <= (item.find(':') == item.npos ? 32 : 128),
                           "a network such as 192.0.2.0/24");
         }
-        default: return nullptr;
+        default: return {};
     }
 }
 
-// Returns a description of the valid values if `value` is not one of them.
-std::string check_value(const Setting& setting, const std::string& value) {
+// If `value` is invalid, the error describes the valid values.
+Result<void> check_value(const Setting& setting, const std::string& value) {
     if (value.size() > 64 * kKiB || trim_blanks(value) != value ||
         std::ranges::any_of(value, [](unsigned char c) { return c < ' ' && c != '\t'; }))
-        return "one line without surrounding spaces";
+        return Error{"one line without surrounding spaces"};
     const std::vector<std::string> choices = split_list(setting.choices);
-    if (std::ranges::count(choices, value)) return "";
+    if (std::ranges::count(choices, value)) return {};
     std::string alternatives = fmt::format("{}", fmt::join(choices, " or "));
-    if (setting.type == choice) return alternatives;
+    if (setting.type == choice) return Error{alternatives};
     const std::string suffix = choices.empty() ? "" : ", or " + alternatives;
     if (setting.type == number || setting.type == size) {
         const auto parsed = parse_number(value, setting.type == size);
-        if (parsed && *parsed >= setting.minimum && *parsed <= setting.maximum) return "";
-        return fmt::format("a number from {} to {}{}", setting.minimum, setting.maximum,
-                           setting.type == size ? " with an optional suffix k, M or G" : suffix);
+        if (parsed && *parsed >= setting.minimum && *parsed <= setting.maximum) return {};
+        return Error{
+            fmt::format("a number from {} to {}{}", setting.minimum, setting.maximum,
+                        setting.type == size ? " with an optional suffix k, M or G" : suffix)};
     }
     const std::vector<std::string> items =
         setting.is_list() ? split_list(value) : std::vector{value};
     for (const std::string& item : items)
-        if (const char* expected = check_item(setting.type, item)) return expected + suffix;
+        if (const auto valid = check_item(setting.type, item); !valid)
+            return Error{valid.error() + suffix};
     if (!setting.is_list() || (items.size() >= setting.minimum && items.size() <= setting.maximum &&
                                std::set(items.begin(), items.end()).size() == items.size()))
-        return "";
-    return fmt::format("a list of {} to {} different items", setting.minimum, setting.maximum);
+        return {};
+    return Error{
+        fmt::format("a list of {} to {} different items", setting.minimum, setting.maximum)};
 }
 
 bool matches_pattern(std::string_view pattern, std::string_view key) {
@@ -249,23 +254,24 @@ bool is_valid_group_name(std::string_view name) {
            !std::ranges::count(kSettings, name, &Setting::name);
 }
 
-std::string explain_invalid_setting(const std::string& key, const std::string& value) {
+Result<void> validate_setting(const std::string& key, const std::string& value) {
     constexpr size_t kMaxShownBytes = 64;
     const Setting* setting = find_setting(key);
     if (const std::string shown = key.substr(0, kMaxShownBytes); !setting)
-        return fmt::format("unknown key \"{}\"{}", shown, suggest_key(shown));
-    const std::string expected = check_value(*setting, value);
-    if (expected.empty()) return "";
-    return fmt::format("{}: invalid value \"{}\": expected {}{}", key,
-                       setting->is_secret ? "..." : value.substr(0, kMaxShownBytes), expected,
-                       value.find('#') == value.npos ? "" : " (a comment needs its own line)");
+        return Error{fmt::format("unknown key \"{}\"{}", shown, suggest_key(shown))};
+    const Result<void> valid = check_value(*setting, value);
+    if (valid) return {};
+    return Error{
+        fmt::format("{}: invalid value \"{}\": expected {}{}", key,
+                    setting->is_secret ? "..." : value.substr(0, kMaxShownBytes), valid.error(),
+                    value.find('#') == value.npos ? "" : " (a comment needs its own line)")};
 }
 
 void validate_settings(const Section& settings, const std::string& source) {
     std::vector<std::string> problems;
     for (const auto& [key, value] : settings)
-        if (auto problem = explain_invalid_setting(key, value); !problem.empty())
-            problems.push_back(std::move(problem));
+        if (const auto valid = validate_setting(key, value); !valid)
+            problems.push_back(valid.error());
     reject_problems(std::move(problems), source);
 }
 

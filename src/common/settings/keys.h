@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/base/failure.h"
 #include "common/settings/syntax.h"
 
 namespace assent::settings {
@@ -83,8 +84,8 @@ void set_list(Section& settings, const std::string& key, const std::vector<std::
 const Setting* find_setting(std::string_view key);
 bool is_valid_group_name(std::string_view name);
 
-// Returns why `value` is invalid for `key`, or an empty string. The text omits a secret value.
-std::string explain_invalid_setting(const std::string& key, const std::string& value);
+// Fails if `key` is unknown or `value` is invalid for it. The error omits a secret value.
+Result<void> validate_setting(const std::string& key, const std::string& value);
 // Throws Failure with exit code 78 if a key is unknown or a value is invalid. `source` names the
 // origin of the settings in the message.
 void validate_settings(const Section& settings, const std::string& source);

@@ -27,7 +27,7 @@ bool is_same_entry(const Entry& a, const Entry& b) {
 }
 
 void Invariants::record_violation(const char* rule, const std::string& detail) {
-    if (violation_.empty()) violation_ = fmt::format("{} on node {}: {}", rule, node_, detail);
+    if (!violation_) violation_ = fmt::format("{} on node {}: {}", rule, node_, detail);
 }
 
 // This is a macro so that the message is formatted only when the check fails. That matters because
@@ -37,9 +37,10 @@ void Invariants::record_violation(const char* rule, const std::string& detail) {
         if (!(condition)) record_violation(rule, fmt::format(__VA_ARGS__)); \
     } while (0)
 
-std::string Invariants::check(const ReplicaView& before, const ReplicaView& after,
-                              const Update& update) {
-    violation_.clear();
+std::optional<std::string> Invariants::find_violation(const ReplicaView& before,
+                                                      const ReplicaView& after,
+                                                      const Update& update) {
+    violation_.reset();
     check_monotonicity(before, after);
     // A stored entry may be truncated only if other nodes have lost it in a rollback (rule R15).
     Index kept = before.stored;

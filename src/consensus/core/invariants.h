@@ -3,6 +3,7 @@
 // tests and debug builds run them after every step.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -18,8 +19,9 @@ class Invariants {
         : node_(options.node), incarnation_(options.incarnation) {}
 
     // Checks the step that produced `update` and changed the state from `before` to `after`.
-    // Returns a description of the first violation, or an empty string.
-    std::string check(const ReplicaView& before, const ReplicaView& after, const Update& update);
+    // Returns a description of the first violation, if there is one.
+    std::optional<std::string> find_violation(const ReplicaView& before, const ReplicaView& after,
+                                              const Update& update);
 
   private:
     void check_monotonicity(const ReplicaView& before, const ReplicaView& after);
@@ -40,7 +42,7 @@ class Invariants {
     Index delivered_index_;
     // The last index covered by a received compaction point. Entries up to it are not delivered.
     Index compacted_index_;
-    std::string violation_;
+    std::optional<std::string> violation_;
 };
 
 // Returns whether two entries are equal in every field except the digest.

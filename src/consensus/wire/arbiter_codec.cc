@@ -70,13 +70,14 @@ std::optional<NodeSummary> node_summary_of(const pb::NodeSummary& from) {
     return summary;
 }
 
-const char* validate(const InSyncSet& set) {
-    if (set.end && is_too_large(*set.end)) return "the end of the epoch is too large";
-    if (set.members.size() > kMaxArbiterMembers) return "the in-sync set is too large";
+Result<void> validate(const InSyncSet& set) {
+    if (set.end && is_too_large(*set.end)) return Error{"the end of the epoch is too large"};
+    if (set.members.size() > kMaxArbiterMembers) return Error{"the in-sync set is too large"};
     if (std::adjacent_find(set.members.begin(), set.members.end(), std::greater_equal<>()) !=
         set.members.end())
-        return "the in-sync set is not sorted";
-    return set.epoch && set.members.empty() ? "the in-sync set is empty" : nullptr;
+        return Error{"the in-sync set is not sorted"};
+    if (set.epoch && set.members.empty()) return Error{"the in-sync set is empty"};
+    return {};
 }
 
 void fill_node_report(const NodeReport& from, pb::NodeReport* to) {
@@ -105,7 +106,7 @@ NodeReport node_report_of(const pb::NodeReport& from) {
     return report;
 }
 
-Error malformed_arbiter_message(const char* reason) {
+Error malformed_arbiter_message(std::string_view reason) {
     return Error{fmt::format("malformed arbiter message: {}", reason)};
 }
 
@@ -225,8 +226,9 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
                                Epoch(v.last_epoch()), Index(v.last_index())};
     } else if (encoded.has_in_sync()) {
         InSyncSet set = in_sync_set_of(encoded.in_sync());
-        if (const char* reason = set.epoch ? validate(set) : "the in-sync set has epoch 0")
-            return malformed_arbiter_message(reason);
+        if (!set.epoch) return malformed_arbiter_message("the in-sync set has epoch 0");
+        if (const auto valid = validate(set); !valid)
+            return malformed_arbiter_message(valid.error());
         frame.request = std::move(set);
     } else if (encoded.has_bid()) {
         if (size_t(encoded.bid().members_size()) > kMaxArbiterMembers)
@@ -258,8 +260,8 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
                                 in_sync_set_of(encoded.in_sync()),
                                 entry_id_of(encoded.confirmed())},
                                encoded.refused()};
-    if (const char* reason = validate(frame.record.in_sync))
-        return malformed_arbiter_message(reason);
+    if (const auto valid = validate(frame.record.in_sync); !valid)
+        return malformed_arbiter_message(valid.error());
     if (encoded.disk_problem().size() > kMaxRefusalBytes)
         return malformed_arbiter_message("the description of the disk problem is too long");
     frame.disk_problem = encoded.disk_problem();

@@ -124,29 +124,30 @@ bool is_unknown_field(uint32_t field, std::string_view value) {
     return field > pb::EntryRun::kLossFieldNumber;
 }
 
-// Returns the reason why the entry is invalid, or null if it is valid.
-const char* validate(const pb::EntryRun& head) {
-    if (head.index() == 0) return "the entry index is 0";
+// Fails if the fields that the entries of a run share are invalid.
+Result<void> validate(const pb::EntryRun& head) {
+    if (head.index() == 0) return Error{"the entry index is 0"};
     if (head.kind() < pb::ENTRY_WRITE || head.kind() > pb::ENTRY_MEMBERS)
-        return "unknown entry kind";
+        return Error{"unknown entry kind"};
     if (head.kind() == pb::ENTRY_CONFIG && head.config().voters().empty())
-        return "a CONFIG entry has no voters";
-    if (head.successors() >= kMaxRunEntries) return "the run has too many entries";
+        return Error{"a CONFIG entry has no voters"};
+    if (head.successors() >= kMaxRunEntries) return Error{"the run has too many entries"};
     if (head.has_loss() && head.kind() != pb::ENTRY_LOSS)
-        return "an entry other than a LOSS describes a loss";
+        return Error{"an entry other than a LOSS describes a loss"};
     if ((head.kind() == pb::ENTRY_SKIP) != (head.skip_index() != 0) ||
         head.skip_index() >= head.index())
-        return "the index of the skipped write is invalid";
+        return Error{"the index of the skipped write is invalid"};
     if (head.announced_confirm() > head.announced_stored() ||
         head.announced_stored() >= head.index())
-        return "the announced indexes are inconsistent";
+        return Error{"the announced indexes are inconsistent"};
     if (head.config().voters_size() > kMaxVoters || head.config().outgoing_size() > kMaxVoters ||
         exceeds_limits(head.config().arbitration()) ||
         exceeds_limits(head.config().outgoing_arbitration()) ||
         head.config().arbiter_key().size() > kMaxArbiterKeyBytes)
-        return "the configuration has more than 255 voters, or its arbiter settings exceed a size "
-               "limit";
-    return nullptr;
+        return Error{
+            "the configuration has more than 255 voters, or its arbiter settings exceed a size "
+            "limit"};
+    return {};
 }
 
 // Sets the fields that only the first entry of a run can have.
@@ -178,17 +179,17 @@ void complete_first_entry(const pb::EntryRun& head, Entry* entry) {
     }
 }
 
-// Returns the reason why the stamp or data of `entry` is invalid, or null. Derives `member_ids`.
-const char* validate_contents(Entry& entry) {
+// Fails if the stamp or data of `entry` is invalid. Derives `member_ids`.
+Result<void> validate_contents(Entry& entry) {
     if (entry.stamp && !is_for_application(entry.kind))
-        return "an entry other than a WRITE or MEMBERS entry has a stamp";
-    if (entry.kind != EntryKind::members) return nullptr;
-    if (!entry.stamp) return "a MEMBERS entry has no stamp";
+        return Error{"an entry other than a WRITE or MEMBERS entry has a stamp"};
+    if (entry.kind != EntryKind::members) return {};
+    if (!entry.stamp) return Error{"a MEMBERS entry has no stamp"};
     pb::MemberTable table;
     if (!table.ParseFromString(entry.data) || !is_valid_table(table, entry.index.value))
-        return "the table of members is invalid";
+        return Error{"the table of members is invalid"};
     entry.member_ids = std::make_shared<std::vector<uint64_t>>(list_member_ids(table));
-    return nullptr;
+    return {};
 }
 
 // Passes the fields that each entry of a run has to `codec`, in the order of their encoding. These
@@ -269,7 +270,7 @@ struct PackedReader {
     bool is_valid = true;
 };
 
-Error malformed_entry(const char* reason) {
+Error malformed_entry(std::string_view reason) {
     return Error{fmt::format("malformed entry: {}", reason)};
 }
 
@@ -325,7 +326,8 @@ Result<std::vector<EntryPtr>> unpack_entries(const pb::EntryRun& head, std::stri
         if (i == 0) complete_first_entry(head, entry.get());
         visit_packed_fields(reader, *entry);
         if (!reader.is_valid) return malformed_entry("a field is truncated or too large");
-        if (const char* reason = validate_contents(*entry)) return malformed_entry(reason);
+        if (const auto valid = validate_contents(*entry); !valid)
+            return malformed_entry(valid.error());
         if (i > 0 && !continues_run(*entries.back(), *entry))
             return malformed_entry("the entries do not form a run");
         entries.push_back(std::move(entry));
@@ -410,7 +412,7 @@ Result<std::vector<EntryPtr>> decode_run(std::string_view bytes) {
     pb::EntryRun head;
     if (!head.ParseFromArray(head_bytes.data(), int(head_bytes.size())))
         return malformed_entry("truncated or corrupt data");
-    if (const char* reason = validate(head)) return malformed_entry(reason);
+    if (const auto valid = validate(head); !valid) return malformed_entry(valid.error());
     return unpack_entries(head, data);
 }
 

@@ -85,18 +85,18 @@ pb::ClusterSettings select_program_settings(const NodeSettings& all, bool is_etc
     return part;
 }
 
-std::string explain_wrong_format(const HostedGroup& group, const pb::Request& request) {
+Result<void> check_request_format(const HostedGroup& group, const pb::Request& request) {
     if (request.format() == pb::Request::KEY_VALUE &&
         group.application() == ApplicationKind::subscribers) {
-        return fmt::format("group '{}' has subscribers instead of keys. Use 'assentctl send'",
-                           request.group());
+        return Error{fmt::format("group '{}' has subscribers instead of keys. Use 'assentctl send'",
+                                 request.group())};
     }
     if ((request.format() == pb::Request::MESSAGE || request.join().member().has_own_format()) &&
         group.application() == ApplicationKind::kv) {
-        return fmt::format(
-            "group '{}' is a key-value store, and carries no messages. Select a "
-            "group that was added with 'application=subscribers'",
-            request.group());
+        return Error{
+            fmt::format("group '{}' is a key-value store, and carries no messages. Select a "
+                        "group that was added with 'application=subscribers'",
+                        request.group())};
     }
     return {};
 }
@@ -369,9 +369,8 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
                              "a remote client cannot subscribe, and must send keepalives. Connect "
                              "to the Unix socket of a node instead");
-    } else if (const std::string problem = explain_wrong_format(*hosted, request);
-               !problem.empty()) {
-        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
+    } else if (const auto format = check_request_format(*hosted, request); !format) {
+        reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, format.error());
     } else if (request.recover().follows_other_node()) {
         reply = follow_recovery(*hosted, request.recover().cluster_id());
     } else {
@@ -543,9 +542,10 @@ void ClientService::on_attach(const net::SessionInfo& session, const pb::Attach&
         if (reply.code() != pb::BUSY) reply.set_code(pb::BAD_CONFIGURATION);
         return;
     }
+    const Result<void> permitted = hosted->check_application_user(session.uid);
     hosted->handle_attach({session.id, session.pid,
                            session.program + ", " + session.peer_description,
-                           hosted->describe_attach_denial(session.uid)},
+                           permitted ? "" : permitted.error()},
                           attach, reply);
     if (reply.code() == pb::BAD_CONFIGURATION) reply.set_cause(ASSENT_CAUSE_INVALID_STORE);
     if (reply.code() != pb::DONE) return;

@@ -149,11 +149,10 @@ void Daemon::on_cluster(const Cluster& cluster) try {
         local_id.value);
     if (is_first_nodelist && !is_listed && !is_waiting_for_nodelist_)
         throw Failure(not_listed_error, kExitConfig);
-    const std::string encryption_problem =
-        describe_encryption_problem(keeper_.config(), cluster.encrypted);
-    if (is_first_nodelist && !encryption_problem.empty() && !is_waiting_for_nodelist_ &&
+    const Result<void> encryption = check_peer_encryption(keeper_.config(), cluster.encrypted);
+    if (is_first_nodelist && !encryption && !is_waiting_for_nodelist_ &&
         !is_unconfigured(cluster.nodes))
-        throw Failure(encryption_problem, kExitConfig);
+        throw Failure(encryption.error(), kExitConfig);
     std::vector<std::string> problems;
     if (is_first_nodelist && !is_listed) {
         problems.push_back(not_listed_error);
@@ -179,9 +178,8 @@ void Daemon::on_cluster(const Cluster& cluster) try {
             local_id.value));
         announce_settings_to_groups();
     }
-    const bool should_apply =
-        problems.empty() && (!is_first_nodelist || encryption_problem.empty());
-    if (!encryption_problem.empty()) problems.push_back(encryption_problem);
+    const bool should_apply = problems.empty() && (!is_first_nodelist || encryption);
+    if (!encryption) problems.push_back(encryption.error());
     cluster_problems_ = std::move(problems);
     report_problems();
     if (!should_apply) return;

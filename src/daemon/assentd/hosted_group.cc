@@ -161,9 +161,9 @@ class InvariantChecker : public StepObserver {
 
     void before_step(const Replica& replica, const Event&) override { before_ = replica.view(); }
     bool after_step(const Replica& replica, const Update& update) override {
-        const std::string violation = invariants_.check(before_, replica.view(), update);
-        if (violation.empty()) return true;
-        ASSENT_ERROR("{}. This is a bug in assentd; aborting to protect the data", violation);
+        const auto violation = invariants_.find_violation(before_, replica.view(), update);
+        if (!violation) return true;
+        ASSENT_ERROR("{}. This is a bug in assentd; aborting to protect the data", *violation);
         log_close();
         abort();
     }
@@ -531,20 +531,20 @@ std::optional<uid_t> HostedGroup::application_user() const {
     return application_uid_;
 }
 
-std::string HostedGroup::describe_attach_denial(uid_t uid) const {
+Result<void> HostedGroup::check_application_user(uid_t uid) const {
     if (uid == 0 || !options_.is_attached()) return {};
     const std::optional<uid_t> required_uid = application_user();
     if (required_uid == uid) return {};
     if (options_.user.empty())
-        return fmt::format(
+        return Error{fmt::format(
             "the application of group {0} must run as uid {1} (the same as assentd) or as the user "
             "specified by the assent.{0}.user setting",
-            options_.name, ::geteuid());
-    return fmt::format(
+            options_.name, ::geteuid())};
+    return Error{fmt::format(
         "the application of group {0} must run as the user {1}{2} (assent.{0}.user in the "
         "settings), not as uid {3}",
         options_.name, options_.user, required_uid ? "" : ", which does not exist on this host",
-        uid);
+        uid)};
 }
 
 }  // namespace assent

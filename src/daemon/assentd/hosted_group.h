@@ -118,9 +118,8 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     // is built in or the user does not exist.
     std::optional<uid_t> application_user() const;
     ApplicationKind application() const { return options_.application; }
-    // Returns the reason why a process that runs as `uid` is not allowed to attach as the
-    // application, or an empty string if it is allowed.
-    std::string describe_attach_denial(uid_t uid) const;
+    // Fails if a process that runs as `uid` is not allowed to attach as the application.
+    Result<void> check_application_user(uid_t uid) const;
 
   private:
     void submit(Persist&& unit) override { ledger_->submit(std::move(unit)); }

@@ -56,7 +56,7 @@ net::PeerConnectionOptions PeerNetwork::make_options() const {
 void PeerNetwork::exchange_keys(Corosync& corosync) {
     CpgCallbacks callbacks;
     const auto send_key = [this] {
-        if (describe_encryption_problem(config_, cluster_.encrypted).empty())
+        if (check_peer_encryption(config_, cluster_.encrypted))
             key_exchange_->send(connections_.key_announcement());
     };
     callbacks.on_view = [send_key](const CpgView&) { send_key(); };

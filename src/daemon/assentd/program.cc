@@ -121,12 +121,12 @@ int test_configuration(const DaemonOptions& options) {
     const Section keys = parse_corosync_conf(read_conf_text(options.conf), options.conf);
     // A file without a totem section is only a fragment, so its encryption cannot be checked.
     const Section totem = section_of(keys, "totem");
-    std::string problem =
-        totem.empty() ? "" : describe_encryption_problem(config, is_encryption_enabled(totem));
+    Result<void> checked;
+    if (!totem.empty()) checked = check_peer_encryption(config, is_encryption_enabled(totem));
     if (!config.tls_keys.empty())
-        if (const auto read = net::read_keys(config.tls_keys); !read) problem = read.error();
-    if (!problem.empty() && !is_unconfigured(parse_nodelist(section_of(keys, "nodelist")).nodes))
-        throw Failure(problem, kExitConfig);
+        if (const auto read = net::read_keys(config.tls_keys); !read) checked = Error{read.error()};
+    if (!checked && !is_unconfigured(parse_nodelist(section_of(keys, "nodelist")).nodes))
+        throw Failure(checked.error(), kExitConfig);
     fmt::print("{} is valid; groups: {}\n", options.assent_conf,
                settings::Values(settings.values).text("groups"));
     return 0;

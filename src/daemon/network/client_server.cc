@@ -187,9 +187,10 @@ void ClientServer::accept(Fd socket, const std::optional<Address>& from) {
     session->info = describe(id, socket.get(), from);
     session->info.trusted =
         session->info.local && options_.trusted_users.contains(session->info.uid);
-    const std::string refusal = quotas_.refusal_reason(session->info.user, session->info.trusted);
+    const Result<void> admitted =
+        quotas_.check_new_session(session->info.user, session->info.trusted);
     const bool uses_tls = needs_key(from);
-    if (uses_tls && !refusal.empty()) return log_refused(session->info, refusal);
+    if (uses_tls && !admitted) return log_refused(session->info, admitted.error());
     session->info.accepted_at_us = session->last_progress_us = raw_now_us();
     session->stream = Stream::open(
         loop_, std::move(socket), Priority::low, limits_,
@@ -217,7 +218,7 @@ void ClientServer::accept(Fd socket, const std::optional<Address>& from) {
     session->user = &quotas_.add_session(session->info.user);
     if (uses_tls) unauthenticated_sessions_.insert(id);
     Session& new_session = *(sessions_[id] = std::move(session));
-    if (!refusal.empty()) refuse(new_session, pb::BUSY, refusal, ASSENT_CAUSE_OVERLOADED);
+    if (!admitted) refuse(new_session, pb::BUSY, admitted.error(), ASSENT_CAUSE_OVERLOADED);
 }
 
 // Closes stalled handshakes while all handshake slots are in use. Slots become scarce when a node

@@ -16,19 +16,20 @@ QuotaLimits QuotaLimits::for_descriptor_limit(size_t descriptors) {
     return limits;
 }
 
-std::string Quotas::refusal_reason(const std::string& user, bool trusted) const {
+Result<void> Quotas::check_new_session(const std::string& user, bool trusted) const {
     const size_t max_sessions =
         trusted ? limits_.sessions
                 : limits_.sessions - std::min(limits_.reserved_sessions, limits_.sessions);
     if (sessions_ >= max_sessions)
-        return fmt::format("the daemon already has {} sessions (the maximum allowed); retry later",
-                           sessions_);
+        return Error{
+            fmt::format("the daemon already has {} sessions (the maximum allowed); retry later",
+                        sessions_)};
     const auto found = users_.find(user);
     if (trusted || found == users_.end() || found->second.sessions < limits_.max_sessions_per_user)
         return {};
-    return fmt::format(
+    return Error{fmt::format(
         "{} already has {} sessions (the maximum per user); close some sessions or retry later",
-        user, found->second.sessions);
+        user, found->second.sessions)};
 }
 
 Quotas::User& Quotas::add_session(const std::string& name) {

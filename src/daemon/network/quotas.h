@@ -8,6 +8,8 @@
 #include <string>
 #include <unordered_map>
 
+#include "common/base/failure.h"
+
 namespace assent::net {
 
 struct QuotaLimits {
@@ -58,8 +60,8 @@ class Quotas {
 
     explicit Quotas(const QuotaLimits& limits) : limits_(limits) {}
 
-    // Returns the reason why the user cannot open another session, or an empty string if it can.
-    std::string refusal_reason(const std::string& user, bool trusted) const;
+    // Fails if the user cannot open another session.
+    Result<void> check_new_session(const std::string& user, bool trusted) const;
     // Counts a new session of the user. The reference is valid until the user's last session is
     // removed.
     User& add_session(const std::string& user);

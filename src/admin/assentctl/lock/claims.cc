@@ -274,15 +274,15 @@ class ClaimHandle {
             return make_error(to_exit_code(current.code), current.reason,
                               current.code == pb::COMPARE_FAILED ? ASSENT_CAUSE_CLAIM_HELD : 0);
         const std::string reason = describe_obstacle();
-        const std::string release_error = release(std::chrono::seconds(1));
+        const Result<void> released = release(std::chrono::seconds(1));
         const bool no_majority = current.code != pb::DONE && current.code != pb::UNKNOWN;
         Output failure =
             signals.first_signal()
                 ? signals.interrupted_output()
                 : make_error(no_majority ? to_exit_code(current.code) : ExitCode::timed_out,
                              reason);
-        if (outlives_ttl() && (current.number || terms_.name.empty()))
-            failure.notes = release_error;
+        if (!released && outlives_ttl() && (current.number || terms_.name.empty()))
+            failure.notes = released.error();
         return failure;
     }
     lib::ClaimState state() const {
@@ -295,8 +295,8 @@ class ClaimHandle {
         }
         return state;
     }
-    // Releases the claim. Returns an empty string on success, and otherwise an error message.
-    std::string release(std::chrono::seconds limit = kReleaseTimeout) {
+    // Releases the claim. An error is a complete line for standard error.
+    Result<void> release(std::chrono::seconds limit = kReleaseTimeout) {
         const std::string consequence =
             outlives_ttl()
                 ? fmt::format("It may remain held until you run 'assentctl lease end {}'",
@@ -304,8 +304,8 @@ class ClaimHandle {
                 : "It will expire after its TTL";
         const pb::Reply reply = client_.call(*client_.claims.release(claim_), Clock::now() + limit);
         if (reply.code() == pb::DONE) return {};
-        return fmt::format("assentctl: cannot release the claim: {}. {}\n",
-                           escape_text(reply.reason()), consequence);
+        return Error{fmt::format("assentctl: cannot release the claim: {}. {}\n",
+                                 escape_text(reply.reason()), consequence)};
     }
     Output format_loss() const {
         const lib::ClaimState current = state();
@@ -433,14 +433,19 @@ Output hold_lease(const ClaimTerms& terms, const std::string& scope, bool renews
             render(format_granted_claim(terms.name, claim_handle.state(), !owner), context).out)) {
         Output output = make_plain_error(ExitCode::error,
                                          "cannot print the result, so the claim is being released");
-        output.notes = claim_handle.release();
+        if (const auto released = claim_handle.release(); !released)
+            output.notes = released.error();
         return output;
     }
     if (!ends_with_process && !renews) return {};
     context.client().run(lib::kNever, [&] {
         return signals.first_signal() || claim_handle.state().stage != Stage::held;
     });
-    if (signals.first_signal()) return {.notes = renews ? "" : claim_handle.release()};
+    if (signals.first_signal()) {
+        if (renews) return {};
+        const Result<void> released = claim_handle.release();
+        return {.notes = released ? "" : released.error()};
+    }
     if (owner && claim_handle.state().stage != Stage::ended) owner->linger();
     return claim_handle.format_loss();
 }
@@ -573,8 +578,10 @@ Output Lock::run(Context& context) {
 Output Lock::report_exit(CommandGuard::Outcome outcome, ClaimHandle& claim_handle) const {
     using ExitReason = CommandGuard::ExitReason;
     const auto [exit_reason, exit_code] = outcome;
-    if (exit_reason == ExitReason::completed)
-        return {.code = ExitCode(exit_code), .notes = claim_handle.release()};
+    if (exit_reason == ExitReason::completed) {
+        const Result<void> released = claim_handle.release();
+        return {.code = ExitCode(exit_code), .notes = released ? "" : released.error()};
+    }
     // The interrupted command may be just a placeholder for work that runs elsewhere, as in
     // ctdb-lock. Let the claim expire instead of releasing it, so that the work has the rest of the
     // ttl to stop.

@@ -96,8 +96,8 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
 }
 
 std::optional<pb::Reply> LocalMembers::check_join(const pb::GroupMember& member) const {
-    if (const char* problem = wire::explain_invalid_member(member))
-        return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
+    if (const auto valid = wire::validate_member(member); !valid)
+        return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, valid.error());
     size_t subscribers = 0;
     for (const auto& [key, local] : members_) {
         subscribers += local.member.is_subscriber();

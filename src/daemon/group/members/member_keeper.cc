@@ -289,7 +289,7 @@ void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
     if (Index(report.decided().index()) < roster_.last_departure(node)) return;
     for (pb::GroupMember member : report.joining()) {
         member.set_node(node.value);
-        if (wire::explain_invalid_member(member)) continue;
+        if (!wire::validate_member(member)) continue;
         if (member.follows_ring() && ring_.has_lost(node)) continue;
         const pb::GroupMember* known = wire::find_member(roster_.table(), member.id());
         if (known && has_outlived_cluster(core_, *known) && has_same_identity(*known, member))

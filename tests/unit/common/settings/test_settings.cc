@@ -247,7 +247,8 @@ TEST(SettingsTable, EachKeyFindsItsRowAndAcceptsItsDefault) {
         std::ranges::replace(key, '*', 'x');
         EXPECT_EQ(settings::find_setting(key), &setting) << key;
         if (setting.default_value.empty()) continue;
-        EXPECT_EQ(settings::explain_invalid_setting(key, std::string(setting.default_value)), "");
+        const auto valid = settings::validate_setting(key, std::string(setting.default_value));
+        EXPECT_TRUE(valid) << valid.error();
     }
     EXPECT_FALSE(settings::find_setting("assent-etcd.fence." + std::string(300, '1') + ".port"))
         << "the key would be too long for assent.conf";

@@ -150,7 +150,7 @@ class Bench {
     Update step(Event event) {
         ReplicaView before = replica_->view();
         Update update = replica_->step(Now{time_, suspended_}, std::move(event));
-        EXPECT_EQ(invariants_.check(before, replica_->view(), update), "");
+        EXPECT_EQ(invariants_.find_violation(before, replica_->view(), update), std::nullopt);
         if (update.persist) issued_ = update.persist->seq;
         std::vector<OutgoingMessage> on_cpg;
         for (OutgoingMessage out : update.messages) {

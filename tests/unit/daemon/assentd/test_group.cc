@@ -228,13 +228,12 @@ TEST_F(HostedGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {
 }
 
 TEST_F(HostedGroupTest, OnlyPermittedUsersCanAttach) {
-    EXPECT_EQ(hosted_->describe_attach_denial(0), "");
-    EXPECT_EQ(hosted_->describe_attach_denial(::geteuid()), "")
-        << "the default is the daemon's user";
-    EXPECT_NE(hosted_->describe_attach_denial(::geteuid() + 1), "");
+    EXPECT_TRUE(hosted_->check_application_user(0));
+    EXPECT_TRUE(hosted_->check_application_user(::geteuid())) << "the default is the daemon's user";
+    EXPECT_FALSE(hosted_->check_application_user(::geteuid() + 1));
     open("nobody");
-    EXPECT_NE(hosted_->describe_attach_denial(4711).find("nobody"), std::string::npos);
-    EXPECT_EQ(hosted_->describe_attach_denial(65534), "");
+    EXPECT_NE(hosted_->check_application_user(4711).error().find("nobody"), std::string::npos);
+    EXPECT_TRUE(hosted_->check_application_user(65534));
 }
 
 }  // namespace

@@ -13,21 +13,21 @@ TEST(Quotas, LimitsSessionsPerUserAndReservesSomeForTrustedUsers) {
     limits.max_sessions_per_user = 5;
     Quotas quotas(limits);
     for (int i = 0; i < 5; ++i) {
-        EXPECT_EQ(quotas.refusal_reason("uid 1", false), "");
+        EXPECT_TRUE(quotas.check_new_session("uid 1", false));
         quotas.add_session("uid 1");
     }
-    EXPECT_NE(quotas.refusal_reason("uid 1", false).find("uid 1 already has 5 sessions"),
+    EXPECT_NE(quotas.check_new_session("uid 1", false).error().find("uid 1 already has 5 sessions"),
               std::string::npos);
-    EXPECT_EQ(quotas.refusal_reason("uid 1", true), "")
+    EXPECT_TRUE(quotas.check_new_session("uid 1", true))
         << "a trusted user is exempt from the session limit";
     Quotas::User& last = quotas.add_session("uid 2");
     for (int i = 0; i < 2; ++i) quotas.add_session("uid 3");
-    EXPECT_NE(quotas.refusal_reason("uid 4", false), "") << "the last two sessions are reserved";
-    EXPECT_EQ(quotas.refusal_reason("uid 0", true), "");
+    EXPECT_FALSE(quotas.check_new_session("uid 4", false)) << "the last two sessions are reserved";
+    EXPECT_TRUE(quotas.check_new_session("uid 0", true));
     quotas.remove_session(last, {});
-    EXPECT_EQ(quotas.refusal_reason("uid 4", false), "");
+    EXPECT_TRUE(quotas.check_new_session("uid 4", false));
     for (int i = 0; i < 3; ++i) quotas.add_session("uid 0");
-    EXPECT_NE(quotas.refusal_reason("uid 0", true), "") << "the reserved sessions are in use";
+    EXPECT_FALSE(quotas.check_new_session("uid 0", true)) << "the reserved sessions are in use";
 }
 
 TEST(Quotas, LimitsPendingRequestsPerUser) {
