@@ -112,14 +112,6 @@ pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& ch
     return state;
 }
 
-std::string read_node_secret() {
-    Section keys = parse_corosync_conf(read_conf_text(kCorosyncConfPath));
-    const std::string secret =
-        read_conf_text(keys.try_emplace("totem.keyfile", kAuthkeyPath).first->second);
-    const std::string tls = read_assent_conf(kAssentConfPath)["tls"];
-    return secret.empty() && tls.starts_with('/') ? read_conf_text(tls) : secret;
-}
-
 std::vector<net::TlsKey> derive_node_keys() {
     std::vector<std::string> secrets{read_node_secret()};
     // Without a shared secret, the key is random, so that no other host can use it.

@@ -22,9 +22,6 @@ pb::AgentState read_agent_state();
 // Calls `change` under a file lock, stores the state durably if it has changed, and returns it.
 pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& change);
 
-// Returns the contents of the secret file that all nodes share, which is corosync's key or else the
-// key file of the setting `tls`. The result is empty if there is no such file.
-std::string read_node_secret();
 // Returns the keys with which the agents authenticate each other. The first is derived from the
 // shared secret, and the others from AgentState.next_authkeys.
 std::vector<net::TlsKey> derive_node_keys();

@@ -10,27 +10,11 @@
 #include <string>
 #include <vector>
 
+#include "admin/plans/host_files.h"
 #include "common/base/snapshot_file.h"
 #include "proto/client.pb.h"
 
 namespace assent::admin {
-
-// The maximum size of all host files together.
-inline constexpr size_t kMaxHostFilesBytes = 8u << 20;
-
-// A configuration file or key.
-struct HostFile {
-    // An absolute path.
-    std::string path;
-    // The permission bits, at most 0777.
-    uint32_t mode = 0644;
-    // The names of the user and the Unix group, because their numbers differ between hosts.
-    std::string owner = "root";
-    std::string group = "root";
-    // The contents, which may be secret.
-    std::string contents;
-    bool operator==(const HostFile&) const = default;
-};
 
 // Everything in a backup other than the snapshots.
 struct Manifest {

@@ -6,7 +6,6 @@
 #include <string>
 #include <vector>
 
-#include "admin/plans/archive.h"
 #include "proto/settings.pb.h"
 #include "common/settings/syntax.h"
 
@@ -21,6 +20,23 @@ inline constexpr char kAgentStatePath[] = "/etc/assent/agent/state";
 // The suffix of the copy that is kept when a file or directory is replaced. A time follows it.
 inline constexpr char kReplacedSuffix[] = ".replaced-";
 
+// The maximum size of all host files together.
+inline constexpr size_t kMaxHostFilesBytes = 8u << 20;
+
+// A configuration file or key.
+struct HostFile {
+    // An absolute path.
+    std::string path;
+    // The permission bits, at most 0777.
+    uint32_t mode = 0644;
+    // The names of the user and the Unix group, because their numbers differ between hosts.
+    std::string owner = "root";
+    std::string group = "root";
+    // The contents, which may be secret.
+    std::string contents;
+    bool operator==(const HostFile&) const = default;
+};
+
 using HostFiles = std::vector<HostFile>;
 
 // Returns corosync.conf, corosync's key, the files below /etc/assent and /etc/assent-etcd, the
@@ -29,6 +45,9 @@ using HostFiles = std::vector<HostFile>;
 // protects gets the permissions of that directory. Tests pass a `root`, which is prepended to each
 // path that is opened.
 HostFiles collect_host_files(const pb::ClusterSettings& document, const std::string& root = "");
+// Returns the contents of the secret file that all nodes share, which is corosync's key or else the
+// key file of the setting `tls`. The result is empty if there is no such file.
+std::string read_node_secret();
 
 // The remaining functions perform no I/O.
 

@@ -1,14 +1,15 @@
 #include "admin/plans/inspection.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <cstring>
 #include <filesystem>
 
-#include "admin/plans/agents.h"
 #include "admin/plans/host_files.h"
 #include "common/net/gnutls_wrappers.h"
 #include "common/net/token_key.h"
+#include "common/settings/config.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 

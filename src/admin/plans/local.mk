@@ -4,6 +4,7 @@ admin_sources = \
 	src/admin/plans/backlog.cc src/admin/plans/backlog.h \
 	src/admin/plans/backup.cc src/admin/plans/backup.h \
 	src/admin/plans/backup_transfer.cc src/admin/plans/backup_transfer.h \
+	src/admin/plans/deadline.h \
 	src/admin/plans/plan.cc src/admin/plans/plan.h \
 	src/admin/plans/restore.cc src/admin/plans/restore.h \
 	src/admin/plans/restore_plan.cc src/admin/plans/restore_plan.h \

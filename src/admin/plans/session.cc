@@ -59,10 +59,6 @@ std::vector<std::string> Session::select_groups(TimePoint until) const {
     return has_group ? std::vector{group} : list_groups(until);
 }
 
-TimePoint deadline_after(Seconds timeout) {
-    return Clock::now() + std::chrono::duration_cast<Clock::duration>(timeout);
-}
-
 bool pause_before_retry(TimePoint deadline) {
     constexpr std::chrono::milliseconds kRetryDelay(100);
     if (Clock::now() + 3 * kRetryDelay >= deadline) return false;

@@ -5,15 +5,12 @@
 #include <string>
 #include <vector>
 
+#include "admin/plans/deadline.h"
 #include "common/base/exit_code.h"
 #include "common/base/failure.h"
 #include "client/libassent/client.h"
 
 namespace assent::admin {
-
-using lib::Clock;
-using TimePoint = lib::Time;
-using Seconds = std::chrono::duration<double>;
 
 inline constexpr char kDefaultAddress[] = "/run/assent/assentd.sock";
 inline constexpr char kDefaultGroup[] = "kv";
@@ -53,8 +50,6 @@ struct Session {
     // Returns the group that the operator has named, or else all groups. Throws like list_groups().
     std::vector<std::string> select_groups(TimePoint until) const;
 };
-
-TimePoint deadline_after(Seconds timeout);
 
 // Pauses briefly and returns true, unless too little time remains for another request.
 bool pause_before_retry(TimePoint deadline);

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "admin/plans/session.h"
+#include "admin/plans/deadline.h"
 #include "common/base/failure.h"
 #include "common/base/process.h"
 #include "common/net/address.h"
