@@ -1,3 +1,6 @@
+include src/admin/host/local.mk
+include src/admin/archive/local.mk
+include src/admin/connections/local.mk
 include src/admin/diagnosis/local.mk
 include src/admin/plans/local.mk
 include src/admin/check/local.mk

@@ -2,7 +2,7 @@
 #include "consensus/core/assert.h"
 #include "input.h"
 #include "daemon/group/restore/assessment.h"
-#include "admin/plans/archive.h"
+#include "admin/archive/archive.h"
 
 namespace {
 

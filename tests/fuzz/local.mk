@@ -185,7 +185,7 @@ tests_fuzz_fuzz_restore_LDADD = $(src_admin_assentctl_assentctl_LDADD) \
 
 tests_fuzz_fuzz_setup_SOURCES = tests/fuzz/fuzz_setup.cc
 tests_fuzz_fuzz_setup_LDFLAGS = $(fuzz_ldflags)
-tests_fuzz_fuzz_setup_LDADD = src/admin/plans/libassent_changes.a $(host_admin_libs)
+tests_fuzz_fuzz_setup_LDADD = $(change_libs) $(host_admin_libs)
 
 tests_fuzz_fuzz_snapshot_SOURCES = tests/fuzz/fuzz_snapshot.cc
 tests_fuzz_fuzz_snapshot_LDFLAGS = $(fuzz_ldflags)

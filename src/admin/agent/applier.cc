@@ -7,7 +7,7 @@
 #include <set>
 
 #include "client/services/local_settings.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/base/process.h"
 #include "corosync/query.h"
 #include "common/net/token_key.h"

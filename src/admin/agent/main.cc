@@ -10,9 +10,9 @@
 #include <list>
 #include <map>
 
-#include "admin/plans/connection.h"
-#include "admin/plans/inspection.h"
-#include "admin/plans/system.h"
+#include "admin/connections/connection.h"
+#include "admin/host/inspection.h"
+#include "admin/host/system.h"
 #include "common/base/clock.h"
 #include "common/base/loop.h"
 #include "common/base/service_manager.h"

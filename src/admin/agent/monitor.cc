@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "admin/diagnosis/overview.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/settings/agent_report.h"
 #include "corosync/forced_quorum.h"
 

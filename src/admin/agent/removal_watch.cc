@@ -6,7 +6,7 @@
 #include <filesystem>
 
 #include "admin/agent/applier.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/base/files.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "admin/plans/session.h"
+#include "admin/connections/session.h"
 #include "admin/assentctl/command.h"
 #include "common/status/names.h"
 

@@ -44,7 +44,7 @@ nodist_src_admin_assentctl_libassent_ctl_a_SOURCES = \
 	src/admin/assentctl/libassent_ctl_a.parts.cc
 EXTRA_src_admin_assentctl_libassent_ctl_a_SOURCES = $(ctl_sources)
 
-ctl_libs = src/admin/assentctl/libassent_ctl.a src/admin/plans/libassent_changes.a \
+ctl_libs = src/admin/assentctl/libassent_ctl.a $(change_libs) \
 	$(host_check_libs) $(calls_libs) $(host_admin_libs)
 
 # The option parsers of assentctl and assent-bench are compiled together, because CLI11 takes longer

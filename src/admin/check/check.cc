@@ -10,8 +10,8 @@
 
 #include "admin/check/problem_finder.h"
 #include "admin/plans/facts.h"
-#include "admin/plans/inspection.h"
-#include "admin/plans/system.h"
+#include "admin/host/inspection.h"
+#include "admin/host/system.h"
 #include "common/base/clock.h"
 #include "common/base/files.h"
 #include "common/settings/document.h"

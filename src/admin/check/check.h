@@ -5,7 +5,7 @@
 #include <future>
 
 #include "admin/check/findings.h"
-#include "admin/plans/session.h"
+#include "admin/connections/session.h"
 #include "common/base/file_watch.h"
 #include "common/settings/syntax.h"
 

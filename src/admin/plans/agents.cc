@@ -7,8 +7,8 @@
 #include <cstring>
 #include <future>
 
-#include "admin/plans/connection.h"
-#include "admin/plans/system.h"
+#include "admin/connections/connection.h"
+#include "admin/host/system.h"
 #include "common/base/crc32c.h"
 #include "common/base/directory.h"
 #include "arbiter/connection/arbiter_client.h"

@@ -2,8 +2,8 @@
 // throw Failure on errors.
 #pragma once
 
-#include "admin/plans/archive.h"
-#include "admin/plans/backup_transfer.h"
+#include "admin/archive/archive.h"
+#include "admin/connections/backup_transfer.h"
 
 namespace assent::admin {
 

@@ -1,8 +1,8 @@
 // Makes backups. All functions block, and throw Failure on errors.
 #pragma once
 
-#include "admin/plans/archive.h"
-#include "admin/plans/backup_transfer.h"
+#include "admin/archive/archive.h"
+#include "admin/connections/backup_transfer.h"
 #include "common/status/status.h"
 
 namespace assent::admin {

@@ -2,7 +2,7 @@
 
 #include <fmt/ranges.h>
 
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/net/token_key.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"

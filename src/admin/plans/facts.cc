@@ -2,7 +2,7 @@
 
 #include <fmt/ranges.h>
 
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/base/clock.h"
 #include "common/base/crc32c.h"
 #include "common/settings/document.h"

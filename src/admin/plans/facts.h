@@ -9,7 +9,7 @@
 
 #include "admin/plans/nodelist.h"
 #include "admin/plans/plan.h"
-#include "admin/plans/session.h"
+#include "admin/connections/session.h"
 #include "proto/host.pb.h"
 #include "common/status/status.h"
 

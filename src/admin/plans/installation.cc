@@ -6,7 +6,7 @@
 #include <cstring>
 #include <filesystem>
 
-#include "admin/plans/inspection.h"
+#include "admin/host/inspection.h"
 #include "common/base/directory.h"
 #include "common/base/process.h"
 #include "common/base/users.h"

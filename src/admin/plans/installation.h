@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "admin/plans/agents.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/base/fd.h"
 
 namespace assent::admin {

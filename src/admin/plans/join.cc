@@ -3,7 +3,8 @@
 #include <fmt/ranges.h>
 #include <poll.h>
 
-#include "admin/plans/inspection.h"
+#include "admin/archive/archive.h"
+#include "admin/host/inspection.h"
 #include "admin/plans/settings_change.h"
 #include "common/base/clock.h"
 #include "common/base/loop.h"

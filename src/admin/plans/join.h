@@ -2,7 +2,7 @@
 // Session block, and throw Failure on errors. The plans perform no I/O.
 #pragma once
 
-#include "admin/plans/connection.h"
+#include "admin/connections/connection.h"
 #include "admin/plans/installation.h"
 #include "admin/plans/removal.h"
 

@@ -4,7 +4,7 @@
 
 #include "admin/plans/agents.h"
 #include "admin/plans/settings_change.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "common/base/process.h"
 #include "corosync/query.h"
 #include "common/settings/document.h"

@@ -3,11 +3,11 @@
 #include <fmt/ranges.h>
 
 #include "admin/plans/agents.h"
-#include "admin/plans/inspection.h"
+#include "admin/host/inspection.h"
 #include "common/base/users.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 
 namespace assent::admin {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <optional>
 
-#include "admin/plans/connection.h"
+#include "admin/connections/connection.h"
 #include "admin/plans/facts.h"
 
 namespace assent::admin {

@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
-#include "admin/plans/host_files.h"
+#include "admin/host/host_files.h"
 #include "common/base/directory.h"
 #include "common/base/quarantine_files.h"
 #include "consensus/ledger/offline_ledger.h"

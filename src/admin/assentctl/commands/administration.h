@@ -1,7 +1,7 @@
 // The base of the commands that change a cluster through src/admin/plans.
 #pragma once
 
-#include "admin/plans/connection.h"
+#include "admin/connections/connection.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
 

@@ -8,7 +8,7 @@
 #include "common/text/table.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "admin/assentctl/output/status_text.h"
 #include "admin/plans/backup.h"
 

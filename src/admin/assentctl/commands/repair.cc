@@ -2,7 +2,7 @@
 #include <fmt/format.h>
 
 #include "admin/plans/facts.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
 

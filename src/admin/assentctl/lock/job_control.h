@@ -5,7 +5,7 @@
 // another process group therefore renews the claim until assentctl has resumed and taken over.
 #pragma once
 
-#include "admin/plans/session.h"
+#include "admin/connections/session.h"
 #include "admin/assentctl/lock/command_guard.h"
 
 namespace assent::ctl {

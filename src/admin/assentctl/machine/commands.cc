@@ -9,8 +9,8 @@
 #include <filesystem>
 #include <fstream>
 
-#include "admin/plans/archive.h"
-#include "admin/plans/backup_transfer.h"
+#include "admin/archive/archive.h"
+#include "admin/connections/backup_transfer.h"
 #include "machine/calls/json.h"
 #include "admin/diagnosis/finding.h"
 #include "machine/runtime/framing.h"

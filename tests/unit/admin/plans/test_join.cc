@@ -1,6 +1,6 @@
 // Tests the plans of `cluster create` and `cluster join`.
 #include "admin/plans/join.h"
-#include "admin_support.h"
+#include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {
 namespace {

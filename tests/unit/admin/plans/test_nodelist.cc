@@ -1,6 +1,6 @@
 // Tests how intents change corosync.conf, conflict with each other, and expire.
 #include "admin/plans/agents.h"
-#include "admin_support.h"
+#include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {
 namespace {

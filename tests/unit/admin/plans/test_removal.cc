@@ -2,7 +2,7 @@
 #include "admin/plans/agents.h"
 #include "admin/plans/recovery.h"
 #include "admin/plans/removal.h"
-#include "admin_support.h"
+#include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {
 namespace {

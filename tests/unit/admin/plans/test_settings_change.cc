@@ -4,7 +4,7 @@
 #include "admin/plans/rekey.h"
 #include "admin/plans/removal.h"
 #include "admin/plans/settings_change.h"
-#include "admin_support.h"
+#include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {
 namespace {

@@ -1,4 +1,4 @@
-#include "admin/plans/session.h"
+#include "admin/connections/session.h"
 
 #include <optional>
 #include <thread>

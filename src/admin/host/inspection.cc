@@ -1,4 +1,4 @@
-#include "admin/plans/inspection.h"
+#include "admin/host/inspection.h"
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -6,7 +6,7 @@
 #include <cstring>
 #include <filesystem>
 
-#include "admin/plans/host_files.h"
+#include "admin/host/host_files.h"
 #include "common/net/gnutls_wrappers.h"
 #include "common/net/token_key.h"
 #include "common/settings/config.h"

@@ -7,7 +7,7 @@
 
 #include "common/base/fd.h"
 #include "common/net/tls.h"
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 
 namespace assent::admin {
 

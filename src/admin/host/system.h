@@ -6,12 +6,12 @@
 #include <string>
 #include <vector>
 
-#include "admin/plans/deadline.h"
+#include "admin/host/deadline.h"
 #include "common/base/failure.h"
 #include "common/base/process.h"
 #include "common/net/address.h"
 #include "common/base/exit_code.h"
-#include "admin/plans/host_files.h"
+#include "admin/host/host_files.h"
 
 namespace assent::admin {
 

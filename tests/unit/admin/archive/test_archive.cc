@@ -2,10 +2,10 @@
 #include <fcntl.h>
 
 #include "tests/support/temporary_directory.h"
-#include "admin/plans/archive.h"
+#include "admin/archive/archive.h"
 #include "common/base/crc32c.h"
 #include "common/tar/tar_file.h"
-#include "admin_support.h"
+#include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {
 namespace {

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "admin/plans/host_files.h"
+#include "admin/host/host_files.h"
 #include "common/base/snapshot_file.h"
 #include "proto/client.pb.h"
 

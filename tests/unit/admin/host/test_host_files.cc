@@ -2,9 +2,9 @@
 #include <fmt/ranges.h>
 
 #include "tests/support/temporary_directory.h"
-#include "admin/plans/host_files.h"
-#include "admin/plans/system.h"
-#include "admin_support.h"
+#include "admin/host/host_files.h"
+#include "admin/host/system.h"
+#include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {
 namespace {

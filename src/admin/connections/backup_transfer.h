@@ -1,7 +1,7 @@
 // Transfers snapshots between a file and assentd.
 #pragma once
 
-#include "admin/plans/session.h"
+#include "admin/connections/session.h"
 #include "common/base/snapshot_file.h"
 
 namespace assent::admin {

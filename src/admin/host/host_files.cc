@@ -1,4 +1,4 @@
-#include "admin/plans/host_files.h"
+#include "admin/host/host_files.h"
 
 #include <fmt/format.h>
 #include <grp.h>
@@ -94,11 +94,11 @@ pb::ClusterSettings unseal_document(const HostFiles& files, uint32_t min_format)
 // Removes the invalid settings from `values`, and adds a notice for each. Returns their number.
 size_t drop_invalid_settings(Section& values, std::set<std::string>& notices) {
     return std::erase_if(values, [&notices](const auto& item) {
-        const std::string problem = settings::explain_invalid_setting(item.first, item.second);
-        if (!problem.empty())
+        const Result<void> valid = settings::validate_setting(item.first, item.second);
+        if (!valid)
             notices.insert("Ignoring a setting of the backup that this version does not accept: " +
-                           problem);
-        return !problem.empty();
+                           valid.error());
+        return !valid;
     });
 }
 

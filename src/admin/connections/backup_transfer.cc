@@ -1,4 +1,4 @@
-#include "admin/plans/backup_transfer.h"
+#include "admin/connections/backup_transfer.h"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "admin/plans/archive.h"
+#include "admin/archive/archive.h"
 
 #include <fmt/ranges.h>
 

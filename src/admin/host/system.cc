@@ -1,4 +1,4 @@
-#include "admin/plans/system.h"
+#include "admin/host/system.h"
 
 #include <fmt/chrono.h>
 #include <fmt/format.h>

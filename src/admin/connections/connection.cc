@@ -1,4 +1,4 @@
-#include "admin/plans/connection.h"
+#include "admin/connections/connection.h"
 
 #include <fmt/format.h>
 #include <poll.h>

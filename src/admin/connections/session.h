@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "admin/plans/deadline.h"
+#include "admin/host/deadline.h"
 #include "common/base/exit_code.h"
 #include "common/base/failure.h"
 #include "client/libassent/client.h"
