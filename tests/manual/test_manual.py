@@ -359,7 +359,7 @@ class TestManual(unittest.TestCase):
 
     def test_every_check_and_finding_is_in_the_manual(self) -> None:
         code = "".join(read(path) for path in glob.glob("src/**/*.h", root_dir=TOP, recursive=True))
-        for directory in ("src/admin/assentctl", "src/admin/check", "src/admin/diagnosis"):
+        for directory in ("src/admin/assentctl", "src/admin/diagnosis"):
             for path in glob.glob(f"{directory}/**/*.cc", root_dir=TOP, recursive=True):
                 code += read(path)
         checks = re.findall(r'Check k\w+\{"([a-z-]+)"', code)

@@ -1,7 +1,8 @@
 # The directories mirror those of src.
-include tests/unit/admin/assentctl/local.mk
-include tests/unit/admin/exporter/local.mk
 include tests/unit/admin/local.mk
+include tests/unit/admin/assentctl/local.mk
+include tests/unit/admin/diagnosis/local.mk
+include tests/unit/admin/exporter/local.mk
 include tests/unit/arbiter/arbiterctl/local.mk
 include tests/unit/arbiter/arbiterd/local.mk
 include tests/unit/client/libassent/local.mk

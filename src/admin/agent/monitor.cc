@@ -44,7 +44,9 @@ decltype(CorosyncInfo::dead_links) Monitor::get_dead_links() {
 }
 
 void Monitor::publish_findings() {
-    check::HostFacts facts = checker_.collect_facts({}, admin::deadline_after(admin::Seconds(8)));
+    diagnosis::HostFacts facts =
+        checker_.collect_facts({}, admin::deadline_after(admin::Seconds(8)));
+    facts.check = diagnosis::check_host(facts);
     // Normal quorum ends a forced one (rule R31), even if assentd is not running at that time.
     if (const auto& votes = facts.votes;
         facts.is_quorum_forced && votes && !votes->is_device_voting &&

@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "admin/agent/applier.h"
+#include "admin/diagnosis/host/rules.h"
 #include "admin/host/system.h"
 #include "common/base/files.h"
 #include "common/settings/document.h"
@@ -112,7 +113,7 @@ void RemovalWatch::compare(const pb::RemovalState& other, const std::string& add
     conflict.set_address(address);
     expiry = deadline_after(kConflictLifetime);
     if (!previous || previous.mapped().first.kind() != conflict.kind())
-        print_progress(describe_conflict(conflict) + ". Run 'assentctl check'");
+        print_progress(diagnosis::describe_conflict(conflict) + ". Run 'assentctl check'");
 }
 
 void RemovalWatch::report(pb::HostInspection& inspection) {

@@ -8,12 +8,12 @@
 #include <set>
 #include <thread>
 
-#include "admin/check/problem_finder.h"
-#include "admin/plans/facts.h"
+#include "admin/check/cluster_tools.h"
 #include "admin/host/inspection.h"
 #include "admin/host/system.h"
 #include "common/base/clock.h"
 #include "common/base/files.h"
+#include "common/settings/config.h"
 #include "common/settings/document.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
@@ -23,6 +23,7 @@ namespace assent::check {
 namespace {
 
 using admin::Clock, admin::Seconds, admin::TimePoint;
+using diagnosis::HostFacts, diagnosis::list_all_nodes, diagnosis::PacemakerPolicy;
 
 // Sends all requests through one connection and without retries, so that they describe one node.
 class DaemonQuery {
@@ -151,9 +152,7 @@ void identify_host(HostFacts& facts) {
     const auto is_remote = [&facts](const auto& link) {
         const auto found = facts.resolved_addresses.find(link.second);
         if (found == facts.resolved_addresses.end() || !found->second) return false;
-        const std::string& ip = *found->second;
-        return !ip.starts_with("127.") && ip != "::1" && !ip.starts_with("fe80:") &&
-               !admin::is_local_host(ip);
+        return admin::is_routable_ip(*found->second) && !admin::is_local_host(*found->second);
     };
     const auto may_be_local = [&](const Node& node) {
         return !std::ranges::all_of(node.configured, is_remote);
@@ -293,7 +292,6 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
                       list_all_nodes(facts.file_conf.value_or(Section())).size() <= 1 &&
                       facts.daemon_error->code() == pb::NOT_REACHABLE;
     identify_host(facts);
-    facts.check = check_host(facts);
     return facts;
 }
 

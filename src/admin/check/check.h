@@ -4,7 +4,7 @@
 
 #include <future>
 
-#include "admin/check/findings.h"
+#include "admin/diagnosis/host/rules.h"
 #include "admin/connections/session.h"
 #include "common/base/file_watch.h"
 #include "common/settings/syntax.h"
@@ -14,27 +14,28 @@ namespace assent::check {
 // Returns the reports of the session's assentd, which include the last checks of the agents.
 diagnosis::Facts fetch_reports(const admin::Session& session, admin::TimePoint deadline);
 
-// Checks this host, which requires access to corosync. The object keeps the results of slow queries
+// Observes this host, which requires access to corosync. The object keeps the results of slow queries
 // for a while, because the agent repeats the check every few seconds. It is not thread-safe.
 class HostChecker {
   public:
     std::string corosync_conf = kCorosyncConfPath;
     std::string assent_conf = kAssentConfPath;
 
-    // Like fetch_reports(), but replaces the agent's check with a new one.
-    HostFacts collect_facts(const admin::Session& session, admin::TimePoint deadline);
+    // Like fetch_reports(), but adds the input of diagnosis::check_host(). The result's `check` is
+    // still that of the agent.
+    diagnosis::HostFacts collect_facts(const admin::Session& session, admin::TimePoint deadline);
 
   private:
     static constexpr char kCibPath[] = "/var/lib/pacemaker/cib/cib.xml";
 
-    void query_pacemaker(admin::TimePoint deadline, HostFacts& facts);
-    void resolve_addresses(admin::TimePoint deadline, HostFacts& facts);
+    void query_pacemaker(admin::TimePoint deadline, diagnosis::HostFacts& facts);
+    void resolve_addresses(admin::TimePoint deadline, diagnosis::HostFacts& facts);
 
     FileWatch cib_watch_{kCibPath};
-    Result<PacemakerPolicy> pacemaker_ = PacemakerPolicy();
+    Result<diagnosis::PacemakerPolicy> pacemaker_ = diagnosis::PacemakerPolicy();
     admin::TimePoint pacemaker_expiry_;
     FileWatch hosts_watch_{"/etc/hosts"};
-    decltype(HostFacts::resolved_addresses) resolved_;
+    decltype(diagnosis::HostFacts::resolved_addresses) resolved_;
     std::future<decltype(resolved_)> lookup_;
     admin::TimePoint resolved_expiry_;
 };

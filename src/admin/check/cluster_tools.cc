@@ -1,11 +1,15 @@
 #include "admin/check/cluster_tools.h"
 
+#include <algorithm>
 #include <initializer_list>
 #include <optional>
+#include <pugixml.hpp>
 #include <system_error>
 
 namespace assent::check {
 namespace {
+
+using diagnosis::ClusterTools, diagnosis::PacemakerPolicy, diagnosis::QdeviceUnit;
 
 // Returns the path of `name` in the first of `directories` that contains it.
 std::optional<std::filesystem::path> find_first(const std::filesystem::path& root,
@@ -54,6 +58,23 @@ ClusterTools detect_cluster_tools(const std::filesystem::path& root) {
     std::error_code ignored;
     if (!std::filesystem::is_directory(root / "run/systemd/system", ignored)) return {};
     return {has_program(root, "pcs"), has_program(root, "crm"), detect_qdevice_unit(root)};
+}
+
+std::optional<PacemakerPolicy> parse_pacemaker_policy(std::string_view output) {
+    // crm_mon may print warnings before the document.
+    output.remove_prefix(std::min(output.find("<pacemaker-result"), output.size()));
+    pugi::xml_document document;
+    document.load_buffer(output.data(), output.size());
+    const pugi::xml_node summary = document.child("pacemaker-result").child("summary");
+    const pugi::xml_node options = summary.child("cluster_options");
+    if (!options) return std::nullopt;
+    // Pacemaker 3 has renamed the option.
+    const bool fences = options.attribute("fencing-enabled")
+                            .as_bool(options.attribute("stonith-enabled").as_bool(true));
+    return PacemakerPolicy{
+        .has_resources = summary.child("resources_configured").attribute("number").as_uint() > 0,
+        .fences_without_quorum =
+            fences && options.attribute("no-quorum-policy").value() == std::string_view("ignore")};
 }
 
 }  // namespace assent::check

@@ -1,5 +1,5 @@
 // The rules that derive findings from the reports of assentd. The rules that need a host's files or
-// its corosync are in src/admin/check. The functions perform no I/O.
+// its corosync are in host/rules.h. The functions perform no I/O.
 #pragma once
 
 #include "admin/diagnosis/facts.h"

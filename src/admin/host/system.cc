@@ -131,6 +131,10 @@ std::vector<net::Address> resolve_host(const std::string& host, uint16_t port) {
     return addresses;
 }
 
+bool is_routable_ip(const std::string& ip) {
+    return !ip.starts_with("127.") && ip != "::1" && !ip.starts_with("fe80:");
+}
+
 std::vector<net::Address> list_local_addresses() {
     ifaddrs* found = nullptr;
     if (::getifaddrs(&found) != 0) fail_on_path("list", "the network interfaces");
@@ -139,9 +143,7 @@ std::vector<net::Address> list_local_addresses() {
         const int family = entry->ifa_addr ? entry->ifa_addr->sa_family : AF_UNSPEC;
         if (family != AF_INET && family != AF_INET6) continue;
         const net::Address address = to_address(entry->ifa_addr);
-        const std::string ip = address.ip();
-        if (!ip.starts_with("127.") && ip != "::1" && !ip.starts_with("fe80:"))
-            addresses.push_back(address);
+        if (is_routable_ip(address.ip())) addresses.push_back(address);
     }
     ::freeifaddrs(found);
     return addresses;

@@ -38,6 +38,8 @@ void set_aside(const std::string& path, bool keeps_original = false);
 
 // Returns the addresses of a host name or numeric address, or none if the name is unknown.
 std::vector<net::Address> resolve_host(const std::string& host, uint16_t port);
+// Returns whether a numeric address is neither a loopback address nor a link-local one.
+bool is_routable_ip(const std::string& ip);
 // Returns the addresses of this host's interfaces, except for loopback and link-local ones.
 std::vector<net::Address> list_local_addresses();
 bool is_local_host(const std::string& host);

@@ -302,19 +302,6 @@ RemovalComparison compare_removals(const pb::RemovalState& own, const pb::Remova
     return {Conflict::SELF_REMOVED, here.proof};
 }
 
-std::string describe_conflict(const pb::RemovalConflict& conflict) {
-    const std::string host = fmt::format("node {} at {}", conflict.node(), conflict.address());
-    switch (conflict.kind()) {
-        case pb::RemovalConflict::OTHER_CLOSED:
-            return host + " was removed and has closed its groups, but was running when last asked";
-        case pb::RemovalConflict::OTHER_OPEN:
-            return host + " was removed, but still considers itself a member";
-        case pb::RemovalConflict::SELF_REMOVED:
-            return host + " reports that a node of this cluster was removed, but cannot prove it";
-        default: return fmt::format("this cluster and that of {} have removed each other", host);
-    }
-}
-
 std::vector<std::string> IntentWatch::expire(pb::ClusterSettings& document, const Nodelist& nodes,
                                              TimePoint now) {
     std::vector<std::string> changes;

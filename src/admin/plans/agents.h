@@ -59,8 +59,6 @@ struct RemovalComparison {
 };
 // Determines whether either host has missed its removal. Performs no I/O.
 RemovalComparison compare_removals(const pb::RemovalState& own, const pb::RemovalState& other);
-// Returns a sentence without a final period.
-std::string describe_conflict(const pb::RemovalConflict& conflict);
 
 // Recognizes the intents that their commands have abandoned. Each agent measures the time itself,
 // so the result does not depend on the hosts' clocks. Performs no I/O, and is not thread-safe.

@@ -24,8 +24,11 @@ using diagnosis::Finding, diagnosis::Overview;
 // clients rely on the agent's last check.
 diagnosis::Facts observe_cluster(const admin::Session& session, check::HostChecker& checker) {
     const bool is_local = session.address == admin::kDefaultAddress && !session.fake_daemon;
-    if (checker.corosync_conf != kCorosyncConfPath || (is_local && ::geteuid() == 0))
-        return checker.collect_facts(session, session.deadline());
+    if (checker.corosync_conf != kCorosyncConfPath || (is_local && ::geteuid() == 0)) {
+        diagnosis::HostFacts facts = checker.collect_facts(session, session.deadline());
+        facts.check = diagnosis::check_host(facts);
+        return facts;
+    }
     diagnosis::Facts facts = check::fetch_reports(session, session.deadline());
     if (is_local)
         facts.check = settings::read_agent_report<pb::HostCheck>(settings::kCheckPath);

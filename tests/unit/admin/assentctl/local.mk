@@ -2,16 +2,12 @@ check_PROGRAMS += tests/unit/admin/assentctl/test_ctl
 nodist_tests_unit_admin_assentctl_test_ctl_SOURCES = tests/unit/admin/assentctl/test_ctl.parts.cc
 EXTRA_tests_unit_admin_assentctl_test_ctl_SOURCES = \
 	tests/support/sample_machine.h \
-	tests/unit/admin/assentctl/ctl_check_support.h \
 	tests/unit/admin/assentctl/ctl_support.h \
 	tests/unit/admin/assentctl/test_ctl_arguments.cc \
 	tests/unit/admin/assentctl/test_ctl_check.cc \
 	tests/unit/admin/assentctl/test_ctl_commands.cc \
-	tests/unit/admin/assentctl/test_ctl_config_findings.cc \
-	tests/unit/admin/assentctl/test_ctl_daemon_findings.cc \
 	tests/unit/admin/assentctl/test_ctl_format.cc \
 	tests/unit/admin/assentctl/test_ctl_ledger.cc \
-	tests/unit/admin/assentctl/test_ctl_quorum_findings.cc \
 	tests/unit/admin/assentctl/test_ctl_snapshot.cc \
 	tests/unit/admin/assentctl/test_ctl_wait.cc \
 	tests/unit/admin/assentctl/test_deeply_nested_json.cc

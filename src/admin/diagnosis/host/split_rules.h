@@ -9,7 +9,7 @@
 
 #include "common/types/ids.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 // The number of votes of each node. Nodes that are not in the map have no votes.
 using NodeVotes = std::map<NodeId, uint64_t>;
@@ -84,4 +84,4 @@ struct SplitRisk {
 // they choose the same side for `group` and the quorum group (rule R21).
 SplitRisk find_worst_split(const QuorumRules& quorum, const GroupRules& group);
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

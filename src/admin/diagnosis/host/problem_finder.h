@@ -1,23 +1,17 @@
-// Declares the class that implements check_host(). Only the *findings.cc files include it.
+// Declares the class that implements check_host(). Only this directory's sources include it.
 #pragma once
 
-#include "admin/check/findings.h"
-#include "admin/check/split_findings.h"
+#include "admin/diagnosis/host/rules.h"
+#include "admin/diagnosis/host/split_findings.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 // The "slow-token" finding is reported if corosync takes longer than this to detect a dead host.
 constexpr uint32_t kMaxFailureDetectionMs = 3'000;
 constexpr const char* kCopyAndReload =
     "Copy one corosync.conf to all nodes, and run 'corosync-cfgtool -R'";
 
-using diagnosis::join_list;
-
 uint32_t sum_node_votes(const std::vector<Node>& nodes);
-
-// Returns every entry of the nodelist. If a node's ID would be generated from a host name, it is
-// returned as 0.
-std::vector<Node> list_all_nodes(const Section& keys);
 
 // Runs the checks in a fixed order, because later checks omit findings that earlier ones explain.
 // `facts` must outlive the object.
@@ -34,7 +28,6 @@ class ProblemFinder {
              status::Nodes nodes = {});
     // Adds a finding that only this host can observe.
     void add_local(const char* id, Severity severity, std::string cause, std::string remedy);
-    bool has_finding(const std::string& id) const;
 
     // These functions are defined in quorum_findings.cc.
     void check_two_node();
@@ -80,7 +73,7 @@ class ProblemFinder {
     const Section conf_;
     const std::vector<Node> nodes_;
     status::Names names_;
-    diagnosis::Findings findings_;
+    Findings findings_;
 };
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

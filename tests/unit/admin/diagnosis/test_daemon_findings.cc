@@ -1,7 +1,7 @@
 // Tests the findings of `assentctl check` about the status of assentd.
-#include "ctl_check_support.h"
+#include "tests/unit/admin/diagnosis/findings_support.h"
 
-namespace assent::ctl {
+namespace assent::diagnosis {
 namespace {
 
 status::Link make_link(uint32_t node, bool is_up) {
@@ -279,4 +279,4 @@ TEST(Findings, ReportsPathThatDropsLargePackets) {
 }
 
 }  // namespace
-}  // namespace assent::ctl
+}  // namespace assent::diagnosis

@@ -1,9 +1,9 @@
-#include "admin/check/split_rules.h"
+#include "admin/diagnosis/host/split_rules.h"
 
 #include <compare>
 #include <set>
 
-namespace assent::check {
+namespace assent::diagnosis {
 namespace {
 
 // Bounds the search for nodelists with many distinct vote counts. The limit covers every split of
@@ -125,4 +125,4 @@ SplitRisk find_worst_split(const QuorumRules& quorum, const GroupRules& group) {
     return worst;
 }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

@@ -1,13 +1,14 @@
-// Builds the facts of a healthy cluster for the tests of `assentctl check`.
+// Builds the facts of a healthy cluster for the tests of the findings.
 #pragma once
 
-#include "ctl_support.h"
-#include "admin/check/check.h"
+#include <gtest/gtest.h>
+
+#include "admin/diagnosis/host/rules.h"
 #include "admin/diagnosis/overview.h"
+#include "common/settings/config.h"
 
-namespace assent::ctl {
+namespace assent::diagnosis {
 
-using namespace check;
 using Ids = std::vector<std::string>;
 
 inline Section conf(int nodes) {
@@ -46,7 +47,7 @@ struct TestFacts : HostFacts {
     status::Status status;
 };
 
-inline diagnosis::Overview evaluate(const TestFacts& seen) {
+inline Overview evaluate(const TestFacts& seen) {
     HostFacts facts = seen;
     if (seen.status.node) facts.groups.insert(facts.groups.begin(), seen.status);
     facts.check = check_host(facts);
@@ -85,6 +86,19 @@ inline void set_key(HostFacts& observed, const std::string& key, const std::stri
         (*observed.file_conf)[key] = (*observed.running_conf)[key] = value;
 }
 
+// Returns the facts of a healthy cluster with these additional settings.
+inline TestFacts cluster_with(uint32_t nodes, const std::vector<Section>& settings) {
+    TestFacts observed = healthy_cluster(nodes);
+    observed.votes.reset();
+    for (const Section& section : settings) {
+        for (const auto& [key, value] : section) set_key(observed, key, value);
+    }
+    observed.status.arbiters.clear();
+    if (observed.cluster_settings->contains("arbiters"))
+        observed.status.arbiters = {make_arbiter("third")};
+    return observed;
+}
+
 inline Ids finding_ids(const TestFacts& facts) {
     Ids all;
     for (const Finding& observed : find_problems(facts)) {
@@ -97,4 +111,4 @@ inline Ids finding_ids(const TestFacts& facts) {
     return all;
 }
 
-}  // namespace assent::ctl
+}  // namespace assent::diagnosis

@@ -11,11 +11,11 @@
 #include "common/settings/syntax.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
-#include "admin/check/problem_finder.h"
-#include "admin/check/section_values.h"
-#include "admin/check/split_findings.h"
+#include "admin/diagnosis/host/problem_finder.h"
+#include "admin/diagnosis/host/section_values.h"
+#include "admin/diagnosis/host/split_findings.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 namespace {
 
@@ -67,11 +67,11 @@ void ProblemFinder::check_splits() {
     for (Finding& finding : find_group_conflicts(setup, groups))
         findings_.push_back(std::move(finding));
     if (!facts_.running_conf || !facts_.file_conf || has_tie_breaker_conflict() ||
-        has_finding("device-conflict"))
+        has_finding(findings_, "device-conflict"))
         return;
     for (Finding& finding :
          find_quorum_conflicts(pending_setup(*facts_.file_conf), facts_.pacemaker)) {
-        if (has_finding(finding.id)) continue;
+        if (has_finding(findings_, finding.id)) continue;
         finding.cause += ", once corosync has read the changed corosync.conf on $NODES";
         finding.nodes = {facts_.node};
         finding.is_local = true;
@@ -81,7 +81,8 @@ void ProblemFinder::check_splits() {
 
 // Returns true if an earlier finding already recommends replacing corosync's tie-breaker.
 bool ProblemFinder::has_tie_breaker_conflict() const {
-    return has_finding("two-tie-breakers") || has_finding("quorum-without-store");
+    return has_finding(findings_, "two-tie-breakers") ||
+           has_finding(findings_, "quorum-without-store");
 }
 
 void ProblemFinder::check_quorum_provider() {
@@ -155,8 +156,8 @@ void ProblemFinder::check_device_conflicts() {
 // Reports hard-coded values for expected_votes and the device's votes. If every node has one vote,
 // they are unnecessary, because corosync derives both from the nodelist at each reload.
 void ProblemFinder::check_fixed_device_votes() {
-    if (get_value(conf_, "quorum.device.model") != "assent" || has_finding("device-votes") ||
-        has_finding("device-conflict"))
+    if (get_value(conf_, "quorum.device.model") != "assent" ||
+        has_finding(findings_, "device-votes") || has_finding(findings_, "device-conflict"))
         return;
     const bool has_equal_votes =
         std::all_of(nodes_.begin(), nodes_.end(), [](const Node& node) { return node.votes == 1; });
@@ -210,12 +211,12 @@ void ProblemFinder::check_device_with_pcs() {
 }
 
 void ProblemFinder::check_silent_device() {
-    if (!facts_.device_problem.empty() && !has_finding("device-votes") &&
-        !has_finding("device-conflict") && !has_finding("store-without-quorum") &&
-        !has_tie_breaker_conflict()) {
+    if (!facts_.device_problem.empty() && !has_finding(findings_, "device-votes") &&
+        !has_finding(findings_, "device-conflict") &&
+        !has_finding(findings_, "store-without-quorum") && !has_tie_breaker_conflict()) {
         add_local("device-silent", Severity::warning, "The quorum device on $NODES has a problem",
                   "Read the logs of assentd and corosync there");
-        findings_.back() = diagnosis::quote_message(findings_.back(), facts_.device_problem);
+        findings_.back() = quote_message(findings_.back(), facts_.device_problem);
     }
     const std::string model = get_value(conf_, "quorum.device.model");
     if (model.empty() || model == "assent" || !facts_.votes || !facts_.votes->device_votes ||
@@ -335,4 +336,4 @@ void ProblemFinder::check_arbiter_placement() {
     }
 }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

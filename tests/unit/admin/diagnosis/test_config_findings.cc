@@ -1,7 +1,7 @@
 // Tests the findings of `assentctl check` about the configuration files.
-#include "ctl_check_support.h"
+#include "tests/unit/admin/diagnosis/findings_support.h"
 
-namespace assent::ctl {
+namespace assent::diagnosis {
 namespace {
 
 TEST(Findings, ReportsChangedAddress) {
@@ -185,4 +185,4 @@ TEST(Findings, ReportsDifferentFilesAndVersions) {
 }
 
 }  // namespace
-}  // namespace assent::ctl
+}  // namespace assent::diagnosis

@@ -1,14 +1,11 @@
 // Tests the findings of `assentctl check` about corosync's quorum and totem settings.
-#include <filesystem>
-#include <fstream>
 #include <nlohmann/json.hpp>
 
 #include "common/settings/syntax.h"
-#include "admin/check/check.h"
-#include "admin/check/split_findings.h"
-#include "ctl_check_support.h"
+#include "admin/diagnosis/host/split_findings.h"
+#include "tests/unit/admin/diagnosis/findings_support.h"
 
-namespace assent::ctl {
+namespace assent::diagnosis {
 namespace {
 
 TEST(Findings, ReportsNothingForHealthyCluster) {
@@ -130,34 +127,6 @@ TEST(Findings, ReportsFixedDeviceVotesIfOutdatedOrManagedByTools) {
     EXPECT_EQ(device_ids(observed), Ids());
 }
 
-TEST(ClusterTools, DetectsToolsAndStateOfQdeviceUnit) {
-    namespace fs = std::filesystem;
-    std::string name = testing::TempDir() + "assent-tools-XXXXXX";
-    ASSERT_NE(::mkdtemp(name.data()), nullptr);
-    const fs::path root = name;
-    const auto create = [&](const char* file) {
-        fs::create_directories((root / file).parent_path());
-        std::ofstream(root / file) << "content\n";
-    };
-    create("usr/sbin/pcs");
-    EXPECT_FALSE(detect_cluster_tools(root).has_pcs) << "systemd is not running";
-    fs::create_directories(root / "run/systemd/system");
-    EXPECT_TRUE(detect_cluster_tools(root).has_pcs);
-    EXPECT_FALSE(detect_cluster_tools(root).has_crmsh);
-    create("usr/sbin/crm");
-    EXPECT_TRUE(detect_cluster_tools(root).has_crmsh);
-
-    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::missing);
-    create("lib/systemd/system/corosync-qdevice.service");
-    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::unguarded);
-    create("usr/local/lib/systemd/system/corosync-qdevice.service.d/assent.conf");
-    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::skipped);
-    fs::create_directories(root / "etc/systemd/system");
-    fs::create_symlink("/dev/null", root / "etc/systemd/system/corosync-qdevice.service");
-    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::masked);
-    fs::remove_all(root);
-}
-
 TEST(Findings, ReportsQuorumDeviceThatDoesNotVote) {
     TestFacts observed = healthy_cluster(3);
     set_key(observed, "quorum.device.model", "net");
@@ -234,4 +203,4 @@ TEST(Findings, ReportsCommonClusterNameWithQnetd) {
 }
 
 }  // namespace
-}  // namespace assent::ctl
+}  // namespace assent::diagnosis

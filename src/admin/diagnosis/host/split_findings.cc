@@ -1,15 +1,14 @@
-#include "admin/check/split_findings.h"
+#include "admin/diagnosis/host/split_findings.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <optional>
-#include <pugixml.hpp>
 
-#include "admin/check/section_values.h"
-#include "admin/check/split_rules.h"
+#include "admin/diagnosis/host/section_values.h"
+#include "admin/diagnosis/host/split_rules.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 namespace {
 
 // The default of quorum.last_man_standing_window.
@@ -229,30 +228,13 @@ Finding make_votes_finding(const GroupState& group) {
         .cause =
             "A side that has corosync's quorum may be unable to write to $GROUPS, whose votes "
             "belong to " +
-            diagnosis::join_list(voters),
+            join_list(voters),
         .remedy =
             "Start assentd and the application on all nodes, and see '$CTL status' on the master",
         .groups = {group.name}};
 }
 
 }  // namespace
-
-std::optional<PacemakerPolicy> parse_pacemaker_policy(std::string_view output) {
-    // crm_mon may print warnings before the document.
-    output.remove_prefix(std::min(output.find("<pacemaker-result"), output.size()));
-    pugi::xml_document document;
-    document.load_buffer(output.data(), output.size());
-    const pugi::xml_node summary = document.child("pacemaker-result").child("summary");
-    const pugi::xml_node options = summary.child("cluster_options");
-    if (!options) return std::nullopt;
-    // Pacemaker 3 has renamed the option.
-    const bool fences = options.attribute("fencing-enabled")
-                            .as_bool(options.attribute("stonith-enabled").as_bool(true));
-    return PacemakerPolicy{
-        .has_resources = summary.child("resources_configured").attribute("number").as_uint() > 0,
-        .fences_without_quorum =
-            fences && options.attribute("no-quorum-policy").value() == std::string_view("ignore")};
-}
 
 std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
                                            const PacemakerPolicy& pacemaker) {
@@ -325,4 +307,4 @@ std::string make_safe_configuration(const ClusterSetup& setup) {
     return text;
 }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

@@ -14,11 +14,11 @@
 #include "common/settings/syntax.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
-#include "admin/check/problem_finder.h"
-#include "admin/check/section_values.h"
-#include "admin/check/split_findings.h"
+#include "admin/diagnosis/host/problem_finder.h"
+#include "admin/diagnosis/host/section_values.h"
+#include "admin/diagnosis/host/split_findings.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 // Returns assent's settings, or the defaults if the settings are invalid. Another check reports
 // invalid settings.
@@ -69,7 +69,7 @@ void ProblemFinder::check_reloads(const Section& running) {
     const uint32_t status = get_number(running, "config.reload_status");
     if (facts_.file_conf) check_address_changes(*facts_.file_conf, running);
     if (!get_value(running, "config.reload_status").empty() && status != 1 &&
-        !has_finding("address-changed") && !has_finding("name-resolution"))
+        !has_finding(findings_, "address-changed") && !has_finding(findings_, "name-resolution"))
         add_local("reload-refused", Severity::warning,
                   fmt::format("corosync on $NODES rejected its last reload with error {}, and uses "
                               "an older configuration",
@@ -159,7 +159,7 @@ void ProblemFinder::check_address_changes(const Section& file, const Section& ru
 void ProblemFinder::check_unapplied_changes(const Section& file, const Section& running) {
     for (const char* related_finding_id : {"conf-broken", "device-conflict", "address-changed",
                                            "name-resolution", "reload-refused", "reload-stuck"}) {
-        if (has_finding(related_finding_id)) return;
+        if (has_finding(findings_, related_finding_id)) return;
     }
     const std::vector<std::string> differing_settings = list_unloaded_keys(file, running);
     if (differing_settings.empty()) return;
@@ -209,4 +209,4 @@ void ProblemFinder::check_host_differences() {
     }
 }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

@@ -3,10 +3,22 @@
 
 #include <set>
 
-#include "admin/check/problem_finder.h"
-#include "admin/plans/agents.h"
+#include "admin/diagnosis/host/problem_finder.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
+
+std::string describe_conflict(const pb::RemovalConflict& conflict) {
+    const std::string host = fmt::format("node {} at {}", conflict.node(), conflict.address());
+    switch (conflict.kind()) {
+        case pb::RemovalConflict::OTHER_CLOSED:
+            return host + " was removed and has closed its groups, but was running when last asked";
+        case pb::RemovalConflict::OTHER_OPEN:
+            return host + " was removed, but still considers itself a member";
+        case pb::RemovalConflict::SELF_REMOVED:
+            return host + " reports that a node of this cluster was removed, but cannot prove it";
+        default: return fmt::format("this cluster and that of {} have removed each other", host);
+    }
+}
 
 void ProblemFinder::check_corosync() {
     if (facts_.is_unlisted || !facts_.missing_addresses.empty())
@@ -51,30 +63,30 @@ void ProblemFinder::check_inspection(uint32_t node, const pb::HostInspection& fo
     // A host without corosync or with an invalid file has its own finding. Another host reports the
     // error itself, provided that its check is recent.
     const pb::Host* host = facts_.find_host(node);
-    const bool is_covered = node == facts_.node
-                                ? !facts_.running_conf || facts_.is_unlisted ||
-                                      has_finding("conf-broken") || has_finding("device-conflict")
-                                : host && host->has_check();
+    const bool is_covered = node == facts_.node ? !facts_.running_conf || facts_.is_unlisted ||
+                                                      has_finding(findings_, "conf-broken") ||
+                                                      has_finding(findings_, "device-conflict")
+                                                : host && host->has_check();
     if (!found.agent_error().empty() && !is_covered)
-        findings_.push_back(diagnosis::quote_message(
-            {.id = "agent-failing",
-             .severity = Severity::warning,
-             .cause = "assent-agent on $NODES cannot apply the cluster's settings",
-             .remedy = "Remove that cause, after which the agent continues by itself",
-             .nodes = {node},
-             .is_local = node == facts_.node},
-            found.agent_error()));
+        findings_.push_back(
+            quote_message({.id = "agent-failing",
+                           .severity = Severity::warning,
+                           .cause = "assent-agent on $NODES cannot apply the cluster's settings",
+                           .remedy = "Remove that cause, after which the agent continues by itself",
+                           .nodes = {node},
+                           .is_local = node == facts_.node},
+                          found.agent_error()));
     if (!found.removal_notice().empty())
         add("host-removed", node == facts_.node ? Severity::outage : Severity::warning,
             "$NODES serves no clients: " + found.removal_notice(), release_host, {node});
     for (const pb::RemovalConflict& conflict : found.removal_conflicts()) {
         if (conflict.kind() == pb::RemovalConflict::OTHER_CLOSED)
             add("removed-host-running", Severity::warning,
-                "A removed host can form a second quorum: " + admin::describe_conflict(conflict),
+                "A removed host can form a second quorum: " + describe_conflict(conflict),
                 release_host);
         else
             add("removal-conflict", Severity::danger,
-                "Two clusters may confirm writes: " + admin::describe_conflict(conflict),
+                "Two clusters may confirm writes: " + describe_conflict(conflict),
                 "Stop the clients of one side, and see \"A removed host returns\" in the runbook");
     }
     for (const std::string& unit : found.disabled_units())
@@ -135,7 +147,7 @@ void ProblemFinder::check_hosts() {
     }
     check_links(inspections);
     // A host may never learn that its removal was completed.
-    if (facts_.is_leaving && !has_finding("host-removed") &&
+    if (facts_.is_leaving && !has_finding(findings_, "host-removed") &&
         std::ranges::none_of(facts_.groups, &status::Status::can_write))
         add_local("host-leaving", Severity::outage,
                   "$NODES has lost contact with the cluster during its removal",
@@ -145,8 +157,8 @@ void ProblemFinder::check_hosts() {
         add("authkeys-differ", Severity::warning,
             fmt::format("corosync's authkey on {} differs from that on {}, so the next restart or "
                         "reload splits the cluster",
-                        diagnosis::describe_nodes(names_, nodes_by_key.begin()->second),
-                        diagnosis::describe_nodes(names_, nodes_by_key.rbegin()->second)),
+                        describe_nodes(names_, nodes_by_key.begin()->second),
+                        describe_nodes(names_, nodes_by_key.rbegin()->second)),
             "Unless 'cluster rekey' is unfinished, copy the older /etc/corosync/authkey to the "
             "other nodes");
 }
@@ -166,4 +178,4 @@ void ProblemFinder::check_cpg_groups() {
             "Stop the program on all nodes, and then start it with the same library everywhere");
 }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

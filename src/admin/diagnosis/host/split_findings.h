@@ -9,9 +9,9 @@
 
 #include "corosync/cluster.h"
 #include "common/settings/config.h"
-#include "admin/check/findings.h"
+#include "admin/diagnosis/host/rules.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 // One version of corosync's configuration: either the running one or the one in corosync.conf.
 struct ClusterSetup {
@@ -23,9 +23,6 @@ struct ClusterSetup {
     const VoteCounts* counts = nullptr;
     bool has_crmsh = false;
 };
-
-// Extracts the effective options from the output of `crm_mon --output-as xml`, if it has them.
-std::optional<PacemakerPolicy> parse_pacemaker_policy(std::string_view output);
 
 // Returns the findings that follow from the configuration alone.
 std::vector<Finding> find_quorum_conflicts(const ClusterSetup& setup,
@@ -40,4 +37,4 @@ std::vector<Finding> find_group_conflicts(const ClusterSetup& setup,
 // include an arbiter if the votes can tie or if `setup` has one.
 std::string make_safe_configuration(const ClusterSetup& setup);
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

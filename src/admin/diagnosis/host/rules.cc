@@ -3,12 +3,12 @@
 
 #include <numeric>
 
-#include "admin/check/problem_finder.h"
-#include "admin/check/section_values.h"
+#include "admin/diagnosis/host/problem_finder.h"
+#include "admin/diagnosis/host/section_values.h"
 #include "common/settings/syntax.h"
 #include "corosync/cmap_adapter.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 uint32_t sum_node_votes(const std::vector<Node>& nodes) {
     return std::accumulate(nodes.begin(), nodes.end(), 0u,
@@ -31,7 +31,7 @@ ProblemFinder::ProblemFinder(const HostFacts& facts)
 pb::HostCheck ProblemFinder::run() {
     pb::HostCheck result;
     if (facts_.is_unused) {
-        *result.add_findings() = diagnosis::encode_finding(
+        *result.add_findings() = encode_finding(
             {"no-cluster", Severity::outage, "This host is not a node of an assent cluster",
              "Run 'assentctl cluster create' or 'assentctl cluster join', or 'assent-arbiterctl "
              "status' on an arbiter"});
@@ -96,10 +96,6 @@ void ProblemFinder::add_local(const char* id, Severity severity, std::string cau
     findings_.back().is_local = true;
 }
 
-bool ProblemFinder::has_finding(const std::string& id) const {
-    return diagnosis::has_finding(findings_, id);
-}
-
 pb::HostCheck check_host(const HostFacts& facts) { return ProblemFinder(facts).run(); }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

@@ -1,5 +1,5 @@
-// Derives findings from the observed state of a host, its corosync and its configuration files. The
-// functions perform no I/O.
+// Derives findings from the state of a host, its corosync and its configuration files, which
+// admin/check collects. The functions perform no I/O.
 #pragma once
 
 #include <cstdint>
@@ -12,12 +12,26 @@
 #include "corosync/query.h"
 #include "admin/diagnosis/facts.h"
 #include "admin/diagnosis/finding.h"
-#include "admin/check/cluster_tools.h"
 #include "proto/host.pb.h"
 #include "proto/settings.pb.h"
 #include "common/status/status.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
+
+// The state of corosync-qdevice.service, which pcs starts for every quorum device model.
+enum class QdeviceUnit {
+    missing,
+    masked,
+    unguarded,  // assent's drop-in is missing
+    skipped,    // the drop-in skips the start if the model is "assent"
+};
+
+// The cluster management tools that are installed on this host.
+struct ClusterTools {
+    bool has_pcs = false;
+    bool has_crmsh = false;
+    QdeviceUnit qdevice_unit = QdeviceUnit::missing;
+};
 
 // The settings in Pacemaker's CIB that decide what happens after a split.
 struct PacemakerPolicy {
@@ -26,7 +40,7 @@ struct PacemakerPolicy {
 };
 
 // The input to the checks. A field is empty if the information could not be obtained.
-struct HostFacts : diagnosis::Facts {
+struct HostFacts : Facts {
     // This host's node ID, or 0.
     uint32_t node = 0;
     // All keys of this host's corosync.conf.
@@ -81,10 +95,14 @@ struct HostFacts : diagnosis::Facts {
     std::map<std::string, std::string> unchecked_sources;
 };
 
-using diagnosis::Finding;
-using diagnosis::Severity;
+// Returns every entry of the nodelist. If a node's ID would be generated from a host name, it is
+// returned as 0.
+std::vector<Node> list_all_nodes(const Section& keys);
+
+// Returns a sentence without a final period.
+std::string describe_conflict(const pb::RemovalConflict& conflict);
 
 // Runs all checks. The result has no `agent_pid`.
 pb::HostCheck check_host(const HostFacts& facts);
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis

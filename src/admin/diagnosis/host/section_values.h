@@ -8,7 +8,7 @@
 
 #include "common/settings/config.h"
 
-namespace assent::check {
+namespace assent::diagnosis {
 
 // Returns the value of `key`, or an empty string if the key is missing.
 inline std::string get_value(const Section& keys, const std::string& key) {
@@ -31,4 +31,4 @@ inline uint32_t get_number(const Section& keys, const std::string& key) {
     return find_number<uint32_t>(keys, key).value_or(0);
 }
 
-}  // namespace assent::check
+}  // namespace assent::diagnosis
