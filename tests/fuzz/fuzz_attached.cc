@@ -7,7 +7,7 @@
 
 #include "consensus/core/assert.h"
 #include "input.h"
-#include "daemon/group/attached/attached.h"
+#include "daemon/group/attached/attached_driver.h"
 #include "tests/unit/daemon/group/fake_environment.h"
 #include "tests/support/application_runs.h"
 

@@ -66,7 +66,7 @@ tests_fuzz_fuzz_arbiter_LDADD = $(fuzz_libs)
 tests_fuzz_fuzz_attached_SOURCES = tests/fuzz/fuzz_attached.cc
 tests_fuzz_fuzz_attached_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_attached_LDADD = src/daemon/group/libassent_group.a $(group_dependencies) \
-	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a $(fuzz_libs)
+	src/consensus/transport/libassent_transport.a $(fuzz_libs)
 
 tests_fuzz_fuzz_ballot_SOURCES = tests/fuzz/fuzz_ballot.cc src/daemon/assentd/quarantine.cc
 tests_fuzz_fuzz_ballot_LDFLAGS = $(fuzz_ldflags)
@@ -176,7 +176,7 @@ tests_fuzz_fuzz_members_LDADD = $(tests_fuzz_fuzz_requests_LDADD)
 tests_fuzz_fuzz_requests_SOURCES = tests/fuzz/fuzz_requests.cc
 tests_fuzz_fuzz_requests_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_requests_LDADD = src/daemon/group/libassent_group.a $(group_dependencies) \
-	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a $(fuzz_libs)
+	src/consensus/transport/libassent_transport.a $(fuzz_libs)
 
 tests_fuzz_fuzz_restore_SOURCES = tests/fuzz/fuzz_restore.cc src/daemon/group/restore/assessment.cc
 tests_fuzz_fuzz_restore_LDFLAGS = $(fuzz_ldflags)

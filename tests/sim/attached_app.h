@@ -8,7 +8,7 @@
 #include <string>
 
 #include "app.h"
-#include "daemon/group/snapshots/built_in_snapshots.h"
+#include "daemon/group/built_in/built_in_snapshots.h"
 #include "proto/client.pb.h"
 #include "schedule.h"
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "app.h"
-#include "daemon/app/application_thread.h"
+#include "daemon/group/built_in/application_thread.h"
 #include "schedule.h"
 
 namespace assent::sim {

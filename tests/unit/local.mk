@@ -14,7 +14,6 @@ include tests/unit/consensus/core/local.mk
 include tests/unit/consensus/ledger/local.mk
 include tests/unit/consensus/wire/local.mk
 include tests/unit/corosync/local.mk
-include tests/unit/daemon/app/local.mk
 include tests/unit/daemon/assentd/local.mk
 include tests/unit/daemon/group/local.mk
 include tests/unit/daemon/kv/local.mk

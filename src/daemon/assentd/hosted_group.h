@@ -8,8 +8,8 @@
 #include <string>
 #include <unordered_set>
 
-#include "daemon/app/reader_thread.h"
-#include "daemon/app/runner.h"
+#include "daemon/assentd/reader_thread.h"
+#include "daemon/assentd/runner.h"
 #include "common/base/loop.h"
 #include "consensus/core/options.h"
 #include "corosync/corosync.h"

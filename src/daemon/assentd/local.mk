@@ -1,3 +1,8 @@
+# A separate library, because tests of the built-in driver need its thread without the daemon.
+noinst_LIBRARIES += src/daemon/assentd/libassent_runner.a
+src_daemon_assentd_libassent_runner_a_SOURCES = \
+	src/daemon/assentd/runner.cc src/daemon/assentd/runner.h
+
 noinst_LIBRARIES += src/daemon/assentd/libassent_daemon.a
 daemon_sources = \
 	src/daemon/assentd/arbiter_connections.cc src/daemon/assentd/arbiter_connections.h \
@@ -20,6 +25,7 @@ daemon_sources = \
 	src/daemon/assentd/program.cc src/daemon/assentd/program.h \
 	src/daemon/assentd/permissions.cc src/daemon/assentd/permissions.h \
 	src/daemon/assentd/permission_lookup.cc src/daemon/assentd/permission_lookup.h \
+	src/daemon/assentd/reader_thread.cc src/daemon/assentd/reader_thread.h \
 	src/daemon/assentd/sessions.cc src/daemon/assentd/sessions.h \
 	src/daemon/assentd/store_rescue.cc src/daemon/assentd/store_rescue.h \
 	src/daemon/assentd/quarantine.cc src/daemon/assentd/quarantine.h
@@ -31,7 +37,8 @@ sbin_PROGRAMS += src/daemon/assentd/assentd
 src_daemon_assentd_assentd_SOURCES = src/daemon/assentd/main.cc
 src_daemon_assentd_assentd_LDADD = src/daemon/assentd/libassent_daemon.a \
 	src/daemon/group/libassent_group.a $(group_dependencies) \
-	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a $(kv_library) \
+	src/consensus/transport/libassent_transport.a src/daemon/assentd/libassent_runner.a \
+	$(kv_library) \
 	src/daemon/network/libassent_network.a src/arbiter/connection/libassent_arbiter_connection.a \
 	src/common/net/libassent_net.a src/common/net/libassent_channel.la \
 	src/corosync/libassent_corosync.a src/corosync/libassent_cmap.a $(settings_library) \

@@ -12,8 +12,8 @@
 #include <optional>
 #include <string>
 
-#include "daemon/app/reader_thread.h"
-#include "daemon/group/attached/attached.h"
+#include "daemon/assentd/reader_thread.h"
+#include "daemon/group/attached/attached_driver.h"
 #include "consensus/ledger/offline_ledger.h"
 
 namespace assent {

@@ -1,8 +1,8 @@
 # One replicated application on this node. The code has no threads, clocks or file descriptors.
 noinst_LIBRARIES += src/daemon/group/libassent_group.a
 group_sources = \
-	src/daemon/group/attached/attached.cc \
-	src/daemon/group/attached/attached.h \
+	src/daemon/group/attached/attached_driver.cc \
+	src/daemon/group/attached/attached_driver.h \
 	src/daemon/group/attached/attachment.h \
 	src/daemon/group/attached/checkpoint_schedule.h \
 	src/daemon/group/attached/crash_tracker.cc \
@@ -19,31 +19,31 @@ group_sources = \
 	src/daemon/group/attached/store_validity.h \
 	src/daemon/group/attached/write_results.cc \
 	src/daemon/group/attached/write_results.h \
+	src/daemon/group/built_in/application_thread.h \
+	src/daemon/group/built_in/built_in_driver.cc \
+	src/daemon/group/built_in/built_in_driver.h \
+	src/daemon/group/built_in/built_in_snapshots.cc \
+	src/daemon/group/built_in/built_in_snapshots.h \
+	src/daemon/group/built_in/lease_keeper.cc \
+	src/daemon/group/built_in/lease_keeper.h \
 	src/daemon/group/cluster_peers.h \
 	src/daemon/group/core.h \
+	src/daemon/group/driver/application_driver.cc \
+	src/daemon/group/driver/application_driver.h \
+	src/daemon/group/driver/application_session.h \
+	src/daemon/group/driver/comparison_schedule.h \
+	src/daemon/group/driver/comparisons.h \
+	src/daemon/group/driver/digests.cc \
+	src/daemon/group/driver/digests.h \
+	src/daemon/group/driver/host.h \
+	src/daemon/group/driver/mismatch.h \
+	src/daemon/group/driver/snapshots.cc \
+	src/daemon/group/driver/snapshots.h \
+	src/daemon/group/driver/typical_duration.h \
 	src/daemon/group/group.cc \
 	src/daemon/group/group.h \
 	src/daemon/group/history.cc \
 	src/daemon/group/history.h \
-	src/daemon/group/hosting/application_host.cc \
-	src/daemon/group/hosting/application_host.h \
-	src/daemon/group/hosting/application_session.h \
-	src/daemon/group/hosting/built_in.cc \
-	src/daemon/group/hosting/built_in.h \
-	src/daemon/group/hosting/comparison_schedule.h \
-	src/daemon/group/hosting/comparisons.h \
-	src/daemon/group/hosting/decided_entry_cache.h \
-	src/daemon/group/hosting/decided_entry_loader.cc \
-	src/daemon/group/hosting/decided_entry_loader.h \
-	src/daemon/group/hosting/digests.cc \
-	src/daemon/group/hosting/digests.h \
-	src/daemon/group/hosting/feed.cc \
-	src/daemon/group/hosting/feed.h \
-	src/daemon/group/hosting/host.h \
-	src/daemon/group/hosting/lease_keeper.cc \
-	src/daemon/group/hosting/lease_keeper.h \
-	src/daemon/group/hosting/mismatch.h \
-	src/daemon/group/hosting/typical_duration.h \
 	src/daemon/group/members/ack_waits.cc \
 	src/daemon/group/members/ack_waits.h \
 	src/daemon/group/members/backlog_requests.cc \
@@ -69,12 +69,12 @@ group_sources = \
 	src/daemon/group/members/subscription.cc \
 	src/daemon/group/members/subscription.h \
 	src/daemon/group/ports.h \
-	src/daemon/group/requests/operator_requests.cc \
-	src/daemon/group/requests/operator_requests.h \
 	src/daemon/group/requests/explanations.cc \
 	src/daemon/group/requests/follower_reads.cc \
 	src/daemon/group/requests/forwarding.cc \
 	src/daemon/group/requests/messages.h \
+	src/daemon/group/requests/operator_requests.cc \
+	src/daemon/group/requests/operator_requests.h \
 	src/daemon/group/requests/requests.cc \
 	src/daemon/group/requests/requests.h \
 	src/daemon/group/restore/assessment.cc \
@@ -84,14 +84,6 @@ group_sources = \
 	src/daemon/group/restore/messages.h \
 	src/daemon/group/restore/participant.cc \
 	src/daemon/group/restore/participant.h \
-	src/daemon/group/snapshots/built_in_snapshots.cc \
-	src/daemon/group/snapshots/built_in_snapshots.h \
-	src/daemon/group/snapshots/ledger_holds.h \
-	src/daemon/group/snapshots/peer_snapshots.cc \
-	src/daemon/group/snapshots/peer_snapshots.h \
-	src/daemon/group/snapshots/snapshot_window.h \
-	src/daemon/group/snapshots/snapshots.cc \
-	src/daemon/group/snapshots/snapshots.h \
 	src/daemon/group/status/latencies.cc \
 	src/daemon/group/status/latencies.h \
 	src/daemon/group/status/reports.cc \
@@ -100,6 +92,15 @@ group_sources = \
 	src/daemon/group/status/status.h \
 	src/daemon/group/status/timings.cc \
 	src/daemon/group/status/timings.h \
+	src/daemon/group/streams/decided_entry_cache.h \
+	src/daemon/group/streams/decided_entry_loader.cc \
+	src/daemon/group/streams/decided_entry_loader.h \
+	src/daemon/group/streams/feed.cc \
+	src/daemon/group/streams/feed.h \
+	src/daemon/group/transfers/ledger_holds.h \
+	src/daemon/group/transfers/peer_snapshots.cc \
+	src/daemon/group/transfers/peer_snapshots.h \
+	src/daemon/group/transfers/snapshot_window.h \
 	src/daemon/group/watches/deleted_keys.h \
 	src/daemon/group/watches/watches.cc \
 	src/daemon/group/watches/watches.h

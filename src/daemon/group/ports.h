@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "common/status/status.h"
-#include "daemon/app/application_thread.h"
+#include "daemon/group/built_in/application_thread.h"
 #include "common/base/failure.h"
 #include "consensus/core/update.h"
 #include "proto/client.pb.h"

@@ -11,7 +11,7 @@
 
 #include <algorithm>
 
-#include "daemon/group/hosting/typical_duration.h"
+#include "daemon/group/driver/typical_duration.h"
 #include "daemon/group/ports.h"
 
 namespace assent::attached {

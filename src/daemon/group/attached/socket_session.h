@@ -11,7 +11,7 @@
 #include "daemon/app/application.h"
 #include "common/base/sequence_map.h"
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/application_session.h"
+#include "daemon/group/driver/application_session.h"
 #include "daemon/group/ports.h"
 
 namespace assent::attached {

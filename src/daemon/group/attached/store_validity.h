@@ -1,7 +1,7 @@
 // Decides whether an attached application's store belongs to the history of this node's ledger.
 #pragma once
 
-#include "daemon/group/hosting/application_host.h"
+#include "daemon/group/driver/application_driver.h"
 
 namespace assent::attached {
 

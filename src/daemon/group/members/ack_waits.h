@@ -7,7 +7,7 @@
 #include <set>
 #include <vector>
 
-#include "daemon/group/hosting/decided_entry_cache.h"
+#include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/members/roster.h"
 #include "daemon/group/ports.h"
 #include "proto/members.pb.h"

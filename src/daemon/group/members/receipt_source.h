@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/host.h"
+#include "daemon/group/driver/host.h"
 #include "daemon/group/members/local_members.h"
 
 namespace assent {

@@ -8,7 +8,7 @@
 #include <optional>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/feed.h"
+#include "daemon/group/streams/feed.h"
 #include "daemon/group/members/restored_events.h"
 #include "daemon/group/members/roster.h"
 

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/host.h"
+#include "daemon/group/driver/host.h"
 #include "daemon/group/ports.h"
 #include "daemon/group/requests/operator_requests.h"
 #include "daemon/group/status/latencies.h"

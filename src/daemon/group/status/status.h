@@ -9,9 +9,9 @@
 
 #include "consensus/core/write_availability.h"
 #include "corosync/cluster.h"
-#include "daemon/group/hosting/host.h"
-#include "daemon/group/hosting/mismatch.h"
-#include "daemon/group/snapshots/peer_snapshots.h"
+#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/mismatch.h"
+#include "daemon/group/transfers/peer_snapshots.h"
 #include "daemon/group/status/reports.h"
 #include "common/status/status.h"
 

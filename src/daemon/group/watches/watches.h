@@ -14,9 +14,9 @@
 
 #include "daemon/group/core.h"
 #include "daemon/group/history.h"
-#include "daemon/group/hosting/decided_entry_cache.h"
-#include "daemon/group/hosting/decided_entry_loader.h"
-#include "daemon/group/hosting/host.h"
+#include "daemon/group/streams/decided_entry_cache.h"
+#include "daemon/group/streams/decided_entry_loader.h"
+#include "daemon/group/driver/host.h"
 #include "daemon/group/watches/deleted_keys.h"
 
 namespace assent {

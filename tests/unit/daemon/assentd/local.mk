@@ -17,3 +17,8 @@ tests_unit_daemon_assentd_test_group_SOURCES = tests/unit/common/base/run_loop.h
 	tests/unit/daemon/assentd/test_group.cc
 tests_unit_daemon_assentd_test_group_LDADD = tests/support/libmemory_env.a \
 	$(src_daemon_assentd_assentd_LDADD) $(GTEST_LIBS)
+
+check_PROGRAMS += tests/unit/daemon/assentd/test_runner
+tests_unit_daemon_assentd_test_runner_SOURCES = tests/unit/daemon/assentd/test_runner.cc
+tests_unit_daemon_assentd_test_runner_LDADD = src/daemon/assentd/libassent_runner.a \
+	src/common/base/libassent_base.a $(QB_LIBS) $(GTEST_LIBS)

@@ -8,7 +8,7 @@
 
 #include <variant>
 
-#include "daemon/group/attached/attached.h"
+#include "daemon/group/attached/attached_driver.h"
 #include "fake_environment.h"
 #include "tests/support/application_runs.h"
 

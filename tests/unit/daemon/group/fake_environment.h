@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/host.h"
-#include "daemon/group/hosting/decided_entry_cache.h"
+#include "daemon/group/driver/host.h"
+#include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/ports.h"
 
 namespace assent::test {

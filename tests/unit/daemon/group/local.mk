@@ -1,7 +1,7 @@
 # Unit tests of src/daemon/group. The code performs no I/O, so the tests use fakes
 # (fake_environment.h).
 group_test_libs = src/daemon/group/libassent_group.a $(group_dependencies) \
-	src/consensus/transport/libassent_transport.a src/daemon/app/libassent_app.a \
+	src/consensus/transport/libassent_transport.a src/daemon/assentd/libassent_runner.a \
 	src/consensus/wire/libassent_wire.a src/consensus/core/libassent_core.a \
 	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)
 
@@ -58,12 +58,12 @@ tests_unit_daemon_group_test_verdicts_LDADD = $(group_test_libs)
 check_PROGRAMS += tests/unit/daemon/group/test_faults
 nodist_tests_unit_daemon_group_test_faults_SOURCES = tests/unit/daemon/group/test_faults.parts.cc
 EXTRA_tests_unit_daemon_group_test_faults_SOURCES = \
-	tests/unit/daemon/group/snapshots/test_diverged_history.cc \
-	tests/unit/daemon/group/snapshots/test_hung_sender.cc \
-	tests/unit/daemon/group/snapshots/test_load_without_master.cc \
-	tests/unit/daemon/group/snapshots/test_restore_during_compaction.cc \
-	tests/unit/daemon/group/snapshots/test_sender_in_other_cluster.cc \
-	tests/unit/daemon/group/snapshots/test_sender_restart.cc \
+	tests/unit/daemon/group/transfers/test_diverged_history.cc \
+	tests/unit/daemon/group/transfers/test_hung_sender.cc \
+	tests/unit/daemon/group/transfers/test_load_without_master.cc \
+	tests/unit/daemon/group/transfers/test_restore_during_compaction.cc \
+	tests/unit/daemon/group/transfers/test_sender_in_other_cluster.cc \
+	tests/unit/daemon/group/transfers/test_sender_restart.cc \
 	tests/unit/daemon/group/test_application_state_after_recovery.cc \
 	tests/unit/daemon/group/test_crash_rejection_expiry.cc \
 	tests/unit/daemon/group/test_reply_lost_on_reconnect.cc \

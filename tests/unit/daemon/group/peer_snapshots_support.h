@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "daemon/group/snapshots/peer_snapshots.h"
+#include "daemon/group/transfers/peer_snapshots.h"
 #include "fake_environment.h"
 
 namespace assent::test {

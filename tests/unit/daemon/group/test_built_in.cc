@@ -1,14 +1,14 @@
 // Tests the host of the built-in application: delivery of entries, progress reports and health.
-#include "daemon/group/hosting/built_in.h"
+#include "daemon/group/built_in/built_in_driver.h"
 
 #include <gtest/gtest.h>
 
 #include <atomic>
 
-#include "daemon/app/runner.h"
+#include "daemon/assentd/runner.h"
 #include "common/base/clock.h"
-#include "daemon/group/hosting/comparison_schedule.h"
-#include "daemon/group/hosting/lease_keeper.h"
+#include "daemon/group/driver/comparison_schedule.h"
+#include "daemon/group/built_in/lease_keeper.h"
 #include "tests/unit/common/base/run_loop.h"
 #include "fake_environment.h"
 

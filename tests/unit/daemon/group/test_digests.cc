@@ -1,7 +1,7 @@
 // Tests which node detects that its application has diverged.
 #include <gtest/gtest.h>
 
-#include "daemon/group/hosting/digests.h"
+#include "daemon/group/driver/digests.h"
 #include "fake_environment.h"
 
 namespace assent {

@@ -1,7 +1,7 @@
 // Tests the feed of decided entries, which reads from the ledger until it reaches the cache.
 #include <gtest/gtest.h>
 
-#include "daemon/group/hosting/feed.h"
+#include "daemon/group/streams/feed.h"
 #include "fake_environment.h"
 
 namespace assent {

@@ -1,7 +1,7 @@
 // Retention of ledger entries for nodes that are catching up.
 #include <gtest/gtest.h>
 
-#include "daemon/group/snapshots/ledger_holds.h"
+#include "daemon/group/transfers/ledger_holds.h"
 
 namespace assent {
 namespace {

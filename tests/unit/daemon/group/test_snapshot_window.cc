@@ -4,7 +4,7 @@
 #include <deque>
 #include <string>
 
-#include "daemon/group/snapshots/peer_snapshots.h"
+#include "daemon/group/transfers/peer_snapshots.h"
 #include "fake_environment.h"
 
 namespace assent::test {

@@ -5,7 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "fake_environment.h"
-#include "daemon/group/hosting/decided_entry_loader.h"
+#include "daemon/group/streams/decided_entry_loader.h"
 
 namespace assent::test {
 namespace {

@@ -1,4 +1,4 @@
-#include "daemon/group/hosting/lease_keeper.h"
+#include "daemon/group/built_in/lease_keeper.h"
 
 #include <algorithm>
 

@@ -5,8 +5,8 @@
 #include <deque>
 #include <string>
 
-#include "daemon/group/hosting/decided_entry_cache.h"
-#include "daemon/group/hosting/decided_entry_loader.h"
+#include "daemon/group/streams/decided_entry_cache.h"
+#include "daemon/group/streams/decided_entry_loader.h"
 
 namespace assent {
 

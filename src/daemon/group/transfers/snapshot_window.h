@@ -9,7 +9,7 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "daemon/group/snapshots/snapshots.h"
+#include "daemon/group/driver/snapshots.h"
 
 namespace assent {
 

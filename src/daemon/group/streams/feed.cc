@@ -1,4 +1,4 @@
-#include "daemon/group/hosting/feed.h"
+#include "daemon/group/streams/feed.h"
 
 #include <utility>
 

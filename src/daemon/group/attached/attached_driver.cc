@@ -1,4 +1,4 @@
-#include "daemon/group/attached/attached.h"
+#include "daemon/group/attached/attached_driver.h"
 
 #include "consensus/core/text.h"
 #include "daemon/group/requests/requests.h"

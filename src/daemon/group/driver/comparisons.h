@@ -1,9 +1,9 @@
 // Compares this node's application with those of the other nodes, and records a divergence.
 #pragma once
 
-#include "daemon/group/attached/attached.h"
-#include "daemon/group/hosting/comparison_schedule.h"
-#include "daemon/group/hosting/digests.h"
+#include "daemon/group/attached/attached_driver.h"
+#include "daemon/group/driver/comparison_schedule.h"
+#include "daemon/group/driver/digests.h"
 #include "daemon/group/status/status.h"
 
 namespace assent {

@@ -1,4 +1,4 @@
-#include "daemon/app/reader_thread.h"
+#include "daemon/assentd/reader_thread.h"
 
 #include <algorithm>
 

@@ -6,7 +6,7 @@
 #include <cstdint>
 
 #include "consensus/core/types.h"
-#include "daemon/group/hosting/typical_duration.h"
+#include "daemon/group/driver/typical_duration.h"
 
 namespace assent {
 

@@ -9,7 +9,7 @@
 
 #include "daemon/app/application.h"
 #include "consensus/core/update.h"
-#include "daemon/group/snapshots/snapshots.h"
+#include "daemon/group/driver/snapshots.h"
 
 namespace assent {
 

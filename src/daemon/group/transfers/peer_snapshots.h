@@ -16,9 +16,9 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/host.h"
+#include "daemon/group/driver/host.h"
 #include "daemon/group/ports.h"
-#include "daemon/group/snapshots/snapshot_window.h"
+#include "daemon/group/transfers/snapshot_window.h"
 #include "proto/peer.pb.h"
 
 namespace assent {

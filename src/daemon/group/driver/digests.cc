@@ -1,4 +1,4 @@
-#include "daemon/group/hosting/digests.h"
+#include "daemon/group/driver/digests.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "daemon/group/hosting/decided_entry_loader.h"
+#include "daemon/group/streams/decided_entry_loader.h"
 
 #include <utility>
 

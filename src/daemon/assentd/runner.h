@@ -19,7 +19,7 @@
 #include <utility>
 #include <variant>
 
-#include "daemon/app/application_thread.h"
+#include "daemon/group/built_in/application_thread.h"
 #include "common/base/event_fd.h"
 #include "common/base/worker.h"
 

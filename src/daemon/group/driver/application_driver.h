@@ -10,9 +10,9 @@
 #include <string>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/application_session.h"
-#include "daemon/group/hosting/feed.h"
-#include "daemon/group/hosting/host.h"
+#include "daemon/group/driver/application_session.h"
+#include "daemon/group/streams/feed.h"
+#include "daemon/group/driver/host.h"
 #include "daemon/group/status/latencies.h"
 
 namespace assent {

@@ -10,7 +10,7 @@
 #include <map>
 #include <mutex>
 
-#include "daemon/app/runner.h"
+#include "daemon/assentd/runner.h"
 #include "common/base/clock.h"
 
 namespace assent {

@@ -1,4 +1,4 @@
-#include "daemon/group/snapshots/snapshots.h"
+#include "daemon/group/driver/snapshots.h"
 
 #include <algorithm>
 #include <utility>

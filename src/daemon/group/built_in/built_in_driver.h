@@ -5,9 +5,9 @@
 // - Queries go directly to its thread, which also caches the results of writes.
 #pragma once
 
-#include "daemon/app/application_thread.h"
-#include "daemon/group/hosting/application_host.h"
-#include "daemon/group/snapshots/built_in_snapshots.h"
+#include "daemon/group/built_in/application_thread.h"
+#include "daemon/group/driver/application_driver.h"
+#include "daemon/group/built_in/built_in_snapshots.h"
 
 namespace assent {
 

@@ -1,4 +1,4 @@
-#include "daemon/app/runner.h"
+#include "daemon/assentd/runner.h"
 
 #include <fmt/format.h>
 #include <pthread.h>

@@ -1,4 +1,4 @@
-#include "daemon/group/hosting/built_in.h"
+#include "daemon/group/built_in/built_in_driver.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "daemon/group/snapshots/peer_snapshots.h"
+#include "daemon/group/transfers/peer_snapshots.h"
 
 #include <algorithm>
 #include <utility>

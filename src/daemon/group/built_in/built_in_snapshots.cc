@@ -1,4 +1,4 @@
-#include "daemon/group/snapshots/built_in_snapshots.h"
+#include "daemon/group/built_in/built_in_snapshots.h"
 
 #include <algorithm>
 #include <utility>

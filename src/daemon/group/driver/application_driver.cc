@@ -1,4 +1,4 @@
-#include "daemon/group/hosting/application_host.h"
+#include "daemon/group/driver/application_driver.h"
 
 #include <algorithm>
 #include <utility>

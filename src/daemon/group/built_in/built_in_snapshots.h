@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "daemon/app/application_thread.h"
+#include "daemon/group/built_in/application_thread.h"
 #include "proto/client.pb.h"
 
 namespace assent {

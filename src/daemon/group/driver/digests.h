@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/hosting/mismatch.h"
+#include "daemon/group/driver/mismatch.h"
 #include "daemon/group/ports.h"
 #include "proto/peer.pb.h"
 
