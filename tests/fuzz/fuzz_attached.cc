@@ -129,11 +129,12 @@ AttachedOptions options() {
     return options;
 }
 
-class Group : public test::FakeEnvironment, public HostListener {
+class Group : public test::FakeEnvironment, public DriverCallbacks {
   public:
     Group() {
         now_us = 1;
-        host_ = std::make_unique<AttachedHost>(options(), cache(UINT64_MAX), ports(), *this, *this);
+        driver_ =
+            std::make_unique<AttachedDriver>(options(), cache(UINT64_MAX), ports(), *this, *this);
     }
 
     void step(fuzz::Input& input) {
@@ -150,8 +151,8 @@ class Group : public test::FakeEnvironment, public HostListener {
             case 8: {
                 const uint8_t selector = input.byte();
                 now_us += int64_t(selector) * 100'000;
-                host_->compare_at(Index(session_.last_delivered + selector % 3));
-                return host_->tick(now_us);
+                driver_->compare_at(Index(session_.last_delivered + selector % 3));
+                return driver_->tick(now_us);
             }
             case 9: return attach(input);
             case 10: {
@@ -168,27 +169,27 @@ class Group : public test::FakeEnvironment, public HostListener {
             case 17: return from_client(selector / 20, input);
             case 18:
                 if (selector / 20 % 4)
-                    return host_->set_role(selector / 20 & 1, Epoch(selector / 40));
+                    return driver_->set_role(selector / 20 & 1, Epoch(selector / 40));
                 joined_ = true;
                 break;
             default:
-                if (selector / 20 == 1) return host_->set_diverged("reported by a peer");
-                return host_->flush();
+                if (selector / 20 == 1) return driver_->set_diverged("reported by a peer");
+                return driver_->flush();
         }
     }
     void end() {
-        host_->flush();
+        driver_->flush();
         now_us += kRequestUs;
-        host_->tick(now_us);
+        driver_->tick(now_us);
         ASSENT_ASSERT(snapshot_requests_.empty());
         close_session();
-        host_->flush();
-        ASSENT_ASSERT(host_->status().state != AppState::healthy &&
-                      host_->status().state != AppState::failed);
+        driver_->flush();
+        ASSENT_ASSERT(driver_->status().state != AppState::healthy &&
+                      driver_->status().state != AppState::failed);
     }
 
   private:
-    // ---- Interfaces that the host calls
+    // ---- Interfaces that the driver calls
 
     Index first() const override { return Index(ledger_.entries.empty() ? 0 : 1); }
     Index durable() const override { return Index(ledger_.entries.size()); }
@@ -196,7 +197,7 @@ class Group : public test::FakeEnvironment, public HostListener {
     std::optional<Position> position_at(Index) const override { return {}; }
     uint64_t epoch_digest(Epoch) const override { return 0; }
     ClusterId cluster() const override { return joined_ ? ClusterId{1, 2} : ClusterId(); }
-    // The host must never read the ledger, because all decided entries are cached.
+    // The driver must never read the ledger, because all decided entries are cached.
     void read(ports::Reader, Index, Index, uint64_t, ReadFn) override { ASSENT_ASSERT(false); }
 
     using test::FakeEnvironment::send;
@@ -268,7 +269,7 @@ class Group : public test::FakeEnvironment, public HostListener {
             prepared_.insert(i);
             entries.push_back(ledger_.entries[i - 1]);
         }
-        host_->prepare(std::move(entries));
+        driver_->prepare(std::move(entries));
     }
     void decide(size_t max_count) {
         std::vector<DecidedEntry> decided_entries;
@@ -282,13 +283,13 @@ class Group : public test::FakeEnvironment, public HostListener {
         if (decided_entries.empty()) return;
         ledger_.delivered = {upto, Index(ledger_.entries.size())};
         cache().add(std::move(decided_entries), ledger_.delivered);
-        host_->on_decided(upto);
+        driver_->on_decided(upto);
     }
     // Withdraws undecided entries. Decided entries are never withdrawn.
     void withdraw(uint8_t offset) {
         const uint64_t from = ledger_.delivered.confirm.value + 1 + offset;
         prepared_.erase(prepared_.lower_bound(from), prepared_.end());
-        host_->withdraw(Index(from));
+        driver_->withdraw(Index(from));
     }
 
     // ---- Events from clients
@@ -297,32 +298,32 @@ class Group : public test::FakeEnvironment, public HostListener {
         const uint8_t selector = input.byte();
         pending_queries_.insert(++last_id_);
         if (selector & 1)
-            host_->query(Token(last_id_), Index(selector / 2), std::string(input.piece()), 0);
+            driver_->query(Token(last_id_), Index(selector / 2), std::string(input.piece()), 0);
         else
-            host_->look_up_result(Token(last_id_), Index(selector / 2));
+            driver_->look_up_result(Token(last_id_), Index(selector / 2));
     }
     void forget(uint8_t choice) {
         // Flush first, because a reply that is already queued would still be delivered.
-        host_->flush();
+        driver_->flush();
         if (pending_queries_.empty()) return;
         const auto it = std::next(pending_queries_.begin(), choice % int(pending_queries_.size()));
-        host_->forget(Token(*it));
+        driver_->forget(Token(*it));
         pending_queries_.erase(it);
     }
     // Starts a snapshot save or restore. The session and the request use the same id.
     void snapshot(uint8_t selector, fuzz::Input& input) {
         const Snapshots::Client client{++last_id_, last_id_, now_us + kRequestUs, nullptr};
         snapshot_requests_.insert(last_id_);
-        if (selector & 1) return host_->save_snapshot(client);
+        if (selector & 1) return driver_->save_snapshot(client);
         const uint64_t index = input.byte(), bytes = input.number(3);
-        host_->restore_snapshot(client, {Index(index), bytes, {1, 2}});
+        driver_->restore_snapshot(client, {Index(index), bytes, {1, 2}});
     }
     void from_client(uint8_t selector, fuzz::Input& input) {
         if (snapshot_requests_.empty()) return;
         const uint64_t id = *snapshot_requests_.rbegin();
         if (selector % 4 == 3) {
             snapshot_requests_.erase(id);
-            return host_->snapshots().handle_client_closed(id);
+            return driver_->snapshots().handle_client_closed(id);
         }
         pb::ClientFrame frame;
         if (selector % 4 == 0) {
@@ -335,7 +336,7 @@ class Group : public test::FakeEnvironment, public HostListener {
             frame.mutable_snapshot_ack()->set_id(id);
             frame.mutable_snapshot_ack()->set_bytes(input.number(3));
         }
-        host_->snapshots().handle_client_frame(id, frame);
+        driver_->snapshots().handle_client_frame(id, frame);
     }
 
     // ---- Messages from the application
@@ -358,7 +359,7 @@ class Group : public test::FakeEnvironment, public HostListener {
         const uint64_t id = ++last_id_;
         pb::AttachReply reply;
         attaching_ = true;
-        host_->attach({id, pid, "fuzz"}, a, reply);
+        driver_->attach({id, pid, "fuzz"}, a, reply);
         attaching_ = false;
         ASSENT_ASSERT((reply.code() == pb::DONE) == reply.reason().empty());
         if (reply.code() != pb::DONE) return;
@@ -367,21 +368,21 @@ class Group : public test::FakeEnvironment, public HostListener {
         session_.id = id;
         session_.last_delivered = a.applied();
         session_.max_pending = a.max_pending() ? a.max_pending() : SessionLimits().max_pending;
-        host_->activate(id);
+        driver_->activate(id);
     }
     void close_session() {
-        if (const uint64_t id = std::exchange(session_.id, 0)) host_->handle_session_closed(id);
+        if (const uint64_t id = std::exchange(session_.id, 0)) driver_->handle_session_closed(id);
         session_ = SessionModel();
     }
     void send_from_application(const pb::FromApplication& m) {
         if (!session_.id) return;
         if (m.has_snapshot_loaded() && m.snapshot_loaded().code() != pb::DONE) {
             const uint64_t id = session_.id, load = session_.loading;
-            host_->handle_message(id, m);
-            // The host must close the session if the application fails to load the snapshot.
+            driver_->handle_message(id, m);
+            // The driver must close the session if the application fails to load the snapshot.
             ASSENT_ASSERT(session_.id != id || m.snapshot_loaded().id() != load || !load);
         } else {
-            host_->handle_message(session_.id, m);
+            driver_->handle_message(session_.id, m);
         }
     }
     void send_raw_from_application(std::string_view bytes) {
@@ -402,7 +403,7 @@ class Group : public test::FakeEnvironment, public HostListener {
     uint64_t last_id_ = 0;
     Index applied_;
     std::set<uint64_t> prepared_, pending_queries_, snapshot_requests_;
-    std::unique_ptr<AttachedHost> host_;
+    std::unique_ptr<AttachedDriver> driver_;
 };
 
 pb::FromApplication Group::make_snapshot_message(uint8_t selector, fuzz::Input& input) const {

@@ -10,7 +10,7 @@ namespace {
 
 using namespace assent;
 
-class MemberHarness : public test::FakeEnvironment, public test::NullHost {
+class MemberHarness : public test::FakeEnvironment, public test::NullDriver {
   public:
     MemberHarness() {
         for (uint32_t node : {1, 2, 3}) voters.voters.emplace_back().node = NodeId(node);

@@ -16,7 +16,7 @@ using namespace assent;
 
 constexpr NodeId kSelf(1);
 
-class Harness : public test::FakeEnvironment, public test::NullHost {
+class Harness : public test::FakeEnvironment, public test::NullDriver {
   public:
     Harness() {
         for (uint32_t node : {1, 2, 3}) voters.voters.emplace_back().node = NodeId(node);
@@ -71,8 +71,6 @@ class Harness : public test::FakeEnvironment, public test::NullHost {
     bool is_application_healthy() const override { return availability_.can_read; }
     Index applied() const override { return applied_; }
 
-    const char* kind() const override { return "kv"; }
-    bool is_built_in() const override { return true; }
     // Classifies writes by their length, so that inputs easily reach the relay and the throttle.
     bool is_renewal(std::string_view data) const override { return data.size() % 3 == 1; }
     Result<WriteTraits> inspect_write(std::string_view data) const override {
@@ -85,12 +83,6 @@ class Harness : public test::FakeEnvironment, public test::NullHost {
     }
     void look_up_result(Token token, Index) override { asked_.push_back(token.value); }
     void forget(Token token) override { std::erase(asked_, token.value); }
-    void withdraw(Index) override {}
-    void prepare(std::vector<EntryPtr>) override {}
-    void on_decided(Index) override {}
-    void flush() override {}
-    void tick(int64_t) override {}
-    HostStatus status() const override { return {}; }
 
     void client(std::string_view bytes) {
         pb::Request request;

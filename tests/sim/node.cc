@@ -257,7 +257,7 @@ void Node::run(std::unique_ptr<Replica> replica, const Transport& transport) {
     options.retirement = retirement_;
     before_ = replica->view();
     invariants_ = std::make_unique<Invariants>(options_);
-    StepObserver* observer = this;
+    StepChecker* observer = this;
     group_ = std::make_unique<Group>(options, std::move(replica), transport,
                                      Ports{*this, *this, *this, *this, *this, built_in_.get(), this,
                                            this},

@@ -48,7 +48,7 @@ class Node : private ports::Clients,
              private ports::Clock,
              private ports::Arbiters,
              private ports::Processes,
-             private StepObserver {
+             private StepChecker {
   public:
     Node(World& world, NodeId id, const Options& options, ClockRates rates);
     ~Node() override;
@@ -228,7 +228,7 @@ class Node : private ports::Clients,
     // ---- ports::Processes
     void watch(uint32_t pid) override;
     void unwatch(uint32_t) override {}
-    // ---- StepObserver
+    // ---- StepChecker
     void before_step(const Replica& replica, const Event& event) override;
     bool after_step(const Replica& replica, const Update& update) override;
 

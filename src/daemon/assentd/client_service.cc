@@ -383,7 +383,7 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         hosted->sessions().insert(session.id);
         if (request.has_caller()) *request.mutable_caller() = identify_caller(session, *hosted);
         if (request.stamp() || request.member() || request.has_join() ||
-            (*hosted)->serves_subscribers())
+            hosted->application() == ApplicationKind::subscribers)
             request.set_pid(session.reported_pid);
         return (*hosted)->on_request(session.id, std::move(request));
     }

@@ -155,7 +155,7 @@ void check_cluster(const ClusterId& store_cluster, const std::string& store,
 
 #ifdef ASSENT_CHECK_INVARIANTS
 // Checks the protocol invariants after every step, and aborts before a violation can take effect.
-class InvariantChecker : public StepObserver {
+class InvariantChecker : public StepChecker {
   public:
     explicit InvariantChecker(const Options& options) : invariants_(options) {}
 
@@ -277,6 +277,8 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     group_options_.max_write_bytes = options_.max_write_bytes;
     group_options_.digest_every = options_.digest_interval;
     group_options_.serves_subscribers = options_.application == ApplicationKind::subscribers;
+    // Every node runs the settings, so that group reports the changes for all groups.
+    group_options_.logs_view_changes = options_.application == ApplicationKind::settings;
     if (std::ifstream file(diverged_file()); file) std::getline(file, group_options_.divergence);
     group_options_.invalid_from = load_invalid_from_index(options_.state_dir);
     has_pending_rescue_ = options_.is_attached() && load_pending_rescue(options_.state_dir);
@@ -356,7 +358,7 @@ void HostedGroup::join_cpg_group(Corosync& corosync) {
 
 // ---- The attached application
 
-void HostedGroup::handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+void HostedGroup::handle_attach(const AttachingProcess& process, const pb::Attach& attach,
                                 pb::AttachReply& reply) {
     if (!rescue_ || !rescue_->attach(process, attach, reply))
         group_->on_attach(process, attach, reply);

@@ -108,7 +108,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
 
     // These functions pass the events of an application's session to the Group, unless the session
     // first has to save the application's state with quarantined data.
-    void handle_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+    void handle_attach(const AttachingProcess& process, const pb::Attach& attach,
                        pb::AttachReply& reply);
     void handle_attached(uint64_t session);
     void handle_application_message(uint64_t session, const pb::FromApplication& message);
@@ -169,7 +169,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
     std::optional<ReaderThread> reader_;
     // Null unless the application is built in.
     std::unique_ptr<ApplicationRunner> application_;
-    std::unique_ptr<StepObserver> invariant_checker_;
+    std::unique_ptr<StepChecker> invariant_checker_;
     // The state that the constructor has recovered from the disk. start() passes it to the Group.
     GroupOptions group_options_;
     TransportOptions transport_options_;

@@ -65,7 +65,7 @@ StoreRescue::~StoreRescue() { abort("the group is being closed"); }
 // ---- The loop's thread
 
 // The group never replaces the store of an application that does not support snapshots.
-bool StoreRescue::attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+bool StoreRescue::attach(const AttachingProcess& process, const pb::Attach& attach,
                          pb::AttachReply& reply) {
     if (is_finished_ || !process.permission_error.empty()) return false;
     if (!attach.snapshots() && !session_) return false;

@@ -32,8 +32,7 @@ class StoreRescue {
 
     // Returns false if the group should handle the Attach request. Otherwise fills in `reply`, and
     // the caller must call activate() once it has queued a reply with the code DONE.
-    bool attach(const attached::AttachingProcess& process, const pb::Attach& attach,
-                pb::AttachReply& reply);
+    bool attach(const AttachingProcess& process, const pb::Attach& attach, pb::AttachReply& reply);
     bool owns(uint64_t session) const { return session == session_; }
     // These functions require that owns() is true for the session.
     void activate();

@@ -28,6 +28,7 @@ class Core {
     virtual Index applied() const = 0;
     // See Replica::delegated_lease().
     virtual DelegatedLease delegated_lease() const { return {}; }
+    virtual bool is_in_ring(NodeId) const { return true; }
     // Returns the nodes in the current view, in ascending order.
     virtual const std::vector<NodeId>& members() const = 0;
     // Returns the newest recorded voter configuration.

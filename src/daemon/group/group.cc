@@ -7,6 +7,7 @@
 #include "common/base/log.h"
 #include "common/base/ticks.h"
 #include "daemon/group/history.h"
+#include "daemon/group/make_driver.h"
 #include "daemon/group/requests/operator_requests.h"
 #include "daemon/group/status/descriptions.h"
 
@@ -15,95 +16,47 @@ namespace assent {
 namespace {
 
 constexpr uint64_t kMaxSnapshotTimeoutMs = 86'400'000;
-// The request IDs of the HistoryEndRequests that the daemon itself sends. The daemon's own writes
-// use request ID 0.
+// The ID of the watches' HistoryEndRequest. The daemon's other requests belong to the driver.
 constexpr uint64_t kWatchCheckRequestId = UINT64_MAX;
-constexpr uint64_t kStoreCheckRequestId = UINT64_MAX - 1;
 constexpr Index kUnknownCatchUpIndex(UINT64_MAX);
-
-attached::AttachedOptions attached_options(const GroupOptions& options,
-                                           const restore::Participant& participant) {
-    attached::AttachedOptions result;
-    result.group = options.name;
-    result.node = options.node;
-    result.max_write_bytes = options.max_write_bytes;
-    result.hang_timeout_us = options.hang_timeout_us;
-    result.results_digest_span = options.digest_every;
-    result.divergence = options.divergence;
-    result.invalid_from = options.invalid_from;
-    result.is_retired = std::bind_front(&restore::Participant::is_retired, &participant);
-    return result;
-}
 
 }  // namespace
 
 Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
-             const Transport& transport, const Ports& ports, StepObserver* observer)
+             const Transport& transport, const Ports& ports, StepChecker* checker)
     : options_(options),
-      peers_(ports.peers, *this), ports_{ports.clients, peers_,  ports.multicast, ports.ledger,
-                                         ports.clock,   nullptr, ports.arbiters,  ports.processes},
-      observer_(observer), replica_(std::move(replica)), transport_(transport),
+      peers_(ports.peers, *this), ports_{ports.clients,  peers_,         ports.multicast,
+                                         ports.ledger,   ports.clock,    ports.application,
+                                         ports.arbiters, ports.processes},
+      checker_(checker), replica_(std::move(replica)), transport_(transport),
       participant_({options.name, options.node, options.retirement,
                     [this] { return list_holders(); }},
                    *replica_, ports_),
       restore_coordinator_(participant_, *this, ports_, options.incarnation),
       cache_(replica_->delivered()),
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
-      host_(make_host(ports.application)),
-      watches_(WatchOptions{.one_way_hash = options.one_way_hash,
-                            .built_in = built_in_,
-                            .request_history_end =
-                                [this] { request_history_end(kWatchCheckRequestId); },
-                            .request_apply = [this](Index upto) { host_->request_apply(upto); }},
-               cache_, ports_, *this),
-      comparisons_(options.name, options.node, options.digest_every, *host_, ports_, *this),
-      leases_(options.name, options.node, ports_, lease_hooks()),
-      members_(member_options(), replica_->delivered_members(), cache_, *host_, *this, ports_),
+      driver_(make_driver(options_, participant_, cache_, ports_, *this, *this)),
+      requests_({options_.node, options_.incarnation, name(), options_.request_timeout_us,
+                 [this](const pb::Reply& reply) { handle_own_reply(reply); },
+                 options_.max_write_bytes, [this] { return participant_.explain_stopped_writes(); },
+                 [this] { return comparisons_.agrees_with_master(); }},
+                *this, *driver_, ports_),
+      watches_({options.one_way_hash, [this] { request_history_end(); }}, *driver_, cache_, ports_,
+               *this),
+      comparisons_(options.name, options.node, options.digest_every, *driver_, ports_, *this),
+      members_(member_options(), replica_->delivered_members(), cache_, *driver_, *this, ports_),
       role_{{}, replica_->view().state.ballot} {
     status_.group = name();
     status_.last_backup_ms = options.last_backup_ms;
-    Core& core = *this;
-    if (built_in_ && !options_.divergence.empty()) {
-        const bool is_store_empty = !host_->durable_applied();
-        is_store_empty ? ports_.ledger.record_divergence("")
-                       : host_->set_diverged(options_.divergence);
-    }
-    if (attached_) {
-        skip_poll_.emplace(
-            attached::SkipPoll::Options{
-                name(), options_.node, options_.incarnation,
-                std::bind_front(&attached::AttachedHost::report_write_progress, attached_),
-                std::bind_front(&Group::submit_client_request, this)},
-            core, ports_);
-    }
     // A node becomes a voter only after it has caught up (rule R9).
     if (replica_->view().observer) {
         catch_up_index_ = kUnknownCatchUpIndex;
-        host_->begin_catch_up();
+        driver_->begin_catch_up();
     }
-    peer_snapshots_.set_host(*host_);
-    requests_ = std::make_unique<Requests>(
-        RequestOptions{options_.node, options_.incarnation, name(), options_.request_timeout_us,
-                       [this](const pb::Reply& reply) { on_daemon_request_reply(reply); },
-                       options_.max_write_bytes,
-                       [this] { return participant_.explain_stopped_writes(); },
-                       options_.serves_subscribers,
-                       [this] { return comparisons_.agrees_with_master(); }},
-        core, *host_, ports_);
+    peer_snapshots_.set_driver(*driver_);
 }
 
 Group::~Group() = default;
-
-std::unique_ptr<ApplicationHost> Group::make_host(ApplicationThread* built_in_thread) {
-    Core& core = *this;
-    HostListener& listener = *this;
-    if (built_in_thread) {
-        return std::make_unique<BuiltInHost>(name(), *built_in_thread, options_.hang_timeout_us,
-                                             cache_, ports_, core, listener);
-    }
-    return std::make_unique<attached::AttachedHost>(attached_options(options_, participant_),
-                                                    cache_, ports_, core, listener);
-}
 
 void Group::start() { post(event::Start{ports_.ledger.first()}); }
 
@@ -150,22 +103,19 @@ void Group::step(Event&& event) {
     if (!transport_.observe(event, last_step_time_us_)) return;
     is_stepping_ = true;
     timings_.before_step(event, last_step_time_us_);
-    if (const auto* results = std::get_if<event::PrepareResults>(&event))
-        persist_hold_.record_results(*results, last_step_time_us_);
-    if (observer_) observer_->before_step(*replica_, event);
+    driver_->before_step(event, last_step_time_us_);
+    if (checker_) checker_->before_step(*replica_, event);
     const bool needs_wall_clock =
         replica_->needs_wall_clock() || std::holds_alternative<event::Recover>(event);
     const int64_t wall_ms = needs_wall_clock ? ports_.clock.wall_ms() : 0;
     Update update = replica_->step(now, std::move(event), wall_ms);
-    is_stopped_ = observer_ && !observer_->after_step(*replica_, update);
+    is_stopped_ = checker_ && !checker_->after_step(*replica_, update);
     if (!is_stopped_) execute_update(std::move(update));
     is_stepping_ = false;
 }
 
 void Group::execute_update(Update&& update) {
-    // The application must learn of a confirmation or of the end of the lease before any other
-    // process can (rule R17).
-    if (attached_) update.fatal ? attached_->revoke_lease() : attached_->publish_lease();
+    driver_->after_step(update);
     if (update.requires_quarantine()) {
         // Log the reason first, in case recording the quarantine request fails.
         ASSENT_ERROR("group {}: {}", name(), update.fatal->message);
@@ -181,13 +131,7 @@ void Group::execute_update(Update&& update) {
         update.persist && update.persist->state ? update.persist->state->ballot : role_.ballot;
     const bool resets_ledger = update.persist && update.persist->resets_ledger;
     if (update.persist) track_writes(*update.persist);
-    if (attached_) {
-        invalidate_outdated_store(update);
-        persist_hold_.finish_step(std::move(update.persist), replica_->confirmed(),
-                                  last_step_time_us_);
-    } else if (update.persist) {
-        submit_to_ledger(std::move(*update.persist));
-    }
+    driver_->persist(update, replica_->confirmed(), last_step_time_us_);
     for (OutgoingMessage& out : update.messages) send(std::move(out), last_step_time_us_);
     if (update.arbiters && ports_.arbiters) ports_.arbiters->set_addresses(*update.arbiters);
     for (const OutgoingArbiterRequest& arbiter_request : update.arbiter_requests) {
@@ -197,8 +141,8 @@ void Group::execute_update(Update&& update) {
                                           arbiter_request);
     }
     if (update.measures_loss && ports_.arbiters) ports_.arbiters->measure_loss();
-    if (update.withdraw_from) host_->withdraw(update.withdraw_from);
-    if (!update.prepare.empty()) host_->prepare(std::move(update.prepare));
+    if (update.withdraw_from) driver_->withdraw(update.withdraw_from);
+    if (!update.prepare.empty()) driver_->prepare(std::move(update.prepare));
     if (resets_ledger) {
         cache_.restart(replica_->delivered());
         members_.handle_ledger_reset(replica_->delivered_members());
@@ -207,7 +151,7 @@ void Group::execute_update(Update&& update) {
     for (const ReadEntriesRequest& serve_request : update.ledger_reads)
         serve_entries(serve_request);
     for (const LogLine& line : update.log_lines) log_core_line(name(), line);
-    for (const Response& response : update.responses) requests_->on_core_response(response);
+    for (const Response& response : update.responses) requests_.on_core_response(response);
     deadline_us_ = update.deadline_us;
     track_master_change(ballot);
     if (catch_up_index_) track_catch_up();
@@ -217,19 +161,9 @@ void Group::track_writes(const Persist& request) {
     if (request.resets_ledger) participant_.record_write(request.compaction_point->position.index);
     const auto last =
         std::find_if(request.append.rbegin(), request.append.rend(), [this](const EntryPtr& entry) {
-            return entry->kind == EntryKind::write && !host_->is_renewal(entry->data);
+            return entry->kind == EntryKind::write && !driver_->is_renewal(entry->data);
         });
     if (last != request.append.rend()) participant_.record_write((*last)->index);
-}
-
-// Notifies the attached application's host of the entries whose effect this update changes.
-void Group::invalidate_outdated_store(const Update& update) {
-    // When the ledger is reset, the entries up to the new compaction point are never delivered.
-    const Index first_undone_index = update.persist && update.persist->resets_ledger
-                                         ? update.persist->compaction_point->position.index
-                                         : update.first_invalidated_index;
-    if (first_undone_index) attached_->handle_undone_entries(first_undone_index);
-    attached_->track_skip_entries();
 }
 
 // A master has every confirmed entry, so the last index of any master suffices. The lowest one is
@@ -240,27 +174,23 @@ void Group::track_catch_up() {
     if (end) catch_up_index_ = std::min(*catch_up_index_, end);
     if (cache_.last() < *catch_up_index_) return;
     catch_up_index_.reset();
-    host_->finish_catch_up();
+    driver_->finish_catch_up();
 }
 
-void Group::submit_to_ledger(Persist&& request) {
-    timings_.record_persist(request.seq, attached_ ? ports_.clock.raw_us() : last_step_time_us_);
+void Group::submit_to_ledger(Persist&& request, int64_t now_us) {
+    timings_.record_persist(request.seq, now_us);
     ports_.ledger.submit(std::move(request));
 }
 
 void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
-    const auto ends_leases = [this](const DecidedEntry& v) {
-        return host_->is_lease_end(v.entry->data);
-    };
-    const bool urgent =
-        leases_.is_urgent() && std::any_of(entries.begin(), entries.end(), ends_leases);
+    const bool is_urgent = driver_->is_urgent(entries);
     for (const DecidedEntry& decided : entries) {
         if (decided.entry->kind == EntryKind::members) members_.handle_decided(*decided.entry);
     }
     if (watches_.empty() && !members_.has_subscribers()) cache_.release(replica_->applied());
     cache_.add(std::move(entries), replica_->delivered());
-    host_->on_decided(cache_.last());
-    if (urgent) host_->request_apply(cache_.last());
+    driver_->on_decided(cache_.last());
+    if (is_urgent) driver_->request_apply(cache_.last());
     watches_.on_decided();
 }
 
@@ -272,9 +202,9 @@ void Group::track_master_change(Epoch ballot) {
     if (role_.master && role_.master != previous.master) record_election();
     if (previous.is_master && !role_.is_master) timings_.clear_acks();
     if (role_.is_master) participant_.record_mastership(ballot);
-    if (attached_) attached_->set_role(role_.is_master, ballot);
+    driver_->set_role(role_.is_master, ballot);
     members_.handle_master_change();
-    requests_->retry_unrouted();
+    requests_.retry_unrouted();
 }
 
 void Group::record_election() {
@@ -329,7 +259,8 @@ void Group::release_ledger_entries(int64_t now_us) {
     // A node that is receiving a snapshot from this node might also start to fetch its entries from
     // this node.
     for (NodeId node : peer_snapshots_.receivers()) ledger_holds_.renew(node, Index(), now_us);
-    Index releasable_index = std::max(host_->status().durable, peer_snapshots_.releasable_index());
+    Index releasable_index =
+        std::max(driver_->status().durable, peer_snapshots_.releasable_index());
     ledger_held_for_ = NodeId();
     if (ledger_holds_.expire(now_us)) {
         const auto hold = ledger_holds_.oldest(ports_.ledger.stats(), now_us);
@@ -340,7 +271,7 @@ void Group::release_ledger_entries(int64_t now_us) {
     }
     members_.retain_backlogs();
     ports_.ledger.release(releasable_index);
-    host_->maybe_request_checkpoint(bool(ledger_held_for_), now_us);
+    driver_->maybe_request_checkpoint(bool(ledger_held_for_), now_us);
 }
 
 // ---- Batches and timers
@@ -348,17 +279,17 @@ void Group::release_ledger_entries(int64_t now_us) {
 void Group::end_batch() {
     status_json_.clear();
     members_json_.clear();
-    requests_->flush();
+    requests_.flush();
     // The reads of this batch reach the host before it is flushed, so they need no second batch.
     if (!events_.empty()) process_queued_events();
     watches_.flush();
-    host_->flush();
+    driver_->flush();
     if (!events_.empty()) process_queued_events();
     if (needs_flush_) {
         report_transport_state();
         if (replica_->has_queued_writes()) run(event::Flush{});
         needs_flush_ = false;
-        host_->flush();
+        driver_->flush();
         watches_.flush();
         if (needs_flush_) ports_.clock.wake_now();
     }
@@ -371,11 +302,11 @@ void Group::end_batch() {
 }
 
 void Group::arm_timer() {
-    if (next_requests_tick_us_ == kNever && requests_->has_pending())
+    if (next_requests_tick_us_ == kNever && requests_.has_pending())
         next_requests_tick_us_ = ports_.clock.raw_us() + Requests::kTickUs;
     const int64_t next_us =
         std::min({deadline_us_, transport_.deadline_us(), next_requests_tick_us_,
-                  next_periodic_tick_us_, peer_snapshots_.due_us(), persist_hold_.deadline_us(),
+                  next_periodic_tick_us_, peer_snapshots_.due_us(), driver_->deadline_us(),
                   participant_.is_retiring() ? kNever : members_.deadline_us()});
     if (next_us != scheduled_wakeup_us_) ports_.clock.wake_at(scheduled_wakeup_us_ = next_us);
 }
@@ -389,35 +320,33 @@ void Group::report_snapshot_progress() {
 
 bool Group::is_own_application_bottleneck(int64_t now_us) const {
     constexpr uint64_t kMinSlowdown = 4;
-    const uint64_t cost_us = attached_->write_cost_us();
+    const uint64_t cost_us = driver_->write_cost_us();
     if (!is_master() || !cost_us) return false;
     // A follower that applies writes just as slowly can still accept them quickly.
     for (const auto& [node, times] : reports_.times)
         if (node != options_.node && times.write_cost_us > cost_us / kMinSlowdown) return false;
     const std::optional<Bottleneck> found =
-        timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
-                            host_->latencies(now_us), now_us);
+        timings_.bottleneck(options_.node, config(), requests_.write_latencies(),
+                            driver_->latencies(now_us), now_us);
     return found && found->node == options_.node;
 }
 
 void Group::on_timer() {
     scheduled_wakeup_us_ = kNever;
     const int64_t now_us = ports_.clock.raw_us();
-    persist_hold_.on_timer(now_us);
+    driver_->on_timer(now_us);
     if (now_us >= transport_.deadline_us()) needs_flush_ = true;
     if (now_us >= deadline_us_) run(event::Tick{});
     if (now_us >= next_requests_tick_us_) {
         next_requests_tick_us_ = kNever;
-        requests_->tick();
+        requests_.tick();
         needs_flush_ = true;
     }
     if (now_us >= next_periodic_tick_us_) {
         if (next_periodic_tick_us_) timings_.record_timer_delay(next_periodic_tick_us_, now_us);
-        next_periodic_tick_us_ = next_tick_us(now_us, Host::kTickUs);
-        if (attached_) attached_->sample_slowness(is_own_application_bottleneck(now_us), now_us);
-        host_->tick(now_us);
+        next_periodic_tick_us_ = next_tick_us(now_us, ApplicationDriver::kTickUs);
+        driver_->tick(now_us);
         if (is_master()) comparisons_.start_if_due(connections_, replica_->last().index, now_us);
-        check_store_ahead_of_ledger();
         peer_snapshots_.tick(now_us);
         release_ledger_entries(now_us);
         if (catch_up_meter_.is_due(now_us)) {
@@ -426,10 +355,9 @@ void Group::on_timer() {
             comparisons_.log_mismatch();
         }
         watches_.tick();
-        leases_.tick();
+        driver_->tick_requests();
         members_.tick();
-        report_waiting_subscribers();
-        if (skip_poll_) skip_poll_->tick();
+        driver_->note_subscribers(members_.has_subscribers());
         participant_.announce_successor(connections_);
         participant_.grant_device_votes(connections_);
         restore_coordinator_.tick();
@@ -454,9 +382,7 @@ static void log_view_change(const std::vector<NodeId>& previous, const event::Vi
 void Group::on_event(Event&& event) {
     std::optional<event::View> view;
     if (const auto* received = std::get_if<event::View>(&event)) view = *received;
-    // Every node runs the settings, so that group reports the changes for all groups.
-    if (view && status::parse_application_kind(host_->kind()) == status::ApplicationKind::settings)
-        log_view_change(members(), *view);
+    if (view && options_.logs_view_changes) log_view_change(members(), *view);
     if (std::holds_alternative<event::CpgLost>(event)) view.emplace();
     run(std::move(event));
     if (view) members_.handle_view(*view);
@@ -477,13 +403,13 @@ void Group::on_connections(const std::vector<NodeId>& connected) {
     peer_snapshots_.on_connections(connected);
     run(event::Connections{connected});
     comparisons_.handle_connections(connected);
-    for (NodeId n : disconnected) requests_->retry_forwarded_to(n);
-    requests_->retry_unrouted();
+    for (NodeId n : disconnected) requests_.retry_forwarded_to(n);
+    requests_.retry_unrouted();
 }
 
 void Group::on_incoming_connection(NodeId node) {
     needs_flush_ = true;
-    requests_->retry_forwarded_to(node);
+    requests_.retry_forwarded_to(node);
 }
 
 void Group::on_message(wire::Envelope&& envelope, bool via_cpg) {
@@ -509,11 +435,9 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
         peer_snapshots_.set_mismatched_nodes(comparisons_.mismatch().value_or(Mismatch()).nodes);
         return peer_snapshots_.on_forwarded(from, forwarded);
     }
-    if (skip_poll_ && (forwarded.write_progress_at() || forwarded.has_write_progress()))
-        return skip_poll_->handle_forwarded(from, forwarded);
-    if (attached_ && !forwarded.receipt_query().empty()) attached_->note_request();
-    if (members_.handle_forwarded(from, forwarded)) return;
-    if (!comparisons_.handle_forwarded(from, forwarded)) requests_->on_forwarded(from, forwarded);
+    if (driver_->handle_forwarded(from, forwarded) || members_.handle_forwarded(from, forwarded))
+        return;
+    if (!comparisons_.handle_forwarded(from, forwarded)) requests_.on_forwarded(from, forwarded);
 }
 
 // ---- Inputs from client sessions
@@ -522,40 +446,39 @@ void Group::on_request(uint64_t session, pb::Request&& request) {
     needs_flush_ = true;
     if (request.has_awaited_acks() && members_.refuse_unknown_node(session, request)) return;
     if ((request.has_write() || request.has_read()) && !participant_.is_retiring()) {
-        if (attached_) attached_->note_request();
+        driver_->note_request();
         return submit_client_request(session, std::move(request));
     }
     if (try_reply_immediately(session, request) || members_.handle_request(session, request))
         return;
     if (request.has_bootstrap() && !request.bootstrap().force()) request_bootstrap_from_peers();
     if (request.has_watch()) return watches_.start_watch(session, request);
-    if (request.has_claim_wait() && built_in_) return leases_.wait_for_claim(session, request);
     if (request.has_snapshot_save() || request.has_snapshot_restore())
         return on_snapshot_request(session, request);
-    if (skip_poll_ && request.skip().index()) return skip_poll_->start(session, std::move(request));
-    submit_client_request(session, std::move(request));
+    if (!driver_->handle_request(session, request))
+        submit_client_request(session, std::move(request));
 }
 
 void Group::submit_client_request(uint64_t session, pb::Request&& request) {
     const uint64_t id = request.id();
-    requests_->submit({Origin::Kind::client, session, id}, std::move(request));
+    requests_.submit({Origin::Kind::client, session, id}, std::move(request));
 }
 
-void Group::request_history_end(uint64_t id) {
-    pb::Request request;
-    request.set_id(id);
-    request.mutable_history_end();
+void Group::submit_own_request(pb::Request&& request) {
     needs_flush_ = true;
-    requests_->submit({Origin::Kind::daemon}, std::move(request));
+    requests_.submit({Origin::Kind::daemon}, std::move(request));
 }
 
-// A store that is ahead of the local ledger may attach once the node has caught up, but only if the
-// group has already confirmed the store's entries. Otherwise, the ledger would reach the store's
-// index with different entries.
-void Group::check_store_ahead_of_ledger() {
-    if (!attached_ || store_check_index_ || !master()) return;
-    store_check_index_ = attached_->unchecked_store_index();
-    if (store_check_index_) request_history_end(kStoreCheckRequestId);
+void Group::request_history_end() {
+    pb::Request request;
+    request.set_id(kWatchCheckRequestId);
+    request.mutable_history_end();
+    submit_own_request(std::move(request));
+}
+
+void Group::handle_own_reply(const pb::Reply& reply) {
+    if (reply.id() == kWatchCheckRequestId) return watches_.handle_history_end(reply);
+    driver_->handle_own_reply(reply);
 }
 
 bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) {
@@ -580,7 +503,9 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         reply.set_reason("a restore is setting this node's data aside");
     } else if (request.has_restore()) {
         reply.set_code(pb::BAD_REQUEST);
-        if (const Result<void> valid = validate_operator_request(request, attached_); !valid)
+        if (const Result<void> valid =
+                validate_operator_request(request, driver_->traits().can_crash);
+            !valid)
             reply.set_reason(valid.error());
         else
             reply = restore_coordinator_.handle_request(request.restore(), connections_);
@@ -602,15 +527,15 @@ void Group::on_snapshot_request(uint64_t session, const pb::Request& request) {
             : options_.request_timeout_us;
     const Snapshots::Client client{session, request.id(), ports_.clock.raw_us() + limit, nullptr};
     if (request.has_snapshot_save()) {
-        host_->save_snapshot(client);
+        driver_->save_snapshot(client);
     } else {
         const pb::SnapshotRestoreRequest& restore = request.snapshot_restore();
-        host_->restore_snapshot(client, {Index(restore.index()),
-                                         restore.bytes(),
-                                         {restore.cluster_high(), restore.cluster_low()},
-                                         false,
-                                         restore.point(),
-                                         restore.is_trial()});
+        driver_->restore_snapshot(client, {Index(restore.index()),
+                                           restore.bytes(),
+                                           {restore.cluster_high(), restore.cluster_low()},
+                                           false,
+                                           restore.point(),
+                                           restore.is_trial()});
     }
 }
 
@@ -618,17 +543,15 @@ void Group::on_request_frame(uint64_t session, const pb::ClientFrame& frame) {
     if (frame.has_watch_ack()) watches_.handle_ack(session, frame.watch_ack());
     if (frame.has_watch_stop()) watches_.stop(session, frame.watch_stop());
     if (frame.has_member_update()) members_.handle_update(session, frame.member_update());
-    host_->snapshots().handle_client_frame(session, frame);
+    driver_->snapshots().handle_client_frame(session, frame);
 }
 
 void Group::on_session_closed(uint64_t session) {
     watches_.on_session_closed(session);
-    leases_.on_session_closed(session);
     members_.handle_session_closed(session);
-    if (attached_) attached_->handle_session_closed(session);
-    if (skip_poll_) skip_poll_->handle_session_closed(session);
-    host_->snapshots().handle_client_closed(session);
-    requests_->on_session_closed(session);
+    driver_->handle_session_closed(session);
+    driver_->snapshots().handle_client_closed(session);
+    requests_.on_session_closed(session);
 }
 
 ClientId Group::create_client_id() {
@@ -640,75 +563,27 @@ ClientId Group::create_client_id() {
 
 // ---- The application
 
-void Group::on_attach(const attached::AttachingProcess& process, const pb::Attach& attach,
+void Group::on_attach(const AttachingProcess& process, const pb::Attach& attach,
                       pb::AttachReply& reply) {
-    if (attached_) {
-        attached_->attach(process, attach, reply);
-        if (reply.code() == pb::DONE) comparisons_.handle_attach();
-        return;
-    }
-    reply.set_code(pb::BAD_CONFIGURATION);
-    reply.set_reason(
-        fmt::format("cannot attach: group {0} uses the built-in application {1}. To use your own "
-                    "application, set assent.{0}.application to attached",
-                    name(), host_->kind()));
+    driver_->attach(process, attach, reply);
+    if (reply.code() == pb::DONE) comparisons_.handle_attach();
 }
 
 void Group::on_applied(Index upto, const std::vector<AppliedResult>& results) {
     participant_.handle_applied();
-    requests_->on_applied(upto, results);
+    requests_.on_applied(upto, results);
     needs_flush_ = true;
 }
 
 void Group::on_query_response(Token token, const Result<std::string>& response, Index applied) {
     if (!members_.handle_query_response(token, response))
-        requests_->on_application_response(token.value, response, applied);
+        requests_.on_application_response(token.value, response, applied);
     needs_flush_ = true;
 }
 
 void Group::on_query_interrupted(Token token) {
-    requests_->on_query_interrupted(token.value);
+    requests_.on_query_interrupted(token.value);
     needs_flush_ = true;
-}
-
-// ---- Leases
-
-void Group::on_lease_changes(Index upto, const std::vector<LeaseChange>& changes) {
-    watches_.handle_applied(upto, changes);
-    leases_.on_applied(upto, changes);
-}
-
-LeaseKeeper::Hooks Group::lease_hooks() {
-    return {[this] { return is_master(); },
-            [this](NodeId node) { return replica_->is_in_ring(node); },
-            [this](const std::vector<Lease>& leases) { end_leases(leases); },
-            [this](Index upto) { host_->request_apply(std::max(upto, cache_.last())); },
-            [this] { return host_->status().state == AppState::diverged; },
-            [this] { return can_accept_renewals(); }};
-}
-
-void Group::end_leases(const std::vector<Lease>& leases) {
-    if (!daemon_client_id_.random) daemon_client_id_ = create_client_id();
-    pb::Request request;
-    request.mutable_client()->set_creation_index(daemon_client_id_.creation_index.value);
-    request.mutable_client()->set_random(daemon_client_id_.random);
-    request.set_sequence(++daemon_sequence_);
-    request.set_first_unanswered(daemon_sequence_);
-    request.mutable_write()->set_data(host_->encode_lease_end(leases, ports_.clock.wall_ms()));
-    needs_flush_ = true;
-    requests_->submit({Origin::Kind::daemon}, std::move(request));
-}
-
-void Group::on_daemon_request_reply(const pb::Reply& reply) {
-    if (reply.id() == kWatchCheckRequestId) return watches_.handle_history_end(reply);
-    if (reply.id() == kStoreCheckRequestId) {
-        const Index applied = std::exchange(store_check_index_, Index());
-        if (reply.code() == pb::DONE) attached_->check_store_index(applied, Index(reply.index()));
-        return;
-    }
-    // The client ID may have expired, so use a new one for the next write.
-    if (reply.code() != pb::DONE) daemon_client_id_ = ClientId();
-    leases_.on_write_finished();
 }
 
 // ---- Members
@@ -718,10 +593,10 @@ MemberService::Options Group::member_options() {
     result.members.node = result.waits.node = options_.node;
     result.members.max_write_bytes = options_.max_write_bytes;
     result.members.redact = [this](std::string_view data) {
-        return host_->redact_secrets(data, options_.one_way_hash);
+        return driver_->redact_secrets(data, options_.one_way_hash);
     };
     result.members.has_pending_writes = [this](uint64_t session) {
-        return requests_->has_pending_writes(session);
+        return requests_.has_pending_writes(session);
     };
     result.members.explain_outage = [this] {
         if (can_accept_renewals()) return std::string();
@@ -730,19 +605,9 @@ MemberService::Options Group::member_options() {
         return now.reason ? describe(now.reason) : "the group cannot write";
     };
     result.waits.incarnation = options_.incarnation;
-    result.waits.counts_subscribers = options_.serves_subscribers;
+    result.waits.counts_subscribers = driver_->traits().is_acknowledged_by_subscribers;
     result.waits.timeout_us = options_.request_timeout_us;
     return result;
-}
-
-// A follower then learns of each confirmation at once.
-void Group::report_waiting_subscribers() {
-    const bool are_present = members_.has_subscribers();
-    if (attached_) {
-        if (are_present) attached_->note_request();
-    } else if (std::exchange(has_reported_subscribers_, are_present) != are_present) {
-        run(event::WaitingReaders{are_present});
-    }
 }
 
 // ---- Bootstraps and restores
@@ -770,12 +635,12 @@ void Group::apply_stopped_writes(WriteAvailability& availability) const {
 }
 
 std::optional<pb::LeaseHolders> Group::list_holders() const {
-    if (!applied() || host_->status().state == AppState::absent ||
-        !host_->explain_invalid_state().empty())
+    if (!applied() || driver_->status().state == AppState::absent ||
+        !driver_->explain_invalid_state().empty())
         return std::nullopt;
-    pb::LeaseHolders holders = attached_ ? pb::LeaseHolders() : leases_.list_holders();
+    pb::LeaseHolders holders = driver_->list_holders();
     const uint64_t longest_ms =
-        std::max(attached_ ? attached_->longest_lease_ms() : 0, members_.longest_timeout_ms());
+        std::max(driver_->longest_lease_ms(), members_.longest_timeout_ms());
     pb::LastingLease longest;
     longest.set_ttl_us(std::min(longest_ms, UINT64_MAX / 1000) * 1000);
     restore::add_holder(holders, longest);
@@ -783,8 +648,8 @@ std::optional<pb::LeaseHolders> Group::list_holders() const {
 }
 
 void Group::advance_retirement() {
-    host_->request_apply(cache_.last());
-    host_->flush();
+    driver_->request_apply(cache_.last());
+    driver_->flush();
     is_stopped_ = participant_.try_finish_retirement();
 }
 
@@ -821,16 +686,16 @@ status::Status Group::status() const {
         if (ports_.arbiters) ports_.arbiters->fill_status(arbiter);
     }
 
-    HostStatus host = host_->status();
-    if (catch_up_index_ && master() && host.state == AppState::healthy) {
-        host.state = AppState::behind;
-        host.reason = host_->explain_invalid_state();
+    ApplicationStatus local = driver_->status();
+    if (catch_up_index_ && master() && local.state == AppState::healthy) {
+        local.state = AppState::behind;
+        local.reason = driver_->explain_invalid_state();
     }
-    out.application.kind = status::parse_application_kind(host_->kind());
-    out.application.format = host_->format();
-    fill_application(out, host, peer_snapshots_.progress(), now_us);
+    out.application.kind = status::parse_application_kind(driver_->kind());
+    out.application.format = driver_->format();
+    fill_application(out, local, peer_snapshots_.progress(), now_us);
     if (const auto mismatch = comparisons_.mismatch()) fill_mismatch(out, *mismatch);
-    if (const std::optional<LeaseUsage> usage = host_->lease_usage()) {
+    if (const std::optional<LeaseUsage> usage = driver_->lease_usage()) {
         out.leases = usage->leases;
         out.claims = usage->claims;
     }
@@ -840,11 +705,11 @@ status::Status Group::status() const {
     out.history_id = format_cluster_id(find_current_history_id(*this));
     out.fencing_number = last_fencing_number();
     out.is_restoring = participant_.record().is_pending();
-    out.reads = requests_->counters().reads;
-    out.writes.unknown = requests_->counters().unknown;
-    out.latency = {requests_->write_latencies().report(now_us),
-                   requests_->read_latencies().report(now_us), timings_.disk().report(now_us),
-                   host_->apply_latencies().report(now_us)};
+    out.reads = requests_.counters().reads;
+    out.writes.unknown = requests_.counters().unknown;
+    out.latency = {requests_.write_latencies().report(now_us),
+                   requests_.read_latencies().report(now_us), timings_.disk().report(now_us),
+                   driver_->apply_latencies().report(now_us)};
     return out;
 }
 
@@ -857,7 +722,7 @@ const std::string& Group::status_json(bool members_only) {
 
 pb::GroupReport Group::report(bool with_status) {
     const int64_t now_us = ports_.clock.raw_us();
-    const Latencies& application = host_->latencies(now_us);
+    const Latencies& application = driver_->latencies(now_us);
     pb::GroupReport group_report;
     group_report.set_group(name());
     *group_report.mutable_disk() = to_proto_times(timings_.disk().recent_percentiles(now_us));
@@ -868,9 +733,9 @@ pb::GroupReport Group::report(bool with_status) {
         *ack.mutable_times() = to_proto_times(acks.recent_percentiles(now_us));
     }
     group_report.set_stall_us(timings_.stall_us(now_us));
-    if (attached_) group_report.set_write_cost_us(attached_->write_cost_us());
+    group_report.set_write_cost_us(driver_->write_cost_us());
     group_report.set_has_writers(
-        bool(requests_->write_latencies().recent_percentiles(now_us, Timings::kRecentWindowUs)));
+        bool(requests_.write_latencies().recent_percentiles(now_us, Timings::kRecentWindowUs)));
     if (is_master()) identify_bottleneck(application, now_us, group_report);
     bottleneck_log_.record(name(), NodeId(group_report.bottleneck()),
                            group_report.bottleneck_reason());
@@ -901,7 +766,7 @@ void Group::identify_bottleneck(const Latencies& application, int64_t now_us,
         report.set_bottleneck(node.value);
         report.set_bottleneck_reason(describe_starvation(reports_.times[node]));
     } else if (const auto slow =
-                   timings_.bottleneck(options_.node, config(), requests_->write_latencies(),
+                   timings_.bottleneck(options_.node, config(), requests_.write_latencies(),
                                        application, now_us)) {
         if (has_stopped_application(report_core_status(), slow->node)) return;
         report.set_bottleneck(slow->node.value);

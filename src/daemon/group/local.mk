@@ -35,7 +35,6 @@ group_sources = \
 	src/daemon/group/driver/comparisons.h \
 	src/daemon/group/driver/digests.cc \
 	src/daemon/group/driver/digests.h \
-	src/daemon/group/driver/host.h \
 	src/daemon/group/driver/mismatch.h \
 	src/daemon/group/driver/snapshots.cc \
 	src/daemon/group/driver/snapshots.h \
@@ -44,6 +43,8 @@ group_sources = \
 	src/daemon/group/group.h \
 	src/daemon/group/history.cc \
 	src/daemon/group/history.h \
+	src/daemon/group/make_driver.cc \
+	src/daemon/group/make_driver.h \
 	src/daemon/group/members/ack_waits.cc \
 	src/daemon/group/members/ack_waits.h \
 	src/daemon/group/members/backlog_requests.cc \
@@ -68,6 +69,7 @@ group_sources = \
 	src/daemon/group/members/roster.h \
 	src/daemon/group/members/subscription.cc \
 	src/daemon/group/members/subscription.h \
+	src/daemon/group/options.h \
 	src/daemon/group/ports.h \
 	src/daemon/group/requests/explanations.cc \
 	src/daemon/group/requests/follower_reads.cc \
@@ -97,6 +99,7 @@ group_sources = \
 	src/daemon/group/streams/decided_entry_loader.h \
 	src/daemon/group/streams/feed.cc \
 	src/daemon/group/streams/feed.h \
+	src/daemon/group/subscribers/subscriber_driver.h \
 	src/daemon/group/transfers/ledger_holds.h \
 	src/daemon/group/transfers/peer_snapshots.cc \
 	src/daemon/group/transfers/peer_snapshots.h \

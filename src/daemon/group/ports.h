@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "common/status/status.h"
-#include "daemon/group/built_in/application_thread.h"
+#include "daemon/app/lease.h"
 #include "common/base/failure.h"
 #include "consensus/core/update.h"
 #include "proto/client.pb.h"
@@ -263,6 +263,8 @@ class Clock {
 }  // namespace assent::ports
 
 namespace assent {
+
+class ApplicationThread;
 
 struct Ports {
     ports::Clients& clients;

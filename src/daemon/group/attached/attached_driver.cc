@@ -7,6 +7,7 @@ namespace assent::attached {
 
 namespace {
 
+constexpr uint64_t kStoreCheckRequestId = UINT64_MAX - 1;
 constexpr const char* kNoSnapshotsWarning =
     "the application does not support snapshots: once old entries have been compacted, it cannot "
     "recover automatically from a lost disk";
@@ -33,15 +34,21 @@ bool is_snapshot_message(const pb::FromApplication& message) {
 
 }  // namespace
 
-AttachedHost::AttachedHost(AttachedOptions options, const DecidedEntryCache& cache,
-                           const Ports& ports, Core& core, HostListener& listener)
-    : ApplicationHost(options.group, cache, ports, core, listener, options.read_bytes),
-      options_(std::move(options)) {}
+AttachedDriver::AttachedDriver(AttachedOptions options, const DecidedEntryCache& cache,
+                               const Ports& ports, Core& core, DriverCallbacks& callbacks)
+    : ApplicationDriver(options.group, cache, ports, core, callbacks, options.read_bytes),
+      options_(std::move(options)), persist_hold_([this](Persist&& request) {
+          callbacks_.submit_to_ledger(std::move(request), ports_.clock.raw_us());
+      }),
+      skip_poll_({group_, options_.node, options_.incarnation,
+                  std::bind_front(&AttachedDriver::report_write_progress, this),
+                  std::bind_front(&DriverCallbacks::submit_client_request, &callbacks)},
+                 core, ports) {}
 
 // ---- Attaching and detaching
 
-void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& attach,
-                          pb::AttachReply& reply) {
+void AttachedDriver::attach(const AttachingProcess& process, const pb::Attach& attach,
+                            pb::AttachReply& reply) {
     Refusal refusal = check_attach(process, attach);
     if (refusal.code == pb::DONE && is_retired(attach) &&
         !store_.contains_invalid_entries(Index(1)))
@@ -115,11 +122,11 @@ void AttachedHost::attach(const AttachingProcess& process, const pb::Attach& att
         ASSENT_WARNING("group {}: {} (assent_application_attach(3))", group_, kNoSnapshotsWarning);
 }
 
-AttachedHost::Refusal AttachedHost::check_attach(const AttachingProcess& process,
-                                                 const pb::Attach& attach) const {
+AttachedDriver::Refusal AttachedDriver::check_attach(const AttachingProcess& process,
+                                                     const pb::Attach& attach) const {
     if (!process.permission_error.empty()) return {pb::NOT_PERMITTED, process.permission_error};
     if (attachment_ && attachment_->process.pid != process.pid &&
-        status(ports_.clock.raw_us()).state != AppState::hung) {
+        status().state != AppState::hung) {
         return {pb::BUSY, fmt::format("an application is already attached: {}. It will be replaced "
                                       "only if it hangs. Stop it, or try again later",
                                       attachment_->process.name)};
@@ -128,10 +135,28 @@ AttachedHost::Refusal AttachedHost::check_attach(const AttachingProcess& process
                                snapshots_.pending_restore());
 }
 
+// A store that is ahead of the local ledger may attach once the node has caught up, but only if the
+// group has already confirmed the store's entries. Otherwise, the ledger would reach the store's
+// index with different entries.
+void AttachedDriver::check_store_ahead_of_ledger() {
+    if (store_check_index_ || !core_.master()) return;
+    store_check_index_ = store_.unchecked_index();
+    if (!store_check_index_) return;
+    pb::Request request;
+    request.set_id(kStoreCheckRequestId);
+    request.mutable_history_end();
+    callbacks_.submit_own_request(std::move(request));
+}
+
+void AttachedDriver::handle_own_reply(const pb::Reply& reply) {
+    const Index applied = std::exchange(store_check_index_, Index());
+    if (reply.code() == pb::DONE) check_store_index(applied, Index(reply.index()));
+}
+
 // An application stores only the index of its last confirmed write, so cancelled writes never
 // advance its durable index. The ledger can drop them only after the daemon has durably recorded
 // that they need not be replayed, because the application attaches with the old index next time.
-void AttachedHost::maybe_record_gap(int64_t now_us) {
+void AttachedDriver::maybe_record_gap(int64_t now_us) {
     constexpr int64_t kIntervalUs = 500'000;
     if (!attachment_ || store_.is_invalid() || now_us < next_gap_check_us_) return;
     const ports::WriteGap recorded = ports_.ledger.recorded_gap();
@@ -148,7 +173,7 @@ void AttachedHost::maybe_record_gap(int64_t now_us) {
     ports_.ledger.record_gap({extends_recorded_gap ? recorded.after : last_write, upto});
 }
 
-void AttachedHost::maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) {
+void AttachedDriver::maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) {
     if (!is_announced() || !attachment_->request.checkpoints()) return;
     const bool was_overdue = checkpoints_.is_overdue();
     const bool should_wait = is_ledger_held || feed_.is_behind() || blocked_status();
@@ -165,13 +190,14 @@ void AttachedHost::maybe_request_checkpoint(bool is_ledger_held, int64_t now_us)
     socket().send(std::move(message));
 }
 
-void AttachedHost::activate(uint64_t session) {
+void AttachedDriver::activate(uint64_t session) {
     if (!is_current_session(session)) return;
     attachment_->is_active = true;
     report_health(ports_.clock.raw_us());
 }
 
-void AttachedHost::handle_session_closed(uint64_t session) {
+void AttachedDriver::handle_session_closed(uint64_t session) {
+    skip_poll_.handle_session_closed(session);
     if (!is_current_session(session)) return;
     ASSENT_LOG(log_.level(LOG_WARNING), "group {}: the application disconnected ({})", group_,
                attachment_->process.name);
@@ -180,7 +206,7 @@ void AttachedHost::handle_session_closed(uint64_t session) {
 
 // Responses that have already arrived remain valid. Unanswered requests are sent again in the next
 // session, except for the queries that a crash has interrupted.
-void AttachedHost::end_session(bool has_crashed) {
+void AttachedDriver::end_session(bool has_crashed) {
     process_replies();
     // The session has already ended if its last digest revealed a divergence.
     if (!attachment_) return;
@@ -207,7 +233,7 @@ void AttachedHost::end_session(bool has_crashed) {
     report_health(ports_.clock.raw_us());
 }
 
-void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& message) {
+void AttachedDriver::handle_message(uint64_t session, const pb::FromApplication& message) {
     if (!is_current_session(session)) return;
     if (message.has_detach()) {
         const std::string& reason = message.detach().reason();
@@ -235,14 +261,14 @@ void AttachedHost::handle_message(uint64_t session, const pb::FromApplication& m
     ports_.clients.close(session, pb::BAD_REQUEST, violation);
 }
 
-void AttachedHost::set_preference(uint32_t weight) {
+void AttachedDriver::set_preference(uint32_t weight) {
     if (std::exchange(attachment_->preference, weight) != weight)
         core_.run(event::Preference{weight});
 }
 
-void AttachedHost::set_role(bool master, Epoch epoch) {
-    if (master == is_master_ && epoch == epoch_) return;
-    is_master_ = master;
+void AttachedDriver::set_role(bool is_master, Epoch epoch) {
+    if (is_master == is_master_ && epoch == epoch_) return;
+    is_master_ = is_master;
     epoch_ = epoch;
     if (!attachment_) return;
     attachment_->sent_role.reset();
@@ -251,7 +277,7 @@ void AttachedHost::set_role(bool master, Epoch epoch) {
 
 // Nothing is sent during a replay. A new process therefore serves nothing yet, whereas a process
 // that has outlived the daemon continues to serve a state that has not moved backwards.
-void AttachedHost::send_validity_if_known() {
+void AttachedDriver::send_validity_if_known() {
     if (!is_active()) return;
     const std::string invalid_reason = explain_invalid_state();
     if (!invalid_reason.empty() ||
@@ -259,7 +285,7 @@ void AttachedHost::send_validity_if_known() {
         socket().send_validity(invalid_reason);
 }
 
-bool AttachedHost::is_in_current_epoch(Index index) const {
+bool AttachedDriver::is_in_current_epoch(Index index) const {
     const std::optional<Position> position = core_.position_at(index);
     return position && position->epoch == epoch_;
 }
@@ -267,7 +293,7 @@ bool AttachedHost::is_in_current_epoch(Index index) const {
 // Reports mastership only after the application has applied all earlier writes, so that it does not
 // act as master on an outdated state. The writes of earlier masters precede this epoch's first
 // entry.
-void AttachedHost::send_role_if_changed() {
+void AttachedDriver::send_role_if_changed() {
     const Index applied = std::min(socket().applied(), cache_.last());
     // This runs after every batch, so the ledger is not searched again once mastership is reported.
     const bool is_reported = attachment_->sent_role == std::pair(true, epoch_);
@@ -281,7 +307,7 @@ void AttachedHost::send_role_if_changed() {
     socket().send(std::move(message));
 }
 
-void AttachedHost::publish_lease() {
+void AttachedDriver::publish_lease() {
     if (!attachment_ || !attachment_->lease) return;
     const bool is_store_usable = attachment_->is_announced && !store_.is_invalid() &&
                                  !store_.has_diverged() && !snapshots_.pending_restore() &&
@@ -292,7 +318,7 @@ void AttachedHost::publish_lease() {
 
 // ---- Snapshots
 
-AttachedHost::Refusal AttachedHost::check_save() const {
+AttachedDriver::Refusal AttachedDriver::check_save() const {
     if (!is_announced()) return {pb::BUSY, "no application is attached on this node"};
     if (!socket().supports_snapshots())
         return {pb::OTHER_ERROR,
@@ -300,7 +326,7 @@ AttachedHost::Refusal AttachedHost::check_save() const {
     return {};
 }
 
-AttachedHost::Refusal AttachedHost::check_restore(Snapshots::Restore& restore) const {
+AttachedDriver::Refusal AttachedDriver::check_restore(Snapshots::Restore& restore) const {
     const Refusal refusal = store_.check_store(NodeId(), restore.index, restore.cluster, true);
     if (refusal.code != pb::DONE)
         return {refusal.code, "the snapshot cannot be restored on this node: " + refusal.reason};
@@ -312,7 +338,7 @@ AttachedHost::Refusal AttachedHost::check_restore(Snapshots::Restore& restore) c
     return {};
 }
 
-void AttachedHost::on_loaded(Index index) {
+void AttachedDriver::on_loaded(Index index) {
     attachment_->initial_source = InitialSource();
     attachment_->awaits_import = attachment_->has_missed_import = false;
     handle_store_replaced(index);
@@ -323,7 +349,7 @@ void AttachedHost::on_loaded(Index index) {
 }
 
 // The contents of the store are unknown now. The application reports them when it attaches again.
-void AttachedHost::on_load_failed() {
+void AttachedDriver::on_load_failed() {
     disconnect(
         "the application could not load a snapshot and must attach again to report the state of "
         "its store",
@@ -332,7 +358,7 @@ void AttachedHost::on_load_failed() {
 
 // Before a load, withdraws all prepare requests and lets the application finish the confirmed
 // writes. Returns true if no other work may be sent.
-bool AttachedHost::withdraw_for_restore() {
+bool AttachedDriver::withdraw_for_restore() {
     if (!snapshots_.pending_restore() || !socket().supports_snapshots())
         return snapshots_.is_loading();
     socket().withdraw(next(socket().delivered_index()));
@@ -343,15 +369,15 @@ bool AttachedHost::withdraw_for_restore() {
     return true;
 }
 
-bool AttachedHost::needs_snapshot() const {
+bool AttachedDriver::needs_snapshot() const {
     if (!is_active() || store_.has_diverged()) return false;
     return store_.is_invalid() || attachment_->initial_source.is_snapshot() ||
-           ApplicationHost::needs_snapshot();
+           ApplicationDriver::needs_snapshot();
 }
 
 // A decision is normally final, but a ledger that was restored from a backup might have no record
 // that an entry was decided (rule R16).
-void AttachedHost::handle_undone_entries(Index from) {
+void AttachedDriver::handle_undone_entries(Index from) {
     if (from > store_.max_index()) return;
     withdraw(from);
     store_.invalidate_from(from);
@@ -361,14 +387,14 @@ void AttachedHost::handle_undone_entries(Index from) {
         pb::BUSY);
 }
 
-void AttachedHost::set_diverged(const std::string& reason) {
+void AttachedDriver::set_diverged(const std::string& reason) {
     store_.set_diverged(reason);
     ASSENT_ERROR("group {}: the application has diverged: {}", group_, reason);
     disconnect(describe_divergence());
     report_health(ports_.clock.raw_us());
 }
 
-void AttachedHost::disconnect(const std::string& reason, pb::Code code) {
+void AttachedDriver::disconnect(const std::string& reason, pb::Code code) {
     if (!attachment_) return;
     const uint64_t session = attachment_->process.session;
     if (attachment_->is_active) socket().send_validity(reason);
@@ -376,35 +402,50 @@ void AttachedHost::disconnect(const std::string& reason, pb::Code code) {
     ports_.clients.close(session, code, reason);
 }
 
-void AttachedHost::compare_at(Index index) {
+void AttachedDriver::compare_at(Index index) {
     if (!is_announced() || snapshots_.pending_restore() || snapshots_.is_loading() ||
         needs_snapshot() || attachment_->awaits_import)
         return;
     socket().schedule_digest(index, ports_.clock.raw_us());
 }
 
-void AttachedHost::handle_store_replaced(Index index) {
+void AttachedDriver::handle_store_replaced(Index index) {
     if (store_.record_replacement(index))
         ASSENT_NOTICE("group {}: the diverged store has been replaced", group_);
-    listener_.on_store_replaced();
+    callbacks_.on_store_replaced();
 }
 
 // ---- Skipped writes (rule R20)
 
-bool AttachedHost::is_beyond_store(Index index) const {
+bool AttachedDriver::handle_request(uint64_t session, pb::Request& request) {
+    if (!request.skip().index()) return false;
+    skip_poll_.start(session, std::move(request));
+    return true;
+}
+
+bool AttachedDriver::handle_forwarded(NodeId from, const pb::Forwarded& forwarded) {
+    if (forwarded.write_progress_at() || forwarded.has_write_progress()) {
+        skip_poll_.handle_forwarded(from, forwarded);
+        return true;
+    }
+    if (!forwarded.receipt_query().empty()) note_request();
+    return false;
+}
+
+bool AttachedDriver::is_beyond_store(Index index) const {
     const Index stop = crashes_.last_stop().index;
     return index > store_.max_index() || (stop && index >= stop);
 }
 
 // If nothing is known about the store, only a replay into an empty store is certain to work.
-bool AttachedHost::can_replay_up_to(Index index) const {
+bool AttachedDriver::can_replay_up_to(Index index) const {
     const bool precedes_write =
         is_beyond_store(index) && !store_.contains_invalid_entries(prior(index));
     const Index durable = attachment_ ? socket().durable() : store_.last_durable_index();
     return next(store_.skip_gap(precedes_write ? durable : Index())) >= core_.first();
 }
 
-pb::WriteProgress::State AttachedHost::classify_write(Index index) const {
+pb::WriteProgress::State AttachedDriver::classify_write(Index index) const {
     if (store_.has_diverged() || store_.is_invalid() || needs_snapshot())
         return pb::WriteProgress::INVALID;
     const Index applied = attachment_ ? socket().applied() : store_.last_durable_index();
@@ -417,7 +458,7 @@ pb::WriteProgress::State AttachedHost::classify_write(Index index) const {
                : pb::WriteProgress::POSSIBLY_APPLIED;
 }
 
-pb::WriteProgress AttachedHost::report_write_progress(Index index) const {
+pb::WriteProgress AttachedDriver::report_write_progress(Index index) const {
     pb::WriteProgress progress;
     progress.set_state(classify_write(index));
     progress.set_can_replay(can_replay_up_to(index));
@@ -427,7 +468,7 @@ pb::WriteProgress AttachedHost::report_write_progress(Index index) const {
 }
 
 // A SKIP entry that has taken effect can disappear in a forced recovery or a rollback.
-void AttachedHost::track_skip_entries() {
+void AttachedDriver::track_skip_entries() {
     if (core_.directives() == known_directives_) return;
     const std::vector<EntryPtr> current = core_.directives();
     const std::vector<EntryPtr> previous = std::exchange(known_directives_, current);
@@ -443,7 +484,7 @@ void AttachedHost::track_skip_entries() {
 }
 
 // The store's next Attach request shows whether the store really contains the write.
-void AttachedHost::handle_skip_change(Index target) {
+void AttachedDriver::handle_skip_change(Index target) {
     if (crashes_.last_stop().index == target) crashes_.clear_description();
     if (snapshots_.pending_restore())
         snapshots_.abort_transfer(pb::BUSY, "an operator has just skipped a write; try again");
@@ -466,9 +507,32 @@ void AttachedHost::handle_skip_change(Index target) {
 
 // ---- Updates from the core
 
+void AttachedDriver::before_step(const Event& event, int64_t now_us) {
+    if (const auto* results = std::get_if<event::PrepareResults>(&event))
+        persist_hold_.record_results(*results, now_us);
+}
+
+// The application must learn of a confirmation or of the end of the lease before any other process
+// can (rule R17).
+void AttachedDriver::after_step(const Update& update) {
+    if (update.fatal) return revoke_lease();
+    publish_lease();
+}
+
+// An outdated store is invalidated before the ledger records the change that has outdated it.
+void AttachedDriver::persist(Update& update, Index confirmed, int64_t now_us) {
+    // When the ledger is reset, the entries up to the new compaction point are never delivered.
+    const Index first_undone_index = update.persist && update.persist->resets_ledger
+                                         ? update.persist->compaction_point->position.index
+                                         : update.first_invalidated_index;
+    if (first_undone_index) handle_undone_entries(first_undone_index);
+    track_skip_entries();
+    persist_hold_.finish_step(std::move(update.persist), confirmed, now_us);
+}
+
 // The master admits only as many writes as its application can apply in kMaxBacklogUs. Further
 // writes wait outside the ledger, where they can still be refused.
-Result<WriteTraits> AttachedHost::inspect_write(std::string_view request) const {
+Result<WriteTraits> AttachedDriver::inspect_write(std::string_view request) const {
     if (request.size() <= options_.max_write_bytes) {
         constexpr uint64_t kMaxBacklogUs = 500'000;
         WriteTraits traits;
@@ -481,13 +545,13 @@ Result<WriteTraits> AttachedHost::inspect_write(std::string_view request) const 
 }
 
 // A write would be applied to another state here than on a node that has started empty.
-bool AttachedHost::admit_write(Index index) {
+bool AttachedDriver::admit_write(Index index) {
     attachment_->has_missed_import = attachment_->awaits_import;
     return !attachment_->awaits_import &&
            attachment_->initial_source.admit_write(index, core_, ports_.clock.raw_us());
 }
 
-void AttachedHost::withdraw(Index from) {
+void AttachedDriver::withdraw(Index from) {
     if (prepare_timer_.timed_index >= from) prepare_timer_.timed_index = Index();
     if (!attachment_) return;
     Attachment::Prepares& prepares = attachment_->prepares;
@@ -498,7 +562,7 @@ void AttachedHost::withdraw(Index from) {
     socket().withdraw(from);
 }
 
-void AttachedHost::prepare(std::vector<EntryPtr> entries) {
+void AttachedDriver::prepare(std::vector<EntryPtr>&& entries) {
     // The core repeats its prepare requests when the next session is announced.
     if (!is_announced()) return;
     for (EntryPtr& entry : entries) {
@@ -519,7 +583,7 @@ void AttachedHost::prepare(std::vector<EntryPtr> entries) {
     }
 }
 
-void AttachedHost::on_decided(Index upto) {
+void AttachedDriver::on_decided(Index upto) {
     if (!attachment_) return;
     auto& unsent = attachment_->prepares.unsent;
     unsent.erase(unsent.begin(), unsent.upper_bound(upto));
@@ -527,40 +591,40 @@ void AttachedHost::on_decided(Index upto) {
 
 // ---- Queries
 
-void AttachedHost::describe_query(Token token, const pb::Caller& caller, bool is_watch) {
+void AttachedDriver::describe_query(Token token, const pb::Caller& caller, bool is_watch) {
     queries_.active().at(token).caller = caller;
     queries_.active().at(token).is_watch = is_watch;
 }
 
-bool AttachedHost::is_running_query(Token token) const {
+bool AttachedDriver::is_running_query(Token token) const {
     const bool is_stalled = attachment_ && !core_.is_application_healthy();
     return queries_.is_running(token,
                                is_stalled ? attachment_->read_current_query() : std::nullopt);
 }
 
-void AttachedHost::look_up_result(Token token, Index index) {
+void AttachedDriver::look_up_result(Token token, Index index) {
     local_responses_.push_back(
         {token, results_.find(index, reported_applied_index_), reported_applied_index_});
 }
 
-void AttachedHost::forget(Token token) {
+void AttachedDriver::forget(Token token) {
     queries_.remove(token);
     if (attachment_) socket().forget(token);
 }
 
-void AttachedHost::note_waiting_reader(int64_t now_us) {
+void AttachedDriver::note_waiting_reader(int64_t now_us) {
     last_reader_index_ = cache_.last();
     if (!std::exchange(last_reader_us_, now_us)) core_.run(event::WaitingReaders{true});
 }
 
-void AttachedHost::note_request() {
+void AttachedDriver::note_request() {
     if (attachment_) note_waiting_reader(ports_.clock.raw_us());
 }
 
 // The report outlasts the last reader, so that it also covers clients that return regularly. It
 // can cost a round of heartbeats for each write, so it ends early once many writes have found no
 // reader. An application's own occasional requests therefore do not slow down a busy group.
-void AttachedHost::report_waiting_readers(int64_t now_us) {
+void AttachedDriver::report_waiting_readers(int64_t now_us) {
     constexpr int64_t kMinLingerUs = 1'000'000, kMaxLingerUs = 30'000'000;
     constexpr uint64_t kMaxUnreadEntries = 500;
     const bool is_wasteful = cache_.last().value >= last_reader_index_.value + kMaxUnreadEntries;
@@ -575,7 +639,7 @@ void AttachedHost::report_waiting_readers(int64_t now_us) {
 
 // ---- Work at the end of a batch
 
-void AttachedHost::flush() {
+void AttachedDriver::flush() {
     announce_session();
     process_replies();
     send_pending_work();
@@ -585,7 +649,7 @@ void AttachedHost::flush() {
     publish_lease();
 }
 
-void AttachedHost::announce_session() {
+void AttachedDriver::announce_session() {
     if (!is_active() || attachment_->is_announced || store_.has_diverged()) return;
     attachment_->is_announced = true;
     attachment_->applied_at_announcement = std::min(socket().applied(), cache_.last());
@@ -596,7 +660,7 @@ void AttachedHost::announce_session() {
 
 // A majority may decide the entry before this application responds. In that case the measurement
 // ends when the application has applied the entry.
-void AttachedHost::record_prepare_latency(const Replies& replies) {
+void AttachedDriver::record_prepare_latency(const Replies& replies) {
     const Index timed_index = prepare_timer_.timed_index;
     if (!timed_index) return;
     const bool answered = std::any_of(replies.accepted.begin(), replies.accepted.end(),
@@ -605,8 +669,8 @@ void AttachedHost::record_prepare_latency(const Replies& replies) {
         prepare_timer_.stop(ports_.clock.raw_us());
 }
 
-// Passes the application's responses to the core and the listener.
-void AttachedHost::process_replies() {
+// Passes the application's responses to the core and the group.
+void AttachedDriver::process_replies() {
     Replies replies;
     if (is_announced()) replies = socket().take_replies();
     record_prepare_latency(replies);
@@ -620,23 +684,23 @@ void AttachedHost::process_replies() {
     }
     process_results(replies.results);
     for (const auto& reply : std::exchange(local_responses_, {})) {
-        listener_.on_query_response(reply.token, reply.response, reply.applied);
+        callbacks_.on_query_response(reply.token, reply.response, reply.applied);
     }
-    for (Token token : queries_.take_interrupted()) listener_.on_query_interrupted(token);
+    for (Token token : queries_.take_interrupted()) callbacks_.on_query_interrupted(token);
     for (const Replies::Digest& digest : replies.digests) {
         if (store_.contains_invalid_entries(digest.index)) continue;
-        listener_.on_digest_duration(digest.duration_us);
-        listener_.on_digest(digest.index, digest.value);
+        callbacks_.on_digest_duration(digest.duration_us);
+        callbacks_.on_digest(digest.index, digest.value);
     }
     for (const Token token : replies.parked_queries) queries_.park(token);
     if (!replies.parked_queries.empty()) report_waiting_readers(ports_.clock.raw_us());
     for (const auto& reply : replies.responses) {
         if (queries_.remove(reply.token))
-            listener_.on_query_response(reply.token, reply.response, reply.applied);
+            callbacks_.on_query_response(reply.token, reply.response, reply.applied);
     }
 }
 
-void AttachedHost::process_results(const std::vector<AppliedResult>& results) {
+void AttachedDriver::process_results(const std::vector<AppliedResult>& results) {
     results_.add(results);
     if (!is_announced()) return;
     const bool idle = !socket().busy_since_us();
@@ -653,10 +717,10 @@ void AttachedHost::process_results(const std::vector<AppliedResult>& results) {
     const Index upto(reported_applied_index_.value / span * span), after(upto.value - span);
     if (store_.contains_invalid_entries(upto) || announced > after) return;
     if (const auto digest = results_.compute_digest(after, upto))
-        listener_.on_results_digest(upto, *digest);
+        callbacks_.on_results_digest(upto, *digest);
 }
 
-void AttachedHost::set_result_mismatch(const std::string& reason) {
+void AttachedDriver::set_result_mismatch(const std::string& reason) {
     if (!attachment_) return;
     attachment_->result_mismatch = reason;
     if (!reason.empty() && !std::exchange(attachment_->has_logged_mismatch, true))
@@ -667,7 +731,7 @@ void AttachedHost::set_result_mismatch(const std::string& reason) {
 }
 
 // Sends as much pending work as the session's windows allow.
-void AttachedHost::send_pending_work() {
+void AttachedDriver::send_pending_work() {
     // A diverged application may stay attached only while a restore is in progress.
     if (store_.has_diverged() && !snapshots_.is_busy()) return disconnect(describe_divergence());
     if (!is_active() || withdraw_for_restore() || !is_announced()) return;
@@ -697,7 +761,7 @@ void AttachedHost::send_pending_work() {
 
 // Prepare requests are sent only after all decided entries, so that the application evaluates a
 // write in the state in which it would be applied.
-void AttachedHost::send_prepares() {
+void AttachedDriver::send_prepares() {
     if (!feed_.is_caught_up()) return;
     const int64_t now = ports_.clock.raw_us();
     while (!attachment_->prepares.unsent.empty()) {
@@ -711,7 +775,7 @@ void AttachedHost::send_prepares() {
     }
 }
 
-void AttachedHost::send_queries() {
+void AttachedDriver::send_queries() {
     if (socket().applied() < replay_end_index_) return;
     const int64_t now = ports_.clock.raw_us();
     for (auto& [token, pending_query] : queries_.active()) {
@@ -729,7 +793,9 @@ void AttachedHost::send_queries() {
 
 // ---- Health
 
-void AttachedHost::tick(int64_t now_us) {
+void AttachedDriver::tick(int64_t now_us) {
+    if (attachment_)
+        attachment_->lone_slowness.sample(callbacks_.is_own_application_bottleneck(now_us), now_us);
     const int64_t ping_interval_us = options_.hang_timeout_us / 4;
     if (is_active() && now_us - last_ping_us_ >= ping_interval_us) {
         last_ping_us_ = now_us;
@@ -743,11 +809,12 @@ void AttachedHost::tick(int64_t now_us) {
     report_waiting_readers(now_us);
     if (attachment_)
         attachment_->initial_source.tick(group_, core_, snapshots_.is_loading(), now_us);
-    ApplicationHost::tick(now_us);
+    ApplicationDriver::tick(now_us);
+    check_store_ahead_of_ledger();
 }
 
-HostStatus AttachedHost::status(int64_t now_us) const {
-    HostStatus status;
+ApplicationStatus AttachedDriver::status_at(int64_t now_us) const {
+    ApplicationStatus status;
     status.reason = crashes_.description();
     if (store_.has_diverged()) {
         status.state = AppState::diverged;
@@ -776,7 +843,7 @@ HostStatus AttachedHost::status(int64_t now_us) const {
         status.state = AppState::hung;
         status.reason = fmt::format("the application is not responding ({}){}",
                                     attachment_->process.name, describe_current_step());
-    } else if (std::optional<HostStatus> blocked = blocked_status()) {
+    } else if (std::optional<ApplicationStatus> blocked = blocked_status()) {
         blocked->report = status.report;
         return *blocked;
     } else if (attachment_->has_missed_import) {

@@ -1,4 +1,4 @@
-// Hosts an application that runs as a separate process and attaches over a socket (see
+// Drives an application that runs as a separate process and attaches over a socket (see
 // doc/reference/application-protocol.md). At most one session exists at a time. Entries that the
 // application missed while it was detached are replayed from the ledger.
 #pragma once
@@ -6,7 +6,9 @@
 #include "daemon/group/attached/attachment.h"
 #include "daemon/group/attached/checkpoint_schedule.h"
 #include "daemon/group/attached/crash_tracker.h"
+#include "daemon/group/attached/persist_hold.h"
 #include "daemon/group/attached/query_table.h"
+#include "daemon/group/attached/skip_poll.h"
 #include "daemon/group/attached/store_validity.h"
 #include "daemon/group/attached/write_results.h"
 #include "proto/peer.pb.h"
@@ -16,6 +18,7 @@ namespace assent::attached {
 struct AttachedOptions {
     std::string group;
     NodeId node;
+    Incarnation incarnation;
     uint64_t max_write_bytes = 1 << 20;
     // The application is considered hung if it does not respond to a Ping within this time, and
     // slow if it completes none of its pending work within this time.
@@ -37,24 +40,11 @@ struct AttachedOptions {
     uint64_t max_result_bytes = 16 << 20;
 };
 
-class AttachedHost final : public ApplicationHost {
+class AttachedDriver final : public ApplicationDriver {
   public:
-    AttachedHost(AttachedOptions options, const DecidedEntryCache& cache, const Ports& ports,
-                 Core& core, HostListener& listener);
+    AttachedDriver(AttachedOptions options, const DecidedEntryCache& cache, const Ports& ports,
+                   Core& core, DriverCallbacks& callbacks);
 
-    // Handles an Attach request and fills in `reply`. Any code other than DONE is a refusal. If the
-    // request is accepted, the caller must queue the reply and then call activate().
-    void attach(const AttachingProcess& process, const pb::Attach& attach, pb::AttachReply& reply);
-    // Starts using the session after its AttachReply has been queued.
-    void activate(uint64_t session);
-    // Handles a message from the application. Closes the session on a protocol violation.
-    void handle_message(uint64_t session, const pb::FromApplication& message);
-    void handle_session_closed(uint64_t session);
-    // Records that a client of this node has sent a write or a read. Confirmations are then urgent,
-    // because such a client usually waits until this node's application has applied an entry.
-    void note_request();
-    // Records this node's role. The application is notified of the role once it has caught up.
-    void set_role(bool master, Epoch epoch);
     // Handles the loss of the decided entries from index `from` on. If the application may have
     // applied any of them, marks its store as invalid and disconnects it.
     void handle_undone_entries(Index from);
@@ -64,38 +54,35 @@ class AttachedHost final : public ApplicationHost {
     void track_skip_entries();
     // Returns whether the application has applied the write at `index`, and where it has stopped.
     pb::WriteProgress report_write_progress(Index index) const;
-    // Also disconnects the application.
-    void set_diverged(const std::string& reason) override;
-    // Records that the application's recent write results differ from the majority's. The
-    // application stays attached, because its state may still be correct. An empty `reason` clears
-    // the condition.
-    void set_result_mismatch(const std::string& reason);
-    // Returns the time that the application needs per write, or 0 if it has no backlog.
-    uint64_t write_cost_us() const {
-        return attachment_ ? uint64_t(attachment_->write_cost.cost_us()) : 0;
-    }
-    // Must be called at each tick. See LoneSlowness.
-    void sample_slowness(bool is_slower_than_others, int64_t now_us) {
-        if (attachment_) attachment_->lone_slowness.sample(is_slower_than_others, now_us);
-    }
     // See StoreValidity::unchecked_index(). `history_end` is the master's reply to the check.
-    Index unchecked_store_index() const { return store_.unchecked_index(); }
     void check_store_index(Index applied, Index history_end) {
         store_.check_index(applied, history_end, attachment_.has_value());
     }
-    // Updates the application's delegated read lease, if it has asked for one (rule R17). Must be
-    // called after each step of the core, before the step's messages and replies are sent.
-    void publish_lease();
-    // Ends the delegated read lease until the next call of publish_lease().
-    void revoke_lease() {
-        if (attachment_ && attachment_->lease) attachment_->lease->revoke();
-    }
 
+    // ---- ApplicationDriver
     const char* kind() const override { return "attached"; }
+    ApplicationTraits traits() const override {
+        return {.stamps = ApplicationTraits::Stamps::requested,
+                .can_reject_writes = true,
+                .can_crash = true,
+                .has_opaque_writes = true};
+    }
     Result<WriteTraits> inspect_write(std::string_view request) const override;
+    // Returns the value of assent_longest_lease_set(3) in the latest session.
+    uint64_t longest_lease_ms() const override { return longest_lease_ms_; }
+    void before_step(const Event& event, int64_t now_us) override;
+    void after_step(const Update& update) override;
+    void persist(Update& update, Index confirmed, int64_t now_us) override;
     void withdraw(Index from) override;
-    void prepare(std::vector<EntryPtr> entries) override;
+    void prepare(std::vector<EntryPtr>&& entries) override;
     void on_decided(Index upto) override;
+    void set_role(bool is_master, Epoch epoch) override;
+    // Confirmations are then urgent, because such a client usually waits until this node's
+    // application has applied an entry.
+    void note_request() override;
+    void note_subscribers(bool are_present) override {
+        if (are_present) note_request();
+    }
     void query(Token token, Index after, const std::string& request, uint64_t) override {
         queries_.add(token, after, request);
     }
@@ -103,21 +90,32 @@ class AttachedHost final : public ApplicationHost {
     bool is_running_query(Token token) const override;
     void look_up_result(Token token, Index index) override;
     void forget(Token token) override;
+    bool handle_request(uint64_t session, pb::Request& request) override;
+    bool handle_forwarded(NodeId from, const pb::Forwarded& forwarded) override;
+    void handle_own_reply(const pb::Reply& reply) override;
+    void handle_session_closed(uint64_t session) override;
+    void attach(const AttachingProcess& process, const pb::Attach& attach,
+                pb::AttachReply& reply) override;
+    void activate(uint64_t session) override;
+    void handle_message(uint64_t session, const pb::FromApplication& message) override;
     bool needs_snapshot() const override;
     void compare_at(Index index) override;
-    // Returns Attach.version of the most recent session.
-    uint32_t application_version() const { return version_; }
-    // Returns Attach.has_common_digests of the most recent session.
-    bool has_common_digests() const { return has_common_digests_; }
-    // Returns the value of assent_longest_lease_set(3) in the latest session.
-    uint64_t longest_lease_ms() const { return longest_lease_ms_; }
+    DigestVersion digest_version() const override { return {version_, has_common_digests_}; }
+    // Also disconnects the application.
+    void set_diverged(const std::string& reason) override;
+    void set_result_mismatch(const std::string& reason) override;
     void flush() override;
     void tick(int64_t now_us) override;
     void maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) override;
-    using ApplicationHost::status;
+    void tick_requests() override { skip_poll_.tick(); }
+    int64_t deadline_us() const override { return persist_hold_.deadline_us(); }
+    void on_timer(int64_t now_us) override { persist_hold_.on_timer(now_us); }
+    uint64_t write_cost_us() const override {
+        return attachment_ ? uint64_t(attachment_->write_cost.cost_us()) : 0;
+    }
 
   private:
-    // ---- ApplicationHost
+    // ---- ApplicationDriver
     ApplicationSession* session() override { return attachment_ ? &socket() : nullptr; }
     const ApplicationSession* session() const override { return attachment_ ? &socket() : nullptr; }
     Refusal check_save() const override;
@@ -127,7 +125,7 @@ class AttachedHost final : public ApplicationHost {
     Refusal check_restore(Snapshots::Restore& restore) const override;
     void on_loaded(Index index) override;
     void on_load_failed() override;
-    HostStatus status(int64_t now_us) const override;
+    ApplicationStatus status_at(int64_t now_us) const override;
     std::string describe_divergence() const override { return store_.describe_divergence(); }
     int log_level() const override { return log_.level(LOG_NOTICE); }
     bool admit_write(Index index) override;
@@ -144,6 +142,13 @@ class AttachedHost final : public ApplicationHost {
         return options_.is_retired({attach.cluster_high(), attach.cluster_low()});
     }
     Refusal check_attach(const AttachingProcess& process, const pb::Attach& attach) const;
+    // Updates the application's delegated read lease, if it has asked for one (rule R17).
+    void publish_lease();
+    // Ends the delegated read lease until the next call of publish_lease().
+    void revoke_lease() {
+        if (attachment_ && attachment_->lease) attachment_->lease->revoke();
+    }
+    void check_store_ahead_of_ledger();
     void maybe_record_gap(int64_t now_us);
     bool withdraw_for_restore();
     void end_session(bool has_crashed);
@@ -175,6 +180,11 @@ class AttachedHost final : public ApplicationHost {
     CrashTracker crashes_;
     CheckpointSchedule checkpoints_;
     AttachLog log_;
+    PersistHold persist_hold_;
+    SkipPoll skip_poll_;
+    // The applied index of the store for which a HistoryEndRequest is in flight, or 0 if there is
+    // none.
+    Index store_check_index_;
 
     // The values that the most recent session has reported.
     uint64_t longest_lease_ms_ = 0;

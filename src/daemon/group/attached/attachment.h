@@ -5,20 +5,10 @@
 
 #include "common/base/log.h"
 #include "daemon/group/attached/lease_publisher.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/history.h"
 
 namespace assent::attached {
-
-// A process that wants to attach.
-struct AttachingProcess {
-    uint64_t session = 0;
-    pid_t pid = 0;
-    // A human-readable description of the process.
-    std::string name;
-    // The reason why the process's user is not permitted to attach, or empty if the user is
-    // permitted.
-    std::string permission_error{};
-};
 
 // Decides how an empty store with Attach.prefers_snapshots obtains the writes that it has missed.
 class InitialSource {
@@ -200,7 +190,7 @@ struct Attachment {
     bool has_missed_import = false;
     struct Prepares {
         SequenceMap<Index, EntryPtr> unsent;
-        // The results that the host produces on the application's behalf: it accepts entries that
+        // The results that the driver produces on the application's behalf: it accepts entries that
         // were already delivered, and rejects entries that repeatedly crashed the application.
         std::vector<Index> accepted;
         std::vector<Rejection> rejected;

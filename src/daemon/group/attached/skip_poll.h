@@ -42,7 +42,7 @@ class SkipPoll {
     void handle_forwarded(NodeId from, const pb::Forwarded& forwarded);
     // Drops the session's request, unless it has been submitted.
     void handle_session_closed(uint64_t session);
-    // Ends the poll or repeats its questions. Must be called every Host::kTickUs.
+    // Ends the poll or repeats its questions. Must be called every ApplicationDriver::kTickUs.
     void tick();
 
   private:

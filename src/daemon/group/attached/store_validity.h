@@ -17,7 +17,7 @@ inline Index highest_store_index(const pb::Attach& attach) {
 
 class StoreValidity {
   public:
-    using Refusal = ApplicationHost::Refusal;
+    using Refusal = ApplicationDriver::Refusal;
 
     // `divergence` and `invalid_from` are the values that `ledger` has recorded.
     StoreValidity(const Core& core, const DecidedEntryCache& cache, ports::Ledger& ledger,

@@ -103,7 +103,7 @@ class ApplicationThread {
     virtual void apply(std::vector<EntryPtr> entries) = 0;
     // Queues a query. It is deferred until the entry at `after` has been applied, or until it is
     // cancelled. Scans are scheduled fairly among different values of `requester`; see
-    // Host::query().
+    // ApplicationDriver::query().
     virtual void query(Token token, Index after, std::string request, uint64_t requester) = 0;
     // Looks up the result of the write at `index` after all entries queued so far are applied.
     virtual void find_result(Token token, Index index) = 0;

@@ -31,10 +31,10 @@ EntryPtr make_placeholder(const Entry& entry) {
 
 }  // namespace
 
-BuiltInSession::BuiltInSession(ApplicationThread& thread, BuiltInSnapshots::SendFn send_to_host)
+BuiltInSession::BuiltInSession(ApplicationThread& thread, BuiltInSnapshots::SendFn send_to_driver)
     : thread_(thread),
       snapshots_([&thread](SnapshotStep step) { thread.queue_snapshot_step(std::move(step)); },
-                 std::move(send_to_host)),
+                 std::move(send_to_driver)),
       applied_index_(durable()), delivered_index_(applied_index_) {}
 
 bool BuiltInSession::can_deliver() const {
@@ -74,17 +74,29 @@ void BuiltInSession::handle_snapshot_steps(std::vector<SnapshotStepResult>& comp
     for (SnapshotStepResult& done : completed) snapshots_.handle_completed_step(std::move(done));
 }
 
-BuiltInHost::BuiltInHost(std::string group, ApplicationThread& thread, int64_t hang_timeout_us,
-                         const DecidedEntryCache& cache, const Ports& ports, Core& core,
-                         HostListener& listener)
-    : ApplicationHost(std::move(group), cache, ports, core, listener), thread_(thread),
-      hang_timeout_us_(hang_timeout_us),
+BuiltInDriver::BuiltInDriver(const BuiltInOptions& options, ApplicationThread& thread,
+                             const DecidedEntryCache& cache, const Ports& ports, Core& core,
+                             DriverCallbacks& callbacks)
+    : ApplicationDriver(options.group, cache, ports, core, callbacks), thread_(thread),
+      hang_timeout_us_(options.hang_timeout_us),
       session_(thread,
-               [this](const pb::FromApplication& message) { handle_snapshot_message(message); }) {
+               [this](const pb::FromApplication& message) { handle_snapshot_message(message); }),
+      leases_(options.group, options.node, ports, make_lease_hooks()) {
     feed_.restart(next(session_.applied()));
+    if (options.divergence.empty()) return;
+    if (session_.durable()) {
+        BuiltInDriver::set_diverged(options.divergence);
+    } else {
+        ports_.ledger.record_divergence("");
+    }
 }
 
-void BuiltInHost::deliver_entries() {
+void BuiltInDriver::note_subscribers(bool are_present) {
+    if (std::exchange(has_reported_subscribers_, are_present) != are_present)
+        core_.run(event::WaitingReaders{are_present});
+}
+
+void BuiltInDriver::deliver_entries() {
     if (pause_for_restore() || needs_snapshot()) return;
     deliver_decided_entries();
     has_backlog_ = session_.delivered_index() < cache_.last();
@@ -92,7 +104,7 @@ void BuiltInHost::deliver_entries() {
     session_.flush_batch();
 }
 
-void BuiltInHost::deliver_entries_if_due() {
+void BuiltInDriver::deliver_entries_if_due() {
     if (has_backlog_ || session_.delivered_index() < awaited_index_ ||
         cache_.added_bytes() >= added_bytes_at_delivery_ + kBatchBytes)
         deliver_entries();
@@ -100,14 +112,14 @@ void BuiltInHost::deliver_entries_if_due() {
 
 // The index is capped because a client can request an arbitrarily high index, which would disable
 // batching indefinitely.
-void BuiltInHost::request_apply(Index upto) {
+void BuiltInDriver::request_apply(Index upto) {
     awaited_index_ =
         std::max(awaited_index_, std::min(upto, Index(cache_.last().value + kMaxAwaitDistance)));
     deliver_entries_if_due();
 }
 
 // Delivers all decided entries first, although the entries up to `after` would be sufficient.
-void BuiltInHost::query(Token token, Index after, const std::string& request, uint64_t user_key) {
+void BuiltInDriver::query(Token token, Index after, const std::string& request, uint64_t user_key) {
     if (!divergence_reason_.empty())
         return;  // the request is passed to the next master, or times out
     if (session_.delivered_index() < cache_.last()) deliver_entries();
@@ -116,16 +128,16 @@ void BuiltInHost::query(Token token, Index after, const std::string& request, ui
     thread_.query(token, after, request, user_key);
 }
 
-void BuiltInHost::flush() {
+void BuiltInDriver::flush() {
     for (const AppReply& reply : thread_.take_immediate_replies())
-        listener_.on_query_response(reply.token, reply.reply, reply.applied);
+        callbacks_.on_query_response(reply.token, reply.reply, reply.applied);
     deliver_entries_if_due();
     report_applied({});
 }
 
 // If the write is one of those that are currently being reported as applied, the caller has already
 // seen that its result is empty. The application thread does not need to be queried in that case.
-void BuiltInHost::look_up_result(Token token, Index index) {
+void BuiltInDriver::look_up_result(Token token, Index index) {
     if (first_index_being_reported_ && index >= first_index_being_reported_) {
         empty_result_tokens_.push_back(token);
     } else {
@@ -133,9 +145,10 @@ void BuiltInHost::look_up_result(Token token, Index index) {
     }
 }
 
-void BuiltInHost::process_completions() {
+void BuiltInDriver::process_completions() {
     AppCompletions done = thread_.take_completions();
-    listener_.on_lease_changes(done.applied, done.leases);
+    callbacks_.on_lease_changes(done.applied, done.leases);
+    leases_.on_applied(done.applied, done.leases);
     // Digests are handled first, because they describe the store before any snapshot that has just
     // finished loading.
     report_digests(done.digests);
@@ -146,16 +159,56 @@ void BuiltInHost::process_completions() {
         report_applied(done.results);
         first_index_being_reported_ = Index();
         for (Token token : std::exchange(empty_result_tokens_, {}))
-            listener_.on_query_response(token, std::string(), done.applied);
+            callbacks_.on_query_response(token, std::string(), done.applied);
     }
     deliver_entries_if_due();
     for (const AppReply& reply : done.replies)
-        listener_.on_query_response(reply.token, reply.reply, reply.applied);
+        callbacks_.on_query_response(reply.token, reply.reply, reply.applied);
+}
+
+// ---- Client leases
+
+LeaseKeeper::Hooks BuiltInDriver::make_lease_hooks() {
+    return {[this] { return core_.is_master(); },
+            [this](NodeId node) { return core_.is_in_ring(node); },
+            [this](const std::vector<Lease>& leases) { end_leases(leases); },
+            [this](Index upto) { request_apply(std::max(upto, cache_.last())); },
+            [this] { return !divergence_reason_.empty(); },
+            [this] { return core_.can_accept_renewals(); }};
+}
+
+bool BuiltInDriver::handle_request(uint64_t session, pb::Request& request) {
+    if (request.has_claim_wait()) leases_.wait_for_claim(session, request);
+    return request.has_claim_wait();
+}
+
+bool BuiltInDriver::is_urgent(const std::vector<DecidedEntry>& entries) const {
+    return leases_.is_urgent() && std::ranges::any_of(entries, [this](const DecidedEntry& decided) {
+               return is_lease_end(decided.entry->data);
+           });
+}
+
+void BuiltInDriver::end_leases(const std::vector<Lease>& leases) {
+    if (!own_client_id_.random) own_client_id_ = callbacks_.create_client_id();
+    pb::Request request;
+    request.mutable_client()->set_creation_index(own_client_id_.creation_index.value);
+    request.mutable_client()->set_random(own_client_id_.random);
+    request.set_sequence(++own_sequence_);
+    request.set_first_unanswered(own_sequence_);
+    request.mutable_write()->set_data(
+        application().encode_lease_end(leases, ports_.clock.wall_ms()));
+    callbacks_.submit_own_request(std::move(request));
+}
+
+void BuiltInDriver::handle_own_reply(const pb::Reply& reply) {
+    // The client ID may have expired, so use a new one for the next write.
+    if (reply.code() != pb::DONE) own_client_id_ = ClientId();
+    leases_.on_write_finished();
 }
 
 // ---- Comparison with the other nodes
 
-void BuiltInHost::compare_at(Index index) {
+void BuiltInDriver::compare_at(Index index) {
     // The store cannot free disk space while a digest is being computed.
     if (snapshots_.pending_restore() || snapshots_.is_loading() || needs_snapshot() ||
         ports_.ledger.stats().is_space_low)
@@ -163,10 +216,10 @@ void BuiltInHost::compare_at(Index index) {
     session_.schedule_digest(index, ports_.clock.raw_us());
 }
 
-void BuiltInHost::report_digests(const std::vector<AppDigest>& digests) {
+void BuiltInDriver::report_digests(const std::vector<AppDigest>& digests) {
     for (const AppDigest& digest : digests) {
-        listener_.on_digest_duration(session_.finish_digest(ports_.clock.raw_us()));
-        if (digest.is_complete) listener_.on_digest(digest.applied, digest.digest);
+        callbacks_.on_digest_duration(session_.finish_digest(ports_.clock.raw_us()));
+        if (digest.is_complete) callbacks_.on_digest(digest.applied, digest.digest);
         if (!digest.error.empty()) {
             ASSENT_ERROR("group {}: cannot compare the store with the other nodes: {}", group_,
                          digest.error);
@@ -174,12 +227,12 @@ void BuiltInHost::report_digests(const std::vector<AppDigest>& digests) {
     }
 }
 
-void BuiltInHost::set_diverged(const std::string& reason) {
+void BuiltInDriver::set_diverged(const std::string& reason) {
     if (std::exchange(divergence_reason_, reason).empty())
         ASSENT_ERROR("group {}: {}", group_, describe_divergence());
 }
 
-std::string BuiltInHost::describe_divergence() const {
+std::string BuiltInDriver::describe_divergence() const {
     if (divergence_reason_.empty()) return {};
     return "this node's store has diverged: " + divergence_reason_ +
            ". Run 'assentctl backup DIRECTORY' on a healthy node, and then 'assentctl repair "
@@ -190,13 +243,13 @@ std::string BuiltInHost::describe_divergence() const {
 
 // After a recovery, the state belongs to the previous cluster until the CONFIG entry of the new
 // cluster has been delivered.
-BuiltInHost::Refusal BuiltInHost::check_save() const {
+BuiltInDriver::Refusal BuiltInDriver::check_save() const {
     if (!divergence_reason_.empty()) return {pb::OTHER_ERROR, describe_divergence()};
     if (find_cluster_id(core_, session_.delivered_index()) == core_.cluster()) return {};
     return {pb::BUSY, "this node has not caught up with the others yet; try again later"};
 }
 
-BuiltInHost::Refusal BuiltInHost::check_restore(Snapshots::Restore& restore) const {
+BuiltInDriver::Refusal BuiltInDriver::check_restore(Snapshots::Restore& restore) const {
     if (!core_.cluster())
         return {pb::BUSY, "this node has not joined the group yet; try again later"};
     if (restore.cluster != core_.cluster() &&
@@ -211,16 +264,16 @@ BuiltInHost::Refusal BuiltInHost::check_restore(Snapshots::Restore& restore) con
                                   restore.index, cache_.last())};
 }
 
-void BuiltInHost::on_loaded(Index) {
+void BuiltInDriver::on_loaded(Index) {
     divergence_reason_.clear();
-    listener_.on_store_replaced();
+    callbacks_.on_store_replaced();
     report_attached();
 }
 
 // ---- Health
 
-void BuiltInHost::tick(int64_t now_us) {
-    ApplicationHost::tick(now_us);
+void BuiltInDriver::tick(int64_t now_us) {
+    ApplicationDriver::tick(now_us);
     deliver_entries();
     // The store normally flushes as new entries arrive. When the disk is nearly full, no more
     // entries arrive, so the flush must be requested explicitly.
@@ -238,17 +291,18 @@ void BuiltInHost::tick(int64_t now_us) {
 
 // The application is reported as hung if it has pending work but has made no progress within the
 // timeout.
-HostStatus BuiltInHost::status(int64_t now_us) const {
+ApplicationStatus BuiltInDriver::status_at(int64_t now_us) const {
     const Index durable = snapshots_.releasable_index(session_.durable());
     if (!divergence_reason_.empty()) return {AppState::diverged, describe_divergence(), durable};
     const int64_t oldest_pending_us = thread_.oldest_pending_us();
     if (!oldest_pending_us || now_us - oldest_pending_us < hang_timeout_us_)
-        return blocked_status().value_or(HostStatus{AppState::healthy, "", durable});
-    return {AppState::hung,
-            thread_.is_stalled()
-                ? "the application's store has stalled: the disk is full or too slow"
-                : "the application has not completed its pending work within the timeout",
-            durable};
+        return blocked_status().value_or(ApplicationStatus{AppState::healthy, "", durable});
+    return {.state = AppState::hung,
+            .reason = thread_.is_stalled()
+                          ? "the application's store has stalled: the disk is full or too slow"
+                          : "the application has not completed its pending work within the timeout",
+            .durable = durable,
+            .is_waiting_for_disk = true};
 }
 
 }  // namespace assent

@@ -1,4 +1,4 @@
-// Hosts the application that is part of the daemon. It follows the same protocol as an attached
+// Drives the application that is part of the daemon. It follows the same protocol as an attached
 // application, with three shortcuts:
 // - It accepts every proposed write, so it receives no prepare requests.
 // - Decided entries are batched, because waking its thread costs more than applying one entry.
@@ -8,13 +8,14 @@
 #include "daemon/group/built_in/application_thread.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/built_in/built_in_snapshots.h"
+#include "daemon/group/built_in/lease_keeper.h"
 
 namespace assent {
 
 // The session of the built-in application. Delivered entries are batched until flush_batch().
 class BuiltInSession final : public ApplicationSession {
   public:
-    BuiltInSession(ApplicationThread& thread, BuiltInSnapshots::SendFn send_to_host);
+    BuiltInSession(ApplicationThread& thread, BuiltInSnapshots::SendFn send_to_driver);
 
     bool can_deliver() const override;
     void deliver(const DecidedEntry& decided, int64_t now_us) override;
@@ -59,22 +60,29 @@ class BuiltInSession final : public ApplicationSession {
     std::optional<int64_t> digest_started_us_;
 };
 
-class BuiltInHost final : public ApplicationHost {
+struct BuiltInOptions {
+    std::string group;
+    NodeId node;
+    // The application is considered hung if it completes none of its pending work within this time.
+    int64_t hang_timeout_us = 1'000'000;
+    // The description of a divergence that was recorded before the daemon started, or empty if
+    // there is none.
+    std::string divergence{};
+};
+
+class BuiltInDriver : public ApplicationDriver {
   public:
-    // The application is considered hung if it completes none of its pending work within
-    // `hang_timeout_us`.
-    BuiltInHost(std::string group, ApplicationThread& thread, int64_t hang_timeout_us,
-                const DecidedEntryCache& cache, const Ports& ports, Core& core,
-                HostListener& listener);
+    BuiltInDriver(const BuiltInOptions& options, ApplicationThread& thread,
+                  const DecidedEntryCache& cache, const Ports& ports, Core& core,
+                  DriverCallbacks& callbacks);
 
-    // Collects and reports the work that the application's thread has completed.
-    void process_completions();
-
+    void process_completions() override;
+    void handle_process_exit(uint32_t pid) override { leases_.on_process_exited(pid); }
     void compare_at(Index index) override;
     bool is_computing_digest() const override { return session_.is_computing_digest(); }
     void set_diverged(const std::string& reason) override;
     const char* kind() const override { return application().kind(); }
-    bool is_built_in() const override { return true; }
+    ApplicationTraits traits() const override { return {}; }
     Result<WriteTraits> inspect_write(std::string_view request) const override {
         return application().inspect_write(request);
     }
@@ -90,9 +98,6 @@ class BuiltInHost final : public ApplicationHost {
     bool is_secrets_query(std::string_view request) const override {
         return application().is_secrets_query(request);
     }
-    std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms) const override {
-        return application().encode_lease_end(leases, wall_ms);
-    }
     std::optional<std::string> redact_secrets(
         std::string_view request, const Application::SecretHasher& hash_secret) const override {
         return application().redact_secrets(request, hash_secret);
@@ -100,26 +105,30 @@ class BuiltInHost final : public ApplicationHost {
     std::optional<LeaseUsage> lease_usage() const override { return application().lease_usage(); }
     uint32_t format() const override { return application().format(); }
     Index durable_applied() const override { return application().durable_applied(); }
-    void withdraw(Index) override {}
-    void prepare(std::vector<EntryPtr>) override {}
+    pb::LeaseHolders list_holders() const override { return leases_.list_holders(); }
+    bool is_urgent(const std::vector<DecidedEntry>& entries) const override;
     void on_decided(Index) override { deliver_entries_if_due(); }
+    void note_subscribers(bool are_present) override;
     void request_apply(Index upto) override;
     void query(Token token, Index after, const std::string& request, uint64_t user_key) override;
     void look_up_result(Token token, Index index) override;
     void forget(Token token) override { thread_.cancel_request(token); }
+    bool handle_request(uint64_t session, pb::Request& request) override;
+    void handle_own_reply(const pb::Reply& reply) override;
+    void handle_session_closed(uint64_t session) override { leases_.on_session_closed(session); }
     void flush() override;
     void tick(int64_t now_us) override;
-    using ApplicationHost::status;
+    void tick_requests() override { leases_.tick(); }
 
   private:
-    // ---- ApplicationHost
+    // ---- ApplicationDriver
     ApplicationSession* session() override { return &session_; }
     const ApplicationSession* session() const override { return &session_; }
     void deliver_batched_entries() override { deliver_entries(); }
     Refusal check_save() const override;
     Refusal check_restore(Snapshots::Restore& restore) const override;
     void on_loaded(Index index) override;
-    HostStatus status(int64_t now_us) const override;
+    ApplicationStatus status_at(int64_t now_us) const override;
     std::string describe_divergence() const override;
     // A failed ledger read does not affect the core, because the built-in application accepts every
     // write that is in the ledger, even if it cannot be delivered yet.
@@ -131,10 +140,18 @@ class BuiltInHost final : public ApplicationHost {
     void deliver_entries();
     void deliver_entries_if_due();
     void report_digests(const std::vector<AppDigest>& digests);
+    LeaseKeeper::Hooks make_lease_hooks();
+    void end_leases(const std::vector<Lease>& leases);
 
     ApplicationThread& thread_;
     const int64_t hang_timeout_us_;
     BuiltInSession session_;
+    LeaseKeeper leases_;
+    // The client ID and the last sequence number of the writes that end leases.
+    ClientId own_client_id_;
+    uint64_t own_sequence_ = 0;
+    // Whether the core has been told that subscribers are waiting for writes.
+    bool has_reported_subscribers_ = false;
     // The highest index that a request is waiting to see applied.
     Index awaited_index_;
     // Whether decided entries remained undelivered after the last delivery.

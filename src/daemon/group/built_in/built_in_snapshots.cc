@@ -50,7 +50,7 @@ void BuiltInSnapshots::handle_completed_step(SnapshotStepResult&& completed) {
     pb::FromApplication message;
     message.mutable_snapshot_ack()->set_id(load_->id);
     message.mutable_snapshot_ack()->set_bytes(load_->acked_bytes);
-    send_to_host_(message);
+    send_to_driver_(message);
 }
 
 void BuiltInSnapshots::abort_transfers() {
@@ -86,7 +86,7 @@ void BuiltInSnapshots::send_chunks() {
         chunk.set_data(save_->unsent_data.substr(offset, size));
         offset += size;
         save_->sent_bytes += size;
-        send_to_host_(message);
+        send_to_driver_(message);
         if (!save_) return;
     }
     save_->unsent_data.erase(0, offset);
@@ -104,7 +104,7 @@ void BuiltInSnapshots::finish_save(const std::string& error, Index index) {
     end.set_bytes(save_->sent_bytes);
     save_.reset();
     submit_step_({Kind::end_save});
-    send_to_host_(message);
+    send_to_driver_(message);
 }
 
 void BuiltInSnapshots::finish_load(const std::string& error) {
@@ -114,7 +114,7 @@ void BuiltInSnapshots::finish_load(const std::string& error) {
     message.mutable_snapshot_loaded()->set_reason(error);
     load_.reset();
     submit_step_({Kind::end_load});
-    send_to_host_(message);
+    send_to_driver_(message);
 }
 
 }  // namespace assent

@@ -19,8 +19,8 @@ class BuiltInSnapshots {
     // Submits a step to the application's thread.
     using StepFn = std::function<void(SnapshotStep)>;
 
-    BuiltInSnapshots(StepFn step, SendFn send_to_host)
-        : submit_step_(std::move(step)), send_to_host_(std::move(send_to_host)) {}
+    BuiltInSnapshots(StepFn step, SendFn send_to_driver)
+        : submit_step_(std::move(step)), send_to_driver_(std::move(send_to_driver)) {}
 
     // Handles a snapshot message from the daemon. Other messages are ignored.
     void handle_message(const pb::ToApplication& message);
@@ -55,7 +55,7 @@ class BuiltInSnapshots {
     void finish_load(const std::string& error);
 
     const StepFn submit_step_;
-    const SendFn send_to_host_;
+    const SendFn send_to_driver_;
     std::optional<Save> save_;
     std::optional<Load> load_;
 };

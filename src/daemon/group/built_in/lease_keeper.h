@@ -27,7 +27,7 @@ class LeaseKeeper {
         // Submits a write that ends each of the leases unless it has been renewed since. The owner
         // must call on_write_finished() when that write completes, whether or not it succeeded.
         std::function<void(const std::vector<Lease>&)> submit_expiry;
-        // See Host::request_apply().
+        // See ApplicationDriver::request_apply().
         std::function<void(Index)> request_apply;
         // Returns whether the local store is known to differ from the majority's.
         std::function<bool()> is_store_diverged = [] { return false; };

@@ -9,10 +9,10 @@
 
 namespace assent {
 
-ApplicationHost::ApplicationHost(std::string group, const DecidedEntryCache& cache,
-                                 const Ports& ports, Core& core, HostListener& listener,
-                                 uint64_t read_bytes)
-    : group_(std::move(group)), cache_(cache), ports_(ports), core_(core), listener_(listener),
+ApplicationDriver::ApplicationDriver(std::string group, const DecidedEntryCache& cache,
+                                     const Ports& ports, Core& core, DriverCallbacks& callbacks,
+                                     uint64_t read_bytes)
+    : group_(std::move(group)), cache_(cache), ports_(ports), core_(core), callbacks_(callbacks),
       feed_(cache, ports.ledger, read_bytes),
       snapshots_(ports.clients,
                  [this](pb::ToApplication&& message) {
@@ -20,11 +20,23 @@ ApplicationHost::ApplicationHost(std::string group, const DecidedEntryCache& cac
                  }),
       replay_end_index_(cache.last()) {}
 
+void ApplicationDriver::persist(Update& update, Index, int64_t now_us) {
+    if (update.persist) callbacks_.submit_to_ledger(std::move(*update.persist), now_us);
+}
+
+void ApplicationDriver::attach(const AttachingProcess&, const pb::Attach&, pb::AttachReply& reply) {
+    reply.set_code(pb::BAD_CONFIGURATION);
+    reply.set_reason(
+        fmt::format("cannot attach: group {0} uses the built-in application {1}. To use your own "
+                    "application, set assent.{0}.application to attached",
+                    group_, kind()));
+}
+
 // ---- The validity of the state
 
 // A local read may be stale. It must not see a state that the group never had, or an empty state
 // from which the client would conclude that existing data is missing.
-std::string ApplicationHost::explain_invalid_state() const {
+std::string ApplicationDriver::explain_invalid_state() const {
     if (std::string divergence = describe_divergence(); !divergence.empty()) return divergence;
     if (core_.availability().reason.code == ReasonCode::master_diverged)
         return "this node's ledger has a different history than the master's. Read from another "
@@ -41,18 +53,18 @@ std::string ApplicationHost::explain_invalid_state() const {
     return {};
 }
 
-void ApplicationHost::finish_catch_up() {
+void ApplicationDriver::finish_catch_up() {
     is_catching_up_ = false;
     replay_end_index_ = cache_.last();
 }
 
 // ---- Delivery of decided entries
 
-bool ApplicationHost::needs_snapshot() const {
+bool ApplicationDriver::needs_snapshot() const {
     return session() && next(session()->delivered_index()) < core_.first();
 }
 
-void ApplicationHost::deliver_decided_entries() {
+void ApplicationDriver::deliver_decided_entries() {
     if (feed_.is_caught_up()) return;
     ApplicationSession& target = *session();
     const int64_t now_us = ports_.clock.raw_us();
@@ -71,29 +83,29 @@ void ApplicationHost::deliver_decided_entries() {
 
 // The application may have applied entries that this node has not yet seen decided. Those entries
 // are reported to the core later, as they are decided.
-void ApplicationHost::report_attached() {
+void ApplicationDriver::report_attached() {
     apply_timer_.timed_index = prepare_timer_.timed_index = Index();
     replay_end_index_ = cache_.last();
     reported_applied_index_ = std::min(session()->applied(), cache_.last());
     core_.run(event::ApplicationAttached{reported_applied_index_, core_.first()});
     // Requests may be waiting for entries that this application has already applied.
-    listener_.on_applied(reported_applied_index_, {});
+    callbacks_.on_applied(reported_applied_index_, {});
 }
 
-std::optional<Index> ApplicationHost::report_applied(const std::vector<AppliedResult>& results) {
+std::optional<Index> ApplicationDriver::report_applied(const std::vector<AppliedResult>& results) {
     const Index applied = std::min(session()->applied(), cache_.last());
     if (applied <= reported_applied_index_) return {};
     const Index before = std::exchange(reported_applied_index_, applied);
     if (apply_timer_.timed_index && apply_timer_.timed_index <= applied)
         apply_timer_.stop(ports_.clock.raw_us());
     core_.run(event::Applied{applied});
-    listener_.on_applied(applied, results);
+    callbacks_.on_applied(applied, results);
     return before;
 }
 
 // ---- Snapshots
 
-void ApplicationHost::save_snapshot(const Snapshots::Client& client) {
+void ApplicationDriver::save_snapshot(const Snapshots::Client& client) {
     if (!snapshots_.ensure_idle(client)) return;
     deliver_batched_entries();
     const Refusal refusal =
@@ -105,8 +117,8 @@ void ApplicationHost::save_snapshot(const Snapshots::Client& client) {
     snapshots_.save(client);
 }
 
-void ApplicationHost::restore_snapshot(const Snapshots::Client& client,
-                                       const Snapshots::Restore& restore) {
+void ApplicationDriver::restore_snapshot(const Snapshots::Client& client,
+                                         const Snapshots::Restore& restore) {
     if (!snapshots_.ensure_idle(client)) return;
     if (restore.is_trial) {
         if (!can_test_snapshots())
@@ -139,7 +151,7 @@ void ApplicationHost::restore_snapshot(const Snapshots::Client& client,
     deliver_batched_entries();
 }
 
-ApplicationHost::Refusal ApplicationHost::check_snapshot_history(
+ApplicationDriver::Refusal ApplicationDriver::check_snapshot_history(
     const Snapshots::Restore& restore) const {
     if (!restore.point.index()) return {};
     if (match_history(core_, cache_.last(), restore.point) == HistoryMatch::different) {
@@ -166,7 +178,7 @@ ApplicationHost::Refusal ApplicationHost::check_snapshot_history(
                         restore.index)};
 }
 
-bool ApplicationHost::pause_for_restore() {
+bool ApplicationDriver::pause_for_restore() {
     const ApplicationSession& current_session = *session();
     if (!snapshots_.pending_restore() || !current_session.supports_snapshots())
         return snapshots_.is_loading();
@@ -175,7 +187,7 @@ bool ApplicationHost::pause_for_restore() {
     return true;
 }
 
-std::string ApplicationHost::handle_snapshot_message(const pb::FromApplication& message) {
+std::string ApplicationDriver::handle_snapshot_message(const pb::FromApplication& message) {
     switch (message.what_case()) {
         case pb::FromApplication::kSnapshotChunk:
             return snapshots_.handle_saved_chunk(message.snapshot_chunk());
@@ -188,7 +200,7 @@ std::string ApplicationHost::handle_snapshot_message(const pb::FromApplication& 
 
 // After a restart of the daemon, the application may have applied entries that the daemon has not
 // yet seen confirmed. A snapshot that contains such entries is refused with BUSY.
-std::string ApplicationHost::handle_snapshot_end(pb::SnapshotEnd end) {
+std::string ApplicationDriver::handle_snapshot_end(pb::SnapshotEnd end) {
     const Index index(end.index());
     if (end.code() == pb::DONE && index > session()->delivered_index() &&
         index <= core_.durable()) {
@@ -203,7 +215,7 @@ std::string ApplicationHost::handle_snapshot_end(pb::SnapshotEnd end) {
                                                           session()->last_equivalent_index(index)));
 }
 
-std::string ApplicationHost::handle_snapshot_loaded(
+std::string ApplicationDriver::handle_snapshot_loaded(
     const pb::FromApplication::SnapshotLoaded& message) {
     using enum Snapshots::LoadResult;
     const Snapshots::LoadResult result = snapshots_.handle_load_result(message);
@@ -237,24 +249,24 @@ std::string ApplicationHost::handle_snapshot_loaded(
 
 // ---- Health
 
-void ApplicationHost::Stopwatch::start(Index index, int64_t now_us) {
+void ApplicationDriver::Stopwatch::start(Index index, int64_t now_us) {
     if (timed_index) return;
     timed_index = index;
     since_us = now_us;
 }
 
-void ApplicationHost::Stopwatch::stop(int64_t now_us) {
+void ApplicationDriver::Stopwatch::stop(int64_t now_us) {
     timed_index = Index();
     latencies.add(now_us - since_us, now_us);
 }
 
-const Latencies& ApplicationHost::latencies(int64_t now_us) const {
+const Latencies& ApplicationDriver::latencies(int64_t now_us) const {
     const bool prepare_is_slower = prepare_timer_.latencies.recent_percentiles(now_us).p50_us >
                                    apply_timer_.latencies.recent_percentiles(now_us).p50_us;
     return prepare_is_slower ? prepare_timer_.latencies : apply_timer_.latencies;
 }
 
-void ApplicationHost::tick(int64_t now_us) {
+void ApplicationDriver::tick(int64_t now_us) {
     constexpr int64_t kReadRetryUs = 1'000'000;
     snapshots_.tick(now_us);
     if (!feed_.read_error().empty() && now_us - last_retry_us_ >= kReadRetryUs) {
@@ -266,18 +278,18 @@ void ApplicationHost::tick(int64_t now_us) {
     report_health(now_us);
 }
 
-void ApplicationHost::report_health(int64_t now_us) {
-    const AppState state = status(now_us).state;
+void ApplicationDriver::report_health(int64_t now_us) {
+    const AppState state = status_at(now_us).state;
     const AppState core_state = state_for_core(state);
     if (std::exchange(reported_state_, core_state) == core_state) return;
     ASSENT_LOG(log_level(), "group {}: the application is {}", group_, to_string(state));
     core_.run(event::ApplicationStateChanged{core_state});
 }
 
-std::optional<HostStatus> ApplicationHost::blocked_status() const {
+std::optional<ApplicationStatus> ApplicationDriver::blocked_status() const {
     const Index durable = snapshots_.releasable_index(session()->durable());
     if (needs_snapshot()) {
-        return HostStatus{
+        return ApplicationStatus{
             AppState::loading,
             "the application needs a snapshot from another node, because its state is invalid or "
             "the ledger no longer contains the entries needed to catch up. If a restore was "
@@ -286,11 +298,13 @@ std::optional<HostStatus> ApplicationHost::blocked_status() const {
             durable};
     }
     if (snapshots_.is_loading())
-        return HostStatus{AppState::loading, "the application is loading a snapshot", durable};
+        return ApplicationStatus{AppState::loading, "the application is loading a snapshot",
+                                 durable};
     if (feed_.read_error().empty()) return {};
-    return HostStatus{AppState::failed,
-                      "cannot read ledger entries for the application: " + feed_.read_error(),
-                      durable};
+    return ApplicationStatus{AppState::failed,
+                             "cannot read ledger entries for the application: " +
+                                 feed_.read_error(),
+                             durable};
 }
 
 }  // namespace assent

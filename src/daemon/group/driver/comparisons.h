@@ -1,7 +1,8 @@
 // Compares this node's application with those of the other nodes, and records a divergence.
 #pragma once
 
-#include "daemon/group/attached/attached_driver.h"
+#include "common/base/log.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/driver/comparison_schedule.h"
 #include "daemon/group/driver/digests.h"
 #include "daemon/group/status/status.h"
@@ -11,9 +12,9 @@ namespace assent {
 class Comparisons {
   public:
     // The applications are compared every `interval` entries, or never if that is 0.
-    Comparisons(const std::string& group, NodeId self, uint64_t interval, ApplicationHost& host,
+    Comparisons(const std::string& group, NodeId self, uint64_t interval, ApplicationDriver& driver,
                 const Ports& ports, const Core& core)
-        : group_(group), host_(host), ports_(ports), core_(core),
+        : group_(group), driver_(driver), ports_(ports), core_(core),
           states_(0, group, self, ports.peers, core),
           results_(interval, group, self, ports.peers, core), schedule_(interval) {}
 
@@ -27,11 +28,12 @@ class Comparisons {
     void request() { schedule_.request(); }
     void handle_connections(const std::vector<NodeId>& connected) {
         states_.on_connections(connected);
-        if (attached_) results_.on_connections(connected);
+        results_.on_connections(connected);
     }
     // Compares at `last`, the end of the master's ledger, because no node has applied more yet.
     void start_if_due(const std::vector<NodeId>& nodes, Index last, int64_t now_us) {
-        if (nodes.empty() || host_.is_computing_digest() || !schedule_.is_due(now_us, last)) return;
+        if (nodes.empty() || driver_.is_computing_digest() || !schedule_.is_due(now_us, last))
+            return;
         pb::Forwarded forwarded;
         forwarded.set_group(group_);
         forwarded.set_compare_at(last.value);
@@ -49,18 +51,17 @@ class Comparisons {
             return false;
         if (message.store_replaced()) schedule_.request();
         record_divergence(states_.add_remote(from, message));
-        const std::string reason = attached_ ? results_.add_remote(from, message) : "";
-        if (!reason.empty()) attached_->set_result_mismatch(reason);
+        const std::string reason = results_.add_remote(from, message);
+        if (!reason.empty()) driver_.set_result_mismatch(reason);
         return true;
     }
     // Returns whether the digest has revealed a divergence.
     bool add_state_digest(Index index, uint64_t digest) {
-        const uint32_t version = attached_ ? attached_->application_version() : 0;
-        const bool is_common = attached_ && attached_->has_common_digests();
+        const auto [version, is_common] = driver_.digest_version();
         return record_divergence(states_.add_local(index, digest, version, is_common));
     }
     void add_results_digest(Index index, uint64_t digest) {
-        attached_->set_result_mismatch(results_.add_local(index, digest));
+        driver_.set_result_mismatch(results_.add_local(index, digest));
     }
     void record_duration(int64_t us) { schedule_.record_duration(ports_.clock.raw_us(), us); }
     // Discards the digests of the results that the previous process has produced.
@@ -89,18 +90,17 @@ class Comparisons {
         if (!schedule_.is_enabled()) return;
         schedule_.record_start(ports_.clock.raw_us(), index);
         states_.begin_comparison(index, id);
-        host_.compare_at(index);
+        driver_.compare_at(index);
     }
     bool record_divergence(const std::string& reason) {
         if (reason.empty()) return false;
         ports_.ledger.record_divergence(reason);
-        host_.set_diverged(reason);
+        driver_.set_diverged(reason);
         return true;
     }
 
     const std::string group_;
-    ApplicationHost& host_;
-    attached::AttachedHost* const attached_ = dynamic_cast<attached::AttachedHost*>(&host_);
+    ApplicationDriver& driver_;
     const Ports ports_;
     const Core& core_;
     // The digests of the state, and those of an attached application's write results.

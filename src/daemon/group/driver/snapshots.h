@@ -101,8 +101,8 @@ class Snapshots {
                                 const pb::HistoryPoint& last);
     std::string handle_load_ack(const pb::SnapshotAck& taken);
     enum class LoadResult : uint8_t { stale, protocol_error, failed, done };
-    // If this returns LoadResult::done, the host must resume delivery from the index of
-    // current_restore(). If it returns `done` or `failed`, the host must call finish_restore().
+    // If this returns LoadResult::done, the driver must resume delivery from the index of
+    // current_restore(). If it returns `done` or `failed`, the driver must call finish_restore().
     LoadResult handle_load_result(const pb::FromApplication::SnapshotLoaded& loaded);
     const Restore& current_restore() const { return restore_; }
     void finish_restore(pb::Code code, const std::string& reason);

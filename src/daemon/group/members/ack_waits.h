@@ -36,7 +36,7 @@ class AckWaits {
     void start(uint64_t session, const pb::Request& request);
     void handle_report(NodeId from, const pb::ReceiptReport& report);
     void handle_session_closed(uint64_t session);
-    // Repeats queries and sends wait notices. Must be called every Host::kTickUs.
+    // Repeats queries and sends wait notices. Must be called every ApplicationDriver::kTickUs.
     void tick();
     // Replies to the waits that are complete or have expired. Must be called after each batch.
     void flush();

@@ -43,7 +43,7 @@ class LocalMembers {
     void handle_ring_change();
     // Must be called when the roster has changed.
     void schedule_review() { is_review_due_ = true; }
-    // Must be called every Host::kTickUs.
+    // Must be called every ApplicationDriver::kTickUs.
     void tick();
     // Sends the events and the reports that are due. Must be called at the end of each batch.
     void flush();

@@ -27,7 +27,7 @@ class MemberKeeper {
     void handle_master_change();
     // Must be called when the roster has changed.
     void schedule_review() { is_review_due_ = true; }
-    // Must be called every Host::kTickUs.
+    // Must be called every ApplicationDriver::kTickUs.
     void tick();
     // Proposes a new table if one is needed. `index` is the index that the next entry will get.
     void flush(Index index);

@@ -7,14 +7,14 @@
 namespace assent {
 
 MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
-                             const DecidedEntryCache& cache, Host& host, Core& core,
+                             const DecidedEntryCache& cache, ApplicationDriver& driver, Core& core,
                              const Ports& ports)
     : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
       roster_(last_entry), keeper_(roster_, ring_, core, ports.clock),
       local_(connect(options.members), roster_, ring_, cache, core, ports),
       observers_(options.members, local_, roster_, cache, core, ports),
-      receipts_(options.waits.counts_subscribers ? &local_ : nullptr, host, core, ports.clock,
-                std::bind_front(&MemberService::send_receipts, this)),
+      receipts_(driver.traits().is_acknowledged_by_subscribers ? &local_ : nullptr, driver, core,
+                ports.clock, std::bind_front(&MemberService::send_receipts, this)),
       waits_(connect(options.waits), roster_, cache, core, ports),
       backlogs_(group_, roster_, cache, core, ports.ledger),
       backlog_requests_(connect(options.members), roster_, cache, core, ports) {}

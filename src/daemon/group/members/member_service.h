@@ -25,7 +25,8 @@ class MemberService {
     // `last_entry` is the last decided MEMBERS entry, or null. The objects that the references and
     // `ports` refer to must outlive this object.
     MemberService(const Options& options, const EntryPtr& last_entry,
-                  const DecidedEntryCache& cache, Host& host, Core& core, const Ports& ports);
+                  const DecidedEntryCache& cache, ApplicationDriver& driver, Core& core,
+                  const Ports& ports);
 
     // These functions return false if the input is meant for another part of the group.
     bool handle_request(uint64_t session, const pb::Request& request);
@@ -48,7 +49,7 @@ class MemberService {
     // Continues after `last_entry`, because the ledger was reset to a compaction point.
     void handle_ledger_reset(const EntryPtr& last_entry);
 
-    // Must be called every Host::kTickUs.
+    // Must be called every ApplicationDriver::kTickUs.
     void tick();
     // Must be called at the end of each batch, and at deadline_us(). `next_index` is the index that
     // the ledger's next entry will get.

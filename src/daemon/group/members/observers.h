@@ -18,7 +18,7 @@ class Observers {
     void start(uint64_t session, const pb::Request& request);
     void handle_update(uint64_t session, const pb::MemberUpdate& update);
     void handle_session_closed(uint64_t session);
-    // Must be called every Host::kTickUs.
+    // Must be called every ApplicationDriver::kTickUs.
     void tick();
     // Sends the events that are due. Must be called at the end of each batch.
     void flush();

@@ -20,7 +20,7 @@ void ReceiptSource::handle_query(NodeId from, const pb::ReceiptQuery& query) {
     if (queries_.size() + lookups_.size() >= kMaxReceiptQueries && !queries_.contains(key)) return;
     queries_[key] = {query.point(), clock_.raw_us() + kReceiptQueryLifetimeUs};
     has_new_query_ = true;
-    if (!subscribers_) host_.request_apply(Index(query.point().index()));
+    if (!subscribers_) driver_.request_apply(Index(query.point().index()));
 }
 
 void ReceiptSource::tick() {
@@ -63,7 +63,7 @@ bool ReceiptSource::report_subscribers(const Key& key, Query& query) {
 // A state that is invalid or belongs to another history has not applied the write.
 void ReceiptSource::look_up_results() {
     if (queries_.empty() || std::get<Index>(queries_.begin()->first) > core_.applied() ||
-        !host_.explain_invalid_state().empty())
+        !driver_.explain_invalid_state().empty())
         return;
     while (!queries_.empty() && std::get<Index>(queries_.begin()->first) <= core_.applied()) {
         const auto query = queries_.extract(queries_.begin());
@@ -71,9 +71,9 @@ void ReceiptSource::look_up_results() {
         if (!ledger_contains(core_, query.mapped().point) || is_skipped(core_, {index})) continue;
         const Token token(kTokenBit | ++last_lookup_);
         lookups_[token] = query.key();
-        host_.look_up_result(token, index);
+        driver_.look_up_result(token, index);
     }
-    host_.flush();
+    driver_.flush();
 }
 
 void ReceiptSource::handle_result(Token token, const Result<std::string>& result) {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/members/local_members.h"
 
 namespace assent {
@@ -16,18 +16,18 @@ class ReceiptSource {
   public:
     using SendFn = std::function<void(NodeId to, const pb::ReceiptReport&)>;
 
-    // The receipts come from `subscribers`, or from `host` if that is null. The objects must
+    // The receipts come from `subscribers`, or from `driver` if that is null. The objects must
     // outlive this one.
-    ReceiptSource(LocalMembers* subscribers, Host& host, const Core& core,
+    ReceiptSource(LocalMembers* subscribers, ApplicationDriver& driver, const Core& core,
                   const ports::Clock& clock, SendFn send)
-        : subscribers_(subscribers), host_(host), core_(core), clock_(clock),
+        : subscribers_(subscribers), driver_(driver), core_(core), clock_(clock),
           send_(std::move(send)) {}
 
     void handle_query(NodeId from, const pb::ReceiptQuery& query);
-    // Returns whether this object has passed `token` to Host::look_up_result().
+    // Returns whether this object has passed `token` to ApplicationDriver::look_up_result().
     static bool owns(Token token) { return token.value & kTokenBit; }
     void handle_result(Token token, const Result<std::string>& result);
-    // Must be called every Host::kTickUs.
+    // Must be called every ApplicationDriver::kTickUs.
     void tick();
     // Sends the new receipts. Must be called at the end of each batch.
     void flush();
@@ -46,12 +46,12 @@ class ReceiptSource {
     void look_up_results();
 
     LocalMembers* const subscribers_;
-    Host& host_;
+    ApplicationDriver& driver_;
     const Core& core_;
     const ports::Clock& clock_;
     const SendFn send_;
     std::map<Key, Query> queries_;
-    // The queries for which the host is looking up the result.
+    // The queries for which the driver is looking up the result.
     std::map<Token, Key> lookups_;
     uint64_t last_lookup_ = 0;
     bool has_new_query_ = false;

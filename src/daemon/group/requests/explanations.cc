@@ -35,14 +35,14 @@ Requests::Explanation Requests::explain_timeout(const PendingRequest& pending,
 Requests::Explanation Requests::explain_wait_for_application(const PendingRequest& pending) const {
     const bool may_have_stopped_application = pending.stage == Stage::application &&
                                               !core_.is_application_healthy() &&
-                                              host_.is_running_query(pending.token());
+                                              driver_.is_running_query(pending.token());
     if (pending.is_nearest && may_have_stopped_application)
         return {pb::OTHER_ERROR, ASSENT_CAUSE_QUERY_INTERRUPTED,
                 "an application exited or hung while it was running this query, and has not "
                 "recovered. The query was not sent to another node, because it may be the cause. "
                 "Check the application's log before you retry"};
-    const HostStatus status = host_.status();
-    if (host_.is_built_in() && status.state == AppState::hung)
+    const ApplicationStatus status = driver_.status();
+    if (status.is_waiting_for_disk)
         return {pb::TIMED_OUT, ASSENT_CAUSE_APPLICATION_BEHIND,
                 fmt::format("the read timed out on node {}, because {}. Check that node's disk",
                             options_.self, status.reason)};

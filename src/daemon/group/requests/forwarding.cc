@@ -70,7 +70,7 @@ void Requests::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     }
     pb::Request request;
     if (!request.ParseFromString(forwarded.request())) return;
-    const bool urgent = !request.ordered() && host_.is_renewal(request.write().data());
+    const bool urgent = !request.ordered() && driver_.is_renewal(request.write().data());
     submit({Origin::Kind::peer, from.value, forwarded.key(), Incarnation(forwarded.incarnation()),
             forwarded.user_key(), forwarded.relay(), urgent},
            std::move(request));
@@ -102,9 +102,10 @@ bool Requests::forward_to_peer(PendingRequest& pending, NodeId node, bool relay)
     pending.peer = node;
     pending.relayed = relay;
     pending.peer_explanation.reset();
-    const bool is_attached_query =
-        !host_.is_built_in() && request.has_read() && !is_barrier(request);
-    pending.retry_after_us = is_attached_query ? ports_.clock.raw_us() + kFirstNoticeTimeoutUs : 0;
+    const bool may_stop_application =
+        driver_.traits().can_crash && request.has_read() && !is_barrier(request);
+    pending.retry_after_us =
+        may_stop_application ? ports_.clock.raw_us() + kFirstNoticeTimeoutUs : 0;
     if (request.has_move_master() && !request.move_master().node())
         pending.retry_after_us = ports_.clock.raw_us() + kHandoverReplyTimeoutUs;
     return true;
@@ -266,7 +267,7 @@ void Requests::reply_not_master(PendingRequest& pending, bool may_have_been_prop
 void Requests::maybe_send_running_notice(PendingRequest& pending, int64_t now_us) {
     if (pending.origin.kind != Origin::Kind::peer || pending.stage != Stage::application) return;
     const int64_t last_us = std::max(pending.arrival_us, pending.running_notice_us);
-    if (now_us - last_us < kRunningNoticeIntervalUs || !host_.is_running_query(pending.token()))
+    if (now_us - last_us < kRunningNoticeIntervalUs || !driver_.is_running_query(pending.token()))
         return;
     pending.running_notice_us = now_us;
     pb::Forwarded notice = make_reply_envelope(pending.origin);

@@ -6,8 +6,8 @@
 
 namespace assent {
 
-Result<void> validate_operator_request(const pb::Request& request, bool is_attached) {
-    if (request.has_skip() && !is_attached)
+Result<void> validate_operator_request(const pb::Request& request, bool can_skip) {
+    if (request.has_skip() && !can_skip)
         return Error{
             "writes to the built-in store cannot be skipped. Select the group of an attached "
             "application with -g"};

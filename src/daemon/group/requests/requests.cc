@@ -37,13 +37,13 @@ Result<WriteTraits> Requests::validate(const pb::Request& request) const {
             return Error{"invalid sequence number 0: sequence numbers start at 1"};
         if (request.predecessor() >= request.sequence())
             return Error{"a write's 'predecessor' must be lower than its sequence number"};
-        return host_.inspect_write(request.write().data());
+        return driver_.inspect_write(request.write().data());
     }
     if (request.has_outcome()) {
         if (request.outcome().client().random() == 0 || request.outcome().sequence() == 0)
             return Error{"an outcome request requires a non-zero client ID and sequence number"};
     } else if (is_operator_request(request)) {
-        const Result<void> valid = validate_operator_request(request, !host_.is_built_in());
+        const Result<void> valid = validate_operator_request(request, driver_.traits().can_crash);
         if (!valid) return valid.failure();
     } else if (!request.has_read() && !request.has_history_end()) {
         return Error{
@@ -117,10 +117,10 @@ void Requests::start_read(PendingRequest& pending) {
 }
 
 void Requests::query(const PendingRequest& pending, Index after) {
-    host_.query(pending.token(), after, pending.request.read().query(),
-                user_key_of(pending.origin));
+    driver_.query(pending.token(), after, pending.request.read().query(),
+                  user_key_of(pending.origin));
     if (pending.request.has_caller() || pending.is_nearest)
-        host_.describe_query(pending.token(), pending.request.caller(), pending.is_nearest);
+        driver_.describe_query(pending.token(), pending.request.caller(), pending.is_nearest);
 }
 
 // Returns the key for fair scheduling of queries. It identifies a user on this node or on the
@@ -151,12 +151,12 @@ void Requests::await_index(PendingRequest& pending, Index index) {
     if (index <= core_.applied()) return run_local_read(pending, core_.applied());
     pending.stage = Stage::awaiting_index;
     pending.index = index;
-    host_.request_apply(index);
+    driver_.request_apply(index);
     by_index_.emplace_hint(by_index_.end(), index, pending.key);
 }
 
 void Requests::run_local_read(PendingRequest& pending, Index after) {
-    const std::string reason = host_.explain_invalid_state();
+    const std::string reason = driver_.explain_invalid_state();
     const bool can_use_master = pending.is_nearest || pending.is_follower_read();
     if (can_use_master && (!reason.empty() || !ledger_contains(core_, *pending.barrier_point)))
         return leave_read_to_master(pending);
@@ -306,7 +306,7 @@ void Requests::admit_throttled() {
         last_admitted_client_ = client;
         PendingRequest& pending = pending_requests_.at(key);
         // The store may have changed while the write was waiting.
-        if (const auto traits = host_.inspect_write(pending.request.write().data()))
+        if (const auto traits = driver_.inspect_write(pending.request.write().data()))
             pending.traits = *traits;
         is_master ? admit(pending) : park(pending);
     }
@@ -328,8 +328,10 @@ void Requests::release_work(PendingRequest& pending) {
 
 // Only renewals are relayed, so a peer that forwarded another write received it from the client.
 std::optional<Stamp> Requests::make_stamp(const PendingRequest& pending) const {
-    const bool is_wanted = options_.stamps_all_writes || pending.request.member() ||
-                           (pending.request.stamp() && !host_.is_built_in());
+    using enum ApplicationTraits::Stamps;
+    const ApplicationTraits::Stamps stamps = driver_.traits().stamps;
+    const bool is_wanted = stamps == all || pending.request.member() ||
+                           (pending.request.stamp() && stamps == requested);
     if (!is_wanted) return std::nullopt;
     const bool is_forwarded = pending.origin.kind == Origin::Kind::peer;
     return Stamp{uint64_t(std::max<int64_t>(ports_.clock.wall_us(), 0)),
@@ -349,9 +351,10 @@ void Requests::submit_to_core(PendingRequest& pending) {
         if (const Reason stop = options_.explain_stopped_writes();
             stop && !pending.traits.is_renewal)
             return fail(pending, pb::BUSY, ASSENT_CAUSE_RESTORE_IN_PROGRESS, describe(stop));
-        const bool frees_space = !core_.availability().can_write &&
-                                 (host_.is_built_in() ? pending.traits.may_use_disk_reserve
-                                                      : pending.request.may_use_disk_reserve());
+        const bool frees_space =
+            !core_.availability().can_write &&
+            (driver_.traits().has_opaque_writes ? pending.request.may_use_disk_reserve()
+                                                : pending.traits.may_use_disk_reserve);
         core_.post_write({token, client_of(pending.request.client()), pending.request.sequence(),
                           pending.request.first_unanswered(), pending.request.write().data(),
                           frees_space, pending.request.ordered(), pending.request.predecessor(),
@@ -475,11 +478,11 @@ void Requests::handle_confirmed(PendingRequest& pending, Index index, Epoch epoc
     if (pending.traits.has_empty_result) return finish(pending, pb::DONE, "");
     if (index <= core_.applied()) {
         pending.stage = Stage::application;
-        host_.look_up_result(pending.token(), index);
+        driver_.look_up_result(pending.token(), index);
         return;
     }
     pending.stage = Stage::applying;
-    host_.request_apply(index);
+    driver_.request_apply(index);
     by_index_.emplace_hint(by_index_.end(), index, pending.key);
 }
 
@@ -512,9 +515,9 @@ void Requests::on_applied(Index upto, const std::vector<AppliedResult>& results)
             if (result != results.end() && result->index == index && !result->is_lost) {
                 finish(pending, pb::DONE, "", result->result);
             } else {
-                // The result is either empty or was lost in a crash. Only the host knows which.
+                // The result is either empty or was lost in a crash. Only the driver knows which.
                 pending.stage = Stage::application;
-                host_.look_up_result(pending.token(), index);
+                driver_.look_up_result(pending.token(), index);
             }
         }
     }
@@ -614,7 +617,7 @@ void Requests::expire(PendingRequest& pending) {
 
 void Requests::fail_expired(PendingRequest& pending, bool has_no_effect) {
     const Explanation explanation = explain_timeout(pending, has_no_effect);
-    if (pending.stage == Stage::application) host_.forget(pending.token());
+    if (pending.stage == Stage::application) driver_.forget(pending.token());
     if (explanation.confirmed_index) {
         pending.index = explanation.confirmed_index;
         pending.is_result_unknown = true;
@@ -664,7 +667,7 @@ void Requests::on_session_closed(uint64_t session) {
         if (pending.origin.kind != Origin::Kind::client || pending.origin.id != session ||
             !can_drop)
             continue;
-        if (pending.stage == Stage::application) host_.forget(pending.token());
+        if (pending.stage == Stage::application) driver_.forget(pending.token());
         drop(pending);
     }
 }
@@ -683,7 +686,7 @@ bool Requests::can_master_serve(const PendingRequest& pending) const {
     if (pending.stage != Stage::applying && pending.stage != Stage::application) return false;
     if (!pending.request.has_read()) return true;
     return pending.request.read().level() == pb::LEVEL_MASTER &&
-           !host_.is_running_query(pending.token());
+           !driver_.is_running_query(pending.token());
 }
 
 // Returns whether a read with LEVEL_NEAREST waits for an application or a node that has failed.
@@ -693,7 +696,7 @@ bool Requests::is_stranded_nearest_read(const PendingRequest& pending) const {
         return false;
     const bool can_master_help = !core_.is_application_healthy() && !core_.is_master();
     const bool is_cut_off = core_.availability().refuses_requests && !core_.master();
-    return (can_master_help || is_cut_off) && !host_.is_running_query(pending.token());
+    return (can_master_help || is_cut_off) && !driver_.is_running_query(pending.token());
 }
 
 bool Requests::has_exhausted_masters(const PendingRequest& pending, NodeId master) {
@@ -747,7 +750,7 @@ void Requests::tick() {
     for_each_pending(std::move(unexplained),
                      [this](PendingRequest& pending) { send_wait_notice(pending); });
     for_each_pending(std::move(unanswered), [this](PendingRequest& pending) {
-        if (pending.stage == Stage::application) host_.forget(pending.token());
+        if (pending.stage == Stage::application) driver_.forget(pending.token());
         handle_lost_reply(pending);
     });
     for_each_pending(std::move(expired), [this](PendingRequest& pending) { expire(pending); });

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/ports.h"
 #include "daemon/group/requests/operator_requests.h"
 #include "daemon/group/status/latencies.h"
@@ -59,20 +59,18 @@ struct RequestOptions {
     int64_t timeout_us = 5'000'000;
     // Receives the replies to the daemon's own requests.
     std::function<void(const pb::Reply&)> on_daemon_reply = {};
-    // The limit that the host enforces. It serves only to report the cause of a refusal.
+    // The limit that the driver enforces. It serves only to report the cause of a refusal.
     uint64_t max_write_bytes = UINT64_MAX;
     // Returns the reason for which a restore forbids new writes, if it does.
     std::function<Reason()> explain_stopped_writes = [] { return Reason(); };
-    // Every write gets a stamp, because subscribers must learn its sender.
-    bool stamps_all_writes = false;
     // Returns whether the local store may answer in place of the master's.
     std::function<bool()> is_store_verified = [] { return true; };
 };
 
 class Requests {
   public:
-    Requests(RequestOptions options, Core& core, Host& host, const Ports& ports)
-        : options_(std::move(options)), core_(core), host_(host), ports_(ports) {}
+    Requests(RequestOptions options, Core& core, ApplicationDriver& driver, const Ports& ports)
+        : options_(std::move(options)), core_(core), driver_(driver), ports_(ports) {}
 
     void submit(const Origin& origin, pb::Request&& request);
     // Handles a request that a peer has forwarded, or a peer's reply to a request from this node.
@@ -136,7 +134,7 @@ class Requests {
         Index confirmed_index{};
     };
     struct PendingRequest {
-        // The key in the table. It is also the request's token for the core and the host.
+        // The key in the table. It is also the request's token for the core and the driver.
         uint64_t key = 0;
         Origin origin;
         pb::Request request;
@@ -278,7 +276,7 @@ class Requests {
 
     const RequestOptions options_;
     Core& core_;
-    Host& host_;
+    ApplicationDriver& driver_;
     const Ports ports_;
     RequestTable pending_requests_;
     // The total payload size of the requests in table_.

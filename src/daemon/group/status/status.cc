@@ -203,16 +203,16 @@ void fill_members(status::Status& out, const std::vector<Node>& nodelist, const 
         out.config_problem = describe_foreign_cluster(NodeId(out.foreign_node));
 }
 
-void fill_application(status::Status& out, const HostStatus& host, const SnapshotProgress& loading,
-                      int64_t now_us) {
+void fill_application(status::Status& out, const ApplicationStatus& local,
+                      const SnapshotProgress& loading, int64_t now_us) {
     status::Application& application = out.application;
-    application.state = to_health(host.state);
-    application.reason = host.reason;
+    application.state = to_health(local.state);
+    application.reason = local.reason;
     if (loading.from) application.reason += "; " + describe_loading(loading, now_us);
-    application.durable = host.durable.value;
-    application.is_checkpoint_overdue = host.is_checkpoint_overdue;
-    application.awaits_import = host.awaits_import;
-    if (host.report) fill_application_report(application, *host.report);
+    application.durable = local.durable.value;
+    application.is_checkpoint_overdue = local.is_checkpoint_overdue;
+    application.awaits_import = local.awaits_import;
+    if (local.report) fill_application_report(application, *local.report);
     // The built-in application's version is a store format, which "application.format" reports.
     if (application.kind != status::ApplicationKind::attached)
         for_each_member(out, [](status::Member& member) { member.application_version = 0; });

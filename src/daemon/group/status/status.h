@@ -9,7 +9,7 @@
 
 #include "consensus/core/write_availability.h"
 #include "corosync/cluster.h"
-#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/driver/mismatch.h"
 #include "daemon/group/transfers/peer_snapshots.h"
 #include "daemon/group/status/reports.h"
@@ -56,8 +56,8 @@ void fill_availability(status::Status& out, const WriteAvailability& availabilit
 // Adds the members' names, versions and latencies, and warns of a member of another cluster.
 void fill_members(status::Status& out, const std::vector<Node>& nodelist, const Reports& reports);
 // `loading` is the snapshot that the application is receiving. Expects the application's kind.
-void fill_application(status::Status& out, const HostStatus& host, const SnapshotProgress& loading,
-                      int64_t now_us);
+void fill_application(status::Status& out, const ApplicationStatus& local,
+                      const SnapshotProgress& loading, int64_t now_us);
 // The next two functions also expect the fields that fill_application() sets.
 void fill_mismatch(status::Status& out, const Mismatch& mismatch);
 // `first` is the ledger's first entry, and `held_for` is the node for which the ledger keeps extra

@@ -16,7 +16,7 @@ namespace assent {
 // The latencies of one node. The percentiles cover the last minute.
 struct NodeTimes {
     Percentiles disk;         // from a write's submission to the ledger until it is durable
-    Percentiles application;  // see ApplicationHost::latencies()
+    Percentiles application;  // see ApplicationDriver::latencies()
     // The time from the master's proposal until the master receives the node's acceptance.
     Percentiles ack;
     // The median delay with which the node's timers fired in the last few seconds.

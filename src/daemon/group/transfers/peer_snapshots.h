@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/ports.h"
 #include "daemon/group/transfers/snapshot_window.h"
 #include "proto/peer.pb.h"
@@ -35,8 +35,8 @@ class PeerSnapshots {
     PeerSnapshots(std::string group, Incarnation incarnation, const Ports& ports, const Core& core)
         : group_(std::move(group)), incarnation_(incarnation), peers_(ports.peers),
           clock_(ports.clock), core_(core) {}
-    // Sets the application's host. Must be called before any other function.
-    void set_host(Host& host) { host_ = &host; }
+    // Sets the application's driver. Must be called before any other function.
+    void set_driver(ApplicationDriver& driver) { driver_ = &driver; }
 
     // Sets the nodes whose states differ although none has a majority. No snapshot is sent to any
     // other node, because that copy would settle the mismatch in place of the operator.
@@ -171,7 +171,7 @@ class PeerSnapshots {
     ports::Peers& peers_;
     ports::Clock& clock_;
     const Core& core_;
-    Host* host_ = nullptr;
+    ApplicationDriver* driver_ = nullptr;
     std::vector<NodeId> connected_nodes_;
     std::vector<NodeId> mismatched_nodes_;
     std::map<NodeId, Receiver> receivers_;

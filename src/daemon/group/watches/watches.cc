@@ -59,9 +59,7 @@ void Watches::add_write(pb::Watched& watched, const Entry& entry) {
     }
     write.mutable_client()->set_random(client_hash);
     write.set_sequence(entry.sequence);
-    const auto visible_data =
-        options_.built_in ? options_.built_in->redact_secrets(entry.data, options_.one_way_hash)
-                          : std::nullopt;
+    const auto visible_data = driver_.redact_secrets(entry.data, options_.one_way_hash);
     write.set_data(visible_data ? *visible_data : entry.data);
 }
 
@@ -85,13 +83,13 @@ void Watches::start_watch(uint64_t session, const pb::Request& request) {
     needs_flush_ = true;
     watch.wants_history_points = request.watch().has_after();
     watch.resume_point = request.watch().after();
-    watch.wants_deleted_keys = request.watch().deleted_keys() && options_.built_in;
+    watch.wants_deleted_keys = request.watch().deleted_keys();
     if (watch.resume_point.index()) {
         watch.horizon.index = Index(watch.resume_point.index());
         watch.horizon.epoch = Epoch(watch.resume_point.epoch());
         watch.horizon.digest = watch.resume_point.digest();
-        // The built-in application accepts every write, so its ledger has no cancelled writes.
-        watch.seen_from = options_.built_in ? Index() : Index(request.watch().seen_from());
+        if (driver_.traits().can_reject_writes)
+            watch.seen_from = Index(request.watch().seen_from());
         if (watch.seen_from && watch.seen_from < from)
             watch.cancel_check_index = next(watch.horizon.index);
         watch.is_verified = false;
@@ -300,7 +298,7 @@ void Watches::handle_applied(Index upto, const std::vector<LeaseChange>& changes
 // Returns whether the watch must send deleted keys, or wait for them, before it sends this write.
 bool Watches::has_unreported_keys(const Watch& watch, const DecidedEntry& decided) const {
     if (!watch.wants_deleted_keys || !window_cost(decided) ||
-        !options_.built_in->is_lease_end(decided.entry->data))
+        !driver_.is_lease_end(decided.entry->data))
         return false;
     if (watch.keys.index == decided.entry->index && watch.keys.is_done) return false;
     return deleted_keys_.state_at(decided.entry->index) != DeletedKeys::State::none;
@@ -319,7 +317,7 @@ uint64_t Watches::send_deleted_keys(const Key& key, Watch& watch, const Entry& e
     if (cursor.index != entry.index) cursor = {entry.index};
     if (is_waiting_for_keys(watch)) {
         any_waiting_for_keys_ = true;
-        if (options_.request_apply) options_.request_apply(cache_.last());
+        driver_.request_apply(cache_.last());
         return 0;
     }
     pb::Watched watched;
@@ -352,7 +350,7 @@ uint64_t Watches::send_deleted_keys(const Key& key, Watch& watch, const Entry& e
 // ---- Sending writes
 
 void Watches::tick() {
-    const bool has_backlog = options_.built_in && deleted_keys_.applied() < cache_.last();
+    const bool has_backlog = deleted_keys_.applied() < cache_.last();
     stalled_ticks_ = has_backlog ? std::min(stalled_ticks_ + 1, options_.max_stalled_ticks) : 0;
     if (watches_.empty()) return;
     needs_flush_ = true;

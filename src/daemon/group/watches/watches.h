@@ -16,7 +16,7 @@
 #include "daemon/group/history.h"
 #include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/streams/decided_entry_loader.h"
-#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/watches/deleted_keys.h"
 
 namespace assent {
@@ -24,13 +24,8 @@ namespace assent {
 struct WatchOptions {
     // Hashes a secret before it is shown to watchers. See GroupOptions.
     std::function<uint64_t(uint64_t)> one_way_hash;
-    // The host of the built-in application, which redacts the secrets in its writes. Null if the
-    // application is attached.
-    const Host* built_in = nullptr;
     // Sends a HistoryEndRequest to the master. The reply must go to Watches::handle_history_end().
     std::function<void()> request_history_end = {};
-    // Makes the built-in application apply the entries up to an index without batching them.
-    std::function<void(Index)> request_apply = {};
     // The maximum size of the history of keys that were deleted with their leases.
     uint64_t deleted_keys_bytes = 32 << 20;
     // If the application applies none of its backlog for this many ticks, watches stop waiting for
@@ -59,12 +54,12 @@ struct WatchOptions {
 
 class Watches {
   public:
-    Watches(const WatchOptions& options, const DecidedEntryCache& cache, const Ports& ports,
-            const Core& core)
-        : options_(options), cache_(cache), ports_(ports), core_(core),
+    // The objects that the references and `ports` refer to must outlive this object.
+    Watches(const WatchOptions& options, ApplicationDriver& driver, const DecidedEntryCache& cache,
+            const Ports& ports, const Core& core)
+        : options_(options), driver_(driver), cache_(cache), ports_(ports), core_(core),
           loader_(ports.ledger, ports::Reader::watchers),
-          deleted_keys_(options.built_in ? options.built_in->durable_applied() : Index(),
-                        options.deleted_keys_bytes) {}
+          deleted_keys_(driver.durable_applied(), options.deleted_keys_bytes) {}
 
     bool empty() const { return watches_.empty(); }
     // Notifies the watches that more entries have been decided.
@@ -167,6 +162,7 @@ class Watches {
     void remove_watch(WatchTable::iterator watch);
 
     const WatchOptions options_;
+    ApplicationDriver& driver_;
     const DecidedEntryCache& cache_;
     const Ports ports_;
     const Core& core_;

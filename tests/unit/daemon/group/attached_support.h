@@ -14,7 +14,7 @@
 
 namespace assent::test {
 
-using attached::AttachedHost;
+using attached::AttachedDriver;
 
 // A fake attached process that records the messages it receives.
 struct FakeApplication {
@@ -23,7 +23,7 @@ struct FakeApplication {
     // The last Validity message, if there was one.
     std::optional<bool> is_valid;
     size_t queued_bytes = 0;
-    // The reason why the host closed the session, or empty if it is open.
+    // The reason why the driver closed the session, or empty if it is open.
     std::string detached;
     pb::Code detach_code = pb::DONE;
 
@@ -72,17 +72,17 @@ struct FakeApplication {
 
 using Strings = std::vector<std::string>;
 
-class AttachedTest : public testing::Test, public FakeEnvironment, public HostListener {
+class AttachedTest : public testing::Test, public FakeEnvironment, public DriverCallbacks {
   protected:
     static constexpr int64_t kHungUs = 1'000'000;
 
     FakeEnvironment& environment_ = *this;
     attached::AttachedOptions options_;
-    std::unique_ptr<AttachedHost> host_;
+    std::unique_ptr<AttachedDriver> driver_;
     std::map<uint64_t, FakeApplication> apps_;
     uint64_t last_session_ = 0;
 
-    // The notifications that the core and the listener have received.
+    // The notifications that the core and the group have received.
     std::vector<Index> accepted_;
     std::vector<Rejection> rejected_;
     Index applied_;
@@ -108,7 +108,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
     }
     void open() {
         reset_cache();
-        host_ = std::make_unique<AttachedHost>(options_, cache(), ports(), *this, *this);
+        driver_ = std::make_unique<AttachedDriver>(options_, cache(), ports(), *this, *this);
     }
 
     void run(Event&& event) override { record_event(event); }
@@ -169,21 +169,20 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
         }
         return a;
     }
-    attached::AttachingProcess make_process(pid_t pid) {
+    AttachingProcess make_process(pid_t pid) {
         return {++last_session_, pid, "app " + std::to_string(pid)};
     }
 
-    pb::AttachReply try_attach(const pb::Attach& attach,
-                               const attached::AttachingProcess& process) {
+    pb::AttachReply try_attach(const pb::Attach& attach, const AttachingProcess& process) {
         apps_[process.session].session = process.session;
         pb::AttachReply reply;
-        host_->attach(process, attach, reply);
-        if (reply.code() == pb::DONE) host_->activate(process.session);
-        host_->flush();
+        driver_->attach(process, attach, reply);
+        if (reply.code() == pb::DONE) driver_->activate(process.session);
+        driver_->flush();
         return reply;
     }
     FakeApplication& attach(const pb::Attach& attach, pid_t pid = 100) {
-        const attached::AttachingProcess process = make_process(pid);
+        const AttachingProcess process = make_process(pid);
         const pb::AttachReply reply = try_attach(attach, process);
         EXPECT_EQ(reply.code(), pb::DONE) << reply.reason();
         return apps_[process.session];
@@ -192,30 +191,30 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public HostLi
         return attach(store(applied), pid);
     }
     void crash(FakeApplication& app) {
-        host_->handle_session_closed(app.session);
-        host_->flush();
+        driver_->handle_session_closed(app.session);
+        driver_->flush();
     }
 
     // ---- Actions of the core
 
-    void prepare(const std::vector<EntryPtr>& entries) {
-        host_->prepare(entries);
-        host_->flush();
+    void prepare(std::vector<EntryPtr> entries) {
+        driver_->prepare(std::move(entries));
+        driver_->flush();
     }
     void append(const EntryPtr& e) {
         ASSERT_EQ(e->index.value, environment_.ledger.size() + 1);
         environment_.ledger.push_back(e);
     }
     void decide(uint64_t upto) {
-        host_->on_decided(environment_.decide(upto));
-        host_->flush();
+        driver_->on_decided(environment_.decide(upto));
+        driver_->flush();
     }
 
     // ---- Actions of the application
 
     void send_from(const FakeApplication& app, const pb::FromApplication& m) {
-        host_->handle_message(app.session, m);
-        host_->flush();
+        driver_->handle_message(app.session, m);
+        driver_->flush();
     }
     static pb::FromApplication make_accept(const FakeApplication& app, uint64_t index,
                                            uint64_t request_id = 0) {

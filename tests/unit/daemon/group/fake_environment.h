@@ -3,13 +3,12 @@
 // to observe.
 #pragma once
 
-#include <cstdlib>
 #include <deque>
 #include <functional>
 #include <vector>
 
 #include "daemon/group/core.h"
-#include "daemon/group/driver/host.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/ports.h"
 
@@ -40,26 +39,6 @@ inline EntryPtr cancel_at(uint64_t index, uint64_t target, const std::string& re
     e->data = reason;
     return e;
 }
-
-// A host whose functions do nothing. It aborts if its snapshots are accessed.
-class NullHost : public Host {
-  public:
-    const char* kind() const override { return "kv"; }
-    Result<WriteTraits> inspect_write(std::string_view) const override { return WriteTraits(); }
-    void withdraw(Index) override {}
-    void prepare(std::vector<EntryPtr>) override {}
-    void on_decided(Index) override {}
-    void query(Token, Index, const std::string&, uint64_t) override {}
-    void look_up_result(Token, Index) override {}
-    void forget(Token) override {}
-    void flush() override {}
-    void tick(int64_t) override {}
-    HostStatus status() const override { return {}; }
-    void save_snapshot(const Snapshots::Client&) override {}
-    void restore_snapshot(const Snapshots::Client&, const Snapshots::Restore&) override {}
-    Snapshots& snapshots() override { std::abort(); }
-    bool needs_snapshot() const override { return false; }
-};
 
 class FakeEnvironment : public Core,
                         public ports::Clients,
@@ -232,6 +211,52 @@ class FakeEnvironment : public Core,
 
     std::unique_ptr<DecidedEntryCache> cache_;
     std::vector<std::function<void()>> pending_reads_;
+};
+
+// The surroundings of a NullDriver, which are separate from those of the test.
+struct NullDriverEnvironment {
+    struct : FakeEnvironment, DriverCallbacks {
+        void on_applied(Index, const std::vector<AppliedResult>&) override {}
+        void on_query_response(Token, const Result<std::string>&, Index) override {}
+        void on_digest(Index, uint64_t) override {}
+        void on_results_digest(Index, uint64_t) override {}
+        void on_store_replaced() override {}
+    } unused;
+};
+
+// A driver without an application, whose functions do nothing.
+class NullDriver : private NullDriverEnvironment, public ApplicationDriver {
+  public:
+    NullDriver() : ApplicationDriver("kv", unused.cache(), unused.ports(), unused, unused) {}
+
+    const char* kind() const override { return "kv"; }
+    ApplicationTraits traits() const override { return application_traits; }
+    Result<WriteTraits> inspect_write(std::string_view) const override { return WriteTraits(); }
+    void on_decided(Index) override {}
+    void note_subscribers(bool) override {}
+    void query(Token, Index, const std::string&, uint64_t) override {}
+    void look_up_result(Token, Index) override {}
+    void forget(Token) override {}
+    void handle_session_closed(uint64_t) override {}
+    void save_snapshot(const Snapshots::Client&) override {}
+    void restore_snapshot(const Snapshots::Client&, const Snapshots::Restore&) override {}
+    void compare_at(Index) override {}
+    void set_diverged(const std::string&) override {}
+    void flush() override {}
+    std::string explain_invalid_state() const override { return {}; }
+
+    static constexpr ApplicationTraits kAttachedTraits{ApplicationTraits::Stamps::requested, true,
+                                                       true, true};
+    ApplicationTraits application_traits;
+
+  private:
+    ApplicationSession* session() override { return nullptr; }
+    const ApplicationSession* session() const override { return nullptr; }
+    Refusal check_save() const override { return {}; }
+    Refusal check_restore(Snapshots::Restore&) const override { return {}; }
+    void on_loaded(Index) override {}
+    ApplicationStatus status_at(int64_t) const override { return {}; }
+    std::string describe_divergence() const override { return {}; }
 };
 
 }  // namespace assent::test

@@ -11,16 +11,16 @@
 
 namespace assent::test {
 
-class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, public NullHost {
+class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, public NullDriver {
   protected:
     IncomingSnapshotFixture() {
         member_nodes = {NodeId(1), NodeId(2)};
-        peers_.set_host(*this);
+        peers_.set_driver(*this);
         peers_.on_connections({NodeId(2)});
         peers_.tick(now_us);
     }
 
-    // ---- The fake host
+    // ---- The fake driver
     void restore_snapshot(const Snapshots::Client& client,
                           const Snapshots::Restore& restore) override {
         snapshots_.restore(client, restore);

@@ -1,4 +1,4 @@
-// A fixture for Requests in which the test controls the core, the host, the peers and the clock.
+// A fixture for Requests in which the test controls the core, the driver, the peers and the clock.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -35,7 +35,7 @@ struct ForwardedMessage {
     }
 };
 
-class RequestsTest : public testing::Test, public FakeEnvironment, public NullHost {
+class RequestsTest : public testing::Test, public FakeEnvironment, public NullDriver {
   protected:
     // ---- Fakes for the dependencies of Requests
     void run(Event&& e) override { events_.push_back(std::move(e)); }
@@ -66,7 +66,6 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
         return true;
     }
     bool can_receive_from(NodeId) const override { return can_receive_replies_; }
-    bool is_built_in() const override { return is_built_in_; }
     bool is_point_query(std::string_view query) const override { return query == "get"; }
     bool is_renewal(std::string_view data) const override { return data == "renew"; }
     Result<WriteTraits> inspect_write(std::string_view data) const override {
@@ -227,7 +226,6 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullHo
     std::vector<uint64_t> user_keys_;
     std::vector<std::pair<uint64_t, Index>> lookups_;
     std::vector<uint64_t> forgotten_;
-    bool is_built_in_ = true;
     Requests requests_{{kSelf, kIncarnation, "kv", kLimitUs}, *this, *this, ports()};
 };
 

@@ -55,7 +55,7 @@ TEST_F(AttachAfterRecoveryTest, OtherNodeKeepsStateOnlyUpToKnownConfirmedIndex) 
 TEST_F(AttachAfterRecoveryTest, SnapshotBeyondKnownConfirmedIndexIsRefused) {
     open_on_node(NodeId(1));
     for (const uint64_t index : {8, 5}) {
-        host_->restore_snapshot({77, 7, INT64_MAX}, {Index(index), 5, kOldClusterId});
+        driver_->restore_snapshot({77, 7, INT64_MAX}, {Index(index), 5, kOldClusterId});
         const bool refused = !replies_.empty() && replies_.back().code() == pb::BAD_CONFIGURATION;
         EXPECT_EQ(refused, index == 8) << index;
         replies_.clear();

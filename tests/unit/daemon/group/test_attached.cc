@@ -22,30 +22,30 @@ TEST_F(AttachedTest, WriteIsPreparedAcceptedConfirmedAndApplied) {
     EXPECT_EQ(applied_.value, 1u);
     ASSERT_EQ(results_.size(), 1u);
     EXPECT_EQ(results_[0].result, "result");
-    EXPECT_EQ(host_->status().durable.value, 0u);
+    EXPECT_EQ(driver_->status().durable.value, 0u);
     send_applied(app, 1, 1);
-    EXPECT_EQ(host_->status().durable.value, 1u);
+    EXPECT_EQ(driver_->status().durable.value, 1u);
 }
 
 TEST_F(AttachedTest, ConfirmationsAreUrgentWhileNodeHasClients) {
     attach(0);
-    host_->note_request();
-    host_->tick(now_us += 20'000'000);
-    host_->note_request();
-    host_->tick(now_us += 20'000'000);
+    driver_->note_request();
+    driver_->tick(now_us += 20'000'000);
+    driver_->note_request();
+    driver_->tick(now_us += 20'000'000);
     EXPECT_EQ(waiting_readers_, (std::vector{true}));
-    host_->tick(now_us += 20'000'000);
+    driver_->tick(now_us += 20'000'000);
     EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
 }
 
 TEST_F(AttachedTest, OneRequestDoesNotKeepConfirmationsOfBusyGroupUrgent) {
     attach(0);
-    host_->note_request();
+    driver_->note_request();
     for (uint64_t index = 1; index <= 500; ++index) append(write_at(index));
     decide(500);
-    host_->tick(now_us += 500'000);
+    driver_->tick(now_us += 500'000);
     EXPECT_EQ(waiting_readers_, (std::vector{true}));
-    host_->tick(now_us += 500'000);
+    driver_->tick(now_us += 500'000);
     EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
 }
 
@@ -97,7 +97,7 @@ TEST_F(AttachedTest, ConfirmOmitsOnlyDataThatApplicationHasKept) {
     FakeApplication& app = attach(request);
     append(write_at(1, "a"));
     prepare({environment_.ledger[0], write_at(2, "withdrawn")});
-    host_->withdraw(Index(2));
+    driver_->withdraw(Index(2));
     append(write_at(2, "b", 2));
     decide(2);
     EXPECT_EQ(app.take_messages(), (Strings{"prepare 1", "prepare 2", "withdraw 2",
@@ -188,7 +188,7 @@ TEST_F(AttachedTest, IgnoresResponseToWithdrawnPrepare) {
     prepare({environment_.ledger[0]});
     app.take_messages();
     const uint64_t old = app.prepare_ids[1];
-    host_->withdraw(Index(1));
+    driver_->withdraw(Index(1));
     prepare({write_at(1, "other", 2)});
     EXPECT_EQ(app.take_messages(), (Strings{"withdraw 1", "prepare 1"}));
     accept(app, 1, old);
@@ -203,9 +203,9 @@ TEST_F(AttachedTest, WithdrawDiscardsUnreportedAccept) {
     FakeApplication& app = attach(0);
     prepare({environment_.ledger[0]});
     app.take_messages();
-    host_->handle_message(app.session, make_accept(app, 1));
-    host_->withdraw(Index(1));
-    host_->flush();
+    driver_->handle_message(app.session, make_accept(app, 1));
+    driver_->withdraw(Index(1));
+    driver_->flush();
     EXPECT_TRUE(accepted_.empty());
 }
 
@@ -244,11 +244,11 @@ TEST_F(AttachedTest, SendsNothingWhileSocketQueueIsFull) {
     app.queued_bytes = 64u << 20;
     prepare({environment_.ledger[2], environment_.ledger[3]});
     decide(2);
-    host_->query(Token(7), Index(0), "q", 0);
-    host_->flush();
+    driver_->query(Token(7), Index(0), "q", 0);
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), Strings{});
     app.queued_bytes = 0;
-    host_->flush();
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2", "prepare 3",
                                             "prepare 4", "query 1 q"}));
 }
@@ -260,7 +260,7 @@ TEST_F(AttachedTest, PreparesOnlyAfterAllDecidedEntriesAreDelivered) {
     FakeApplication& app = attach(0);
     prepare({environment_.ledger[2]});
     app.take_messages();
-    host_->withdraw(Index(3));
+    driver_->withdraw(Index(3));
     app.take_messages();
     decide(2);
     prepare({environment_.ledger[2]});
@@ -280,7 +280,7 @@ TEST_F(AttachedTest, ReplaysMissedEntriesFromDurableIndex) {
     send_applied(before, 3, 2);
     crash(before);
     EXPECT_FALSE(healthy_);
-    EXPECT_EQ(host_->status().state, AppState::absent);
+    EXPECT_EQ(driver_->status().state, AppState::absent);
     decide(7);
     FakeApplication& after = attach(2, 101);
     EXPECT_TRUE(healthy_);
@@ -307,24 +307,24 @@ TEST_F(AttachedTest, ReportsMastershipAfterWritesOfEarlierEpochsAreApplied) {
     epoch_entry->epoch = Epoch(2);
     append(epoch_entry);
     FakeApplication& app = attach(0);
-    host_->set_role(true, Epoch(2));
-    host_->flush();
+    driver_->set_role(true, Epoch(2));
+    driver_->flush();
     EXPECT_FALSE(was_notified_as_master(app)) << "the earlier write is not decided";
     decide(2);
     EXPECT_FALSE(was_notified_as_master(app)) << "the earlier write is not applied";
     send_applied(app, 1, 0);
     EXPECT_TRUE(was_notified_as_master(app));
-    host_->set_role(false, Epoch(3));
-    host_->flush();
+    driver_->set_role(false, Epoch(3));
+    driver_->flush();
     EXPECT_FALSE(was_notified_as_master(app));
 }
 
 TEST_F(AttachedTest, RestartedApplicationCatchesUpBeforeMastershipAndReads) {
     append(other_at(1));
     for (uint64_t i = 2; i <= 3; ++i) append(write_at(i));
-    host_->set_role(true, Epoch(1));
+    driver_->set_role(true, Epoch(1));
     decide(3);
-    host_->query(Token(1), Index(2), "query", 0);
+    driver_->query(Token(1), Index(2), "query", 0);
     FakeApplication& app = attach(0);
     send_applied(app, 2, 0);
     EXPECT_FALSE(was_notified_as_master(app));
@@ -340,12 +340,12 @@ TEST_F(AttachedTest, ReplaysFromLedgerAfterDaemonRestart) {
     environment_.delivered = {Index(5), Index(6)};
     open();
     FakeApplication& app = attach(1);
-    EXPECT_EQ(host_->status().state, AppState::behind);
+    EXPECT_EQ(driver_->status().state, AppState::behind);
     finish_reads();
-    host_->flush();
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"cancel 2 no", "confirm 3 write 3", "confirm 4 write 4",
                                             "confirm 5 write 5"}));
-    EXPECT_EQ(host_->status().state, AppState::healthy);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
 }
 
 TEST_F(AttachedTest, PreparesUndecidedWritesAfterReplay) {
@@ -356,7 +356,7 @@ TEST_F(AttachedTest, PreparesUndecidedWritesAfterReplay) {
     prepare({environment_.ledger[3]});
     EXPECT_EQ(app.take_messages(), Strings{});
     finish_reads();
-    host_->flush();
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2",
                                             "confirm 3 write 3", "prepare 4"}));
 }
@@ -369,15 +369,15 @@ TEST_F(AttachedTest, QueryResponseHasIndexOfQueriedState) {
     FakeApplication& app = attach(0);
     decide(2);
     send_applied(app, 1, 0);
-    host_->query(Token(5), Index(1), "how many", 0);
-    host_->flush();
+    driver_->query(Token(5), Index(1), "how many", 0);
+    driver_->flush();
     pb::FromApplication answer, later;
     answer.mutable_answer()->set_id(1);
     later.mutable_applied()->set_index(2);
-    host_->handle_message(app.session, answer);
+    driver_->handle_message(app.session, answer);
     // Both messages arrive in the same batch.
-    host_->handle_message(app.session, later);
-    host_->flush();
+    driver_->handle_message(app.session, later);
+    driver_->flush();
     EXPECT_EQ(response_indexes_.at(5), Index(1));
     EXPECT_EQ(applied_, Index(2));
 }
@@ -408,8 +408,8 @@ TEST_F(AttachedTest, QueryWaitsUntilItsIndexIsApplied) {
     append(write_at(1));
     FakeApplication& app = attach(0);
     decide(1);
-    host_->query(Token(5), Index(1), "how many", 0);
-    host_->flush();
+    driver_->query(Token(5), Index(1), "how many", 0);
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 1 write 1"}));
     send_applied(app, 1, 1);
     EXPECT_EQ(app.take_messages(), (Strings{"query 1 how many"}));
@@ -419,8 +419,8 @@ TEST_F(AttachedTest, QueryWaitsUntilItsIndexIsApplied) {
 
 TEST_F(AttachedTest, QueryIsResentAfterAnOrderlyDetach) {
     FakeApplication& app = attach(0);
-    host_->query(Token(5), Index(), "q", 0);
-    host_->flush();
+    driver_->query(Token(5), Index(), "q", 0);
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"query 1 q"}));
     pb::FromApplication detach;
     detach.mutable_detach();
@@ -433,10 +433,10 @@ TEST_F(AttachedTest, QueryIsResentAfterAnOrderlyDetach) {
 
 TEST_F(AttachedTest, AbandonedQueryGetsNoResponse) {
     FakeApplication& app = attach(0);
-    host_->query(Token(5), Index(), "q", 0);
-    host_->flush();
+    driver_->query(Token(5), Index(), "q", 0);
+    driver_->flush();
     app.take_messages();
-    host_->forget(Token(5));
+    driver_->forget(Token(5));
     send_response(app, 1, "a");
     EXPECT_TRUE(responses_.empty());
     EXPECT_EQ(app.detached, "");
@@ -451,8 +451,8 @@ TEST_F(AttachedTest, CachesResultsForRetriedRequests) {
     send_applied(app, 1, 1, "one");
     send_applied(app, 2, 1, "two");
     send_applied(app, 4, 1, "four");
-    for (uint64_t i = 1; i <= 5; ++i) host_->look_up_result(Token(i), Index(i));
-    host_->flush();
+    for (uint64_t i = 1; i <= 5; ++i) driver_->look_up_result(Token(i), Index(i));
+    driver_->flush();
     EXPECT_EQ(responses_[1].substr(0, 6), "error:")
         << "the result of index 1 is no longer retained";
     EXPECT_EQ(responses_[2], "two");
@@ -471,7 +471,7 @@ class CancelledWrites : public AttachedTest {
         append(cancel_at(5, 3, "no"));
         compaction_point_index = Index(4);
     }
-    void tick() { host_->tick(now_us += 600'000); }
+    void tick() { driver_->tick(now_us += 600'000); }
 };
 
 TEST_F(CancelledWrites, AreReleasedUpToCompactionPointOnceGapIsDurable) {
@@ -484,9 +484,9 @@ TEST_F(CancelledWrites, AreReleasedUpToCompactionPointOnceGapIsDurable) {
     tick();
     EXPECT_EQ(requested_gap.after, Index(1));
     EXPECT_EQ(requested_gap.upto, Index(4));
-    EXPECT_EQ(host_->status().durable, Index(1));
+    EXPECT_EQ(driver_->status().durable, Index(1));
     durable_gap = requested_gap;
-    EXPECT_EQ(host_->status().durable, Index(4));
+    EXPECT_EQ(driver_->status().durable, Index(4));
 }
 
 TEST_F(CancelledWrites, AreSkippedAfterRestartWithoutSnapshot) {
@@ -497,7 +497,7 @@ TEST_F(CancelledWrites, AreSkippedAfterRestartWithoutSnapshot) {
     EXPECT_EQ(try_attach(store(0), make_process(99)).code(), pb::BAD_CONFIGURATION)
         << "the store lacks the confirmed write";
     FakeApplication& app = attach(1);
-    EXPECT_FALSE(host_->needs_snapshot());
+    EXPECT_FALSE(driver_->needs_snapshot());
     append(write_at(6));
     decide(6);
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 6 write 6"}));
@@ -516,17 +516,17 @@ TEST_F(AttachedTest, DurableIndexUpdateDoesNotReplaceResult) {
     add_result(first).set_data("two");
     second.mutable_applied()->set_index(2);
     second.mutable_applied()->set_durable(2);
-    host_->handle_message(app.session, first);
-    host_->handle_message(app.session, second);
-    host_->flush();
+    driver_->handle_message(app.session, first);
+    driver_->handle_message(app.session, second);
+    driver_->flush();
     ASSERT_EQ(results_.size(), 2u);
     EXPECT_EQ(results_[0].result, "one");
     EXPECT_EQ(results_[1].result, "two");
-    for (uint64_t i = 1; i <= 2; ++i) host_->look_up_result(Token(i), Index(i));
-    host_->flush();
+    for (uint64_t i = 1; i <= 2; ++i) driver_->look_up_result(Token(i), Index(i));
+    driver_->flush();
     EXPECT_EQ(responses_[1], "one");
     EXPECT_EQ(responses_[2], "two");
-    EXPECT_EQ(host_->status().durable, Index(2));
+    EXPECT_EQ(driver_->status().durable, Index(2));
 }
 
 // If a result cannot be sent, for example because it is too long, the client must learn that the
@@ -538,12 +538,12 @@ TEST_F(AttachedTest, UnsendableResultIsReportedAsUnknown) {
     pb::FromApplication applied_message;
     applied_message.mutable_applied()->set_index(1);
     add_result(applied_message).set_is_lost(true);
-    host_->handle_message(app.session, applied_message);
-    host_->flush();
+    driver_->handle_message(app.session, applied_message);
+    driver_->flush();
     ASSERT_EQ(results_.size(), 1u);
     EXPECT_TRUE(results_[0].is_lost);
-    host_->look_up_result(Token(1), Index(1));
-    host_->flush();
+    driver_->look_up_result(Token(1), Index(1));
+    driver_->flush();
     EXPECT_EQ(responses_[1].substr(0, 6), "error:");
 }
 
@@ -558,8 +558,8 @@ TEST_F(AttachedTest, ResultLostInCrashIsReportedAsUnknown) {
     EXPECT_EQ(reported_upto_, Index(2)) << "requests that wait for index 2 are resumed";
     decide(3);
     send_applied(next, 3, 3, "three");
-    for (uint64_t i = 1; i <= 3; ++i) host_->look_up_result(Token(i), Index(i));
-    host_->flush();
+    for (uint64_t i = 1; i <= 3; ++i) driver_->look_up_result(Token(i), Index(i));
+    driver_->flush();
     EXPECT_EQ(responses_[1], "one");
     EXPECT_EQ(responses_[2].substr(0, 6), "error:");
     EXPECT_EQ(responses_[3], "three");
@@ -576,14 +576,14 @@ TEST_F(AttachedTest, LostResultStaysUnknownAfterEviction) {
     FakeApplication& next = attach(3);
     decide(4);
     send_applied(next, 4, 4, "four");
-    host_->look_up_result(Token(1), Index(2));
-    host_->flush();
+    driver_->look_up_result(Token(1), Index(2));
+    driver_->flush();
     EXPECT_EQ(responses_[1].substr(0, 6), "error:") << "the write had a result, but it was lost";
 }
 
 TEST_F(AttachedTest, RefusesOversizedWrite) {
-    EXPECT_TRUE(host_->inspect_write(std::string(options_.max_write_bytes, 'x')));
-    EXPECT_FALSE(host_->inspect_write(std::string(options_.max_write_bytes + 1, 'x')));
+    EXPECT_TRUE(driver_->inspect_write(std::string(options_.max_write_bytes, 'x')));
+    EXPECT_FALSE(driver_->inspect_write(std::string(options_.max_write_bytes + 1, 'x')));
 }
 
 }  // namespace

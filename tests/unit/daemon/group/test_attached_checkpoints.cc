@@ -23,10 +23,10 @@ class CheckpointTest : public AttachedTest {
         send_applied(*app_, 10, 0);
     }
     ports::LedgerStats stats() const override { return stats_; }
-    // Advances the time and returns the index that the host then requests, or 0.
+    // Advances the time and returns the index that the driver then requests, or 0.
     uint64_t request_after(int64_t us, bool is_ledger_held = false) {
         app_->messages.clear();
-        host_->maybe_request_checkpoint(is_ledger_held, now_us += us);
+        driver_->maybe_request_checkpoint(is_ledger_held, now_us += us);
         return app_->messages.empty() ? 0 : app_->messages.back().checkpoint().index();
     }
     // Completes a checkpoint that takes two seconds, after which the next one would free space.
@@ -65,10 +65,10 @@ TEST_F(CheckpointTest, ApplicationThatCannotSaveIsReportedWithoutFurtherWrites) 
     EXPECT_EQ(request_after(attached::CheckpointSchedule::kMaxUnsavedUs - 1), 0u);
     EXPECT_EQ(request_after(1), 10u);
     EXPECT_EQ(request_after(kTimeoutUs), 10u);
-    EXPECT_TRUE(host_->status().is_checkpoint_overdue);
+    EXPECT_TRUE(driver_->status().is_checkpoint_overdue);
     send_applied(*app_, 10, 10);
     for (int i = 0; i < 200; ++i) EXPECT_EQ(request_after(kTimeoutUs), 0u);
-    EXPECT_FALSE(host_->status().is_checkpoint_overdue);
+    EXPECT_FALSE(driver_->status().is_checkpoint_overdue);
 }
 
 TEST_F(CheckpointTest, FailedCheckpointDoesNotDelayTheNextRoutineOne) {
@@ -122,16 +122,16 @@ TEST_F(CheckpointTest, IsRepeatedAfterAReattachIfSupported) {
 TEST_F(CheckpointTest, IsReportedAndRepeatedUntilTheDurableIndexAdvances) {
     EXPECT_EQ(request_after(1), 4u);
     EXPECT_EQ(request_after(kTimeoutUs - 1), 0u);
-    EXPECT_FALSE(host_->status().is_checkpoint_overdue);
+    EXPECT_FALSE(driver_->status().is_checkpoint_overdue);
     EXPECT_EQ(request_after(1), 4u);
     EXPECT_EQ(request_after(1), 0u);
-    EXPECT_TRUE(host_->status().is_checkpoint_overdue);
-    EXPECT_EQ(host_->status().state, AppState::healthy);
-    EXPECT_NE(host_->status().reason.find("requested checkpoint"), std::string::npos);
+    EXPECT_TRUE(driver_->status().is_checkpoint_overdue);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
+    EXPECT_NE(driver_->status().reason.find("requested checkpoint"), std::string::npos);
     send_applied(*app_, 10, 1);
     EXPECT_EQ(request_after(1), 0u);
-    EXPECT_FALSE(host_->status().is_checkpoint_overdue);
-    EXPECT_EQ(host_->status().reason.find("requested checkpoint"), std::string::npos);
+    EXPECT_FALSE(driver_->status().is_checkpoint_overdue);
+    EXPECT_EQ(driver_->status().reason.find("requested checkpoint"), std::string::npos);
 }
 
 }  // namespace

@@ -13,7 +13,7 @@ class AttachedDigestTest : public AttachedTest {
     }
     void on_digest(Index index, uint64_t value) override {
         AttachedTest::on_digest(index, value);
-        if (diverges_) host_->set_diverged("one is not two");
+        if (diverges_) driver_->set_diverged("one is not two");
     }
     bool diverges_ = false;
     static pb::Attach understands(uint64_t applied) {
@@ -25,9 +25,9 @@ class AttachedDigestTest : public AttachedTest {
 
 TEST_F(AttachedDigestTest, RequestsDigestBetweenTwoEntries) {
     FakeApplication& app = attach(understands(0));
-    host_->compare_at(Index(2));
+    driver_->compare_at(Index(2));
     decide(4);
-    host_->compare_at(Index(3));
+    driver_->compare_at(Index(3));
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2", "digest 2",
                                             "confirm 3 write 3", "confirm 4 write 4"}));
     digest(app, 2, 0xabc);
@@ -43,7 +43,7 @@ TEST_F(AttachedDigestTest, IdleApplicationIsComparedRepeatedlyAtTheSameIndex) {
     decide(4);
     FakeApplication& app = attach(understands(4));
     for (const uint64_t value : {1, 2}) {
-        host_->compare_at(Index(4));
+        driver_->compare_at(Index(4));
         EXPECT_EQ(app.take_messages(), Strings{"digest 4"});
         digest(app, 4, value);
         EXPECT_EQ(digests_.at(4), value);
@@ -52,7 +52,7 @@ TEST_F(AttachedDigestTest, IdleApplicationIsComparedRepeatedlyAtTheSameIndex) {
 
 TEST_F(AttachedDigestTest, SkipsApplicationWithoutDigestSupport) {
     FakeApplication& app = attach(0);
-    host_->compare_at(Index(2));
+    driver_->compare_at(Index(2));
     decide(4);
     EXPECT_EQ(app.take_messages().size(), 4u);
 }
@@ -63,12 +63,12 @@ TEST_F(AttachedDigestTest, UnansweredDigestIsNotPendingWork) {
     open();
     FakeApplication& app = attach(understands(0));
     for (const uint64_t index : {2, 4}) {
-        host_->compare_at(Index(index));
+        driver_->compare_at(Index(index));
         decide(index);
     }
     send_applied(app, 4, 4);
     now_us += 2 * kHungUs;
-    EXPECT_EQ(host_->status().state, AppState::healthy);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
     digest(app, 2, 1);
     EXPECT_TRUE(digests_.empty()) << "a late digest is not a protocol violation";
     EXPECT_EQ(app.detached, "");
@@ -80,17 +80,17 @@ TEST_F(AttachedDigestTest, UnansweredDigestIsNotPendingWork) {
 // digest and a write was pending.
 TEST_F(AttachedDigestTest, SurvivesCrashRightAfterDivergentDigest) {
     FakeApplication& app = attach(understands(0));
-    host_->compare_at(Index(2));
+    driver_->compare_at(Index(2));
     decide(3);
     diverges_ = true;
     pb::FromApplication last;
     last.mutable_digest()->set_index(2);
     last.mutable_digest()->set_value(1);
-    host_->handle_message(app.session, last);
-    host_->handle_session_closed(app.session);
-    host_->flush();
-    EXPECT_EQ(host_->status().state, AppState::diverged);
-    EXPECT_EQ(host_->status().reason.find("crashed"), std::string::npos);
+    driver_->handle_message(app.session, last);
+    driver_->handle_session_closed(app.session);
+    driver_->flush();
+    EXPECT_EQ(driver_->status().state, AppState::diverged);
+    EXPECT_EQ(driver_->status().reason.find("crashed"), std::string::npos);
 }
 
 TEST_F(AttachedDigestTest, DivergedApplicationMayReattachOnlyWithEmptyStore) {
@@ -98,11 +98,11 @@ TEST_F(AttachedDigestTest, DivergedApplicationMayReattachOnlyWithEmptyStore) {
     EXPECT_EQ(replaced_, 1);
     decide(2);
     send_applied(app, 2, 2);
-    host_->set_diverged("two is not three");
+    driver_->set_diverged("two is not three");
     EXPECT_EQ(app.detach_code, pb::BAD_CONFIGURATION);
     EXPECT_NE(app.detached.find("two is not three"), std::string::npos);
     EXPECT_FALSE(healthy_);
-    EXPECT_EQ(host_->status().state, AppState::diverged);
+    EXPECT_EQ(driver_->status().state, AppState::diverged);
     prepare({environment_.ledger[2]});
     EXPECT_TRUE(accepted_.empty());
     const pb::AttachReply refused = try_attach(understands(2), make_process(101));
@@ -113,7 +113,7 @@ TEST_F(AttachedDigestTest, DivergedApplicationMayReattachOnlyWithEmptyStore) {
     EXPECT_EQ(empty.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2"}));
     EXPECT_EQ(replaced_, 2);
     EXPECT_TRUE(healthy_);
-    EXPECT_NE(host_->status().state, AppState::diverged);
+    EXPECT_NE(driver_->status().state, AppState::diverged);
 }
 
 // Equal results give equal digests regardless of batching. An unknown result prevents the digest.
@@ -152,13 +152,13 @@ TEST_F(AttachedDigestTest, NoResultsDigestForUnreportedResults) {
 TEST_F(AttachedDigestTest, ReportsDifferingResultsInStatus) {
     FakeApplication& app = attach(0);
     decide(4);
-    host_->set_result_mismatch("one is not two");
-    EXPECT_EQ(host_->status().state, AppState::healthy);
-    EXPECT_NE(host_->status().reason.find("one is not two"), std::string::npos)
-        << host_->status().reason;
-    host_->handle_session_closed(app.session);
+    driver_->set_result_mismatch("one is not two");
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
+    EXPECT_NE(driver_->status().reason.find("one is not two"), std::string::npos)
+        << driver_->status().reason;
+    driver_->handle_session_closed(app.session);
     attach(0, 102);
-    EXPECT_EQ(host_->status().reason.find("one is not two"), std::string::npos)
+    EXPECT_EQ(driver_->status().reason.find("one is not two"), std::string::npos)
         << "the condition can be cleared";
 }
 

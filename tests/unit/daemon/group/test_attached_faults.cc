@@ -27,8 +27,8 @@ TEST_F(AttachedTest, RefusesIncompatibleStores) {
     EXPECT_NE(older.reason().find("copy its store to this node"), std::string::npos)
         << older.reason();
     EXPECT_EQ(try_attach(store(7), make_process(1)).code(), pb::DONE);
-    EXPECT_NE(host_->status().reason.find("not support snapshots"), std::string::npos)
-        << host_->status().reason;
+    EXPECT_NE(driver_->status().reason.find("not support snapshots"), std::string::npos)
+        << driver_->status().reason;
 }
 
 // An incompatible store may be the only copy of the group's data, so the advice to start with an
@@ -39,7 +39,7 @@ TEST_F(AttachedTest, EmptyStoreAdviceStatesPreconditionFirst) {
         try_attach(store(5, {7, 7}), make_process(1)).reason(),
         try_attach(store(5, {0, 0}), make_process(1)).reason()};
     FakeApplication& app = attach(5);
-    host_->set_diverged("one is not two");
+    driver_->set_diverged("one is not two");
     refusal_reasons.push_back(app.detached);
     refusal_reasons.push_back(try_attach(store(5), make_process(1)).reason());
     for (const std::string& reason : refusal_reasons) {
@@ -66,9 +66,9 @@ TEST_F(AttachedTest, RefusesSecondApplicationUnlessFirstIsHung) {
     FakeApplication& first = attach(0, 100);
     EXPECT_EQ(try_attach(store(0), make_process(200)).code(), pb::BUSY);
     // This tick sends a Ping.
-    host_->tick(now_us += kHungUs);
-    host_->tick(now_us += kHungUs);
-    EXPECT_EQ(host_->status().state, AppState::hung);
+    driver_->tick(now_us += kHungUs);
+    driver_->tick(now_us += kHungUs);
+    EXPECT_EQ(driver_->status().state, AppState::hung);
     EXPECT_FALSE(healthy_);
     FakeApplication& second = attach(0, 200);
     EXPECT_EQ(first.detach_code, pb::OTHER_ERROR);
@@ -146,7 +146,7 @@ TEST_F(AttachedTest, DisconnectsOnProtocolViolation) {
         c.violate_protocol(app);
         EXPECT_EQ(app.detach_code, pb::BAD_REQUEST) << c.description;
         EXPECT_NE(app.detached, "") << c.description;
-        EXPECT_EQ(host_->status().state, AppState::absent) << c.description;
+        EXPECT_EQ(driver_->status().state, AppState::absent) << c.description;
     }
     EXPECT_TRUE(accepted_.empty());
     // The pending work is sent again in the next session.
@@ -183,7 +183,7 @@ TEST_F(AttachedTest, RejectsWriteAfterThreeCrashes) {
     EXPECT_EQ(app.take_messages(), (Strings{"prepare 1"}));
     accept(app, 1);
     EXPECT_EQ(app.take_messages(), (Strings{"prepare 3"}));
-    EXPECT_NE(host_->status().reason.find("index 2"), std::string::npos);
+    EXPECT_NE(driver_->status().reason.find("index 2"), std::string::npos);
 }
 
 TEST_F(AttachedTest, CrashOnConfirmedWriteDoesNotRejectIt) {
@@ -199,7 +199,7 @@ TEST_F(AttachedTest, CrashOnConfirmedWriteDoesNotRejectIt) {
         crash(app);
     }
     EXPECT_TRUE(rejected_.empty());
-    EXPECT_NE(host_->status().reason.find(
+    EXPECT_NE(driver_->status().reason.find(
                   "crashed 3 times while processing the confirmed write at index 1"),
               std::string::npos);
 }
@@ -222,8 +222,8 @@ TEST_F(AttachedTest, AcceptBeforeCrashRemainsValid) {
     FakeApplication& app = attach(0);
     prepare({environment_.ledger[0]});
     app.take_messages();
-    host_->handle_message(app.session, make_accept(app, 1));
-    host_->handle_session_closed(app.session);
+    driver_->handle_message(app.session, make_accept(app, 1));
+    driver_->handle_session_closed(app.session);
     EXPECT_EQ(numbers(accepted_), (std::vector<uint64_t>{1}));
 }
 
@@ -235,18 +235,18 @@ TEST_F(AttachedTest, ReportsSlowApplication) {
     prepare({environment_.ledger[0]});
     app.take_messages();
     for (int i = 0; i < 8; ++i) {
-        host_->tick(now_us += kHungUs / 4);
+        driver_->tick(now_us += kHungUs / 4);
         for (const pb::ToApplication& m : std::exchange(app.messages, {})) {
             if (m.has_ping()) pong(app, m.ping().id());
         }
     }
-    EXPECT_EQ(host_->status().state, AppState::slow);
+    EXPECT_EQ(driver_->status().state, AppState::slow);
     EXPECT_FALSE(healthy_);
     accept(app, 1);
-    host_->tick(now_us += 1);
+    driver_->tick(now_us += 1);
     EXPECT_TRUE(healthy_);
-    EXPECT_EQ(host_->status().state, AppState::healthy);
-    host_->tick(now_us += kHungUs / 4);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
+    driver_->tick(now_us += kHungUs / 4);
     EXPECT_TRUE(healthy_) << "an accepted write is not pending work";
 }
 
@@ -272,11 +272,11 @@ TEST_F(AttachedStepTest, LongStepIsHealthyOnlyWhileItIsRenamed) {
     decide(1);
     for (int keys = 0; keys < 20; ++keys) {
         step_.name = std::to_string(keys);
-        host_->tick(now_us += kHungUs / 4);
+        driver_->tick(now_us += kHungUs / 4);
         EXPECT_TRUE(healthy_);
     }
-    host_->tick(now_us += kHungUs);
-    EXPECT_EQ(host_->status().state, AppState::hung);
+    driver_->tick(now_us += kHungUs);
+    EXPECT_EQ(driver_->status().state, AppState::hung);
 }
 
 TEST_F(AttachedStepTest, BacklogThrottlesWritesAndIsNotAHang) {
@@ -285,28 +285,28 @@ TEST_F(AttachedStepTest, BacklogThrottlesWritesAndIsNotAHang) {
     attach(request);
     for (uint64_t index = 1; index <= 3; ++index) append(write_at(index));
     decide(3);
-    EXPECT_EQ(host_->inspect_write("")->work, 0u);
+    EXPECT_EQ(driver_->inspect_write("")->work, 0u);
     for (uint32_t step = 0; step < 12; ++step) {
         step_.position = {Index(1 + step / 4), 1 + step % 4};
-        host_->tick(now_us += kHungUs / 4);
+        driver_->tick(now_us += kHungUs / 4);
         EXPECT_TRUE(healthy_);
     }
-    EXPECT_GT(host_->inspect_write("")->work, 0u);
+    EXPECT_GT(driver_->inspect_write("")->work, 0u);
     for (step_ = {}; step_.query < 20; ++step_.query) {
-        host_->tick(now_us += kHungUs / 4);
+        driver_->tick(now_us += kHungUs / 4);
         EXPECT_TRUE(healthy_);
     }
-    EXPECT_EQ(host_->inspect_write("")->work, 0u);
+    EXPECT_EQ(driver_->inspect_write("")->work, 0u);
 }
 
 TEST_F(AttachedTest, ReportsIdleApplicationAsHungWithoutPong) {
     FakeApplication& app = attach(0);
-    host_->tick(now_us += kHungUs);
-    host_->tick(now_us += kHungUs);
-    EXPECT_EQ(host_->status().state, AppState::hung);
+    driver_->tick(now_us += kHungUs);
+    driver_->tick(now_us += kHungUs);
+    EXPECT_EQ(driver_->status().state, AppState::hung);
     EXPECT_FALSE(healthy_);
     pong(app, 1);
-    host_->tick(now_us += 1);
+    driver_->tick(now_us += 1);
     EXPECT_TRUE(healthy_);
 }
 
@@ -319,7 +319,7 @@ TEST_F(AttachedTest, RepeatedCrashesIdentifyTheConfirmedWrite) {
         EXPECT_EQ(app.take_messages().size(), 4u);
         crash(app);
         EXPECT_PRED_FORMAT2(testing::IsSubstring, "the confirmed writes at indexes 1 to 4",
-                            host_->status().reason);
+                            driver_->status().reason);
     }
     FakeApplication& app = attach(0, 103);
     for (uint64_t index = 1; index <= 3; ++index) {
@@ -327,7 +327,8 @@ TEST_F(AttachedTest, RepeatedCrashesIdentifyTheConfirmedWrite) {
         if (index < 3) send_applied(app, index, 0);
     }
     crash(app);
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "confirmed write at index 3", host_->status().reason);
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "confirmed write at index 3",
+                        driver_->status().reason);
 
     FakeApplication& next = attach(0, 104);
     EXPECT_EQ(next.take_messages(), (Strings{"confirm 1 write 1", "confirm 2 write 2"}));
@@ -343,13 +344,13 @@ TEST_F(AttachedTest, SkippedWriteIsWithheldAndThenDeliveredAsCancelled) {
     EXPECT_EQ(app.take_messages(), Strings{"confirm 1 write 1"});
     add_skip_entry(4, 2);
     withheld_index = Index();
-    host_->flush();
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"joined", "cancel 2 an operator has skipped this write",
                                             "confirm 3 write 3"}));
 }
 
 TEST_F(AttachedTest, WriteCountsAsPossiblyAppliedUntilTheStoreProvesOtherwise) {
-    const auto state = [this] { return host_->report_write_progress(Index(1)).state(); };
+    const auto state = [this] { return driver_->report_write_progress(Index(1)).state(); };
     append(write_at(1));
     EXPECT_EQ(state(), pb::WriteProgress::POSSIBLY_APPLIED) << "the daemon has just started";
     FakeApplication& app = attach(0);
@@ -368,10 +369,10 @@ TEST_F(AttachedTest, SkipDiscardsTheStateAndTheResultsThatFollowTheWrite) {
     decide(2);
     send_applied(app, 2, 0, "two");
     add_skip_entry(3, 1);
-    host_->track_skip_entries();
+    driver_->track_skip_entries();
     EXPECT_EQ(invalid_from, Index(1));
-    host_->look_up_result(Token(1), Index(2));
-    host_->flush();
+    driver_->look_up_result(Token(1), Index(2));
+    driver_->flush();
     EXPECT_TRUE(responses_[1].starts_with("error:")) << responses_[1];
 }
 
@@ -379,29 +380,31 @@ TEST_F(AttachedTest, LostSkipEntryInvalidatesTheStateThatObeyedIt) {
     FakeApplication& app = attach(0);
     for (uint64_t index = 1; index <= 2; ++index) append(write_at(index));
     add_skip_entry(3, 1);
-    host_->track_skip_entries();
+    driver_->track_skip_entries();
     decide(2);
     send_applied(app, 2, 0);
     EXPECT_EQ(invalid_from, Index());
     all_directives.clear();
-    host_->track_skip_entries();
+    driver_->track_skip_entries();
     EXPECT_EQ(invalid_from, Index(1));
 }
 
 TEST_F(AttachedTest, SkipEntryIsNotWrittenUnlessTheInvalidationIsDurable) {
     can_record_invalid_from = false;
     add_skip_entry(3, 1);
-    EXPECT_THROW(host_->track_skip_entries(), Failure);
+    EXPECT_THROW(driver_->track_skip_entries(), Failure);
 }
 
 TEST_F(AttachedTest, CompactedLedgerAllowsAReplayOnlyFromAKnownStore) {
-    const auto can_replay = [this] { return host_->report_write_progress(Index(9)).can_replay(); };
+    const auto can_replay = [this] {
+        return driver_->report_write_progress(Index(9)).can_replay();
+    };
     EXPECT_TRUE(can_replay());
     first_index = Index(5);
     EXPECT_FALSE(can_replay());
     crash(attach(6));
     EXPECT_TRUE(can_replay());
-    host_->handle_undone_entries(Index(6));
+    driver_->handle_undone_entries(Index(6));
     EXPECT_FALSE(can_replay());
 }
 
@@ -419,14 +422,14 @@ TEST_F(AttachedTest, SnapshotMustObeyExactlyTheSkipEntriesOfTheLedger) {
 
 TEST_F(AttachedTest, QueryThatWasRunningDuringACrashIsNotRepeated) {
     FakeApplication& app = attach(0);
-    host_->query(Token(7), Index(), "running", 0);
-    host_->tick(now_us += kHungUs);
-    host_->flush();
+    driver_->query(Token(7), Index(), "running", 0);
+    driver_->tick(now_us += kHungUs);
+    driver_->flush();
     now_us += kHungUs / 2;
-    host_->query(Token(8), Index(), "waiting", 0);
-    host_->flush();
-    EXPECT_TRUE(host_->is_running_query(Token(7)));
-    EXPECT_FALSE(host_->is_running_query(Token(8))) << "the application has not answered a Ping";
+    driver_->query(Token(8), Index(), "waiting", 0);
+    driver_->flush();
+    EXPECT_TRUE(driver_->is_running_query(Token(7)));
+    EXPECT_FALSE(driver_->is_running_query(Token(8))) << "the application has not answered a Ping";
     crash(app);
     EXPECT_EQ(responses_, (std::map<uint64_t, std::string>{{7, "interrupted"}}));
     EXPECT_EQ(attach(0, 101).take_messages(), Strings{"query 1 waiting"});
@@ -452,7 +455,7 @@ TEST_F(AttachedTest, StateIsValidAndQueriedOnlyAfterTheReplay) {
     for (uint64_t index = 1; index <= 3; ++index) append(write_at(index));
     decide(2);
     FakeApplication& app = attach(0);
-    host_->query(Token(7), Index(), "local", 0);
+    driver_->query(Token(7), Index(), "local", 0);
     decide(3);
     send_applied(app, 1, 0);
     EXPECT_EQ(app.take_messages().size(), 3u);
@@ -464,13 +467,13 @@ TEST_F(AttachedTest, StateIsValidAndQueriedOnlyAfterTheReplay) {
 
 TEST_F(AttachedTest, StateIsInvalidUntilANewLedgerHasCaughtUp) {
     for (uint64_t index = 1; index <= 2; ++index) append(write_at(index));
-    host_->begin_catch_up();
+    driver_->begin_catch_up();
     FakeApplication& app = attach(0);
     decide(1);
     send_applied(app, 1, 1);
     decide(2);
-    host_->finish_catch_up();
-    host_->flush();
+    driver_->finish_catch_up();
+    driver_->flush();
     EXPECT_EQ(app.is_valid, false);
     send_applied(app, 2, 2);
     EXPECT_EQ(app.is_valid, true);
@@ -483,7 +486,7 @@ TEST_F(AttachedTest, StoreFromAnAbandonedHistoryIsReportedAsInvalid) {
     message.set_snapshots(true);
     FakeApplication& app = attach(message);
     EXPECT_EQ(app.is_valid, true);
-    host_->handle_undone_entries(Index(1));
+    driver_->handle_undone_entries(Index(1));
     EXPECT_EQ(app.is_valid, false);
     EXPECT_EQ(attach(message).is_valid, false);
 }

@@ -56,19 +56,19 @@ class AttachedSnapshotTest : public AttachedTest {
         f.mutable_snapshot_chunk()->set_id(7);
         f.mutable_snapshot_chunk()->set_offset(offset);
         f.mutable_snapshot_chunk()->set_data(data);
-        host_->snapshots().handle_client_frame(kClient, f);
-        host_->flush();
+        driver_->snapshots().handle_client_frame(kClient, f);
+        driver_->flush();
     }
     void restore(uint64_t index, uint64_t bytes, const ClusterId& cluster = {1, 2}) {
-        host_->restore_snapshot(client_, {Index(index), bytes, cluster});
-        host_->flush();
+        driver_->restore_snapshot(client_, {Index(index), bytes, cluster});
+        driver_->flush();
     }
     pb::Code code() const { return replies_.empty() ? pb::DONE : replies_.back().code(); }
 };
 
 TEST_F(AttachedSnapshotTest, SaveStreamsChunksToClient) {
     FakeApplication& app = attached_and_applied(3);
-    host_->save_snapshot(client_);
+    driver_->save_snapshot(client_);
     EXPECT_EQ(app.take_messages(), (Strings{"save 1"}));
     chunk(app, 1, 0, "abc");
     chunk(app, 1, 3, "de");
@@ -79,7 +79,7 @@ TEST_F(AttachedSnapshotTest, SaveStreamsChunksToClient) {
     pb::ClientFrame taken;
     taken.mutable_snapshot_ack()->set_id(7);
     taken.mutable_snapshot_ack()->set_bytes(5);
-    host_->snapshots().handle_client_frame(kClient, taken);
+    driver_->snapshots().handle_client_frame(kClient, taken);
     EXPECT_EQ(app.take_messages(), (Strings{"taken 5"}));
     EXPECT_TRUE(replies_.empty());
     end(app, 1, 3, 5);
@@ -91,8 +91,8 @@ TEST_F(AttachedSnapshotTest, SaveStreamsChunksToClient) {
 // The restored state may be older than the index that a query requires.
 TEST_F(AttachedSnapshotTest, QueryIsResentAfterLoad) {
     FakeApplication& app = attached_and_applied(3);
-    host_->query(Token(5), Index(3), "how many", 0);
-    host_->flush();
+    driver_->query(Token(5), Index(3), "how many", 0);
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"query 1 how many"}));
     restore(1, 2);
     send_chunk(0, "ab");
@@ -109,10 +109,10 @@ TEST_F(AttachedSnapshotTest, QueryIsResentAfterLoad) {
 // Compaction had already started when the restore was requested.
 TEST_F(AttachedSnapshotTest, RestoreFailsIfFollowingEntriesWereCompacted) {
     FakeApplication& app = attached_and_applied(3);
-    host_->restore_snapshot(client_, {Index(1), 5, {1, 2}});
-    EXPECT_EQ(host_->status().durable, Index(1));
+    driver_->restore_snapshot(client_, {Index(1), 5, {1, 2}});
+    EXPECT_EQ(driver_->status().durable, Index(1));
     first_index = Index(3);
-    host_->flush();
+    driver_->flush();
     EXPECT_EQ(released, Index(1)) << "the ledger must keep its remaining entries";
     EXPECT_EQ(code(), pb::BUSY);
     decide(4);
@@ -121,24 +121,24 @@ TEST_F(AttachedSnapshotTest, RestoreFailsIfFollowingEntriesWereCompacted) {
 
 TEST_F(AttachedSnapshotTest, SaveIsAbortedWhenClientDisconnects) {
     FakeApplication& app = attached_and_applied(3);
-    host_->save_snapshot(client_);
-    host_->save_snapshot({kClient + 1, 1, 1'000'000'000, nullptr});
+    driver_->save_snapshot(client_);
+    driver_->save_snapshot({kClient + 1, 1, 1'000'000'000, nullptr});
     EXPECT_EQ(code(), pb::BUSY) << "only one transfer may run at a time";
-    host_->snapshots().handle_client_closed(kClient);
+    driver_->snapshots().handle_client_closed(kClient);
     EXPECT_EQ(app.take_messages(), (Strings{"save 1", "abort"}));
     chunk(app, 1, 0, "late");
     EXPECT_EQ(app.detached, "");
     EXPECT_TRUE(to_client_.empty());
-    host_->save_snapshot({kClient + 1, 1, 1'000'000'000, nullptr});
+    driver_->save_snapshot({kClient + 1, 1, 1'000'000'000, nullptr});
     crash(app);
     EXPECT_EQ(code(), pb::OTHER_ERROR);
-    host_->save_snapshot(client_);
+    driver_->save_snapshot(client_);
     EXPECT_EQ(code(), pb::BUSY) << "the client has disconnected";
 }
 
 TEST_F(AttachedSnapshotTest, ExceedingWindowIsProtocolViolation) {
     FakeApplication& app = attached_and_applied(3);
-    host_->save_snapshot(client_);
+    driver_->save_snapshot(client_);
     const std::string piece(Snapshots::kChunkBytes, 'x');
     for (uint64_t n = 0; n < 4; ++n) chunk(app, 1, n * piece.size(), piece);
     EXPECT_EQ(app.detached, "");
@@ -150,7 +150,7 @@ TEST_F(AttachedSnapshotTest, ExceedingWindowIsProtocolViolation) {
 TEST_F(AttachedSnapshotTest, InconsistentSnapshotEndIsProtocolViolation) {
     FakeApplication& app = attached_and_applied(3);
     durable_index = Index(3);
-    host_->save_snapshot(client_);
+    driver_->save_snapshot(client_);
     end(app, 1, 4, 0);
     EXPECT_EQ(app.detach_code, pb::BAD_REQUEST) << "index 4 was not delivered";
     EXPECT_EQ(code(), pb::OTHER_ERROR);
@@ -161,7 +161,7 @@ TEST_F(AttachedSnapshotTest, InconsistentSnapshotEndIsProtocolViolation) {
 TEST_F(AttachedSnapshotTest, SaveBeyondKnownConfirmedIndexIsBusy) {
     FakeApplication& app = attached_and_applied(3);
     durable_index = Index(4);
-    host_->save_snapshot(client_);
+    driver_->save_snapshot(client_);
     end(app, 1, 4, 0);
     EXPECT_EQ(app.detached, "");
     EXPECT_EQ(code(), pb::BUSY);
@@ -175,7 +175,7 @@ TEST_F(AttachedSnapshotTest, DeliveryContinuesAfterRestoredIndex) {
     EXPECT_TRUE(to_client_[0].has_snapshot_ack()) << "the client may start sending";
     decide(4);
     EXPECT_EQ(app.take_messages(), Strings{}) << "no entry is delivered during the load";
-    EXPECT_EQ(host_->status().state, AppState::loading);
+    EXPECT_EQ(driver_->status().state, AppState::loading);
     send_chunk(0, "abc");
     send_chunk(3, "de");
     EXPECT_EQ(app.take_messages(), (Strings{"chunk abc", "chunk de", "end 0"}));
@@ -216,8 +216,8 @@ TEST_F(AttachedSnapshotTest, RestoreIsAbortedWhenClientDisconnects) {
     FakeApplication& app = attached_and_applied(3);
     restore(1, 5);
     send_chunk(0, "abc");
-    host_->snapshots().handle_client_closed(kClient);
-    host_->flush();
+    driver_->snapshots().handle_client_closed(kClient);
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"load 1", "chunk abc", "end 1"}));
     decide(4);
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 4 write 4"}))
@@ -232,8 +232,8 @@ TEST_F(AttachedSnapshotTest, AbortedRestoreRepeatsWithdrawnPrepares) {
     EXPECT_EQ(app.take_messages(), (Strings{"prepare 6"}));
     restore(1, 5);
     const size_t attach_count = attached_.size();
-    host_->snapshots().handle_client_closed(kClient);
-    host_->flush();
+    driver_->snapshots().handle_client_closed(kClient);
+    driver_->flush();
     EXPECT_EQ(attached_.size(), attach_count + 1) << "the core repeats all prepare requests";
     app.take_messages();
     prepare({write_at(6)});
@@ -302,10 +302,10 @@ TEST_F(AttachedSnapshotTest, LoadContinuesWhenClientDisconnectsAfterLastChunk) {
     FakeApplication& app = attached_and_applied(3);
     restore(2, 3);
     send_chunk(0, "abc");
-    host_->snapshots().handle_client_closed(kClient);
-    host_->flush();
+    driver_->snapshots().handle_client_closed(kClient);
+    driver_->flush();
     EXPECT_EQ(app.take_messages(), (Strings{"load 2", "chunk abc", "end 0"}));
-    EXPECT_EQ(host_->status().state, AppState::loading);
+    EXPECT_EQ(driver_->status().state, AppState::loading);
     loaded(app, 1);
     EXPECT_EQ(app.take_messages(), (Strings{"confirm 3 write 3"}));
     EXPECT_TRUE(replies_.empty());
@@ -328,19 +328,19 @@ TEST_F(AttachedSnapshotTest, TransferTimesOut) {
     decide(3);
     restore(1, 5);
     EXPECT_TRUE(replies_.empty()) << "the restore waits for an application";
-    host_->tick(client_.deadline_us);
+    driver_->tick(client_.deadline_us);
     EXPECT_EQ(code(), pb::TIMED_OUT);
     FakeApplication& app = attach(understands(3));
     EXPECT_EQ(app.take_messages(), Strings{});
-    host_->save_snapshot(client_);
-    host_->tick(client_.deadline_us);
+    driver_->save_snapshot(client_);
+    driver_->tick(client_.deadline_us);
     EXPECT_EQ(app.take_messages(), (Strings{"save 1", "abort"}));
     EXPECT_EQ(code(), pb::TIMED_OUT);
 }
 
 TEST_F(AttachedSnapshotTest, DivergedApplicationMayAttachForRestore) {
     FakeApplication& app = attached_and_applied(3);
-    host_->set_diverged("two is not three");
+    driver_->set_diverged("two is not three");
     EXPECT_EQ(app.detach_code, pb::BAD_CONFIGURATION);
     EXPECT_EQ(try_attach(understands(3), make_process(101)).code(), pb::BAD_CONFIGURATION);
     restore(1, 3);
@@ -354,7 +354,7 @@ TEST_F(AttachedSnapshotTest, DivergedApplicationMayAttachForRestore) {
     EXPECT_EQ(numbers(attached_), (std::vector<uint64_t>{1}));
     EXPECT_EQ(restarted.take_messages(),
               (Strings{"chunk abc", "end 0", "confirm 2 write 2", "confirm 3 write 3"}));
-    EXPECT_NE(host_->status().state, AppState::diverged);
+    EXPECT_NE(driver_->status().state, AppState::diverged);
 }
 
 // This node's data was quarantined, so the store belongs to another history regardless of its
@@ -367,7 +367,7 @@ TEST_F(AttachedSnapshotTest, InvalidStoreIsReplaced) {
     EXPECT_EQ(try_attach(cannot, make_process(100)).code(), pb::BAD_CONFIGURATION);
     FakeApplication& app = attach(understands(900), 101);
     EXPECT_EQ(app.take_messages(), Strings{}) << "an invalid store receives no entries";
-    EXPECT_TRUE(host_->needs_snapshot()) << "the store needs a snapshot from another node";
+    EXPECT_TRUE(driver_->needs_snapshot()) << "the store needs a snapshot from another node";
     EXPECT_FALSE(healthy_);
     // The application finishes a write that was pending in the old store.
     send_applied(app, 901, 901);
@@ -379,7 +379,7 @@ TEST_F(AttachedSnapshotTest, InvalidStoreIsReplaced) {
     loaded(app, 1);
     EXPECT_EQ(app.take_messages(),
               (Strings{"chunk abc", "end 0", "confirm 2 write 2", "confirm 3 write 3"}));
-    EXPECT_FALSE(host_->needs_snapshot());
+    EXPECT_FALSE(driver_->needs_snapshot());
 }
 
 // The node was restored from a backup, and its ledger does not show that the application has
@@ -389,15 +389,15 @@ TEST_F(AttachedSnapshotTest, StoreWithTruncatedEntryIsReplaced) {
         durable_index = Index(3);
         open();
         if (attached) attach(understands(3), 200);
-        host_->handle_undone_entries(Index(4));
+        driver_->handle_undone_entries(Index(4));
         EXPECT_EQ(invalid_from, Index()) << "this is an ordinary truncation";
-        host_->handle_undone_entries(Index(3));
+        driver_->handle_undone_entries(Index(3));
         EXPECT_EQ(invalid_from, Index(3)) << "a restart in between changes nothing";
         FakeApplication& app = attach(understands(3), 201 + attached);
-        EXPECT_TRUE(host_->needs_snapshot());
+        EXPECT_TRUE(driver_->needs_snapshot());
         crash(app);
         attach(understands(2), 203 + attached);
-        EXPECT_FALSE(host_->needs_snapshot())
+        EXPECT_FALSE(driver_->needs_snapshot())
             << "this store has only entries that the ledger still has";
         EXPECT_EQ(invalid_from, Index());
     }
@@ -414,13 +414,13 @@ TEST_F(AttachedSnapshotTest, ReplacesStoreWithEntriesThatTheLedgerNeverDelivered
     EXPECT_EQ(try_attach(without_snapshots, make_process(100)).code(), pb::BAD_CONFIGURATION);
     EXPECT_EQ(invalid_from, Index(3));
     FakeApplication& newer = attach(understands(3), 101);
-    EXPECT_TRUE(host_->needs_snapshot());
+    EXPECT_TRUE(driver_->needs_snapshot());
     crash(newer);
     FakeApplication& restored = attach(understands(2), 102);
     EXPECT_EQ(restored.take_messages(), Strings{"confirm 3 write 3"});
     crash(restored);
     attach(understands(3), 103);
-    EXPECT_FALSE(host_->needs_snapshot());
+    EXPECT_FALSE(driver_->needs_snapshot());
     EXPECT_EQ(invalid_from, Index());
 }
 
@@ -428,18 +428,18 @@ TEST_F(AttachedSnapshotTest, RemembersStoreAheadOfTheHistoryAcrossRestarts) {
     durable_index = Index(2);
     open();
     EXPECT_EQ(try_attach(understands(5), make_process(100)).code(), pb::BUSY);
-    host_->check_store_index(Index(5), Index(3));
+    driver_->check_store_index(Index(5), Index(3));
     EXPECT_EQ(try_attach(understands(5), make_process(100)).code(), pb::BAD_CONFIGURATION);
     EXPECT_EQ(invalid_from, Index(3));
 }
 
 TEST_F(AttachedSnapshotTest, DivergedApplicationIsDisconnectedWhenRestoreEnds) {
     attached_and_applied(3);
-    host_->set_diverged("two is not three");
+    driver_->set_diverged("two is not three");
     restore(1, 3);
     FakeApplication& restarted = attach(understands(3), 102);
-    host_->snapshots().handle_client_closed(kClient);
-    host_->flush();
+    driver_->snapshots().handle_client_closed(kClient);
+    driver_->flush();
     EXPECT_EQ(restarted.detach_code, pb::BAD_CONFIGURATION);
 }
 

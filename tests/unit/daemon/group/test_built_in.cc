@@ -1,4 +1,4 @@
-// Tests the host of the built-in application: delivery of entries, progress reports and health.
+// Tests the driver of the built-in application: delivery of entries, progress reports and health.
 #include "daemon/group/built_in/built_in_driver.h"
 
 #include <gtest/gtest.h>
@@ -89,13 +89,13 @@ class Noting : public Application {
     Index applied_;
 };
 
-class BuiltInHostTest : public testing::Test, public FakeEnvironment, public HostListener {
+class BuiltInDriverTest : public testing::Test, public FakeEnvironment, public DriverCallbacks {
   protected:
     Loop loop_;
     Noting::Seen seen_;
     FakeEnvironment& around_ = *this;
     std::unique_ptr<ApplicationRunner> runner_;
-    std::unique_ptr<BuiltInHost> host_;
+    std::unique_ptr<BuiltInDriver> driver_;
 
     Index applied_;
     std::map<uint64_t, std::string> results_;
@@ -109,13 +109,13 @@ class BuiltInHostTest : public testing::Test, public FakeEnvironment, public Hos
     void open(uint64_t durable = 0) {
         runner_ = std::make_unique<ApplicationRunner>(std::make_unique<Noting>(seen_, durable),
                                                       RunnerOptions());
-        host_ =
-            std::make_unique<BuiltInHost>("kv", *runner_, kHungUs, cache(), ports(), *this, *this);
+        driver_ = std::make_unique<BuiltInDriver>(BuiltInOptions{"kv", self, kHungUs}, *runner_,
+                                                  cache(), ports(), *this, *this);
         loop_.add_fd(runner_->event_fd(), Priority::high, EPOLLIN,
-                     [this](uint32_t) { host_->process_completions(); });
+                     [this](uint32_t) { driver_->process_completions(); });
         loop_.on_batch_end([this] {
             if (finish_reads()) loop_.defer([] {});
-            host_->flush();
+            driver_->flush();
         });
     }
     void run(Event&& e) override {
@@ -146,15 +146,15 @@ class BuiltInHostTest : public testing::Test, public FakeEnvironment, public Hos
     void append(const EntryPtr& e) { around_.ledger.push_back(e); }
     // Simulates a request that waits for these entries, so that they are not batched.
     void decide(uint64_t upto) {
-        host_->request_apply(Index(upto));
-        host_->on_decided(FakeEnvironment::decide(upto));
+        driver_->request_apply(Index(upto));
+        driver_->on_decided(FakeEnvironment::decide(upto));
     }
     void run_until_applied(uint64_t index) {
         run_until(loop_, [&] { return applied_ == Index(index); });
     }
 };
 
-TEST_F(BuiltInHostTest, AppliesAndReportsDecidedEntries) {
+TEST_F(BuiltInDriverTest, AppliesAndReportsDecidedEntries) {
     open();
     append(other_at(1));
     append(write_at(2, "result"));
@@ -169,65 +169,65 @@ TEST_F(BuiltInHostTest, AppliesAndReportsDecidedEntries) {
         << "a cancelled write only advances the index";
     EXPECT_EQ(results_, (std::map<uint64_t, std::string>{{2, "of 2"}}));
     EXPECT_EQ(around_.reads, 0u);
-    EXPECT_EQ(host_->status().state, AppState::healthy);
-    EXPECT_STREQ(host_->kind(), "noting");
-    EXPECT_EQ(host_->inspect_write("abc")->work, 3u);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
+    EXPECT_STREQ(driver_->kind(), "noting");
+    EXPECT_EQ(driver_->inspect_write("abc")->work, 3u);
 }
 
 // When the disk is full, no further entry arrives that would make the store flush the last ones, so
 // the ledger could never drop them without an explicit flush.
-TEST_F(BuiltInHostTest, FlushesStoreWhenLedgerNeedsSpace) {
+TEST_F(BuiltInDriverTest, FlushesStoreWhenLedgerNeedsSpace) {
     open();
     append(write_at(1));
     decide(1);
     run_until_applied(1);
-    host_->tick(10'000'000);
+    driver_->tick(10'000'000);
     EXPECT_FALSE(seen_.settled);
     tight_ = true;
-    host_->tick(20'000'000);
+    driver_->tick(20'000'000);
     std::unique_lock lock(seen_.mutex);
     EXPECT_TRUE(
         seen_.changed.wait_for(lock, std::chrono::seconds(60), [this] { return seen_.settled; }));
 }
 
-TEST_F(BuiltInHostTest, BatchesEntriesThatNoRequestWaitsFor) {
+TEST_F(BuiltInDriverTest, BatchesEntriesThatNoRequestWaitsFor) {
     open();
     for (uint64_t i = 1; i <= 4; ++i) append(write_at(i, std::string(i == 4 ? 200'000 : 1, 'x')));
     decide(1);
     run_until_applied(1);
-    host_->on_decided(FakeEnvironment::decide(2));
+    driver_->on_decided(FakeEnvironment::decide(2));
     EXPECT_EQ(runner_->backlog_bytes(), 0u);
-    host_->request_apply(Index(2));
+    driver_->request_apply(Index(2));
     run_until_applied(2);
-    host_->on_decided(FakeEnvironment::decide(3));
+    driver_->on_decided(FakeEnvironment::decide(3));
     EXPECT_EQ(runner_->backlog_bytes(), 0u);
-    host_->query(Token(7), Index(1), "what?", 0);
+    driver_->query(Token(7), Index(1), "what?", 0);
     run_until(loop_, [&] { return answers_.contains(7); });
     EXPECT_EQ(answers_[7], "what? at 3") << "a query sees all decided entries";
     ledger.insert(ledger.end() - 1, write_at(4));
     ledger.back() = write_at(5, std::string(200'000, 'x'));
-    host_->on_decided(FakeEnvironment::decide(4));
+    driver_->on_decided(FakeEnvironment::decide(4));
     EXPECT_EQ(runner_->backlog_bytes(), 0u);
-    host_->tick(raw_us());
+    driver_->tick(raw_us());
     run_until_applied(4);
-    host_->on_decided(FakeEnvironment::decide(5));
+    driver_->on_decided(FakeEnvironment::decide(5));
     run_until_applied(5);
 }
 
-TEST_F(BuiltInHostTest, ReplaysMissingEntriesFromLedger) {
+TEST_F(BuiltInDriverTest, ReplaysMissingEntriesFromLedger) {
     for (uint64_t i = 1; i <= 3; ++i) append(write_at(i));
     append(cancel_at(4, 3, "no"));
     append(write_at(5));
     around_.delivered = {Index(4), Index(5)};
     open(1);
-    EXPECT_EQ(host_->status().durable, Index(1));
+    EXPECT_EQ(driver_->status().durable, Index(1));
     decide(5);
     run_until_applied(5);
     EXPECT_EQ(seen_.take_applied(), (StringList{"2 write 2", "3", "4", "5 write 5"}));
     EXPECT_GT(around_.reads, 0u);
 }
 
-TEST_F(BuiltInHostTest, LimitsBacklogOfApplicationThread) {
+TEST_F(BuiltInDriverTest, LimitsBacklogOfApplicationThread) {
     open();
     seen_.gate(false);
     for (uint64_t i = 1; i <= 30; ++i) append(write_at(i, std::string(1 << 20, 'x')));
@@ -239,137 +239,138 @@ TEST_F(BuiltInHostTest, LimitsBacklogOfApplicationThread) {
     EXPECT_EQ(seen_.take_applied().size(), 30u);
 }
 
-// A listener that looks up a result during the report of that write has already received every
+// A group that looks up a result during the report of that write has already received every
 // non-empty result.
-TEST_F(BuiltInHostTest, EmptyResultNeedsNoLookup) {
+TEST_F(BuiltInDriverTest, EmptyResultNeedsNoLookup) {
     open();
     for (uint64_t i = 1; i <= 3; ++i) append(write_at(i));
     decide(1);
     run_until_applied(1);
     on_applied_ = [this](Index upto) {
-        host_->look_up_result(Token(10 + upto.value), upto);
+        driver_->look_up_result(Token(10 + upto.value), upto);
         EXPECT_TRUE(answers_.empty()) << "the response is not reported from within the call";
     };
     decide(2);
     run_until_applied(2);
     EXPECT_EQ(answers_, (std::map<uint64_t, std::string>{{12, ""}}));
     EXPECT_EQ(seen_.result_requests, 0u);
-    on_applied_ = [this](Index) { host_->look_up_result(Token(21), Index(1)); };
+    on_applied_ = [this](Index) { driver_->look_up_result(Token(21), Index(1)); };
     decide(3);
     run_until(loop_, [&] { return answers_.count(21) != 0; });
     EXPECT_EQ(answers_[21], "kept 1") << "this write was reported earlier";
     on_applied_ = {};
-    host_->look_up_result(Token(31), Index(3));
+    driver_->look_up_result(Token(31), Index(3));
     run_until(loop_, [&] { return answers_.count(31) != 0; });
     EXPECT_EQ(answers_[31], "kept 3") << "no report is in progress";
 }
 
-TEST_F(BuiltInHostTest, QueryWaitsForItsIndex) {
+TEST_F(BuiltInDriverTest, QueryWaitsForItsIndex) {
     open();
     append(write_at(1));
     append(write_at(2));
-    host_->query(Token(1), Index(2), "held", 0);
-    host_->query(Token(2), Index(2), "forgotten", 0);
-    host_->query(Token(3), Index(), "now", 0);
+    driver_->query(Token(1), Index(2), "held", 0);
+    driver_->query(Token(2), Index(2), "forgotten", 0);
+    driver_->query(Token(3), Index(), "now", 0);
     run_until(loop_, [&] { return answers_.count(3) != 0; });
     EXPECT_EQ(answers_.size(), 1u);
-    host_->forget(Token(2));
+    driver_->forget(Token(2));
     decide(2);
     run_until(loop_, [&] { return answers_.count(1) != 0; });
     EXPECT_EQ(answers_, (std::map<uint64_t, std::string>{{1, "held at 2"}, {3, "now at 0"}}));
 }
 
-TEST_F(BuiltInHostTest, ReportsHangAndRecovery) {
+TEST_F(BuiltInDriverTest, ReportsHangAndRecovery) {
     open();
     seen_.gate(false);
     append(write_at(1));
     decide(1);
     const int64_t now = raw_now_us();
-    host_->tick(now);
+    driver_->tick(now);
     EXPECT_TRUE(health_.empty());
-    host_->tick(now + kHungUs);
-    host_->tick(now + 2 * kHungUs);
+    driver_->tick(now + kHungUs);
+    driver_->tick(now + 2 * kHungUs);
     EXPECT_EQ(health_, (std::vector<bool>{false}));
     now_us = now + 2 * kHungUs;
-    EXPECT_EQ(host_->status().state, AppState::hung);
-    EXPECT_FALSE(host_->status().reason.empty());
+    EXPECT_EQ(driver_->status().state, AppState::hung);
+    EXPECT_FALSE(driver_->status().reason.empty());
     seen_.gate(true);
     run_until_applied(1);
     while (health_.size() == 1 &&
            // The thread reports its completions before it clears its pending work.
            raw_now_us() < now + 20'000'000) {
-        host_->tick(now + 3 * kHungUs);
+        driver_->tick(now + 3 * kHungUs);
         std::this_thread::yield();
     }
     EXPECT_EQ(health_, (std::vector<bool>{false, true}));
-    EXPECT_EQ(host_->status().state, AppState::healthy);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
 }
 
-TEST_F(BuiltInHostTest, RetriesFailedLedgerRead) {
+TEST_F(BuiltInDriverTest, RetriesFailedLedgerRead) {
     for (uint64_t i = 1; i <= 3; ++i) append(write_at(i));
     around_.delivered = {Index(2), Index(3)};
     around_.read_error = "the disk is on fire";
     open();
     decide(3);
-    run_until(loop_, [&] { return host_->status().state == AppState::failed; });
-    EXPECT_NE(host_->status().reason.find("on fire"), std::string::npos) << host_->status().reason;
+    run_until(loop_, [&] { return driver_->status().state == AppState::failed; });
+    EXPECT_NE(driver_->status().reason.find("on fire"), std::string::npos)
+        << driver_->status().reason;
     around_.read_error.clear();
-    host_->tick(raw_now_us());
+    driver_->tick(raw_now_us());
     run_until_applied(3);
-    EXPECT_EQ(host_->status().state, AppState::healthy);
+    EXPECT_EQ(driver_->status().state, AppState::healthy);
     EXPECT_EQ(seen_.take_applied().size(), 3u);
 }
 
 // The node has only the beginning of the ledger of a recovered cluster, so its state still belongs
 // to the previous cluster.
-TEST_F(BuiltInHostTest, RefusesToSaveStateOfPreviousCluster) {
+TEST_F(BuiltInDriverTest, RefusesToSaveStateOfPreviousCluster) {
     auto config = std::make_shared<Entry>();
     config->index = Index(1);
     config->kind = EntryKind::config;
     config->config = std::make_shared<Config>(Config{{9, 9}, {}, {}, {}});
     all_configs = {config};
     open(1);
-    host_->save_snapshot({77, 7, INT64_MAX});
+    driver_->save_snapshot({77, 7, INT64_MAX});
     ASSERT_EQ(replies_.size(), 1u);
     EXPECT_EQ(replies_[0].code(), pb::BUSY) << replies_[0].reason();
 }
 
-TEST_F(BuiltInHostTest, RefusesLocalReadsUntilFirstEntryIsApplied) {
+TEST_F(BuiltInDriverTest, RefusesLocalReadsUntilFirstEntryIsApplied) {
     open();
-    EXPECT_NE(host_->explain_invalid_state(), "");
+    EXPECT_NE(driver_->explain_invalid_state(), "");
     append(other_at(1));
     decide(1);
     run_until_applied(1);
-    EXPECT_EQ(host_->explain_invalid_state(), "");
+    EXPECT_EQ(driver_->explain_invalid_state(), "");
 }
 
-TEST_F(BuiltInHostTest, RefusesLocalReadsWhileStoreWaitsForSnapshot) {
+TEST_F(BuiltInDriverTest, RefusesLocalReadsWhileStoreWaitsForSnapshot) {
     first_index = Index(100);
     open(1);
-    EXPECT_NE(host_->explain_invalid_state().find("waiting for a snapshot"), std::string::npos);
+    EXPECT_NE(driver_->explain_invalid_state().find("waiting for a snapshot"), std::string::npos);
 }
 
-TEST_F(BuiltInHostTest, ComputesDigestAtExactIndexInsideBatch) {
+TEST_F(BuiltInDriverTest, ComputesDigestAtExactIndexInsideBatch) {
     open();
     for (uint64_t i = 1; i <= 6; ++i) append(write_at(i));
-    host_->compare_at(Index(3));
+    driver_->compare_at(Index(3));
     decide(6);
     run_until(loop_, [&] { return digests_.size() == 1 && applied_ == Index(6); });
-    host_->compare_at(Index(5));
-    EXPECT_FALSE(host_->is_computing_digest()) << "that index has passed";
-    host_->compare_at(Index(6));
+    driver_->compare_at(Index(5));
+    EXPECT_FALSE(driver_->is_computing_digest()) << "that index has passed";
+    driver_->compare_at(Index(6));
     run_until(loop_, [&] { return digests_.size() == 2; });
     EXPECT_EQ(digests_, (std::map<uint64_t, uint64_t>{{3, 300}, {6, 600}}));
 }
 
-TEST_F(BuiltInHostTest, DivergedStoreServesNoWritesReadsOrSnapshots) {
+TEST_F(BuiltInDriverTest, DivergedStoreServesNoWritesReadsOrSnapshots) {
     open(1);
-    host_->set_diverged("one is not two");
-    host_->tick(raw_us());
-    EXPECT_EQ(host_->status().state, AppState::diverged);
+    driver_->set_diverged("one is not two");
+    driver_->tick(raw_us());
+    EXPECT_EQ(driver_->status().state, AppState::diverged);
     EXPECT_EQ(health_, std::vector<bool>{false});
-    EXPECT_NE(host_->explain_invalid_state().find("one is not two"), std::string::npos);
-    host_->save_snapshot({77, 7, INT64_MAX});
+    EXPECT_NE(driver_->explain_invalid_state().find("one is not two"), std::string::npos);
+    driver_->save_snapshot({77, 7, INT64_MAX});
     ASSERT_EQ(replies_.size(), 1u);
     EXPECT_EQ(replies_[0].code(), pb::OTHER_ERROR);
 }
@@ -407,8 +408,9 @@ TEST(LeaseKeeperTest, CountsNoTimeDuringAnOutageOrAPause) {
                         [&](const std::vector<Lease>&) { ++expiry_count; }, [](Index) {},
                         [] { return false; }, [&] { return is_available; }});
     const auto run_for = [&](int64_t duration_us) {
-        for (int64_t passed_us = 0; passed_us < duration_us; passed_us += Host::kTickUs) {
-            environment.now_us += Host::kTickUs;
+        for (int64_t passed_us = 0; passed_us < duration_us;
+             passed_us += ApplicationDriver::kTickUs) {
+            environment.now_us += ApplicationDriver::kTickUs;
             keeper.tick();
         }
     };

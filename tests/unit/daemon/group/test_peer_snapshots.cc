@@ -98,7 +98,7 @@ TEST_F(PeerSnapshotsTest, PrefersFollowerAsSender) {
     PeerSnapshots peers("kv", Incarnation(8), ports(), *this);
     member_nodes = {NodeId(1), NodeId(2), NodeId(3)};
     master_node = NodeId(2);
-    peers.set_host(*this);
+    peers.set_driver(*this);
     peers.on_connections({NodeId(2), NodeId(3)});
     peers.tick(now_us);
     EXPECT_EQ(peers.progress().from, NodeId(3));

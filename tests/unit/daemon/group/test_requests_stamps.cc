@@ -15,7 +15,7 @@ class RequestStampsTest : public RequestsTest {
 };
 
 TEST_F(RequestStampsTest, StampNamesTheNodeThatReceivedTheWrite) {
-    is_built_in_ = false;
+    application_traits = kAttachedTraits;
     requests_.submit({Origin::Kind::client, kSession}, stamped_write());
     EXPECT_EQ(last_event<event::Submit>().stamp, (Stamp{123, kSelf}));
     requests_.submit({Origin::Kind::peer, 9}, stamped_write());

@@ -11,12 +11,12 @@ namespace assent::test {
 namespace {
 
 // One end of the transfer: a daemon, its application, and its outgoing half of the link.
-class TransferNode : public FakeEnvironment, public NullHost {
+class TransferNode : public FakeEnvironment, public NullDriver {
   public:
     explicit TransferNode(uint32_t id) {
         self = NodeId(id);
         member_nodes = {NodeId(1), NodeId(2)};
-        transfers.set_host(*this);
+        transfers.set_driver(*this);
         transfers.on_connections({NodeId(3 - id)});
     }
 
@@ -130,7 +130,7 @@ class SnapshotTransfer : public testing::Test {
         for (; !peer.in_flight.empty() && peer.in_flight.front().first <= node.now_us;
              peer.in_flight.pop_front())
             node.transfers.on_forwarded(peer.self, peer.in_flight.front().second);
-        if (node.now_us % Host::kTickUs < kStepUs) node.transfers.tick(node.now_us);
+        if (node.now_us % ApplicationDriver::kTickUs < kStepUs) node.transfers.tick(node.now_us);
         if (node.now_us >= node.transfers.due_us()) node.transfers.send_due_acks();
     }
 

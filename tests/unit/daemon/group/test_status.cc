@@ -107,9 +107,9 @@ TEST(Status, SuggestsRecoveryOnlyIfNoAbsentNodeCanHelp) {
 TEST(Status, ReportsOverdueCheckpoint) {
     status::Status s = sample();
     EXPECT_FALSE(Json::parse(to_json(s))["application"].contains("checkpoint_overdue"));
-    HostStatus host;
-    host.is_checkpoint_overdue = true;
-    fill_application(s, host, {}, 0);
+    ApplicationStatus local;
+    local.is_checkpoint_overdue = true;
+    fill_application(s, local, {}, 0);
     EXPECT_EQ(Json::parse(to_json(s))["application"]["checkpoint_overdue"], true);
 }
 

@@ -33,7 +33,8 @@ TEST_F(WatchClientIdTest, WatcherReceivesOnlyHashOfClientId) {
         entry->sequence = i;
         ledger.push_back(std::move(entry));
     }
-    Watches watches(options, cache(), ports(), *this);
+    test::NullDriver driver;
+    Watches watches(options, driver, cache(), ports(), *this);
     pb::Request request;
     request.set_id(1);
     request.mutable_watch()->set_from(1);

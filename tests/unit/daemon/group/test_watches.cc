@@ -24,6 +24,12 @@ struct Watcher {
     std::optional<pb::Reply> ended;
 };
 
+// In this application, the write "end" ends leases.
+class LeaseApplication : public test::NullDriver {
+  public:
+    bool is_lease_end(std::string_view request) const override { return request == "end"; }
+};
+
 class WatchesTest : public testing::Test, public FakeEnvironment {
   protected:
     static constexpr uint64_t kSession = 7;
@@ -36,11 +42,14 @@ class WatchesTest : public testing::Test, public FakeEnvironment {
     bool wake_requested_ = false;
     std::vector<std::shared_ptr<const std::string>> sent_;
     std::map<std::pair<uint64_t, uint64_t>, Watcher> watchers_;
+    LeaseApplication driver_;
     std::unique_ptr<Watches> watches_;
+
+    WatchesTest() { driver_.application_traits = LeaseApplication::kAttachedTraits; }
 
     void open() {
         durable_index = Index(ledger.size());
-        watches_ = std::make_unique<Watches>(options_, cache(kept_bytes_), ports(), *this);
+        watches_ = std::make_unique<Watches>(options_, driver_, cache(kept_bytes_), ports(), *this);
     }
     using FakeEnvironment::send;
     void send(uint64_t session, uint64_t id,
@@ -562,19 +571,13 @@ TEST_F(ChangedOutcomeTest, IgnoresCancelOfWriteBeforeStartOfWatch) {
     EXPECT_EQ(resume_at_4(after, 3).indexes, range(5, 5));
 }
 
-// In this application, the write "end" ends leases.
-class LeaseApplication : public test::NullHost {
-  public:
-    bool is_lease_end(std::string_view request) const override { return request == "end"; }
-};
-
 class DeletedKeysTest : public WatchesTest {
   protected:
     using Events = std::vector<std::string>;
 
     // Decides three writes, of which the last two end leases.
     void start() {
-        options_.built_in = &application_;
+        driver_.application_traits = {};
         ledger = {write_at(1), write_at(2, "end"), write_at(3, "end")};
         open();
         decide(3);
@@ -608,8 +611,6 @@ class DeletedKeysTest : public WatchesTest {
         }
         return all;
     }
-
-    LeaseApplication application_;
 };
 
 TEST_F(DeletedKeysTest, WaitsForApplicationAndSendsKeysBeforeTheirWrite) {

@@ -52,9 +52,9 @@ TEST_F(HungSnapshotSenderTest, WorkingSenderGetsLongButLimitedTime) {
 }
 
 // Tests the sending side of the transfer.
-class SnapshotSenderProgressTest : public testing::Test, public FakeEnvironment, public NullHost {
+class SnapshotSenderProgressTest : public testing::Test, public FakeEnvironment, public NullDriver {
   protected:
-    HostStatus status() const override { return {state_, {}, {}}; }
+    ApplicationStatus status_at(int64_t) const override { return {state_, {}, {}}; }
     bool forward(NodeId, std::string bytes) override {
         pb::Forwarded forwarded;
         EXPECT_TRUE(forwarded.ParseFromString(bytes));
@@ -68,7 +68,7 @@ class SnapshotSenderProgressTest : public testing::Test, public FakeEnvironment,
 
 TEST_F(SnapshotSenderProgressTest, ReportsWhetherApplicationIsWorking) {
     PeerSnapshots peers("kv", Incarnation(7), ports(), *this);
-    peers.set_host(*this);
+    peers.set_driver(*this);
     pb::ClientFrame save_request;
     save_request.mutable_request()->mutable_snapshot_save();
     pb::Forwarded forwarded;

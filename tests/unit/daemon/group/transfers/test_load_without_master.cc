@@ -38,7 +38,7 @@ TEST_F(SnapshotWithoutMasterTest, SnapshotWaitsUntilItsLastEntryIsDurable) {
     EXPECT_TRUE(last_snapshot_end());
 }
 
-class SnapshotSenderReplyTest : public testing::Test, public FakeEnvironment, public NullHost {
+class SnapshotSenderReplyTest : public testing::Test, public FakeEnvironment, public NullDriver {
   protected:
     void save_snapshot(const Snapshots::Client& client) override { receiver_ = client; }
     bool forward(NodeId, std::string bytes) override {
@@ -54,7 +54,7 @@ class SnapshotSenderReplyTest : public testing::Test, public FakeEnvironment, pu
 TEST_F(SnapshotSenderReplyTest, ReplyContainsEpochOfLastEntry) {
     ledger = {write_at(1, "", 3)};
     PeerSnapshots peers("kv", Incarnation(7), ports(), *this);
-    peers.set_host(*this);
+    peers.set_driver(*this);
     pb::ClientFrame frame;
     frame.mutable_request()->mutable_snapshot_save();
     pb::Forwarded request;

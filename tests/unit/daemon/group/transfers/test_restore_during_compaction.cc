@@ -40,9 +40,9 @@ class RestoreDuringCompactionTest : public AttachedTest {
     void release(Index applied) override { disk_ledger_->release(applied); }
     // Performs the same steps as a tick of the group.
     void tick() {
-        host_->tick(now_us);
-        release(host_->status().durable);
-        host_->flush();
+        driver_->tick(now_us);
+        release(driver_->status().durable);
+        driver_->flush();
     }
 
     ledger::FaultEnv env_;
@@ -61,7 +61,7 @@ TEST_F(RestoreDuringCompactionTest, RestoreIsRefusedWhileFollowingEntriesAreBein
     tick();
     ASSERT_EQ(sync_started_.get_future().wait_for(std::chrono::seconds(60)),
               std::future_status::ready);
-    host_->restore_snapshot({50, 7, 1'000'000'000}, {Index(2), 5, {1, 2}});
+    driver_->restore_snapshot({50, 7, 1'000'000'000}, {Index(2), 5, {1, 2}});
     for (int i = 0; i < 3; ++i) tick();
     resume_sync_.set_value();
     EXPECT_EQ(app.take_messages(), Strings{})
@@ -76,8 +76,8 @@ TEST_F(RestoreDuringCompactionTest, AcceptedRestoreKeepsFollowingEntries) {
     store.set_snapshots(true);
     FakeApplication& app = attach(store);
     release(Index(20));
-    host_->restore_snapshot({50, 7, 1'000'000'000}, {Index(10), 5, {1, 2}});
-    host_->flush();
+    driver_->restore_snapshot({50, 7, 1'000'000'000}, {Index(10), 5, {1, 2}});
+    driver_->flush();
     // If the ledger thread dropped the entries first, there is nothing to check.
     if (app.take_messages() != Strings{"load 10"}) return;
     for (uint64_t i = 21; i <= 23; ++i) write(ledger::make_append_unit(i, 1));
