@@ -415,7 +415,7 @@ void Daemon::update_nodes_serving_all_groups() {
         if (!common) common = serving;
         std::erase_if(*common, [&](NodeId node) { return std::ranges::count(serving, node) == 0; });
     }
-    for (auto& [name, group] : groups_) (*group)->set_nodes_serving_all_groups(common);
+    for (auto& [name, group] : groups_) (*group)->reporter().set_nodes_serving_all_groups(common);
 }
 
 // corosync delays a new ring until the vote is cast.
@@ -494,7 +494,7 @@ void Daemon::report_groups() {
     const bool with_status = report_count_++ % kReportsPerStatus == 0;
     std::vector<pb::GroupReport> reports;
     for (auto& [name, group] : groups_) {
-        reports.push_back((*group)->report(with_status));
+        reports.push_back((*group)->reporter().report(with_status));
         reports.back().set_status_ms(uint64_t(wall_now_ms()));
     }
     const bool was_in_file = host_reports_->is_in_conf_file();
@@ -524,11 +524,11 @@ void Daemon::run_periodic_tasks() {
     const std::string ledger_damage = groups_.describe_ledger_damage();
     StatusKeys keys;
     for (auto& [name, group] : groups_) {
-        (*group)->set_config_problem(problems);
-        (*group)->set_ledger_damage(ledger_damage);
-        (*group)->set_hosts(hosts);
-        (*group)->set_session_count(clients_.server().sessions());
-        keys.merge((*group)->keys());
+        (*group)->reporter().set_config_problem(problems);
+        (*group)->reporter().set_ledger_damage(ledger_damage);
+        (*group)->reporter().set_hosts(hosts);
+        (*group)->reporter().set_session_count(clients_.server().sessions());
+        keys.merge((*group)->reporter().keys());
     }
     keys["pid"] = static_cast<uint32_t>(getpid());
     keys["version"] = std::string(software_version());

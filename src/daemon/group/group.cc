@@ -6,7 +6,6 @@
 #include "common/base/failure.h"
 #include "common/base/log.h"
 #include "common/base/ticks.h"
-#include "daemon/group/history.h"
 #include "daemon/group/make_driver.h"
 #include "daemon/group/requests/operator_requests.h"
 #include "daemon/group/status/descriptions.h"
@@ -24,11 +23,11 @@ constexpr Index kUnknownCatchUpIndex(UINT64_MAX);
 
 Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
              const Transport& transport, const Ports& ports, StepChecker* checker)
-    : options_(options),
+    : ReplicaCore(std::move(replica), ports.ledger), options_(options),
       peers_(ports.peers, *this), ports_{ports.clients,  peers_,         ports.multicast,
                                          ports.ledger,   ports.clock,    ports.application,
                                          ports.arbiters, ports.processes},
-      checker_(checker), replica_(std::move(replica)), transport_(transport),
+      checker_(checker), transport_(transport),
       participant_({options.name, options.node, options.retirement,
                     [this] { return list_holders(); }},
                    *replica_, ports_),
@@ -45,9 +44,9 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                *this),
       comparisons_(options.name, options.node, options.digest_every, *driver_, ports_, *this),
       members_(member_options(), replica_->delivered_members(), cache_, *driver_, *this, ports_),
+      reporter_({options_, ports_, *replica_, *this, transport_, *driver_, requests_, comparisons_,
+                 peer_snapshots_, members_.backlogs(), participant_}),
       role_{{}, replica_->view().state.ballot} {
-    status_.group = name();
-    status_.last_backup_ms = options.last_backup_ms;
     // A node becomes a voter only after it has caught up (rule R9).
     if (replica_->view().observer) {
         catch_up_index_ = kUnknownCatchUpIndex;
@@ -99,10 +98,10 @@ void Group::step(Event&& event) {
         return;
     if (restore_coordinator_.intercept_event(event)) return;
     if (role_.is_master || (received && received->header.from == role_.master))
-        last_master_contact_us_ = now.raw_us;
+        reporter_.record_master_contact(now.raw_us);
     if (!transport_.observe(event, last_step_time_us_)) return;
     is_stepping_ = true;
-    timings_.before_step(event, last_step_time_us_);
+    reporter_.timings().before_step(event, last_step_time_us_);
     driver_->before_step(event, last_step_time_us_);
     if (checker_) checker_->before_step(*replica_, event);
     const bool needs_wall_clock =
@@ -126,7 +125,7 @@ void Group::execute_update(Update&& update) {
                                              : std::nullopt);
     }
     if (update.fatal) throw Failure(update.fatal->message);
-    timings_.after_step(update, last_step_time_us_);
+    reporter_.timings().after_step(update, last_step_time_us_);
     const Epoch ballot =
         update.persist && update.persist->state ? update.persist->state->ballot : role_.ballot;
     const bool resets_ledger = update.persist && update.persist->resets_ledger;
@@ -178,7 +177,7 @@ void Group::track_catch_up() {
 }
 
 void Group::submit_to_ledger(Persist&& request, int64_t now_us) {
-    timings_.record_persist(request.seq, now_us);
+    reporter_.timings().record_persist(request.seq, now_us);
     ports_.ledger.submit(std::move(request));
 }
 
@@ -199,23 +198,13 @@ void Group::deliver_decided_entries(std::vector<DecidedEntry>&& entries) {
 void Group::track_master_change(Epoch ballot) {
     const Role previous = std::exchange(role_, {master(), ballot, is_master()});
     if (role_ == previous) return;
-    if (role_.master && role_.master != previous.master) record_election();
-    if (previous.is_master && !role_.is_master) timings_.clear_acks();
+    if (role_.master && role_.master != previous.master)
+        reporter_.record_election(role_.master, last_step_time_us_);
+    if (previous.is_master && !role_.is_master) reporter_.timings().clear_acks();
     if (role_.is_master) participant_.record_mastership(ballot);
     driver_->set_role(role_.is_master, ballot);
     members_.handle_master_change();
     requests_.retry_unrouted();
-}
-
-void Group::record_election() {
-    constexpr size_t kMaxElections = 4;
-    std::vector<status::Status::Election>& elections = status_.elections;
-    const uint32_t previous = elections.empty() ? 0 : elections.back().master;
-    const int64_t contact_us = std::exchange(last_master_contact_us_, last_step_time_us_);
-    if (elections.size() == kMaxElections) elections.erase(elections.begin());
-    elections.push_back({uint64_t(ports_.clock.wall_ms()), role_.master.value, previous,
-                         previous ? uint64_t(last_step_time_us_ - contact_us) / 1000 : 0});
-    ++status_.master_changes;
 }
 
 void Group::send(OutgoingMessage&& outgoing, int64_t now_us) {
@@ -261,24 +250,24 @@ void Group::release_ledger_entries(int64_t now_us) {
     for (NodeId node : peer_snapshots_.receivers()) ledger_holds_.renew(node, Index(), now_us);
     Index releasable_index =
         std::max(driver_->status().durable, peer_snapshots_.releasable_index());
-    ledger_held_for_ = NodeId();
+    NodeId held_for;
     if (ledger_holds_.expire(now_us)) {
         const auto hold = ledger_holds_.oldest(ports_.ledger.stats(), now_us);
         if (hold && hold->after < releasable_index) {
             releasable_index = hold->after;
-            ledger_held_for_ = hold->node;
+            held_for = hold->node;
         }
     }
     members_.retain_backlogs();
     ports_.ledger.release(releasable_index);
-    driver_->maybe_request_checkpoint(bool(ledger_held_for_), now_us);
+    reporter_.set_ledger_held_for(held_for);
+    driver_->maybe_request_checkpoint(bool(held_for), now_us);
 }
 
 // ---- Batches and timers
 
 void Group::end_batch() {
-    status_json_.clear();
-    members_json_.clear();
+    reporter_.end_batch();
     requests_.flush();
     // The reads of this batch reach the host before it is flushed, so they need no second batch.
     if (!events_.empty()) process_queued_events();
@@ -318,19 +307,6 @@ void Group::report_snapshot_progress() {
         run(event::SnapshotProgress{loading});
 }
 
-bool Group::is_own_application_bottleneck(int64_t now_us) const {
-    constexpr uint64_t kMinSlowdown = 4;
-    const uint64_t cost_us = driver_->write_cost_us();
-    if (!is_master() || !cost_us) return false;
-    // A follower that applies writes just as slowly can still accept them quickly.
-    for (const auto& [node, times] : reports_.times)
-        if (node != options_.node && times.write_cost_us > cost_us / kMinSlowdown) return false;
-    const std::optional<Bottleneck> found =
-        timings_.bottleneck(options_.node, config(), requests_.write_latencies(),
-                            driver_->latencies(now_us), now_us);
-    return found && found->node == options_.node;
-}
-
 void Group::on_timer() {
     scheduled_wakeup_us_ = kNever;
     const int64_t now_us = ports_.clock.raw_us();
@@ -343,15 +319,16 @@ void Group::on_timer() {
         needs_flush_ = true;
     }
     if (now_us >= next_periodic_tick_us_) {
-        if (next_periodic_tick_us_) timings_.record_timer_delay(next_periodic_tick_us_, now_us);
+        if (next_periodic_tick_us_)
+            reporter_.timings().record_timer_delay(next_periodic_tick_us_, now_us);
         next_periodic_tick_us_ = next_tick_us(now_us, ApplicationDriver::kTickUs);
         driver_->tick(now_us);
         if (is_master()) comparisons_.start_if_due(connections_, replica_->last().index, now_us);
         peer_snapshots_.tick(now_us);
         release_ledger_entries(now_us);
-        if (catch_up_meter_.is_due(now_us)) {
+        if (reporter_.is_sample_due(now_us)) {
             report_snapshot_progress();
-            catch_up_meter_.sample(now_us, report_core_status());
+            reporter_.sample_catch_up(now_us);
             comparisons_.log_mismatch();
         }
         watches_.tick();
@@ -389,7 +366,7 @@ void Group::on_event(Event&& event) {
 }
 
 void Group::on_nodelist(const Cluster& cluster, bool is_removed) {
-    nodelist_ = cluster.nodes;
+    reporter_.set_nodelist(cluster.nodes);
     event::NodeList list{{}, cluster.uncast_device_votes, is_removed};
     for (const Node& n : cluster.nodes) list.nodes.push_back({n.id, n.votes});
     run(std::move(list));
@@ -485,9 +462,8 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
     pb::Reply reply;
     reply.set_id(request.id());
     if (request.has_status() || request.has_members()) {
-        reply.set_json(status_json(request.has_members()));
-        WriteAvailability now = availability();
-        apply_stopped_writes(now);
+        reply.set_json(reporter_.status_json(request.has_members()));
+        const WriteAvailability now = participant_.apply_stopped_writes(availability());
         if (!now.can_write) {
             reply.set_write_availability(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
             reply.set_cause(to_cause(now.reason));
@@ -511,8 +487,9 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
             reply = restore_coordinator_.handle_request(request.restore(), connections_);
         reply.set_id(request.id());
     } else if (request.has_record_backup()) {
-        status_.last_backup_ms = ports_.clock.wall_ms();
-        ports_.ledger.record_backup(int64_t(status_.last_backup_ms));
+        const int64_t wall_ms = ports_.clock.wall_ms();
+        reporter_.record_backup(wall_ms);
+        ports_.ledger.record_backup(wall_ms);
     } else {
         return false;
     }
@@ -600,8 +577,7 @@ MemberService::Options Group::member_options() {
     };
     result.members.explain_outage = [this] {
         if (can_accept_renewals()) return std::string();
-        WriteAvailability now = availability();
-        apply_stopped_writes(now);
+        const WriteAvailability now = participant_.apply_stopped_writes(availability());
         return now.reason ? describe(now.reason) : "the group cannot write";
     };
     result.waits.incarnation = options_.incarnation;
@@ -626,12 +602,6 @@ void Group::on_restore_message(NodeId from, const std::string& bytes) {
     if (bytes.size() > kMaxMessageBytes || !message.ParseFromString(bytes)) return;
     message.has_report() ? restore_coordinator_.handle_report(from, message.report())
                          : participant_.handle_message(from, message);
-}
-
-void Group::apply_stopped_writes(WriteAvailability& availability) const {
-    if (!availability.can_write || !participant_.are_writes_stopped()) return;
-    availability.can_write = false;
-    availability.reason = participant_.explain_stopped_writes();
 }
 
 std::optional<pb::LeaseHolders> Group::list_holders() const {
@@ -663,115 +633,6 @@ void Group::leave(std::function<void()> done) {
 void Group::maybe_finish_leaving() {
     if (leave_callback_ && (is_stopped_ || !replica_->is_delaying_stop()))
         std::exchange(leave_callback_, nullptr)();
-}
-
-status::Status Group::report_core_status() const {
-    status::Status out = status_;
-    replica_->fill_status(out);
-    return out;
-}
-
-status::Status Group::status() const {
-    const int64_t now_us = ports_.clock.raw_us();
-    status::Status out = report_core_status();
-    WriteAvailability availability = replica_->evaluate_availability();
-    apply_stopped_writes(availability);
-    fill_availability(out, availability);
-    out.names = status::LocalNames::get();
-    fill_members(out, nodelist_, reports_);
-    catch_up_meter_.fill_status(out);
-    out.replication = transport_.report_replication(master(), now_us);
-    out.links = ports_.peers.connections();
-    for (status::Arbiter& arbiter : out.arbiters) {
-        if (ports_.arbiters) ports_.arbiters->fill_status(arbiter);
-    }
-
-    ApplicationStatus local = driver_->status();
-    if (catch_up_index_ && master() && local.state == AppState::healthy) {
-        local.state = AppState::behind;
-        local.reason = driver_->explain_invalid_state();
-    }
-    out.application.kind = status::parse_application_kind(driver_->kind());
-    out.application.format = driver_->format();
-    fill_application(out, local, peer_snapshots_.progress(), now_us);
-    if (const auto mismatch = comparisons_.mismatch()) fill_mismatch(out, *mismatch);
-    if (const std::optional<LeaseUsage> usage = driver_->lease_usage()) {
-        out.leases = usage->leases;
-        out.claims = usage->claims;
-    }
-
-    out.backlog = members_.backlogs().report();
-    fill_ledger(out, ports_.ledger.stats(), first(), ledger_held_for_);
-    out.history_id = format_cluster_id(find_current_history_id(*this));
-    out.fencing_number = last_fencing_number();
-    out.is_restoring = participant_.record().is_pending();
-    out.reads = requests_.counters().reads;
-    out.writes.unknown = requests_.counters().unknown;
-    out.latency = {requests_.write_latencies().report(now_us),
-                   requests_.read_latencies().report(now_us), timings_.disk().report(now_us),
-                   driver_->apply_latencies().report(now_us)};
-    return out;
-}
-
-const std::string& Group::status_json(bool members_only) {
-    std::string& json = members_only ? members_json_ : status_json_;
-    if (json.empty())
-        json = members_only ? to_json(status::Membership(status())) : to_json(status());
-    return json;
-}
-
-pb::GroupReport Group::report(bool with_status) {
-    const int64_t now_us = ports_.clock.raw_us();
-    const Latencies& application = driver_->latencies(now_us);
-    pb::GroupReport group_report;
-    group_report.set_group(name());
-    *group_report.mutable_disk() = to_proto_times(timings_.disk().recent_percentiles(now_us));
-    *group_report.mutable_application() = to_proto_times(application.recent_percentiles(now_us));
-    for (const auto& [node, acks] : timings_.acks()) {
-        pb::AckTimes& ack = *group_report.add_acks();
-        ack.set_node(node.value);
-        *ack.mutable_times() = to_proto_times(acks.recent_percentiles(now_us));
-    }
-    group_report.set_stall_us(timings_.stall_us(now_us));
-    group_report.set_write_cost_us(driver_->write_cost_us());
-    group_report.set_has_writers(
-        bool(requests_.write_latencies().recent_percentiles(now_us, Timings::kRecentWindowUs)));
-    if (is_master()) identify_bottleneck(application, now_us, group_report);
-    bottleneck_log_.record(name(), NodeId(group_report.bottleneck()),
-                           group_report.bottleneck_reason());
-    if (with_status) add_status_if_changed(group_report, now_us);
-    return group_report;
-}
-
-// The status has several kilobytes, so an idle group repeats it only rarely.
-void Group::add_status_if_changed(pb::GroupReport& report, int64_t now_us) {
-    constexpr int64_t kRepeatIntervalUs = 60'000'000;
-    const status::Status current = status();
-    StatusKeys summary = make_status_keys(current);
-    // The other nodes derive findings from these fields.
-    summary["facts"] =
-        fmt::format("{} {} {} {} {} {} {}", current.is_disk_stalled, current.last_backup_ms,
-                    current.config_problem, current.ledger_damage, current.quarantined.size(),
-                    current.application.faults.size(), current.application.is_checkpoint_overdue);
-    if (summary == reported_summary_ && now_us < repeat_status_us_) return;
-    reported_summary_ = std::move(summary);
-    repeat_status_us_ = now_us + kRepeatIntervalUs;
-    report.set_status(status_json(false));
-}
-
-void Group::identify_bottleneck(const Latencies& application, int64_t now_us,
-                                pb::GroupReport& report) {
-    if (const NodeId node =
-            find_starved_node(reports_, options_.node, availability().critical_nodes)) {
-        report.set_bottleneck(node.value);
-        report.set_bottleneck_reason(describe_starvation(reports_.times[node]));
-    } else if (const auto slow =
-                   timings_.bottleneck(options_.node, config(), requests_.write_latencies(),
-                                       application, now_us)) {
-        if (has_stopped_application(report_core_status(), slow->node)) return;
-        report.set_bottleneck(slow->node.value);
-        report.set_bottleneck_reason(describe_bottleneck(*slow, reports_.times[slow->node]));
-    }
 }
 
 }  // namespace assent

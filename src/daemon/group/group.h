@@ -12,21 +12,20 @@
 #include <string>
 
 #include "consensus/core/replica.h"
-#include "consensus/core/status/conversions.h"
 #include "corosync/cluster.h"
 #include "consensus/core/run.h"
 #include "daemon/group/cluster_peers.h"
-#include "daemon/group/core.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/driver/comparisons.h"
 #include "daemon/group/members/member_service.h"
 #include "daemon/group/options.h"
 #include "daemon/group/ports.h"
+#include "daemon/group/replica_core.h"
 #include "daemon/group/requests/requests.h"
 #include "daemon/group/restore/coordinator.h"
 #include "daemon/group/transfers/ledger_holds.h"
 #include "daemon/group/transfers/peer_snapshots.h"
-#include "daemon/group/status/status.h"
+#include "daemon/group/status/group_reporter.h"
 #include "daemon/group/watches/watches.h"
 #include "consensus/transport/transport.h"
 #include "consensus/wire/message_codec.h"
@@ -42,7 +41,7 @@ class StepChecker {
     virtual bool after_step(const Replica& replica, const Update& update) = 0;
 };
 
-class Group : private Core, private DriverCallbacks {
+class Group : private ReplicaCore, private DriverCallbacks {
   public:
     Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Transport& transport,
           const Ports& ports, StepChecker* checker = nullptr);
@@ -112,27 +111,14 @@ class Group : private Core, private DriverCallbacks {
     // Prepares an orderly stop: a master hands over, or closes its epoch on the arbiters. Calls
     // `done` when that has succeeded or failed. The callback must not destroy the group.
     void leave(std::function<void()> done);
-    // Sets the configuration problem that the status shows. An empty string clears it.
-    void set_config_problem(const std::string& problem) { status_.config_problem = problem; }
-    // Sets the description of damaged ledgers that the status shows. An empty string clears it.
-    void set_ledger_damage(const std::string& description) { status_.ledger_damage = description; }
-    void set_hosts(const pb::Hosts& hosts) { reports_ = extract_reports(hosts, name(), master()); }
-    void set_session_count(size_t sessions) { status_.sessions = sessions; }
-    // Sets the nodes that are in sync for all groups and run their applications, if that is known.
-    void set_nodes_serving_all_groups(const std::optional<std::vector<NodeId>>& nodes) {
-        status_.in_sync_for_all_groups = nodes ? std::optional(to_numbers(*nodes)) : std::nullopt;
-    }
-    StatusKeys keys() const { return make_status_keys(status()); }
-    // Returns this group's report for the other hosts. Should be called once per second.
-    // `with_status` adds the status, unless an earlier report has a recent and equivalent one.
-    pb::GroupReport report(bool with_status);
+    GroupReporter& reporter() { return reporter_; }
     // Returns the secret for the arbiters, which survives a restore. It is empty before a
     // bootstrap.
     const std::string& arbiter_key() const {
         return config().cluster ? config().arbiter_key : participant_.record().arbiter_key();
     }
     restore::Involvement restore_involvement() const { return participant_.involvement(); }
-    ClusterId cluster() const override { return replica_->cluster(); }
+    using ReplicaCore::cluster;
 
   private:
     // ---- Core
@@ -144,37 +130,9 @@ class Group : private Core, private DriverCallbacks {
         writes.push_back(std::move(write));
     }
     void post_read(Token token) override { select_request_batch().reads.push_back({token}); }
-    bool is_master() const override { return replica_->is_master(); }
-    NodeId master() const override { return replica_->master(); }
-    const WriteAvailability& availability() const override { return replica_->availability(); }
     bool can_accept_renewals() const override {
         return replica_->can_accept_renewals() && !participant_.are_writes_stopped();
     }
-    bool is_application_healthy() const override { return replica_->is_application_healthy(); }
-    Index highest_known_confirmed() const override { return replica_->highest_known_confirmed(); }
-    bool has_healthy_peer_application() const override {
-        return replica_->has_healthy_peer_application();
-    }
-    Index applied() const override { return replica_->applied(); }
-    DelegatedLease delegated_lease() const override { return replica_->delegated_lease(); }
-    bool is_in_ring(NodeId node) const override { return replica_->is_in_ring(node); }
-    const std::vector<NodeId>& members() const override { return replica_->members(); }
-    const Config& config() const override { return replica_->config(); }
-    const std::vector<EntryPtr>& configs() const override { return replica_->configs(); }
-    const std::vector<EntryPtr>& directives() const override { return replica_->directives(); }
-    Index stored() const override { return replica_->stored(); }
-    Index first_withheld_index() const override { return replica_->first_withheld_index(); }
-    uint64_t last_fencing_number() const override { return replica_->last_fencing_number(); }
-    Index first() const override {
-        return replica_->last().index ? ports_.ledger.first() : Index();
-    }
-    Index matched() const override { return replica_->matched(); }
-    Index durable() const override { return replica_->durable(); }
-    Index accepted() const override { return replica_->accepted(); }
-    std::optional<Position> position_at(Index index) const override {
-        return replica_->position_at(index);
-    }
-    uint64_t epoch_digest(Epoch epoch) const override { return replica_->epoch_digest(epoch); }
     // ---- DriverCallbacks
     void on_applied(Index upto, const std::vector<AppliedResult>& results) override;
     void on_query_response(Token token, const Result<std::string>& response,
@@ -194,7 +152,9 @@ class Group : private Core, private DriverCallbacks {
     void submit_client_request(uint64_t session, pb::Request&& request) override;
     void submit_own_request(pb::Request&& request) override;
     void submit_to_ledger(Persist&& request, int64_t now_us) override;
-    bool is_own_application_bottleneck(int64_t now_us) const override;
+    bool is_own_application_bottleneck(int64_t now_us) const override {
+        return reporter_.is_own_application_bottleneck(now_us);
+    }
 
     event::ClientRequests& select_request_batch();
     MemberService::Options member_options();
@@ -204,16 +164,12 @@ class Group : private Core, private DriverCallbacks {
     void step(Event&& event);
     void execute_update(Update&& update);
     void track_writes(const Persist& request);
-    void apply_stopped_writes(WriteAvailability& availability) const;
     void send(OutgoingMessage&& outgoing, int64_t now_us);
     void report_transport_state();
     void serve_entries(const ReadEntriesRequest& request);
     void release_ledger_entries(int64_t now_us);
     void track_master_change(Epoch ballot);
-    void record_election();
     void track_catch_up();
-    void add_status_if_changed(pb::GroupReport& report, int64_t now_us);
-    void identify_bottleneck(const Latencies& application, int64_t now_us, pb::GroupReport& report);
     void arm_timer();
     void report_snapshot_progress();
     void maybe_finish_leaving();
@@ -224,15 +180,11 @@ class Group : private Core, private DriverCallbacks {
     void request_bootstrap_from_peers();
     std::optional<pb::LeaseHolders> list_holders() const;
     void advance_retirement();
-    status::Status report_core_status() const;
-    status::Status status() const;
-    const std::string& status_json(bool members_only);
 
     const GroupOptions options_;
     ClusterPeers peers_;
     const Ports ports_;
     StepChecker* const checker_;
-    const std::unique_ptr<Replica> replica_;
     Transport transport_;
     restore::Participant participant_;
     restore::Coordinator restore_coordinator_;
@@ -247,11 +199,11 @@ class Group : private Core, private DriverCallbacks {
     // index that a master has reported, or kUnknownCatchUpIndex.
     std::optional<Index> catch_up_index_;
     MemberService members_;
+    GroupReporter reporter_;
 
     std::deque<Event> events_;
     // The time of the core's most recent step.
     int64_t last_step_time_us_ = 0;
-    int64_t last_master_contact_us_ = 0;
     bool is_stepping_ = false;
     // Whether the checker or a restore has stopped the group.
     bool is_stopped_ = false;
@@ -274,24 +226,8 @@ class Group : private Core, private DriverCallbacks {
     } role_;
     std::vector<NodeId> connections_;
     std::function<void()> leave_callback_;
-
-    // The fields of the status that no other member provides.
-    status::Status status_;
-    std::vector<Node> nodelist_;
-    Reports reports_;
-    // The node for which the ledger keeps extra entries, or 0.
-    NodeId ledger_held_for_;
-    Timings timings_;
-    // The main facts of the status that report() last included, and when it is repeated anyway.
-    StatusKeys reported_summary_;
-    int64_t repeat_status_us_ = 0;
-    BottleneckLog bottleneck_log_;
-    CatchUpMeter catch_up_meter_;
     // The snapshot progress that was last reported to the core.
     LoadProgress reported_progress_;
-    // Cached status documents. Each is generated at most once per batch.
-    std::string status_json_;
-    std::string members_json_;
 };
 
 }  // namespace assent

@@ -71,6 +71,7 @@ group_sources = \
 	src/daemon/group/members/subscription.h \
 	src/daemon/group/options.h \
 	src/daemon/group/ports.h \
+	src/daemon/group/replica_core.h \
 	src/daemon/group/requests/explanations.cc \
 	src/daemon/group/requests/follower_reads.cc \
 	src/daemon/group/requests/forwarding.cc \
@@ -86,6 +87,8 @@ group_sources = \
 	src/daemon/group/restore/messages.h \
 	src/daemon/group/restore/participant.cc \
 	src/daemon/group/restore/participant.h \
+	src/daemon/group/status/group_reporter.cc \
+	src/daemon/group/status/group_reporter.h \
 	src/daemon/group/status/latencies.cc \
 	src/daemon/group/status/latencies.h \
 	src/daemon/group/status/reports.cc \

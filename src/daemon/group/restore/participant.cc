@@ -39,6 +39,14 @@ Reason Participant::explain_stopped_writes() const {
                  : Reason{ReasonCode::awaiting_restore, NodeId(), record_.min_voters()};
 }
 
+WriteAvailability Participant::apply_stopped_writes(WriteAvailability availability) const {
+    if (availability.can_write && are_writes_stopped()) {
+        availability.can_write = false;
+        availability.reason = explain_stopped_writes();
+    }
+    return availability;
+}
+
 void Participant::tick(size_t voting_nodes) {
     if (stop_ && ports_.clock.raw_us() >= stop_->expiry_us) {
         ASSENT_NOTICE("group {}: resuming writes, because the restore on node {} has ended",

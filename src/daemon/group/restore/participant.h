@@ -51,6 +51,8 @@ class Participant {
     bool are_writes_stopped() const { return stop_ || lacks_voters(); }
     // Returns no reason unless are_writes_stopped().
     Reason explain_stopped_writes() const;
+    // Returns `availability`, but without the ability to write if are_writes_stopped().
+    WriteAvailability apply_stopped_writes(WriteAvailability availability) const;
     pb::RestoreReport make_report() const;
     Involvement involvement() const;
     bool is_in_ring(NodeId node) const { return replica_.is_in_ring(node); }
