@@ -51,14 +51,15 @@ group_sources = \
 	src/daemon/group/members/backlog_requests.h \
 	src/daemon/group/members/backlogs.cc \
 	src/daemon/group/members/backlogs.h \
+	src/daemon/group/members/event_sender.h \
+	src/daemon/group/members/listeners.cc \
+	src/daemon/group/members/listeners.h \
 	src/daemon/group/members/local_members.cc \
 	src/daemon/group/members/local_members.h \
 	src/daemon/group/members/member_keeper.cc \
 	src/daemon/group/members/member_keeper.h \
 	src/daemon/group/members/member_service.cc \
 	src/daemon/group/members/member_service.h \
-	src/daemon/group/members/observers.cc \
-	src/daemon/group/members/observers.h \
 	src/daemon/group/members/receipt_source.cc \
 	src/daemon/group/members/receipt_source.h \
 	src/daemon/group/members/restored_events.cc \
@@ -102,6 +103,8 @@ group_sources = \
 	src/daemon/group/streams/decided_entry_loader.h \
 	src/daemon/group/streams/feed.cc \
 	src/daemon/group/streams/feed.h \
+	src/daemon/group/streams/feed_reader.h \
+	src/daemon/group/streams/stream_table.h \
 	src/daemon/group/subscribers/subscriber_driver.h \
 	src/daemon/group/transfers/ledger_holds.h \
 	src/daemon/group/transfers/peer_snapshots.cc \

@@ -121,7 +121,7 @@ class Multicast {
 };
 
 // Identifies a queue of ledger reads. A peer's value is first_peer plus its node ID. The
-// subscribers use the values from first_subscriber on, and the observers from first_observer on.
+// subscribers use the values from first_subscriber on, and the listeners from first_listener on.
 enum class Reader : uint64_t {
     first_peer = 0,
     application = uint64_t(1) << 32,
@@ -130,7 +130,7 @@ enum class Reader : uint64_t {
     last_backup,
     backlog,
     first_subscriber,
-    first_observer = uint64_t(2) << 32
+    first_listener = uint64_t(2) << 32
 };
 
 // The ledger's sizes and limits, mainly for the status output.

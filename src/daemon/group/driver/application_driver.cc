@@ -13,7 +13,8 @@ ApplicationDriver::ApplicationDriver(std::string group, const DecidedEntryCache&
                                      const Ports& ports, Core& core, DriverCallbacks& callbacks,
                                      uint64_t read_bytes)
     : group_(std::move(group)), cache_(cache), ports_(ports), core_(core), callbacks_(callbacks),
-      feed_(cache, ports.ledger, read_bytes),
+      feed_(cache, std::make_shared<FeedReader>(ports.ledger, ports::Reader::application),
+            {.read_bytes = read_bytes}),
       snapshots_(ports.clients,
                  [this](pb::ToApplication&& message) {
                      if (ApplicationSession* target = session()) target->send(std::move(message));
@@ -269,10 +270,10 @@ const Latencies& ApplicationDriver::latencies(int64_t now_us) const {
 void ApplicationDriver::tick(int64_t now_us) {
     constexpr int64_t kReadRetryUs = 1'000'000;
     snapshots_.tick(now_us);
-    if (!feed_.read_error().empty() && now_us - last_retry_us_ >= kReadRetryUs) {
+    if (!feed_.last_read() && now_us - last_retry_us_ >= kReadRetryUs) {
         last_retry_us_ = now_us;
         ASSENT_ERROR("group {}: cannot read ledger entries for the application: {}", group_,
-                     feed_.read_error());
+                     feed_.last_read().error());
         feed_.retry();
     }
     report_health(now_us);
@@ -300,10 +301,10 @@ std::optional<ApplicationStatus> ApplicationDriver::blocked_status() const {
     if (snapshots_.is_loading())
         return ApplicationStatus{AppState::loading, "the application is loading a snapshot",
                                  durable};
-    if (feed_.read_error().empty()) return {};
+    if (feed_.last_read()) return {};
     return ApplicationStatus{AppState::failed,
                              "cannot read ledger entries for the application: " +
-                                 feed_.read_error(),
+                                 feed_.last_read().error(),
                              durable};
 }
 

@@ -29,14 +29,13 @@ void BacklogRequests::start(uint64_t session, const pb::Request& request) {
 }
 
 void BacklogRequests::seek(Index after) {
-    feed_.retry();
-    if (read_position() == after) return;
+    if (read_position() == after) return reader_->retry_read();
     Subscription::Start start{};
     start.member.set_join_index(UINT64_MAX);
     start.next = next(after);
     // An unfinished restore yields a gap, because its repetition must not wait for it.
     start.skips_restored_events = wire::is_loading(roster_.table().restored());
-    reader_.emplace(start, feed_, cache_, roster_, core_, options_.redact);
+    reader_.emplace(start, feed_reader_, cache_, roster_, core_, options_.redact);
 }
 
 bool BacklogRequests::read(const pb::RestoredBacklog& range, pb::Reply& reply) {
@@ -67,9 +66,7 @@ void BacklogRequests::flush() {
 
 void BacklogRequests::handle_session_closed(uint64_t session) {
     if (pending_ && pending_->session == session) pending_.reset();
-    if (session != reader_session_) return;
-    reader_.reset();
-    feed_.restart(Index(UINT64_MAX));
+    if (session == reader_session_) reader_.reset();
 }
 
 }  // namespace assent

@@ -11,7 +11,7 @@ class BacklogRequests {
     BacklogRequests(LocalMembers::Options options, const Roster& roster,
                     const DecidedEntryCache& cache, const Core& core, const Ports& ports)
         : options_(std::move(options)), roster_(roster), cache_(cache), core_(core), ports_(ports),
-          feed_(cache, ports.ledger, 1 << 20, ports::Reader::backlog) {}
+          feed_reader_(std::make_shared<FeedReader>(ports.ledger, ports::Reader::backlog)) {}
 
     // Handles a BacklogRequest. The reply is BUSY while another is pending.
     void start(uint64_t session, const pb::Request& request);
@@ -41,7 +41,7 @@ class BacklogRequests {
     const Core& core_;
     const Ports ports_;
     std::optional<Pending> pending_;
-    DecidedEntryFeed feed_;
+    const std::shared_ptr<FeedReader> feed_reader_;
     // A backup reads like a subscriber that never joins. The reader lasts as long as its session.
     std::optional<Subscription> reader_;
     uint64_t reader_session_ = 0;

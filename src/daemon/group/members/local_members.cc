@@ -13,8 +13,6 @@ namespace {
 
 constexpr size_t kMaxLocalSubscribers = 256;
 constexpr size_t kMaxFormerSubscribers = 64;
-// No events are added while at least this many bytes are queued for the session.
-constexpr size_t kMaxSubscriberQueueBytes = 1 << 20;
 // How long a join that its client has abandoned may still appear in the roster.
 constexpr int64_t kAbandonedJoinUs = 60'000'000;
 // The time in which a new master normally receives the losses that the other nodes have seen. A
@@ -151,15 +149,11 @@ void LocalMembers::handle_update(uint64_t session, const pb::MemberUpdate& updat
     }
     if (update.is_keepalive()) {
         local.has_sent_keepalive = true;
-        pb::ServerFrame frame;
-        frame.mutable_member_events()->set_answers_keepalive(true);
-        frame.mutable_member_events()->set_outage(
-            (local.member.is_subscriber() || !local.member.join_index()) && is_ledger_blocked()
-                ? "this node receives no messages, because its ledger's disk is full"
-                : options_.explain_outage());
-        frame.mutable_member_events()->set_cluster_high(core_.cluster().high);
-        frame.mutable_member_events()->set_cluster_low(core_.cluster().low);
-        send(key, frame);
+        const bool needs_entries = local.member.is_subscriber() || !local.member.join_index();
+        sender_.answer_keepalive(
+            key, needs_entries && is_ledger_blocked()
+                     ? "this node receives no messages, because its ledger's disk is full"
+                     : options_.explain_outage());
     }
     if (!update.wants_to_leave()) return;
     local.wants_to_leave = is_report_due_ = true;
@@ -168,20 +162,17 @@ void LocalMembers::handle_update(uint64_t session, const pb::MemberUpdate& updat
 
 // A member that sends keepalives may continue through another node.
 void LocalMembers::handle_session_closed(uint64_t session) {
-    for (auto it = members_.lower_bound({session, 0});
-         it != members_.end() && it->first.first == session;) {
-        const auto& [key, local] = *it++;
-        remove(Key(key), local.wants_to_leave              ? pb::GroupMember::LEFT
-                         : local.member.needs_keepalives() ? pb::GroupMember::NONE
-                                                           : pb::GroupMember::DISCONNECTED);
+    for (const Key& key : members_.list_session_keys(session)) {
+        const Local& local = members_.at(key);
+        remove(key, local.wants_to_leave              ? pb::GroupMember::LEFT
+                    : local.member.needs_keepalives() ? pb::GroupMember::NONE
+                                                      : pb::GroupMember::DISCONNECTED);
     }
 }
 
 void LocalMembers::remove(const Key& key, pb::GroupMember::Reason reason) {
     Local local = std::move(members_.extract(key).mapped());
     if (local.subscription) {
-        free_feeds_.push_back(&local.subscription->feed());
-        free_feeds_.back()->restart(Index(UINT64_MAX));
         if (former_subscribers_.size() == kMaxFormerSubscribers) former_subscribers_.pop_front();
         former_subscribers_.push_back({local.member, local.subscription->acknowledged()});
     }
@@ -327,9 +318,9 @@ void LocalMembers::report_cut_while_resuming(const Key& key, Local& local) {
         return;
     local.resumption->set_is_cut_off(true);
     local.catch_up_index.reset();
-    pb::ServerFrame frame;
-    *frame.mutable_member_events()->mutable_ring() = *ring;
-    send(key, frame);
+    pb::MemberEvents events;
+    *events.mutable_ring() = *ring;
+    sender_.send(key, std::move(events));
 }
 
 void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMember& row) {
@@ -348,8 +339,7 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
     } else if (row.is_subscriber()) {
         cursors_.erase(row.name());
     }
-    pb::ServerFrame frame;
-    pb::MemberEvents& events = *frame.mutable_member_events();
+    pb::MemberEvents events;
     *events.mutable_joined() = row;
     events.set_max_write_bytes(options_.max_write_bytes);
     *events.mutable_point() = history_point(core_, Index(row.join_index()));
@@ -357,10 +347,11 @@ void LocalMembers::finish_join(const Key& key, Local& local, const pb::GroupMemb
         subscribe(local, {row, first, prior(first), {}, has_lost_position});
         // The gap accompanies the join, because a resumed subscriber could not request it.
         if (has_lost_position) local.subscription->add_events(events);
-        record_sent_events(local, events);
+        *events.mutable_point() = history_point(core_, local.subscription->sent_index());
+        record_sent_events(local);
         follow_ring(local);
     }
-    send(key, frame);
+    sender_.send(key, std::move(events));
 }
 
 // ---- Subscribers
@@ -383,42 +374,15 @@ void LocalMembers::subscribe(Local& local, Subscription::Start start) {
     if (const auto progress = roster_.find_progress(start.member);
         progress && find_row(start.member) && start.next < core_.first())
         start.next = std::max(start.next, next(*progress));
-    if (free_feeds_.empty()) {
-        const auto reader =
-            ports::Reader(uint64_t(ports::Reader::first_subscriber) + feeds_.size());
-        feeds_.push_back(
-            std::make_unique<DecidedEntryFeed>(cache_, ports_.ledger, 1 << 20, reader));
-        free_feeds_.push_back(feeds_.back().get());
-    }
-    local.subscription = std::make_unique<Subscription>(start, *free_feeds_.back(), cache_, roster_,
+    local.subscription = std::make_unique<Subscription>(start, readers_.acquire(), cache_, roster_,
                                                         core_, options_.redact);
-    free_feeds_.pop_back();
     last_acknowledged_ = std::max(last_acknowledged_, start.acknowledged);
 }
 
-void LocalMembers::send_events(const Key& key, Local& local) {
-    if (!local.subscription || !local.subscription->can_send() ||
-        ports_.clients.queued_bytes(key.first) >= kMaxSubscriberQueueBytes)
-        return;
-    pb::ServerFrame frame;
-    pb::MemberEvents& events = *frame.mutable_member_events();
-    if (local.subscription->add_events(events)) ports_.clock.wake_now();
-    if (events.events().empty() && !events.has_ring()) return;
-    record_sent_events(local, events);
-    send(key, frame);
-}
-
-void LocalMembers::record_sent_events(const Local& local, pb::MemberEvents& events) {
-    const Index sent = local.subscription->sent_index();
-    *events.mutable_point() = history_point(core_, sent);
+void LocalMembers::record_sent_events(const Local& local) {
     if (!local.member.keeps_position()) return;
     Cursor& cursor = cursors_[local.member.name()];
-    cursor.sent = std::max(cursor.sent, sent);
-}
-
-void LocalMembers::send(const Key& key, pb::ServerFrame& frame) {
-    frame.mutable_member_events()->set_id(key.second);
-    ports_.clients.send(key.first, key.second, frame);
+    cursor.sent = std::max(cursor.sent, local.subscription->sent_index());
 }
 
 std::vector<Index> LocalMembers::list_sent_indexes() const {
@@ -483,7 +447,9 @@ void LocalMembers::tick() {
     if (members_.empty() && departures_.empty() && cursors_.empty() &&
         roster_.table().members().empty())
         return;
-    for (const auto& feed : feeds_) feed->retry();
+    for (auto& [key, local] : members_) {
+        if (local.subscription) local.subscription->retry_read();
+    }
     is_review_due_ = is_report_due_ = true;
 }
 
@@ -502,7 +468,13 @@ void LocalMembers::flush() {
         }
     }
     if (has_subscribers()) {
-        for (auto& [key, local] : members_) send_events(key, local);
+        members_.serve([this](const Key& key, Local& local) {
+            if (!local.subscription) return;
+            if (auto events = sender_.collect_events(key, *local.subscription)) {
+                record_sent_events(local);
+                sender_.send(key, std::move(*events));
+            }
+        });
     }
     if (!std::exchange(is_report_due_, false)) return;
     pb::MemberReport report = make_report();

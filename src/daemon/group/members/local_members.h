@@ -8,8 +8,8 @@
 #include <memory>
 #include <optional>
 
+#include "daemon/group/members/event_sender.h"
 #include "daemon/group/members/ring_membership.h"
-#include "daemon/group/members/subscription.h"
 #include "daemon/group/ports.h"
 #include "proto/members.pb.h"
 
@@ -48,7 +48,7 @@ class LocalMembers {
     // Sends the events and the reports that are due. Must be called at the end of each batch.
     void flush();
 
-    bool has_subscribers() const { return feeds_.size() > free_feeds_.size(); }
+    bool has_subscribers() const { return readers_.is_in_use(); }
     // Returns whether a subscriber has acknowledged an event since the previous call.
     bool test_and_clear_progress() { return std::exchange(has_progress_, false); }
     // Returns the highest index that any subscriber has acknowledged.
@@ -63,8 +63,7 @@ class LocalMembers {
     std::vector<pb::Receipt> list_receipts(Index index) const;
 
   private:
-    // The session and the ID of a JoinRequest.
-    using Key = std::pair<uint64_t, uint64_t>;
+    using Key = StreamKey;
     struct Local {
         // The join index is 0 until the member has joined.
         pb::GroupMember member;
@@ -117,9 +116,7 @@ class LocalMembers {
     void finish_join(const Key& key, Local& local, const pb::GroupMember& row);
     void subscribe(Local& local, Subscription::Start start);
     pb::Reply describe_departure(const Local& local) const;
-    void send_events(const Key& key, Local& local);
-    void record_sent_events(const Local& local, pb::MemberEvents& events);
-    void send(const Key& key, pb::ServerFrame& frame);
+    void record_sent_events(const Local& local);
     // Forgets the member. Unless `reason` is NONE, the master is asked to remove it.
     void remove(const Key& key, pb::GroupMember::Reason reason);
     void end_request(const Key& key, pb::Reply reply,
@@ -134,15 +131,14 @@ class LocalMembers {
     const DecidedEntryCache& cache_;
     const Core& core_;
     const Ports ports_;
-    std::map<Key, Local> members_;
+    const EventSender sender_{core_, ports_};
+    FeedReaderPool readers_{ports_.ledger, ports::Reader::first_subscriber};
+    StreamTable<Local> members_;
     // By member ID.
     std::map<uint64_t, Departure> departures_;
     // By name.
     std::map<std::string, Cursor> cursors_;
     std::deque<FormerSubscriber> former_subscribers_;
-    // A feed is reused instead of destroyed, because a ledger read may still refer to it.
-    std::vector<std::unique_ptr<DecidedEntryFeed>> feeds_;
-    std::vector<DecidedEntryFeed*> free_feeds_;
     bool is_review_due_ = false;
     bool is_report_due_ = false;
     bool has_progress_ = false;

@@ -12,7 +12,7 @@ MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
     : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
       roster_(last_entry), keeper_(roster_, ring_, core, ports.clock),
       local_(connect(options.members), roster_, ring_, cache, core, ports),
-      observers_(options.members, local_, roster_, cache, core, ports),
+      listeners_(options.members, local_, roster_, cache, core, ports),
       receipts_(driver.traits().is_acknowledged_by_subscribers ? &local_ : nullptr, driver, core,
                 ports.clock, std::bind_front(&MemberService::send_receipts, this)),
       waits_(connect(options.waits), roster_, cache, core, ports),
@@ -34,7 +34,7 @@ AckWaits::Options MemberService::connect(AckWaits::Options options) {
 
 bool MemberService::handle_request(uint64_t session, const pb::Request& request) {
     if (request.join().member().is_observer()) {
-        observers_.start(session, request);
+        listeners_.start(session, request);
     } else if (request.has_join()) {
         local_.join(session, request);
     } else if (request.has_acks()) {
@@ -97,7 +97,7 @@ bool MemberService::handle_query_response(Token token, const Result<std::string>
 
 void MemberService::handle_session_closed(uint64_t session) {
     local_.handle_session_closed(session);
-    observers_.handle_session_closed(session);
+    listeners_.handle_session_closed(session);
     waits_.handle_session_closed(session);
     backlog_requests_.handle_session_closed(session);
 }
@@ -128,7 +128,7 @@ void MemberService::tick() {
     local_.tick();
     keeper_.tick();
     receipts_.tick();
-    observers_.tick();
+    listeners_.tick();
     waits_.tick();
 }
 
@@ -136,7 +136,7 @@ void MemberService::flush(Index next_index) {
     local_.flush();
     keeper_.flush(next_index);
     receipts_.flush();
-    observers_.flush();
+    listeners_.flush();
     waits_.flush();
     backlog_requests_.flush();
 }

@@ -7,7 +7,7 @@
 #include "daemon/group/members/backlogs.h"
 #include "daemon/group/members/local_members.h"
 #include "daemon/group/members/member_keeper.h"
-#include "daemon/group/members/observers.h"
+#include "daemon/group/members/listeners.h"
 #include "daemon/group/members/receipt_source.h"
 #include "proto/peer.pb.h"
 
@@ -38,7 +38,7 @@ class MemberService {
 
     void handle_update(uint64_t session, const pb::MemberUpdate& update) {
         local_.handle_update(session, update);
-        observers_.handle_update(session, update);
+        listeners_.handle_update(session, update);
     }
     void handle_session_closed(uint64_t session);
     void handle_master_change() { keeper_.handle_master_change(); }
@@ -60,7 +60,7 @@ class MemberService {
     void retain_backlogs();
     const Backlogs& backlogs() const { return backlogs_; }
 
-    bool has_subscribers() const { return local_.has_subscribers() || !observers_.empty(); }
+    bool has_subscribers() const { return local_.has_subscribers() || !listeners_.empty(); }
     // Returns this group's part of the reply to a CpgMembersRequest for `cpg_name`.
     std::vector<pb::GroupMember> list_cpg_members(const std::string& cpg_name) const;
     // Returns the longest time for which a client may rely on its membership without contact.
@@ -82,7 +82,7 @@ class MemberService {
     RingMembership ring_{roster_, core_};
     MemberKeeper keeper_;
     LocalMembers local_;
-    Observers observers_;
+    Listeners listeners_;
     ReceiptSource receipts_;
     AckWaits waits_;
     Backlogs backlogs_;

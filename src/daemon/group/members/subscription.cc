@@ -63,11 +63,11 @@ std::optional<pb::Receipt> AcknowledgedWrites::find_receipt(const pb::GroupMembe
     return receipt;
 }
 
-Subscription::Subscription(const Start& start, DecidedEntryFeed& feed,
+Subscription::Subscription(const Start& start, std::shared_ptr<FeedReader> reader,
                            const DecidedEntryCache& cache, const Roster& roster, const Core& core,
                            const Redactor& redact)
-    : start_(start), feed_(feed), cache_(cache), roster_(roster), core_(core), redact_(redact),
-      next_index_(start.next) {
+    : start_(start), feed_(cache, std::move(reader)), cache_(cache), roster_(roster), core_(core),
+      redact_(redact), next_index_(start.next) {
     const pb::RestoredBacklog& backlog = roster.table().restored();
     if (!start.skips_restored_events && !start.has_lost_position &&
         next_index_.value > backlog.after() && next_index_ <= backup_index_)
@@ -174,7 +174,7 @@ void Subscription::add_entry(pb::MemberEvents& frame, const Entry& entry) {
     event.set_fencing_number(entry.fencing_number);
     if (change) return void(*event.mutable_change() = std::move(*change));
     std::optional<std::string> redacted = redact_(entry.data);
-    redacted ? event.set_write(std::move(*redacted)) : event.set_write(entry.data);
+    event.set_write(redacted ? std::move(*redacted) : std::string(entry.data));
     if (!entry.stamp) return;
     event.set_node(entry.stamp->node.value);
     event.set_pid(entry.stamp->pid);

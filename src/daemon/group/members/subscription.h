@@ -64,9 +64,10 @@ class Subscription {
     // Returns the form of a write that clients may see, or nothing if it needs no change.
     using Redactor = std::function<std::optional<std::string>(std::string_view)>;
 
-    // Restarts `feed`. The references must outlive this object.
-    Subscription(const Start& start, DecidedEntryFeed& feed, const DecidedEntryCache& cache,
-                 const Roster& roster, const Core& core, const Redactor& redact);
+    // The references must outlive this object.
+    Subscription(const Start& start, std::shared_ptr<FeedReader> reader,
+                 const DecidedEntryCache& cache, const Roster& roster, const Core& core,
+                 const Redactor& redact);
 
     // Returns whether add_events() may have anything to add.
     bool can_send() const { return is_ring_due() || can_send_event(); }
@@ -91,7 +92,8 @@ class Subscription {
     // Returns whether the subscriber's own departure has been sent, which is its last event.
     bool has_sent_departure() const { return has_sent_departure_; }
     const AcknowledgedWrites& acknowledged() const { return acknowledged_; }
-    DecidedEntryFeed& feed() const { return feed_; }
+    // Permits another ledger read after one has failed.
+    void retry_read() { feed_.retry(); }
 
   private:
     struct SentEvent {
@@ -114,7 +116,7 @@ class Subscription {
     void add_restored_event(pb::MemberEvents& frame, pb::MemberEvents::Event&& event);
 
     const Start start_;
-    DecidedEntryFeed& feed_;
+    DecidedEntryFeed feed_;
     const DecidedEntryCache& cache_;
     const Roster& roster_;
     const Core& core_;

@@ -27,23 +27,22 @@ void DecidedEntryLoader::read(Index upto) {
 }
 
 void DecidedEntryLoader::handle_read(Result<std::vector<EntryPtr>>&& entries) {
-    Batch batch;
-    batch.entries = std::exchange(ready_entries_, {});
-    if (batch.entries.empty()) {
+    std::vector<DecidedEntry> batch = std::exchange(ready_entries_, {});
+    if (batch.empty()) {
         if (!entries || entries->empty()) {
             decoder_.reset();
-            batch.error = entries ? fmt::format("the ledger has no entry {}", next_read_index_)
-                                  : entries.error();
-            return finish(std::move(batch));
+            return finish(Error{entries
+                                    ? fmt::format("the ledger has no entry {}", next_read_index_)
+                                    : entries.error()});
         }
         for (const EntryPtr& e : *entries) decoder_->add(e);
         next_read_index_ = next(entries->back()->index);
-        batch.entries = decoder_->take_decided();
-        if (batch.entries.empty()) return read(job_.delivered.stored);
+        batch = decoder_->take_decided();
+        if (batch.empty()) return read(job_.delivered.stored);
     }
     // The caller gets the entries above `upto` from the cache.
-    while (!batch.entries.empty() && batch.entries.back().entry->index > job_.upto) {
-        batch.entries.pop_back();
+    while (!batch.empty() && batch.back().entry->index > job_.upto) {
+        batch.pop_back();
         decoder_.reset();
     }
     // Discard undecided entries that were read ahead, because they may be truncated before the next

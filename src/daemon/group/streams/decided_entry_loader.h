@@ -14,12 +14,8 @@ namespace assent {
 
 class DecidedEntryLoader {
   public:
-    struct Batch {
-        // Consecutive entries that start at the requested index. Not empty unless `error` is set.
-        std::vector<DecidedEntry> entries;
-        // The reason why the ledger could not be read, or empty on success.
-        std::string error;
-    };
+    // At least one entry. The entries are consecutive and start at the requested index.
+    using Batch = Result<std::vector<DecidedEntry>>;
     using DoneFn = std::function<void(Batch)>;
 
     DecidedEntryLoader(ports::Ledger& ledger, ports::Reader reader)

@@ -1,40 +1,50 @@
 #include "daemon/group/streams/feed.h"
 
-#include <utility>
+#include <iterator>
 
 namespace assent {
 
 void DecidedEntryFeed::restart(Index next) {
     next_index_ = next;
-    ready_entries_.clear();
-    ++generation_;
-    is_reading_ = false;
-    read_error_.clear();
+    buffer_.clear();
+    ticket_.reset();
+    reader_->abandon_unwanted_read();
+    retry();
+}
+
+DecidedEntryFeed::Range DecidedEntryFeed::peek() {
+    if (!buffer_.empty()) return {buffer_.begin(), buffer_.end()};
+    if (is_caught_up()) return {};
+    if (next_index_ >= cache_.first()) return {cache_.at(next_index_), cache_.end()};
+    if (!ticket_ && last_read_) ticket_ = reader_->enqueue([this] { read(); });
+    return {};
 }
 
 const DecidedEntry* DecidedEntryFeed::front() {
-    if (!ready_entries_.empty()) return &ready_entries_.front();
-    if (is_caught_up()) return nullptr;
-    if (next_index_ >= cache_.first()) return &*cache_.at(next_index_);
-    if (!is_reading_ && read_error_.empty()) read();
-    return nullptr;
+    const Range entries = peek();
+    return entries.empty() ? nullptr : &*entries.begin;
 }
 
-void DecidedEntryFeed::pop() {
-    next_index_ = next(next_index_);
-    if (!ready_entries_.empty()) ready_entries_.pop_front();
+void DecidedEntryFeed::pop(size_t count) {
+    next_index_ = Index(next_index_.value + count);
+    for (; count && !buffer_.empty(); --count) buffer_.pop_front();
 }
 
 void DecidedEntryFeed::read() {
-    is_reading_ = true;
-    loader_.load(next_index_, prior(cache_.first()), cache_.delivered(), read_bytes_,
-                 [this, generation = generation_](DecidedEntryLoader::Batch batch) {
-                     if (generation != generation_) return;
-                     is_reading_ = false;
-                     read_error_ = std::move(batch.error);
-                     for (DecidedEntry& decided : batch.entries)
-                         ready_entries_.push_back(std::move(decided));
-                 });
+    DecidedIndexes delivered = cache_.delivered();
+    if (options_.last_possible_cancel) delivered.stored = options_.last_possible_cancel();
+    // The callback has its own copy of `on_read`, because that function may destroy the feed.
+    const auto finish = [this, on_read = options_.on_read](DecidedEntryLoader::Batch batch) {
+        ticket_.reset();
+        if (batch) {
+            std::ranges::move(*batch, std::back_inserter(buffer_));
+        } else {
+            last_read_ = Error{batch.error()};
+        }
+        if (on_read) on_read();
+    };
+    reader_->loader().load(next_index_, prior(cache_.first()), delivered, options_.read_bytes,
+                           reader_->complete(finish));
 }
 
 }  // namespace assent

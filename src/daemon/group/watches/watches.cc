@@ -69,17 +69,23 @@ void Watches::start_watch(uint64_t session, const pb::Request& request) {
     const Key key(session, request.id());
     const Index from(request.watch().from());
     const ports::User user = ports_.clients.user_of(session);
-    const std::string refusal = check_limits(session, user);
+    const Result<void> admitted = check_limits(session, user);
     // Request IDs are unique within a session, so this creates a new watch.
     Watch& watch = watches_[key];
     watch.user = user.name;
     watch.number = ++last_watch_number_;
-    watch.next = from ? from : next(cache_.last());
     watch.window =
         request.watch().window_bytes()
             ? std::min<uint64_t>(request.watch().window_bytes(), options_.max_window_bytes)
             : options_.window_bytes;
-    if (!refusal.empty()) return end_watch(key, pb::BUSY, refusal);
+    if (!admitted) return end_watch(key, pb::BUSY, admitted.error());
+    const Index first = from ? from : next(cache_.last());
+    const uint64_t min_read_bytes = std::min<uint64_t>(options_.read_bytes, 4096);
+    watch.feed.emplace(cache_, reader_,
+                       FeedOptions{first,
+                                   std::clamp(watch.window, min_read_bytes, options_.read_bytes),
+                                   [this] { return last_possible_cancel(); },
+                                   [this, key, &watch] { handle_read(key, watch); }});
     needs_flush_ = true;
     watch.wants_history_points = request.watch().has_after();
     watch.resume_point = request.watch().after();
@@ -102,7 +108,7 @@ void Watches::start_watch(uint64_t session, const pb::Request& request) {
 // Reports where the watch starts, so that the client can resume from there if it loses its session
 // before the first write.
 void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
-    const Index start = std::min(prior(watch.next), cache_.last());
+    const Index start = std::min(prior(watch.next()), cache_.last());
     pb::Watched watched;
     if (watch.wants_history_points)
         *watched.mutable_point() = with_cluster_id(history_point(core_, start));
@@ -159,22 +165,20 @@ void Watches::verify_resume_points() {
 // that it cancels. If a backup contained a write but not its outcome, the restored cluster decides
 // the write again. The resume point covers every CANCEL that the watch has relied on, so a later
 // CANCEL of a reported write is a contradiction.
-void Watches::read_cancels(const Key& key, const Watch& watch) {
-    ports_.ledger.read(ports::Reader::watchers, watch.cancel_check_index, last_possible_cancel(),
-                       kCancelCheckBytes,
-                       [this, key, number = watch.number](Result<std::vector<EntryPtr>>&& entries) {
-                           is_reading_ = false;
-                           check_cancels(key, number, entries);
-                           read();
-                       });
+void Watches::read_cancels(const Key& key, Watch& watch) {
+    if (watch.cancel_check_ticket) return;
+    watch.cancel_check_ticket = reader_->enqueue([this, key, &watch] {
+        const auto check = [this, key, &watch](const Result<std::vector<EntryPtr>>& entries) {
+            check_cancels(key, watch, entries);
+        };
+        ports_.ledger.read(ports::Reader::watchers, watch.cancel_check_index,
+                           last_possible_cancel(), kCancelCheckBytes, reader_->complete(check));
+    });
 }
 
-void Watches::check_cancels(const Key& key, uint64_t number,
+void Watches::check_cancels(const Key& key, Watch& watch,
                             const Result<std::vector<EntryPtr>>& entries) {
-    const auto found = watches_.find(key);
-    if (found == watches_.end() || found->second.number != number) return;
-    Watch& watch = found->second;
-    watch.is_read_pending = false;
+    watch.cancel_check_ticket.reset();
     if (!entries) return handle_read_error(key, watch, entries.error());
     if (entries->empty())
         return handle_read_error(key, watch,
@@ -184,13 +188,14 @@ void Watches::check_cancels(const Key& key, uint64_t number,
     needs_flush_ = true;
     for (const EntryPtr& entry : *entries) {
         const Index cancelled = entry->kind == EntryKind::cancel ? entry->cancel.index : Index();
-        const bool cancels_reported_write = cancelled >= watch.seen_from && cancelled < watch.next;
+        const bool cancels_reported_write =
+            cancelled >= watch.seen_from && cancelled < watch.next();
         const bool history_differs = entry->index == next(watch.horizon.index) &&
                                      !extends_digest(watch.resume_point.digest(), *entry);
         if (cancels_reported_write || history_differs) return end_watch_on_history_change(key);
         // Once an entry announces that the reported writes are decided, no later CANCEL can refer
         // to them.
-        if (next(entry->announced.confirm) >= watch.next) {
+        if (next(entry->announced.confirm) >= watch.next()) {
             watch.cancel_check_index = Index();
             return;
         }
@@ -231,21 +236,19 @@ void Watches::end_watch_on_history_change(const Key& key) {
                     found->second.resume_point.index()));
 }
 
-std::string Watches::check_limits(uint64_t session, const ports::User& user) const {
+Result<void> Watches::check_limits(uint64_t session, const ports::User& user) const {
     const auto describe_usage = [](const std::string& owner, size_t watches) {
         return fmt::format("{} already has {} watches on this group", owner, watches);
     };
     if (watches_.size() >= options_.max_watches - (user.is_trusted ? 0 : options_.reserved_watches))
-        return describe_usage("this node", watches_.size()) + "; try again";
-    const auto first = watches_.lower_bound({session, 0});
-    const auto last = watches_.lower_bound({session + 1, 0});
-    if (size_t(std::distance(first, last)) >= options_.max_watches_per_session)
-        return describe_usage("this session", options_.max_watches_per_session);
+        return Error{describe_usage("this node", watches_.size()) + "; try again"};
+    if (watches_.list_session_keys(session).size() >= options_.max_watches_per_session)
+        return Error{describe_usage("this session", options_.max_watches_per_session)};
     const auto belongs_to_user = [&](const auto& watch) { return watch.second.user == user.name; };
     if (!user.is_trusted && size_t(std::count_if(watches_.begin(), watches_.end(),
                                                  belongs_to_user)) >= options_.max_watches_per_user)
-        return describe_usage(user.name, options_.max_watches_per_user) +
-               ", which is the limit per user: stop some of them, or try again later";
+        return Error{describe_usage(user.name, options_.max_watches_per_user) +
+                     ", which is the limit per user: stop some of them, or try again later"};
     return {};
 }
 
@@ -269,9 +272,7 @@ void Watches::stop(uint64_t session, const pb::WatchStop& stop) {
 }
 
 void Watches::end_watch(const Key& key, pb::Code code, const std::string& reason) {
-    const auto found = watches_.find(key);
-    if (found == watches_.end()) return;
-    remove_watch(found);
+    if (!watches_.erase(key)) return;
     pb::Reply reply;
     reply.set_id(key.second);
     reply.set_code(code);
@@ -280,12 +281,8 @@ void Watches::end_watch(const Key& key, pb::Code code, const std::string& reason
 }
 
 void Watches::on_session_closed(uint64_t session) {
-    for (auto it = watches_.lower_bound({session, 0});
-         it != watches_.end() && it->first.first == session;)
-        remove_watch(it++);
+    for (const Key& key : watches_.list_session_keys(session)) watches_.erase(key);
 }
-
-void Watches::remove_watch(WatchTable::iterator watch) { watches_.erase(watch); }
 
 // ---- Keys that were deleted with their leases
 
@@ -305,9 +302,9 @@ bool Watches::has_unreported_keys(const Watch& watch, const DecidedEntry& decide
 }
 
 bool Watches::is_waiting_for_keys(const Watch& watch) const {
-    return watch.keys.index == watch.next && !watch.keys.is_done &&
+    return watch.keys.index == watch.next() && !watch.keys.is_done &&
            stalled_ticks_ < options_.max_stalled_ticks &&
-           deleted_keys_.state_at(watch.next) == DeletedKeys::State::pending;
+           deleted_keys_.state_at(watch.next()) == DeletedKeys::State::pending;
 }
 
 // Sends one frame with keys that `entry` deleted, and returns the frame's cost. Sends nothing while
@@ -363,23 +360,14 @@ void Watches::tick() {
     }
 }
 
-// Serves the watches in round-robin order with a budget, so that a watch with a large backlog
-// delays neither the other watches nor the event loop.
 void Watches::flush() {
     if (!std::exchange(needs_flush_, false)) return;
     verify_resume_points();
-    uint64_t budget = options_.batch_bytes;
-    size_t frames = options_.max_frames_per_batch;
-    for (size_t n = watches_.size(); n > 0 && budget > 0 && frames > 0; --n) {
-        auto it = watches_.upper_bound(last_served_key_);
-        if (it == watches_.end()) it = watches_.begin();
-        last_served_key_ = it->first;
-        const uint64_t used = advance(it->first, it->second, budget);
-        budget -= std::min(budget, used);
-        frames -= used > 0;
-    }
+    const bool has_served_all =
+        watches_.serve(std::bind_front(&Watches::advance, this),
+                       {options_.batch_bytes, options_.max_frames_per_batch});
     encoded_frames_.clear();
-    if (budget > 0 && frames > 0) return;
+    if (has_served_all) return;
     needs_flush_ = true;
     ports_.clock.wake_now();
 }
@@ -393,37 +381,35 @@ bool Watches::has_room(const Key& key, const Watch& watch) const {
 uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
     uint64_t used = 0;
     if (watch.cancel_check_index) {
-        if (!watch.is_verified || prior(watch.next) > cache_.last()) return 0;
+        if (!watch.is_verified || prior(watch.next()) > cache_.last()) return 0;
         if (watch.cancel_check_index <= last_possible_cancel()) {
-            request_read(key, watch);
+            read_cancels(key, watch);
             return 0;
         }
         watch.cancel_check_index = Index();
     }
-    while (watch.is_verified && used < budget && watch.next <= cache_.last() &&
+    while (watch.is_verified && used < budget && watch.next() <= cache_.last() &&
            has_room(key, watch)) {
         if (is_waiting_for_keys(watch)) {
             any_waiting_for_keys_ = true;
             break;
         }
-        if (watch.next >= cache_.first()) {
-            used += send_frame(key, watch, cache_.at(watch.next), cache_.end());
-            continue;
-        }
-        request_read(key, watch);
-        break;
+        const DecidedEntryFeed::Range entries = watch.feed->peek();
+        if (entries.empty()) break;
+        used += send_frame(key, watch, entries);
     }
     return used;
 }
 
 // Sends one frame and returns its cost. The frame covers either deleted keys or at least one
 // decided entry.
-template <typename It> uint64_t Watches::send_frame(const Key& key, Watch& watch, It from, It end) {
+uint64_t Watches::send_frame(const Key& key, Watch& watch, DecidedEntryFeed::Range entries) {
+    const auto [from, end] = entries;
     if (has_unreported_keys(watch, *from)) return send_deleted_keys(key, watch, *from->entry);
     const uint64_t available_bytes =
         std::min(options_.frame_bytes, watch.window - std::min(watch.window, watch.unacked_bytes));
     uint64_t bytes = 0;
-    It upto = from;
+    auto upto = from;
     for (; upto != end; ++upto) {
         const uint64_t entry_cost = window_cost(*upto);
         if (upto != from &&
@@ -433,20 +419,22 @@ template <typename It> uint64_t Watches::send_frame(const Key& key, Watch& watch
         if (upto->cancel) extend_horizon(watch.horizon, *upto->cancel);
     }
     extend_horizon(watch.horizon, *std::prev(upto)->entry);
-    watch.next = next(std::prev(upto)->entry->index);
-    return send(key, watch,
-                encode(from, upto, watch.wants_history_points ? watch.horizon : Position()), bytes);
+    const auto watched =
+        encode({from, upto}, watch.wants_history_points ? watch.horizon : Position());
+    watch.feed->pop(size_t(upto - from));
+    return send(key, watch, watched, bytes);
 }
 
-template <typename It>
-std::shared_ptr<const std::string> Watches::encode(It from, It end, const Position& point) {
+std::shared_ptr<const std::string> Watches::encode(DecidedEntryFeed::Range entries,
+                                                   const Position& point) {
+    const auto [from, end] = entries;
     const Index first = from->entry->index;
     const Index last = std::prev(end)->entry->index;
     for (const EncodedFrame& e : encoded_frames_) {
         if (e.from == first && e.upto == last && e.point == point.index) return e.watched;
     }
     pb::Watched watched;
-    for (It v = from; v != end; ++v) {
+    for (auto v = from; v != end; ++v) {
         if (window_cost(*v)) add_write(watched, *v->entry);
         if (v->entry->kind == EntryKind::members) add_change(watched, *v->entry);
     }
@@ -461,67 +449,40 @@ std::shared_ptr<const std::string> Watches::encode(It from, It end, const Positi
 uint64_t Watches::send(const Key& key, Watch& watch,
                        const std::shared_ptr<const std::string>& watched, uint64_t bytes) {
     bytes += kFrameCost;
-    watch.unacked_frames.push_back({prior(watch.next), bytes});
+    watch.unacked_frames.push_back({prior(watch.next()), bytes});
     watch.unacked_bytes += bytes;
     ports_.clients.send(key.first, key.second, watched);
     return bytes;
 }
 
-// ---- Reading from the ledger, for one watch at a time
+// ---- Entries that were read from the ledger
 
-void Watches::request_read(const Key& key, Watch& watch) {
-    if (!std::exchange(watch.is_read_pending, true)) read_queue_.push_back(key);
-    read();
-}
-
-void Watches::read() {
-    while (!is_reading_ && !read_queue_.empty()) {
-        const Key key = read_queue_.front();
-        read_queue_.pop_front();
-        const auto found = watches_.find(key);
-        if (found == watches_.end() || !found->second.is_read_pending) continue;
-        const Watch& watch = found->second;
-        is_reading_ = true;
-        if (watch.cancel_check_index) return read_cancels(key, watch);
-        const DecidedIndexes delivered{cache_.last(), last_possible_cancel()};
-        loader_.load(watch.next, prior(cache_.first()), delivered,
-                     std::clamp(watch.window, std::min<uint64_t>(options_.read_bytes, 4096),
-                                options_.read_bytes),
-                     [this, key, number = watch.number](const DecidedEntryLoader::Batch& batch) {
-                         is_reading_ = false;
-                         handle_read(key, number, batch);
-                         read();
-                     });
+void Watches::handle_read(const Key& key, Watch& watch) {
+    DecidedEntryFeed& feed = *watch.feed;
+    if (const Result<void> read = feed.last_read(); !read) {
+        feed.retry();
+        return handle_read_error(key, watch, read.error());
     }
-}
-
-void Watches::handle_read(const Key& key, uint64_t number, const DecidedEntryLoader::Batch& batch) {
-    const auto found = watches_.find(key);
-    if (found == watches_.end() || found->second.number != number) return;
-    Watch& watch = found->second;
-    watch.is_read_pending = false;
-    if (!batch.error.empty()) return handle_read_error(key, watch, batch.error);
     watch.read_failure_count = 0;
-    // Entries that do not fit into the window are discarded and read again later.
-    const Index first = batch.entries.front().entry->index;
     // The core keeps only the most recent digests, so an older digest is verified against the entry
     // that follows it.
-    const uint64_t successor_offset = watch.resume_point.index() + 1 - first.value;
-    if (successor_offset < batch.entries.size() &&
-        !extends_digest(watch.resume_point.digest(), *batch.entries[successor_offset].entry))
+    const auto [first, end] = feed.peek();
+    const uint64_t successor_offset = watch.resume_point.index() + 1 - watch.next().value;
+    if (successor_offset < uint64_t(end - first) &&
+        !extends_digest(watch.resume_point.digest(),
+                        *first[std::ptrdiff_t(successor_offset)].entry))
         return end_watch_on_history_change(key);
-    while (has_room(key, watch) && !is_waiting_for_keys(watch) &&
-           watch.next <= batch.entries.back().entry->index)
-        send_frame(key, watch,
-                   batch.entries.begin() + std::ptrdiff_t(watch.next.value - first.value),
-                   batch.entries.end());
+    while (has_room(key, watch) && !is_waiting_for_keys(watch) && feed.has_buffered_entries())
+        send_frame(key, watch, feed.peek());
+    // Entries that do not fit into the window are read again later.
+    feed.discard_buffer();
     needs_flush_ = true;
 }
 
 // A read can fail temporarily while the end of the ledger is being truncated, so it is retried on
 // the following ticks.
 void Watches::handle_read_error(const Key& key, Watch& watch, const std::string& error) {
-    if (watch.next < core_.first()) {
+    if (watch.next() < core_.first()) {
         return end_watch(
             key, pb::NO_SUCH_KEY,
             fmt::format("this node's ledger begins at index {}: read the current state, and start "

@@ -14,8 +14,8 @@
 
 #include "daemon/group/core.h"
 #include "daemon/group/history.h"
-#include "daemon/group/streams/decided_entry_cache.h"
-#include "daemon/group/streams/decided_entry_loader.h"
+#include "daemon/group/streams/feed.h"
+#include "daemon/group/streams/stream_table.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/watches/deleted_keys.h"
 
@@ -48,8 +48,7 @@ struct WatchOptions {
     // watchers do not delay writes.
     uint64_t batch_bytes = 512 << 10;
     size_t max_frames_per_batch = 16;
-    // No frames are added while at least this many bytes are queued for the session.
-    size_t max_session_queue_bytes = 1 << 20;
+    size_t max_session_queue_bytes = kMaxStreamQueueBytes;
 };
 
 class Watches {
@@ -58,7 +57,7 @@ class Watches {
     Watches(const WatchOptions& options, ApplicationDriver& driver, const DecidedEntryCache& cache,
             const Ports& ports, const Core& core)
         : options_(options), driver_(driver), cache_(cache), ports_(ports), core_(core),
-          loader_(ports.ledger, ports::Reader::watchers),
+          reader_(std::make_shared<FeedReader>(ports.ledger, ports::Reader::watchers)),
           deleted_keys_(driver.durable_applied(), options.deleted_keys_bytes) {}
 
     bool empty() const { return watches_.empty(); }
@@ -82,7 +81,7 @@ class Watches {
     void tick();
 
   private:
-    using Key = std::pair<uint64_t, uint64_t>;  // session and request
+    using Key = StreamKey;
     struct SentFrame {
         Index upto;
         uint64_t bytes;
@@ -96,15 +95,14 @@ class Watches {
     };
     struct Watch {
         std::string user;
-        // Distinguishes this watch from an earlier one with the same key.
+        // The watches are numbered in the order in which they start.
         uint64_t number = 0;
-        // The index of the next entry to send.
-        Index next;
+        // Set unless the watch is being refused.
+        std::optional<DecidedEntryFeed> feed;
         uint64_t window = 0;
         // The frames that were sent but not acknowledged yet.
         std::deque<SentFrame> unacked_frames;
         uint64_t unacked_bytes = 0;
-        bool is_read_pending = false;
         // The number of consecutive failed ledger reads.
         unsigned read_failure_count = 0;
         bool wants_history_points = false;
@@ -120,10 +118,13 @@ class Watches {
         // The next entry to check for a CANCEL of a reported write, or 0 if the check is complete.
         // Nothing is sent until the check is complete.
         Index cancel_check_index;
+        FeedReader::Ticket cancel_check_ticket;
         bool wants_deleted_keys = false;
         KeyCursor keys;
+
+        // Returns the index of the next entry to send.
+        Index next() const { return feed->next_index(); }
     };
-    using WatchTable = std::map<Key, Watch>;
     // A frame that was encoded in the current batch and can be reused for watches at the same
     // position.
     struct EncodedFrame {
@@ -134,14 +135,13 @@ class Watches {
     };
 
     void add_write(pb::Watched& watched, const Entry& entry);
-    std::string check_limits(uint64_t session, const ports::User& user) const;
+    Result<void> check_limits(uint64_t session, const ports::User& user) const;
     void send_start(const Key& key, Watch& watch, bool point_only);
     pb::HistoryPoint with_cluster_id(pb::HistoryPoint point) const;
     HistoryMatch match_resume_point(const Watch& watch) const;
     void verify_resume_points();
-    void read_cancels(const Key& key, const Watch& watch);
-    void check_cancels(const Key& key, uint64_t number,
-                       const Result<std::vector<EntryPtr>>& entries);
+    void read_cancels(const Key& key, Watch& watch);
+    void check_cancels(const Key& key, Watch& watch, const Result<std::vector<EntryPtr>>& entries);
     Index last_possible_cancel() const;
     bool has_unreported_keys(const Watch& watch, const DecidedEntry& decided) const;
     bool is_waiting_for_keys(const Watch& watch) const;
@@ -149,40 +149,34 @@ class Watches {
     void end_watch_on_history_change(const Key& key);
     bool has_room(const Key& key, const Watch& watch) const;
     uint64_t advance(const Key& key, Watch& watch, uint64_t budget);
-    template <typename It> uint64_t send_frame(const Key& key, Watch& watch, It from, It end);
-    template <typename It>
-    std::shared_ptr<const std::string> encode(It from, It end, const Position& point);
+    uint64_t send_frame(const Key& key, Watch& watch, DecidedEntryFeed::Range entries);
+    std::shared_ptr<const std::string> encode(DecidedEntryFeed::Range entries,
+                                              const Position& point);
     uint64_t send(const Key& key, Watch& watch, const std::shared_ptr<const std::string>& watched,
                   uint64_t bytes);
-    void request_read(const Key& key, Watch& watch);
-    void read();
-    void handle_read(const Key& key, uint64_t number, const DecidedEntryLoader::Batch& batch);
+    void handle_read(const Key& key, Watch& watch);
     void handle_read_error(const Key& key, Watch& watch, const std::string& error);
     void end_watch(const Key& key, pb::Code code, const std::string& reason);
-    void remove_watch(WatchTable::iterator watch);
 
     const WatchOptions options_;
     ApplicationDriver& driver_;
     const DecidedEntryCache& cache_;
     const Ports ports_;
     const Core& core_;
-    WatchTable watches_;
+    // All watches share one reader, so that only one of them buffers entries at a time.
+    const std::shared_ptr<FeedReader> reader_;
+    StreamTable<Watch> watches_;
     // A direct-mapped cache of client secrets and their hashes.
     std::array<std::pair<uint64_t, uint64_t>, 256> client_hashes_{};
-    // The watch that was served last in the round-robin order.
-    Key last_served_key_;
     uint64_t last_watch_number_ = 0;
     bool needs_flush_ = false;
     // The frames that were encoded in the current batch.
     std::vector<EncodedFrame> encoded_frames_;
-    std::deque<Key> read_queue_;
-    bool is_reading_ = false;
     // The number of the newest watch that existed when the HistoryEndRequest in flight was sent, or
     // 0 if no request is in flight.
     uint64_t last_watch_at_history_request_ = 0;
     int64_t next_history_request_us_ = 0;
     bool has_unverified_watches_ = false;
-    DecidedEntryLoader loader_;
     DeletedKeys deleted_keys_;
     bool any_waiting_for_keys_ = false;
     unsigned stalled_ticks_ = 0;

@@ -16,11 +16,13 @@ class Feed : public testing::Test {
     FakeEnvironment environment_;
     uint64_t kept_bytes_ = 8 << 20;
     uint64_t read_bytes_ = 1 << 20;
+    const std::shared_ptr<FeedReader> reader_ =
+        std::make_shared<FeedReader>(environment_, ports::Reader::application);
     std::unique_ptr<DecidedEntryFeed> feed_;
 
     void open() {
-        feed_ = std::make_unique<DecidedEntryFeed>(environment_.cache(kept_bytes_), environment_,
-                                                   read_bytes_);
+        feed_ = std::make_unique<DecidedEntryFeed>(environment_.cache(kept_bytes_), reader_,
+                                                   FeedOptions{.read_bytes = read_bytes_});
     }
     // Consumes all available entries. The result "4 5x" means that 4 is confirmed and 5 is
     // cancelled.
@@ -28,7 +30,7 @@ class Feed : public testing::Test {
         std::string out;
         while (!feed_->is_caught_up()) {
             const DecidedEntry* v = feed_->front();
-            if (!v && !feed_->read_error().empty()) return out + feed_->read_error();
+            if (!v && !feed_->last_read()) return out + feed_->last_read().error();
             if (!v) {
                 EXPECT_TRUE(environment_.finish_reads());
                 continue;
@@ -52,6 +54,20 @@ TEST_F(Feed, ReadsFromLedgerAfterRestart) {
     EXPECT_TRUE(feed_->is_behind());
     EXPECT_EQ(drain(), "3 4x 5 6");
     EXPECT_EQ(feed_->front(), nullptr);
+}
+
+TEST_F(Feed, SharedReaderServesFeedsInTurnAndSurvivesTheirDestruction) {
+    for (uint64_t i = 1; i <= 3; ++i) environment_.ledger.push_back(write_at(i));
+    environment_.delivered = {Index(3), Index(3)};
+    open();
+    std::optional<DecidedEntryFeed> reading, queued;
+    EXPECT_EQ(reading.emplace(environment_.cache(), reader_).front(), nullptr);
+    EXPECT_EQ(queued.emplace(environment_.cache(), reader_).front(), nullptr);
+    EXPECT_EQ(feed_->front(), nullptr);
+    reading.reset();
+    queued.reset();
+    EXPECT_EQ(drain(), "1 2 3");
+    EXPECT_EQ(environment_.reads, 2u) << "the queued feed's read must not start";
 }
 
 TEST_F(Feed, IgnoresCancelAboveStoredIndex) {

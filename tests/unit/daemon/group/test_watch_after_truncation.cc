@@ -15,7 +15,7 @@ struct LoaderEnvironment : FakeEnvironment {
         std::string joined;
         loader.load(Index(from), Index(last), {Index(last), Index(stored)}, 1 << 20,
                     [&](DecidedEntryLoader::Batch batch) {
-                        for (const DecidedEntry& decided : batch.entries)
+                        for (const DecidedEntry& decided : *batch)
                             joined += (joined.empty() ? "" : " ") + decided.entry->data;
                     });
         while (finish_reads()) continue;

@@ -1,4 +1,4 @@
-// Streams a group's events to clients that are not members (rule R28). An observer affects neither
+// Streams a group's events to clients that are not members (rule R28). A listener affects neither
 // the ledger, nor a position, nor a receipt.
 #pragma once
 
@@ -6,10 +6,10 @@
 
 namespace assent {
 
-class Observers {
+class Listeners {
   public:
     // The objects that the references and `ports` refer to must outlive this object.
-    Observers(LocalMembers::Options options, const LocalMembers& members, const Roster& roster,
+    Listeners(LocalMembers::Options options, const LocalMembers& members, const Roster& roster,
               const DecidedEntryCache& cache, const Core& core, const Ports& ports)
         : options_(std::move(options)), members_(members), roster_(roster), cache_(cache),
           core_(core), ports_(ports) {}
@@ -22,24 +22,11 @@ class Observers {
     void tick();
     // Sends the events that are due. Must be called at the end of each batch.
     void flush();
-    bool empty() const;
+    bool empty() const { return streams_.empty(); }
 
   private:
-    // A slot is reused instead of destroyed, because a ledger read may still refer to its feed.
-    struct Slot {
-        std::unique_ptr<DecidedEntryFeed> feed;
-        // Null while the slot is free.
-        std::unique_ptr<Subscription> subscription{};
-        uint64_t session = 0;
-        uint64_t request = 0;
-
-        void release();
-    };
-    // Returns a refusal, or nothing if the observer has started.
+    // Returns a refusal, or nothing if the listener has started.
     std::optional<pb::Reply> try_start(uint64_t session, const pb::Request& request);
-    // Returns null if the limit is reached.
-    Slot* allocate_slot();
-    void send(const Slot& slot, pb::MemberEvents events);
 
     const LocalMembers::Options options_;
     const LocalMembers& members_;
@@ -47,7 +34,9 @@ class Observers {
     const DecidedEntryCache& cache_;
     const Core& core_;
     const Ports ports_;
-    std::deque<Slot> slots_;
+    const EventSender sender_{core_, ports_};
+    FeedReaderPool readers_{ports_.ledger, ports::Reader::first_listener};
+    StreamTable<Subscription> streams_;
 };
 
 }  // namespace assent
