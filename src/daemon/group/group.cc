@@ -605,8 +605,7 @@ void Group::on_restore_message(NodeId from, const std::string& bytes) {
 }
 
 std::optional<pb::LeaseHolders> Group::list_holders() const {
-    if (!applied() || driver_->status().state == AppState::absent ||
-        !driver_->explain_invalid_state().empty())
+    if (!applied() || driver_->status().state == AppState::absent || !driver_->check_state())
         return std::nullopt;
     pb::LeaseHolders holders = driver_->list_holders();
     const uint64_t longest_ms =

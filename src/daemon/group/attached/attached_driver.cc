@@ -251,10 +251,11 @@ void AttachedDriver::handle_message(uint64_t session, const pb::FromApplication&
         attachment_->lease->record_clocks(message.pong().clock_us(), ports_.clock.now());
     // Responses that are based on an invalid store are ignored.
     if (store_.is_invalid() && !is_snapshot_message(message) && !message.has_pong()) return;
-    const std::string violation = is_snapshot_message(message)
-                                      ? handle_snapshot_message(message)
-                                      : socket().handle_message(message, ports_.clock.raw_us());
-    if (violation.empty()) return;
+    const Result<void> handled = is_snapshot_message(message)
+                                     ? handle_snapshot_message(message)
+                                     : socket().handle_message(message, ports_.clock.raw_us());
+    if (handled) return;
+    const std::string& violation = handled.error();
     ASSENT_ERROR("group {}: disconnecting the application ({}) because of a protocol violation: {}",
                  group_, attachment_->process.name, violation);
     end_session(false);
@@ -279,10 +280,10 @@ void AttachedDriver::set_role(bool is_master, Epoch epoch) {
 // that has outlived the daemon continues to serve a state that has not moved backwards.
 void AttachedDriver::send_validity_if_known() {
     if (!is_active()) return;
-    const std::string invalid_reason = explain_invalid_state();
-    if (!invalid_reason.empty() ||
-        (attachment_->is_announced && socket().applied() >= replay_end_index_))
-        socket().send_validity(invalid_reason);
+    if (const Result<void> valid = check_state(); !valid)
+        return socket().send_validity(valid.error());
+    if (attachment_->is_announced && socket().applied() >= replay_end_index_)
+        socket().send_validity("");
 }
 
 bool AttachedDriver::is_in_current_epoch(Index index) const {

@@ -31,40 +31,40 @@ std::string list_replicas(const WriteProgressByNode& replicas, pb::WriteProgress
     return fmt::format("{}", fmt::join(names, ", "));
 }
 
-// Returns why the replicas may have applied the write, or an empty string if none has.
-std::string explain_possible_application(const WriteProgressByNode& replicas) {
+// Returns an error if a replica may have applied the write.
+Result<void> check_unapplied(const WriteProgressByNode& replicas) {
     using Progress = pb::WriteProgress;
     if (const std::string nodes = list_replicas(replicas, Progress::APPLIED); !nodes.empty()) {
-        return fmt::format(
+        return Error{fmt::format(
             "the write has been applied on {}. Keep the write by running 'assentctl backup --stale "
             "DIRECTORY' there, and 'assentctl repair replica' on each node whose application has "
             "stopped",
-            nodes);
+            nodes)};
     }
     if (const std::string nodes = list_replicas(replicas, Progress::IN_PROGRESS); !nodes.empty()) {
-        return fmt::format(
+        return Error{fmt::format(
             "the application on {} is still running and may complete the write. Wait for it, or "
             "kill it if it hangs, and try again",
-            nodes);
+            nodes)};
     }
     if (const std::string nodes = list_replicas(replicas, Progress::POSSIBLY_APPLIED);
         !nodes.empty()) {
-        return fmt::format(
+        return Error{fmt::format(
             "the application on {} may have applied the write. Start it, so that it reports its "
             "state, and try again if it stops at that write",
-            nodes);
+            nodes)};
     }
     if (const std::string nodes = list_replicas(replicas, Progress::UNREACHABLE); !nodes.empty()) {
-        return fmt::format(
+        return Error{fmt::format(
             "assentd on {} did not respond, so its application may have applied the write. Start "
             "that assentd and try again",
-            nodes);
+            nodes)};
     }
     return {};
 }
 
-// Returns why `target` does not seem to be the cause of the failure, or an empty string.
-std::string explain_wrong_target(WriteStep target, const WriteProgressByNode& replicas) {
+// Returns an error if `target` does not seem to be the cause of the failure.
+Result<void> check_target(WriteStep target, const WriteProgressByNode& replicas) {
     std::string reason = fmt::format("no application has stopped at {}", to_string(target));
     std::string hint = "'assentctl status' names the write at which an application has stopped";
     for (const auto& [node, progress] : replicas) {
@@ -74,13 +74,13 @@ std::string explain_wrong_target(WriteStep target, const WriteProgressByNode& re
             hint =
                 fmt::format("The application on node {} has stopped at {}", node, to_string(stop));
     }
-    return reason + ". " + hint;
+    return Error{reason + ". " + hint};
 }
 
 }  // namespace
 
 pb::Reply check_skip_request(const pb::SkipRequest& request, const WriteProgressByNode& replicas) {
-    const std::string reason = explain_possible_application(replicas);
+    const Result<void> unapplied = check_unapplied(replicas);
     const bool has_usable_state = std::ranges::any_of(replicas, [](const auto& replica) {
         const pb::WriteProgress& progress = replica.second;
         return progress.can_replay() && (progress.state() == pb::WriteProgress::NOT_APPLIED ||
@@ -90,19 +90,18 @@ pb::Reply check_skip_request(const pb::SkipRequest& request, const WriteProgress
         return make_skip_refusal(
             pb::OTHER_ERROR,
             fmt::format("no replica is known to have stopped before index {}, so a skip "
-                        "could leave the group without a valid state{}{}",
-                        request.index(), reason.empty() ? "" : ": ", reason));
+                        "could leave the group without a valid state{}",
+                        request.index(), unapplied ? "" : ": " + unapplied.error()));
     }
     if (request.force()) return {};
-    if (!reason.empty()) {
+    if (!unapplied) {
         return make_skip_refusal(pb::NEEDS_FORCE,
-                                 reason +
+                                 unapplied.error() +
                                      ". With --force, the write is skipped anyway, and every state "
                                      "that contains it is discarded");
     }
-    const std::string mistake =
-        explain_wrong_target({Index(request.index()), request.step()}, replicas);
-    return mistake.empty() ? pb::Reply() : make_skip_refusal(pb::NEEDS_FORCE, mistake);
+    const Result<void> target = check_target({Index(request.index()), request.step()}, replicas);
+    return target ? pb::Reply() : make_skip_refusal(pb::NEEDS_FORCE, target.error());
 }
 
 void SkipPoll::start(uint64_t session, pb::Request&& request) {

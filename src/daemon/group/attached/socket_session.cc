@@ -265,39 +265,36 @@ void SocketSession::send_validity(const std::string& invalid_reason) {
 
 // ---- Messages from the application
 
-std::string SocketSession::handle_message(const pb::FromApplication& message, int64_t now_us) {
-    std::string violation;
+Result<void> SocketSession::handle_message(const pb::FromApplication& message, int64_t now_us) {
+    Result<void> result;
     switch (message.what_case()) {
-        case pb::FromApplication::kAccept: violation = handle_message(message.accept()); break;
-        case pb::FromApplication::kReject: violation = handle_message(message.reject()); break;
-        case pb::FromApplication::kApplied: violation = handle_message(message.applied()); break;
-        case pb::FromApplication::kAnswer: violation = handle_message(message.answer()); break;
-        case pb::FromApplication::kParkedQuery:
-            violation = park_query(message.parked_query());
-            break;
-        case pb::FromApplication::kDigest:
-            violation = handle_message(message.digest(), now_us);
-            break;
+        case pb::FromApplication::kAccept: result = handle_message(message.accept()); break;
+        case pb::FromApplication::kReject: result = handle_message(message.reject()); break;
+        case pb::FromApplication::kApplied: result = handle_message(message.applied()); break;
+        case pb::FromApplication::kAnswer: result = handle_message(message.answer()); break;
+        case pb::FromApplication::kParkedQuery: result = park_query(message.parked_query()); break;
+        case pb::FromApplication::kDigest: result = handle_message(message.digest(), now_us); break;
         case pb::FromApplication::kPong:
             if (message.pong().id() > last_ping_id_)
-                return "the application responded to a Ping that was not sent";
+                return Error{"the application responded to a Ping that was not sent"};
             if (message.pong().id() == last_ping_id_) ping_sent_us_ = 0;
             return {};
-        default: return "the application sent a message type that this daemon does not support";
+        default:
+            return Error{"the application sent a message type that this daemon does not support"};
     }
-    if (violation.empty()) record_progress(now_us);
-    return violation;
+    if (result) record_progress(now_us);
+    return result;
 }
 
-// Sets `found` to the matching prepare request. Returns a description of the protocol violation, or
-// an empty string if there is none. If the request has been withdrawn or decided in the meantime,
-// `found` is null, which is not an error.
-std::string SocketSession::find_prepare(uint64_t index, uint64_t request_id,
-                                        PrepareRequest*& found) {
+// Sets `found` to the matching prepare request, or returns the protocol violation. If the request
+// has been withdrawn or decided in the meantime, `found` is null, which is not an error.
+Result<void> SocketSession::find_prepare(uint64_t index, uint64_t request_id,
+                                         PrepareRequest*& found) {
     found = nullptr;
     if (request_id == 0 || request_id > last_prepare_id_)
-        return fmt::format("the application responded to prepare request {}, which was never sent",
-                           request_id);
+        return Error{
+            fmt::format("the application responded to prepare request {}, which was never sent",
+                        request_id)};
     const auto it = prepares_.find(Index(index));
     if (it != prepares_.end() && it->second.request_id == request_id) {
         found = &it->second;
@@ -310,28 +307,29 @@ std::string SocketSession::find_prepare(uint64_t index, uint64_t request_id,
         std::any_of(prepares_.begin(), prepares_.end(),
                     [request_id](const auto& a) { return a.second.request_id == request_id; });
     if (has_other_index)
-        return fmt::format(
-            "the application responded to prepare request {} with the wrong index {}", request_id,
-            index);
+        return Error{
+            fmt::format("the application responded to prepare request {} with the wrong index {}",
+                        request_id, index)};
     ++ignored_response_count_;
     return {};
 }
 
-std::string SocketSession::handle_message(const pb::FromApplication::Accept& accept) {
+Result<void> SocketSession::handle_message(const pb::FromApplication::Accept& accept) {
     if (accept.preceding() > std::min<uint64_t>(kMaxPrecedingAccepts, accept.index()))
-        return fmt::format("the application accepted too many writes ({}) before index {} at once",
-                           accept.preceding(), accept.index());
-    std::string violation;
-    for (uint64_t count = accept.preceding() + 1; count > 0 && violation.empty(); --count)
-        violation =
+        return Error{
+            fmt::format("the application accepted too many writes ({}) before index {} at once",
+                        accept.preceding(), accept.index())};
+    Result<void> result;
+    for (uint64_t count = accept.preceding() + 1; count > 0 && result; --count)
+        result =
             record_acceptance(accept.index() - (count - 1), accept.prepare_token() - (count - 1));
-    return violation;
+    return result;
 }
 
-std::string SocketSession::record_acceptance(uint64_t index, uint64_t request_id) {
+Result<void> SocketSession::record_acceptance(uint64_t index, uint64_t request_id) {
     PrepareRequest* request = nullptr;
-    std::string violation = find_prepare(index, request_id, request);
-    if (!request) return violation;
+    Result<void> result = find_prepare(index, request_id, request);
+    if (!request) return result;
     if (request->result == PrepareResult::accepted) {
         ++ignored_response_count_;
         return {};
@@ -343,10 +341,10 @@ std::string SocketSession::record_acceptance(uint64_t index, uint64_t request_id
     return {};
 }
 
-std::string SocketSession::handle_message(const pb::FromApplication::Reject& reject) {
+Result<void> SocketSession::handle_message(const pb::FromApplication::Reject& reject) {
     PrepareRequest* request = nullptr;
-    std::string violation = find_prepare(reject.index(), reject.prepare_token(), request);
-    if (!request) return violation;
+    Result<void> result = find_prepare(reject.index(), reject.prepare_token(), request);
+    if (!request) return result;
     // A rejection never overrides an earlier result. In particular, an acceptance cannot be
     // revoked.
     if (request->result != PrepareResult::none) {
@@ -361,16 +359,17 @@ std::string SocketSession::handle_message(const pb::FromApplication::Reject& rej
     return {};
 }
 
-std::string SocketSession::handle_message(const pb::FromApplication::Applied& message) {
+Result<void> SocketSession::handle_message(const pb::FromApplication::Applied& message) {
     const Index upto(message.index());
     if (upto > delivered_index_)
-        return fmt::format(
-            "the application reported index {} as applied, but that entry was not delivered", upto);
+        return Error{fmt::format(
+            "the application reported index {} as applied, but that entry was not delivered",
+            upto)};
     if (message.durable() > message.index())
-        return "the application's durable index is above its applied index";
+        return Error{"the application's durable index is above its applied index"};
     if (std::ranges::any_of(message.results(),
                             [upto](const auto& result) { return result.index() > upto.value; }))
-        return "the application sent the result of a write above its applied index";
+        return Error{"the application sent the result of a write above its applied index"};
     if (upto < reported_applied_) {
         ++ignored_response_count_;
         return {};
@@ -398,9 +397,9 @@ bool SocketSession::mark_applied(Index upto) {
     return is_new;
 }
 
-std::string SocketSession::park_query(uint64_t id) {
+Result<void> SocketSession::park_query(uint64_t id) {
     if (parked_queries_.size() >= limits_.max_parked_queries)
-        return "the application has parked too many queries";
+        return Error{"the application has parked too many queries"};
     if (auto query = queries_.extract(id)) {
         replies_.parked_queries.push_back(query.mapped());
         parked_queries_.insert(std::move(query));
@@ -408,9 +407,9 @@ std::string SocketSession::park_query(uint64_t id) {
     return {};
 }
 
-std::string SocketSession::handle_message(const pb::FromApplication::QueryAnswer& message) {
+Result<void> SocketSession::handle_message(const pb::FromApplication::QueryAnswer& message) {
     if (message.id() == 0 || message.id() > last_query_id_)
-        return "the application responded to a query that was not sent";
+        return Error{"the application responded to a query that was not sent"};
     auto query = queries_.extract(message.id());
     if (!query) query = parked_queries_.extract(message.id());
     if (!query) {
@@ -431,8 +430,8 @@ std::string SocketSession::handle_message(const pb::FromApplication::QueryAnswer
     return {};
 }
 
-std::string SocketSession::handle_message(const pb::FromApplication::Digest& message,
-                                          int64_t now_us) {
+Result<void> SocketSession::handle_message(const pb::FromApplication::Digest& message,
+                                           int64_t now_us) {
     const Index index(message.index());
     const auto request = std::find_if(digest_requests_.begin(), digest_requests_.end(),
                                       [index](const DigestRequest& r) { return r.index == index; });
@@ -440,8 +439,9 @@ std::string SocketSession::handle_message(const pb::FromApplication::Digest& mes
         replies_.digests.push_back({index, message.value(), now_us - request->sent_us});
         digest_requests_.erase(request);
     } else if (index > last_digest_index_) {
-        return fmt::format("the application sent a digest for index {}, which was not requested",
-                           index);
+        return Error{
+            fmt::format("the application sent a digest for index {}, which was not requested",
+                        index)};
     } else {
         ++ignored_response_count_;
     }

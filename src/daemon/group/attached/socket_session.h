@@ -115,9 +115,8 @@ class SocketSession final : public ApplicationSession {
 
     // ---- Messages from the application
 
-    // Handles a message from the application. Returns a description of the protocol violation, in
-    // which case the caller must close the session, or an empty string if the message is valid.
-    std::string handle_message(const pb::FromApplication& message, int64_t now_us);
+    // Handles a message from the application. An error is a protocol violation, after which the caller must close the session.
+    Result<void> handle_message(const pb::FromApplication& message, int64_t now_us);
     // Returns and clears the responses that have been collected.
     Replies take_replies();
 
@@ -182,12 +181,12 @@ class SocketSession final : public ApplicationSession {
         uint64_t bytes = 0;
     };
 
-    std::string handle_message(const pb::FromApplication::Accept& accept);
-    std::string handle_message(const pb::FromApplication::Reject& reject);
-    std::string handle_message(const pb::FromApplication::Applied& applied);
-    std::string handle_message(const pb::FromApplication::QueryAnswer& response);
-    std::string park_query(uint64_t id);
-    std::string handle_message(const pb::FromApplication::Digest& digest, int64_t now_us);
+    Result<void> handle_message(const pb::FromApplication::Accept& accept);
+    Result<void> handle_message(const pb::FromApplication::Reject& reject);
+    Result<void> handle_message(const pb::FromApplication::Applied& applied);
+    Result<void> handle_message(const pb::FromApplication::QueryAnswer& response);
+    Result<void> park_query(uint64_t id);
+    Result<void> handle_message(const pb::FromApplication::Digest& digest, int64_t now_us);
     void send_decided_entry(const DecidedEntry& decided, int64_t now_us);
     // Adds `entry` to a Confirm message. `is_kept` means that the application has its contents.
     void queue_confirm(const Entry& entry, const std::vector<uint32_t>& skipped_steps,
@@ -197,9 +196,9 @@ class SocketSession final : public ApplicationSession {
     bool extend_run(const Entry& entry, bool is_compatible);
     // Marks the writes up to `upto` as applied. Returns whether `upto` was an unapplied write.
     bool mark_applied(Index upto);
-    std::string record_acceptance(uint64_t index, uint64_t request_id);
+    Result<void> record_acceptance(uint64_t index, uint64_t request_id);
     void request_digest(int64_t now_us);
-    std::string find_prepare(uint64_t index, uint64_t request_id, PrepareRequest*& found);
+    Result<void> find_prepare(uint64_t index, uint64_t request_id, PrepareRequest*& found);
     bool has_pending_work() const;
     void mark_busy(int64_t now_us);
     void record_progress(int64_t now_us);

@@ -80,7 +80,10 @@ BuiltInDriver::BuiltInDriver(const BuiltInOptions& options, ApplicationThread& t
     : ApplicationDriver(options.group, cache, ports, core, callbacks), thread_(thread),
       hang_timeout_us_(options.hang_timeout_us),
       session_(thread,
-               [this](const pb::FromApplication& message) { handle_snapshot_message(message); }),
+               [this](const pb::FromApplication& message) {
+                   // The built-in application does not violate the protocol.
+                   (void)handle_snapshot_message(message);
+               }),
       leases_(options.group, options.node, ports, make_lease_hooks()) {
     feed_.restart(next(session_.applied()));
     if (options.divergence.empty()) return;

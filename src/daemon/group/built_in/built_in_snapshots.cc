@@ -44,8 +44,7 @@ void BuiltInSnapshots::handle_completed_step(SnapshotStepResult&& completed) {
         return;
     }
     if (!load_ || load_->id != completed.id) return;
-    if (!completed.chunk || completed.kind != Kind::load)
-        return finish_load(completed.chunk ? "" : completed.chunk.error());
+    if (!completed.chunk || completed.kind != Kind::load) return finish_load(completed.chunk);
     load_->acked_bytes += completed.size;
     pb::FromApplication message;
     message.mutable_snapshot_ack()->set_id(load_->id);
@@ -61,8 +60,8 @@ void BuiltInSnapshots::abort_transfers() {
 }
 
 void BuiltInSnapshots::handle_saved_piece(SnapshotStepResult&& completed) {
-    if (!completed.chunk) return finish_save(completed.chunk.error(), Index());
-    if (completed.chunk->bytes.empty()) return finish_save("", completed.chunk->index);
+    if (!completed.chunk) return finish_save(Error{completed.chunk.error()});
+    if (completed.chunk->bytes.empty()) return finish_save(completed.chunk->index);
     save_->unsent_data = std::move(completed.chunk->bytes);
     save_->estimated_bytes = completed.chunk->estimated_total_bytes;
     save_->next_piece_requested = false;
@@ -94,24 +93,24 @@ void BuiltInSnapshots::send_chunks() {
     submit_step_({Kind::save, save_->id, save_->chunk_bytes});
 }
 
-void BuiltInSnapshots::finish_save(const std::string& error, Index index) {
+void BuiltInSnapshots::finish_save(const Result<Index>& saved) {
     pb::FromApplication message;
     pb::SnapshotEnd& end = *message.mutable_snapshot_end();
     end.set_id(save_->id);
-    end.set_code(error.empty() ? pb::DONE : pb::OTHER_ERROR);
-    end.set_reason(error);
-    end.set_index(index.value);
+    end.set_code(saved ? pb::DONE : pb::OTHER_ERROR);
+    end.set_reason(saved ? "" : saved.error());
+    end.set_index(saved ? saved->value : 0);
     end.set_bytes(save_->sent_bytes);
     save_.reset();
     submit_step_({Kind::end_save});
     send_to_driver_(message);
 }
 
-void BuiltInSnapshots::finish_load(const std::string& error) {
+void BuiltInSnapshots::finish_load(const Result<SnapshotChunk>& last_step) {
     pb::FromApplication message;
     message.mutable_snapshot_loaded()->set_id(load_->id);
-    message.mutable_snapshot_loaded()->set_code(error.empty() ? pb::DONE : pb::OTHER_ERROR);
-    message.mutable_snapshot_loaded()->set_reason(error);
+    message.mutable_snapshot_loaded()->set_code(last_step ? pb::DONE : pb::OTHER_ERROR);
+    if (!last_step) message.mutable_snapshot_loaded()->set_reason(last_step.error());
     load_.reset();
     submit_step_({Kind::end_load});
     send_to_driver_(message);

@@ -51,8 +51,8 @@ class BuiltInSnapshots {
     };
     void send_chunks();
     void handle_saved_piece(SnapshotStepResult&& completed);
-    void finish_save(const std::string& error, Index index);
-    void finish_load(const std::string& error);
+    void finish_save(const Result<Index>& saved);
+    void finish_load(const Result<SnapshotChunk>& last_step);
 
     const StepFn submit_step_;
     const SendFn send_to_driver_;

@@ -37,20 +37,25 @@ void ApplicationDriver::attach(const AttachingProcess&, const pb::Attach&, pb::A
 
 // A local read may be stale. It must not see a state that the group never had, or an empty state
 // from which the client would conclude that existing data is missing.
-std::string ApplicationDriver::explain_invalid_state() const {
-    if (std::string divergence = describe_divergence(); !divergence.empty()) return divergence;
+Result<void> ApplicationDriver::check_state() const {
+    if (std::string divergence = describe_divergence(); !divergence.empty())
+        return Error{divergence};
     if (core_.availability().reason.code == ReasonCode::master_diverged)
-        return "this node's ledger has a different history than the master's. Read from another "
-               "node, and see 'assentctl status'";
+        return Error{
+            "this node's ledger has a different history than the master's. Read from another "
+            "node, and see 'assentctl status'"};
     if (snapshots_.is_loading())
-        return "this node's store is loading a snapshot. Try again, or read from another node";
+        return Error{
+            "this node's store is loading a snapshot. Try again, or read from another node"};
     if (needs_snapshot()) {
-        return "this node's store is waiting for a snapshot. Read from another node. If a restore "
-               "was interrupted, run it again";
+        return Error{
+            "this node's store is waiting for a snapshot. Read from another node. If a restore "
+            "was interrupted, run it again"};
     }
     if (is_catching_up_ || !cache_.last())
-        return "this node's store has not received the group's data yet. Try again, or read from "
-               "another node";
+        return Error{
+            "this node's store has not received the group's data yet. Try again, or read from "
+            "another node"};
     return {};
 }
 
@@ -188,7 +193,7 @@ bool ApplicationDriver::pause_for_restore() {
     return true;
 }
 
-std::string ApplicationDriver::handle_snapshot_message(const pb::FromApplication& message) {
+Result<void> ApplicationDriver::handle_snapshot_message(const pb::FromApplication& message) {
     switch (message.what_case()) {
         case pb::FromApplication::kSnapshotChunk:
             return snapshots_.handle_saved_chunk(message.snapshot_chunk());
@@ -201,7 +206,7 @@ std::string ApplicationDriver::handle_snapshot_message(const pb::FromApplication
 
 // After a restart of the daemon, the application may have applied entries that the daemon has not
 // yet seen confirmed. A snapshot that contains such entries is refused with BUSY.
-std::string ApplicationDriver::handle_snapshot_end(pb::SnapshotEnd end) {
+Result<void> ApplicationDriver::handle_snapshot_end(pb::SnapshotEnd end) {
     const Index index(end.index());
     if (end.code() == pb::DONE && index > session()->delivered_index() &&
         index <= core_.durable()) {
@@ -216,7 +221,7 @@ std::string ApplicationDriver::handle_snapshot_end(pb::SnapshotEnd end) {
                                                           session()->last_equivalent_index(index)));
 }
 
-std::string ApplicationDriver::handle_snapshot_loaded(
+Result<void> ApplicationDriver::handle_snapshot_loaded(
     const pb::FromApplication::SnapshotLoaded& message) {
     using enum Snapshots::LoadResult;
     const Snapshots::LoadResult result = snapshots_.handle_load_result(message);
@@ -227,7 +232,8 @@ std::string ApplicationDriver::handle_snapshot_loaded(
     switch (result) {
         case stale: break;
         case protocol_error:
-            return "the application reported loading a snapshot that was not completely sent";
+            return Error{
+                "the application reported loading a snapshot that was not completely sent"};
         case done: {
             const Index index = snapshots_.current_restore().index;
             ASSENT_NOTICE(

@@ -268,7 +268,7 @@ class ApplicationDriver {
     // ---- Validity and health
 
     // Returns an error if the application's state must not be served.
-    virtual std::string explain_invalid_state() const;
+    virtual Result<void> check_state() const;
     // Marks the application's state as invalid until finish_catch_up(), because the ledger is new
     // and may lack confirmed writes without knowing it.
     void begin_catch_up() { is_catching_up_ = true; }
@@ -341,9 +341,8 @@ class ApplicationDriver {
     // Starts a pending snapshot load once all delivered entries are applied. Returns true if a
     // restore is pending or in progress, in which case nothing else may be delivered.
     bool pause_for_restore();
-    // Handles a snapshot message from the application. Returns a description of the protocol
-    // violation, or an empty string if the message is valid.
-    std::string handle_snapshot_message(const pb::FromApplication& message);
+    // Handles a snapshot message from the application. An error is a protocol violation.
+    Result<void> handle_snapshot_message(const pb::FromApplication& message);
     // Returns a status that explains why no entries can be delivered, or nothing if they can.
     std::optional<ApplicationStatus> blocked_status() const;
     // Logs the application's state and reports it to the core if it has changed.
@@ -367,8 +366,8 @@ class ApplicationDriver {
   private:
     // Refuses a snapshot that was not saved from a prefix of this node's ledger.
     Refusal check_snapshot_history(const Snapshots::Restore& restore) const;
-    std::string handle_snapshot_end(pb::SnapshotEnd end);
-    std::string handle_snapshot_loaded(const pb::FromApplication::SnapshotLoaded& message);
+    Result<void> handle_snapshot_end(pb::SnapshotEnd end);
+    Result<void> handle_snapshot_loaded(const pb::FromApplication::SnapshotLoaded& message);
 
     bool is_catching_up_ = false;
     // The application state that was last reported to the core.

@@ -51,8 +51,8 @@ class Comparisons {
             return false;
         if (message.store_replaced()) schedule_.request();
         record_divergence(states_.add_remote(from, message));
-        const std::string reason = results_.add_remote(from, message);
-        if (!reason.empty()) driver_.set_result_mismatch(reason);
+        if (const Result<void> agreement = results_.add_remote(from, message); !agreement)
+            driver_.set_result_mismatch(agreement.error());
         return true;
     }
     // Returns whether the digest has revealed a divergence.
@@ -61,7 +61,8 @@ class Comparisons {
         return record_divergence(states_.add_local(index, digest, version, is_common));
     }
     void add_results_digest(Index index, uint64_t digest) {
-        driver_.set_result_mismatch(results_.add_local(index, digest));
+        const Result<void> agreement = results_.add_local(index, digest);
+        driver_.set_result_mismatch(agreement ? "" : agreement.error());
     }
     void record_duration(int64_t us) { schedule_.record_duration(ports_.clock.raw_us(), us); }
     // Discards the digests of the results that the previous process has produced.
@@ -92,10 +93,10 @@ class Comparisons {
         states_.begin_comparison(index, id);
         driver_.compare_at(index);
     }
-    bool record_divergence(const std::string& reason) {
-        if (reason.empty()) return false;
-        ports_.ledger.record_divergence(reason);
-        driver_.set_diverged(reason);
+    bool record_divergence(const Result<void>& agreement) {
+        if (agreement) return false;
+        ports_.ledger.record_divergence(agreement.error());
+        driver_.set_diverged(agreement.error());
         return true;
     }
 

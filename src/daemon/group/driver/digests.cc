@@ -27,7 +27,7 @@ void Digests::begin_comparison(Index index, uint64_t id) {
     comparison_ids_[index] = id;
 }
 
-std::string Digests::add_local(Index index, uint64_t value, uint32_t version, bool is_common) {
+Result<void> Digests::add_local(Index index, uint64_t value, uint32_t version, bool is_common) {
     const auto comparison = comparison_ids_.find(index);
     const uint64_t history_digest =
         core_.position_at(index).value_or(Position()).digest ^ compute_skip_digest(core_, index);
@@ -41,9 +41,9 @@ std::string Digests::add_local(Index index, uint64_t value, uint32_t version, bo
     return check_divergence(index);
 }
 
-std::string Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
-    std::string divergence;
-    if (from == self_) return divergence;
+Result<void> Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
+    if (from == self_) return {};
+    Result<void> agreement;
     if (forwarded.store_replaced()) digests_by_node_.erase(from);
     for (const pb::StateDigest& digest : span_ ? forwarded.result_digests() : forwarded.digests()) {
         // A different span means that the sender uses a different digest interval.
@@ -51,9 +51,9 @@ std::string Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
         store(from, Index(digest.index()),
               {digest.value(), digest.history_digest(), digest.version(), digest.comparison_id(),
                digest.is_common()});
-        if (divergence.empty()) divergence = check_divergence(Index(digest.index()));
+        if (agreement) agreement = check_divergence(Index(digest.index()));
     }
-    return divergence;
+    return agreement;
 }
 
 void Digests::on_connections(const std::vector<NodeId>& connected) {
@@ -118,7 +118,7 @@ std::optional<uint64_t> Digests::majority_value(Index index) const {
     return {};
 }
 
-std::string Digests::check_divergence(Index index) const {
+Result<void> Digests::check_divergence(Index index) const {
     const std::optional<uint64_t> own = comparable_value(self_, index);
     const std::optional<uint64_t> majority = majority_value(index);
     if (!own || !majority || *own == *majority) return {};
@@ -131,9 +131,9 @@ std::string Digests::check_divergence(Index index) const {
     };
     if (!is_majority(core_.config(), is_witness)) return {};
     // This text is stored on disk by ports::Ledger::record_divergence().
-    return fmt::format("at index {}, the digest of its {} is {}, but a majority reports {}",
-                       index.value, span_ == 0 ? "state" : "recent write results", format_hex(*own),
-                       format_hex(*majority));
+    return Error{fmt::format("at index {}, the digest of its {} is {}, but a majority reports {}",
+                             index.value, span_ == 0 ? "state" : "recent write results",
+                             format_hex(*own), format_hex(*majority))};
 }
 
 std::optional<Digests::Comparison> Digests::compare_newest(NodeId node) const {

@@ -35,12 +35,12 @@ class Digests {
 
     // Assigns the later local digests at `index` to the comparison with the given ID.
     void begin_comparison(Index index, uint64_t id);
-    // Records a digest of the local application and sends it to the connected nodes. Returns a
-    // description of the divergence if a majority has a different digest, or an empty string.
-    std::string add_local(Index index, uint64_t value, uint32_t version = 0,
-                          bool is_common = false);
+    // Records a digest of the local application and sends it to the connected nodes. Returns an
+    // error that describes the divergence if a majority has a different digest.
+    Result<void> add_local(Index index, uint64_t value, uint32_t version = 0,
+                           bool is_common = false);
     // Records the digests that another node has sent. The return value is that of add_local().
-    std::string add_remote(NodeId from, const pb::Forwarded& forwarded);
+    Result<void> add_remote(NodeId from, const pb::Forwarded& forwarded);
     // Sets the list of connected nodes. Newly connected nodes receive all local digests, because
     // they may have missed them.
     void on_connections(const std::vector<NodeId>& connected);
@@ -68,7 +68,7 @@ class Digests {
 
     void append_digest(pb::Forwarded& forwarded, Index index, const Digest& digest) const;
     void store(NodeId node, Index index, const Digest& digest);
-    std::string check_divergence(Index index) const;
+    Result<void> check_divergence(Index index) const;
     // Returns the digest that `node` computed at `index`. Returns nothing unless this node also has
     // a digest at that index and both belong to the same history and digest function.
     std::optional<uint64_t> comparable_value(NodeId node, Index index) const;

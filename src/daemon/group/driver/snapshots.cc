@@ -187,15 +187,16 @@ void Snapshots::abort_transfer(pb::Code code, const std::string& reason) {
 // ---- Input from the application
 
 // Messages with an older ID are ignored, because they may still be in flight after an abort.
-std::string Snapshots::handle_saved_chunk(const pb::SnapshotChunk& chunk) {
+Result<void> Snapshots::handle_saved_chunk(const pb::SnapshotChunk& chunk) {
     if (chunk.id() > id_)
-        return "the application sent a snapshot chunk even though no snapshot was requested";
+        return Error{"the application sent a snapshot chunk even though no snapshot was requested"};
     if (chunk.id() != id_ || phase_ != Phase::saving) return {};
     const uint64_t size = chunk.data().size();
     if (chunk.offset() != transferred_bytes_ || size > kChunkBytes ||
         transferred_bytes_ + size - acked_bytes_ > kWindowBytes)
-        return "the application sent a snapshot chunk that is out of order, too long, or sent too "
-               "early";
+        return Error{
+            "the application sent a snapshot chunk that is out of order, too long, or sent too "
+            "early"};
     transferred_bytes_ += size;
     pb::ServerFrame frame;
     *frame.mutable_snapshot_chunk() = chunk;
@@ -204,17 +205,18 @@ std::string Snapshots::handle_saved_chunk(const pb::SnapshotChunk& chunk) {
     return {};
 }
 
-std::string Snapshots::handle_save_end(const pb::SnapshotEnd& end, Index delivered,
-                                       const pb::HistoryPoint& last) {
+Result<void> Snapshots::handle_save_end(const pb::SnapshotEnd& end, Index delivered,
+                                        const pb::HistoryPoint& last) {
     if (end.id() > id_)
-        return "the application reported the end of a snapshot that was not requested";
+        return Error{"the application reported the end of a snapshot that was not requested"};
     if (end.id() != id_ || phase_ != Phase::saving) return {};
     if (end.code() != pb::DONE) {
         reply(end.code() == pb::BUSY ? pb::BUSY : pb::OTHER_ERROR,
               "the application could not save its state: " + end.reason());
     } else if (end.bytes() != transferred_bytes_ || end.index() > delivered.value) {
-        return "the application's completed snapshot has the wrong size, or an index that was "
-               "never delivered to the application";
+        return Error{
+            "the application's completed snapshot has the wrong size, or an index that was "
+            "never delivered to the application"};
     } else {
         reply(pb::DONE, "", Index(last.index()), &last);
     }
@@ -222,12 +224,12 @@ std::string Snapshots::handle_save_end(const pb::SnapshotEnd& end, Index deliver
     return {};
 }
 
-std::string Snapshots::handle_load_ack(const pb::SnapshotAck& taken) {
+Result<void> Snapshots::handle_load_ack(const pb::SnapshotAck& taken) {
     if (taken.id() > id_)
-        return "the application acknowledged chunks of a snapshot that was not sent";
+        return Error{"the application acknowledged chunks of a snapshot that was not sent"};
     if (taken.id() != id_ || !is_feeding()) return {};
     if (taken.bytes() > transferred_bytes_)
-        return "the application acknowledged more snapshot data than was sent";
+        return Error{"the application acknowledged more snapshot data than was sent"};
     acked_bytes_ = std::max(acked_bytes_, taken.bytes());
     send_ack_to_client(acked_bytes_);
     return {};

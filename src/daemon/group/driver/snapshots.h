@@ -92,14 +92,13 @@ class Snapshots {
     void finish_sending(const SnapshotPeer& peer, Index index);
 
     // ---- Input from the application
-    // The functions that return a string return a description of the protocol violation, or an
-    // empty string if the message is valid.
-    std::string handle_saved_chunk(const pb::SnapshotChunk& chunk);
+    // An error is a protocol violation.
+    Result<void> handle_saved_chunk(const pb::SnapshotChunk& chunk);
     // `delivered` is the index of the last delivered entry. `last` identifies the entry that is
     // recorded as the end of the snapshot; see ApplicationSession::last_equivalent_index().
-    std::string handle_save_end(const pb::SnapshotEnd& end, Index delivered,
-                                const pb::HistoryPoint& last);
-    std::string handle_load_ack(const pb::SnapshotAck& taken);
+    Result<void> handle_save_end(const pb::SnapshotEnd& end, Index delivered,
+                                 const pb::HistoryPoint& last);
+    Result<void> handle_load_ack(const pb::SnapshotAck& taken);
     enum class LoadResult : uint8_t { stale, protocol_error, failed, done };
     // If this returns LoadResult::done, the driver must resume delivery from the index of
     // current_restore(). If it returns `done` or `failed`, the driver must call finish_restore().

@@ -205,10 +205,10 @@ std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
     }
     const pb::GroupMember* row = find_row(local.member);
     if (!local.member.join_index()) {
-        if (const auto problem = explain_other_spelling(roster_.table(), local.member);
-            !problem.empty()) {
+        if (const Result<void> spelling = check_spelling(roster_.table(), local.member);
+            !spelling) {
             if (!catch_up_for(local)) return std::nullopt;
-            return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, problem);
+            return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, spelling.error());
         }
         if (row && row->timeout_ms() == local.member.timeout_ms()) finish_join(key, local, *row);
         return std::nullopt;

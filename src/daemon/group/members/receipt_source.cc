@@ -63,7 +63,7 @@ bool ReceiptSource::report_subscribers(const Key& key, Query& query) {
 // A state that is invalid or belongs to another history has not applied the write.
 void ReceiptSource::look_up_results() {
     if (queries_.empty() || std::get<Index>(queries_.begin()->first) > core_.applied() ||
-        !driver_.explain_invalid_state().empty())
+        !driver_.check_state())
         return;
     while (!queries_.empty() && std::get<Index>(queries_.begin()->first) <= core_.applied()) {
         const auto query = queries_.extract(queries_.begin());

@@ -84,20 +84,20 @@ pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Re
     return leaving;
 }
 
-std::string explain_other_spelling(const pb::MemberTable& table, const pb::GroupMember& member) {
+Result<void> check_spelling(const pb::MemberTable& table, const pb::GroupMember& member) {
     for (const pb::GroupMember& row : table.members()) {
         if (has_other_spelling(row, member))
-            return fmt::format(
+            return Error{fmt::format(
                 "process {} on node {} spells the group's name differently, which libcpg treats as "
                 "another group. Use the same bytes, or an unrelated name",
-                row.pid(), NodeId(row.node()));
+                row.pid(), NodeId(row.node()))};
     }
     for (const pb::SubscriberPosition& row : table.positions()) {
         if (has_other_spelling(row, member))
-            return fmt::format(
+            return Error{fmt::format(
                 "the group keeps messages for '{}' on node {}, which spelled the group's name "
                 "differently. Use the same bytes, or run 'assentctl member forget' on that node",
-                row.name(), NodeId(row.node()));
+                row.name(), NodeId(row.node()))};
     }
     return {};
 }

@@ -59,8 +59,8 @@ bool has_other_spelling(const auto& row, const pb::GroupMember& member) {
     return !row.cpg_name().empty() && !member.cpg_name().empty() &&
            row.cpg_name() != member.cpg_name();
 }
-// Returns why such a row of `table` keeps `member` from joining, or an empty string.
-std::string explain_other_spelling(const pb::MemberTable& table, const pb::GroupMember& member);
+// Returns an error if such a row of `table` keeps `member` from joining.
+Result<void> check_spelling(const pb::MemberTable& table, const pb::GroupMember& member);
 
 // Returns whether `member` is a client from before a forced recovery. Such a membership can only
 // expire, because it may have ended in an entry that was lost (compare rule R22).

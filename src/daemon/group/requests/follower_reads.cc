@@ -25,7 +25,7 @@ bool Requests::can_share_read_index(const PendingRequest& pending) const {
     if (read.level() != pb::LEVEL_MASTER) return read.level() == pb::LEVEL_BARRIER;
     const bool is_lagging = pending.arrival_us < lag_.until_us || core_.applied() < lag_.index;
     return !is_lagging && core_.is_application_healthy() && driver_.is_point_query(read.query()) &&
-           options_.is_store_verified() && driver_.explain_invalid_state().empty();
+           options_.is_store_verified() && bool(driver_.check_state());
 }
 
 void Requests::await_read_index(PendingRequest& pending) {

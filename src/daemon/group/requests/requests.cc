@@ -156,13 +156,13 @@ void Requests::await_index(PendingRequest& pending, Index index) {
 }
 
 void Requests::run_local_read(PendingRequest& pending, Index after) {
-    const std::string reason = driver_.explain_invalid_state();
+    const Result<void> valid = driver_.check_state();
     const bool can_use_master = pending.is_nearest || pending.is_follower_read();
-    if (can_use_master && (!reason.empty() || !ledger_contains(core_, *pending.barrier_point)))
+    if (can_use_master && (!valid || !ledger_contains(core_, *pending.barrier_point)))
         return leave_read_to_master(pending);
-    if (!reason.empty())
+    if (!valid)
         return fail(pending, pb::BUSY, ASSENT_CAUSE_REPLICA_NOT_CURRENT,
-                    "local read refused: " + reason);
+                    "local read refused: " + valid.error());
     if (pending.barrier_point && !can_use_master) {
         // After a restore from backup, this node can have the same index in another history.
         if (!ledger_contains(core_, *pending.barrier_point))

@@ -64,7 +64,7 @@ status::Status GroupReporter::status() const {
     if (group_.driver.is_catching_up() && group_.core.master() &&
         local.state == AppState::healthy) {
         local.state = AppState::behind;
-        local.reason = group_.driver.explain_invalid_state();
+        local.reason = group_.driver.check_state().error();
     }
     out.application.kind = status::parse_application_kind(group_.driver.kind());
     out.application.format = group_.driver.format();

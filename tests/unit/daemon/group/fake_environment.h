@@ -243,7 +243,7 @@ class NullDriver : private NullDriverEnvironment, public ApplicationDriver {
     void compare_at(Index) override {}
     void set_diverged(const std::string&) override {}
     void flush() override {}
-    std::string explain_invalid_state() const override { return {}; }
+    Result<void> check_state() const override { return {}; }
 
     static constexpr ApplicationTraits kAttachedTraits{ApplicationTraits::Stamps::requested, true,
                                                        true, true};

@@ -63,7 +63,7 @@ class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, pu
         pb::SnapshotAck taken;
         taken.set_id(to_application_.front().snapshot_load().id());
         taken.set_bytes(sent_);
-        ASSERT_EQ(snapshots_.handle_load_ack(taken), "");
+        ASSERT_TRUE(snapshots_.handle_load_ack(taken));
     }
     void end(uint64_t transfer_id, uint64_t index) { end(transfer_id, index, sent_); }
     void end(uint64_t transfer_id, uint64_t index, uint64_t bytes, uint64_t epoch = 0) {

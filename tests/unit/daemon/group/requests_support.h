@@ -78,7 +78,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullDr
         user_keys_.push_back(user_key);
     }
     bool is_running_query(Token) const override { return is_running_query_; }
-    std::string explain_invalid_state() const override { return invalid_reason_; }
+    Result<void> check_state() const override { return validity_; }
     void look_up_result(Token token, Index i) override { lookups_.emplace_back(token.value, i); }
     void forget(Token token) override { forgotten_.push_back(token.value); }
 
@@ -212,7 +212,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullDr
     std::vector<NodeId> members_;
     bool is_application_responsive_ = true;
     bool is_running_query_ = false;
-    std::string invalid_reason_;
+    Result<void> validity_;
     bool connected_ = true;
     bool can_receive_replies_ = true;
     // The size of the largest message that a peer connection accepts.

@@ -337,17 +337,17 @@ TEST_F(BuiltInDriverTest, RefusesToSaveStateOfPreviousCluster) {
 
 TEST_F(BuiltInDriverTest, RefusesLocalReadsUntilFirstEntryIsApplied) {
     open();
-    EXPECT_NE(driver_->explain_invalid_state(), "");
+    EXPECT_FALSE(driver_->check_state());
     append(other_at(1));
     decide(1);
     run_until_applied(1);
-    EXPECT_EQ(driver_->explain_invalid_state(), "");
+    EXPECT_TRUE(driver_->check_state());
 }
 
 TEST_F(BuiltInDriverTest, RefusesLocalReadsWhileStoreWaitsForSnapshot) {
     first_index = Index(100);
     open(1);
-    EXPECT_NE(driver_->explain_invalid_state().find("waiting for a snapshot"), std::string::npos);
+    EXPECT_NE(driver_->check_state().error().find("waiting for a snapshot"), std::string::npos);
 }
 
 TEST_F(BuiltInDriverTest, ComputesDigestAtExactIndexInsideBatch) {
@@ -369,7 +369,7 @@ TEST_F(BuiltInDriverTest, DivergedStoreServesNoWritesReadsOrSnapshots) {
     driver_->tick(raw_us());
     EXPECT_EQ(driver_->status().state, AppState::diverged);
     EXPECT_EQ(health_, std::vector<bool>{false});
-    EXPECT_NE(driver_->explain_invalid_state().find("one is not two"), std::string::npos);
+    EXPECT_NE(driver_->check_state().error().find("one is not two"), std::string::npos);
     driver_->save_snapshot({77, 7, INT64_MAX});
     ASSERT_EQ(replies_.size(), 1u);
     EXPECT_EQ(replies_[0].code(), pb::OTHER_ERROR);

@@ -43,8 +43,8 @@ class DigestsTest : public testing::Test {
         nodes_[n] = std::make_unique<Played>(*this, n);
         nodes_[n]->digests.on_connections(connections_[n]);
     }
-    void note(uint32_t node, const std::string& reason) {
-        if (!reason.empty()) diverged_[node] = reason;
+    void note(uint32_t node, const Result<void>& agreement) {
+        if (!agreement) diverged_[node] = agreement.error();
     }
     void report_digest(uint32_t node, uint64_t index, uint64_t value, uint32_t version = 0) {
         note(node, nodes_.at(node)->digests.add_local(Index(index), value, version));

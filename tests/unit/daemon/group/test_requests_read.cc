@@ -166,7 +166,7 @@ TEST_F(BarrierTest, RefusesTheSameIndexInAnotherHistory) {
 }
 
 TEST_F(BarrierTest, RefusesAnInvalidState) {
-    invalid_reason_ = "invalid";
+    validity_ = Error{"invalid"};
     start_barrier(5, 1);
     EXPECT_EQ(only_reply().code(), pb::BUSY);
 }
@@ -247,9 +247,9 @@ TEST_F(FollowerReadTest, ForwardsIfTheStateIsUnusable) {
     is_application_responsive_ = false;
     submit_batch(1);
     is_application_responsive_ = true;
-    invalid_reason_ = "invalid";
+    validity_ = Error{"invalid"};
     submit_batch(1);
-    invalid_reason_.clear();
+    validity_ = {};
     submit_batch(1);
     reply_with_index(2, 10, 2);
     EXPECT_EQ(count_forwarded_gets(), 3);

@@ -49,14 +49,14 @@ class TransferNode : public FakeEnvironment, public NullDriver {
             chunk.set_offset(saved);
             chunk.mutable_data()->resize(chunk_bytes);
             saved += chunk_bytes;
-            EXPECT_EQ(snapshots_.handle_saved_chunk(chunk), "");
+            EXPECT_TRUE(snapshots_.handle_saved_chunk(chunk));
         }
         if (saved < total) return;
         pb::SnapshotEnd end;
         end.set_id(std::exchange(save_id_, 0));
         end.set_code(pb::DONE);
         end.set_bytes(saved);
-        EXPECT_EQ(snapshots_.handle_save_end(end, Index(1), {}), "");
+        EXPECT_TRUE(snapshots_.handle_save_end(end, Index(1), {}));
     }
 
     // Lets the application consume as much as one full chunk.
@@ -65,7 +65,7 @@ class TransferNode : public FakeEnvironment, public NullDriver {
         pb::SnapshotAck taken;
         taken.set_id(load_id_);
         taken.set_bytes(loaded = std::min(loaded + Snapshots::kChunkBytes, delivered_));
-        EXPECT_EQ(snapshots_.handle_load_ack(taken), "");
+        EXPECT_TRUE(snapshots_.handle_load_ack(taken));
     }
 
     PeerSnapshots transfers{"kv", Incarnation(7), ports(), *this};
