@@ -600,8 +600,11 @@ void Group::on_restore_message(NodeId from, const std::string& bytes) {
     constexpr size_t kMaxMessageBytes = 64 << 10;
     pb::RestoreMessage message;
     if (bytes.size() > kMaxMessageBytes || !message.ParseFromString(bytes)) return;
-    message.has_report() ? restore_coordinator_.handle_report(from, message.report())
-                         : participant_.handle_message(from, message);
+    if (message.has_report()) {
+        restore_coordinator_.handle_report(from, message.report());
+    } else {
+        participant_.handle_message(from, message);
+    }
 }
 
 std::optional<pb::LeaseHolders> Group::list_holders() const {

@@ -52,7 +52,11 @@ Index find_previous_epoch_end(const Core& core, Index index) {
     uint64_t lower = 0;
     for (uint64_t upper = index.value; upper - lower > 1;) {
         const uint64_t middle = lower + (upper - lower) / 2;
-        (epoch_at(middle) < epoch_at(index.value) ? lower : upper) = middle;
+        if (epoch_at(middle) < epoch_at(index.value)) {
+            lower = middle;
+        } else {
+            upper = middle;
+        }
     }
     return Index(lower);
 }

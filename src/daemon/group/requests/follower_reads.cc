@@ -73,7 +73,11 @@ void Requests::resume_read_index_waiters(uint64_t last_key, const BarrierPoint& 
         read_index_waiters_.pop_front();
         if (!pending) continue;
         pending->retry_after_us = now_us + kMaxLocalWaitUs;
-        point ? start_barrier(*pending, point) : route(*pending);
+        if (point) {
+            start_barrier(*pending, point);
+        } else {
+            route(*pending);
+        }
     }
 }
 

@@ -53,8 +53,8 @@ bool reply_matches(const pb::Reply& reply, const pb::Request& request) {
 }  // namespace
 
 bool Requests::send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent) {
-    return urgent ? ports_.peers.forward_urgent(node, forwarded.SerializeAsString())
-                  : ports_.peers.forward(node, forwarded.SerializeAsString());
+    if (urgent) return ports_.peers.forward_urgent(node, forwarded.SerializeAsString());
+    return ports_.peers.forward(node, forwarded.SerializeAsString());
 }
 
 void Requests::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {

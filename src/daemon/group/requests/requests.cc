@@ -308,7 +308,11 @@ void Requests::admit_throttled() {
         // The store may have changed while the write was waiting.
         if (const auto traits = driver_.inspect_write(pending.request.write().data()))
             pending.traits = *traits;
-        is_master ? admit(pending) : park(pending);
+        if (is_master) {
+            admit(pending);
+        } else {
+            park(pending);
+        }
     }
 }
 
@@ -451,12 +455,19 @@ void Requests::on_core_response(const Response& response) {
                  "connected to a majority; see 'links' in 'assentctl -o json status'");
             return;
         case ResponseKind::no_majority:
-            pending.is_expired ? fail_expired(pending, true) : refuse(pending);
+            if (pending.is_expired) {
+                fail_expired(pending, true);
+            } else {
+                refuse(pending);
+            }
             return;
         // The entry was withdrawn on this node, but it may still be in the next master's ledger.
         case ResponseKind::unknown:
-            pending.is_expired || pending.request.has_outcome() ? fail_expired(pending, false)
-                                                                : handle_lost_reply(pending);
+            if (pending.is_expired || pending.request.has_outcome()) {
+                fail_expired(pending, false);
+            } else {
+                handle_lost_reply(pending);
+            }
             return;
         case ResponseKind::not_master:
             if (pending.is_expired) {
@@ -531,8 +542,11 @@ void Requests::on_application_response(uint64_t key, const Result<std::string>& 
     PendingRequest& pending = it->second;
     if (pending.request.has_read()) {
         pending.index = applied;
-        response ? finish(pending, pb::DONE, "", *response)
-                 : fail(pending, pb::BAD_REQUEST, ASSENT_CAUSE_QUERY_REFUSED, response.error());
+        if (response) {
+            finish(pending, pb::DONE, "", *response);
+        } else {
+            fail(pending, pb::BAD_REQUEST, ASSENT_CAUSE_QUERY_REFUSED, response.error());
+        }
     } else if (is_skipped(core_, {pending.index})) {
         fail(pending, pb::CANCELLED, ASSENT_CAUSE_WRITE_SKIPPED,
              "the write was confirmed, but an operator has skipped it");

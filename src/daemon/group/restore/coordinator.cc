@@ -207,8 +207,11 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
     *succession.add_saved() = make_saved_state(survey.successor, request.snapshot().index());
     succession.set_arbiter_key(assessment.arbiter_key.empty() ? request.arbiter_key()
                                                               : assessment.arbiter_key);
-    node == participant_.node() ? participant_.handle_message(node, message)
-                                : participant_.send(node, message);
+    if (node == participant_.node()) {
+        participant_.handle_message(node, message);
+    } else {
+        participant_.send(node, message);
+    }
     return make_reply(pb::BUSY, fmt::format("setting the data of node {} aside", node));
 }
 

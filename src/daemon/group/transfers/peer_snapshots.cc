@@ -199,7 +199,11 @@ void PeerSnapshots::handle_application_ack(const pb::ServerFrame& frame) {
     incoming_->window.record_progress(incoming_->consumed_bytes, incoming_->last_progress_us);
     // Do not throttle on a high-latency path, because a delayed acknowledgement would leave the
     // path idle for a whole round trip.
-    incoming_->window.is_high_latency() ? send_ack() : throttle();
+    if (incoming_->window.is_high_latency()) {
+        send_ack();
+    } else {
+        throttle();
+    }
     deliver_buffered_chunks();
 }
 
