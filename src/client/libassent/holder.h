@@ -2,7 +2,7 @@
 // the claim is guaranteed to be held. It performs no I/O, so the simulator can run it too.
 //
 // Safety: a node ends a lease only when one TTL has elapsed on its own clock since it applied the
-// last renewal (see group/hosting/lease_keeper.h). The holder relies on the lease for only half a
+// last renewal (see group/built_in/lease_keeper.h). The holder relies on the lease for only half a
 // TTL, measured from just before it sent that renewal. This is safe even if the holder's clock runs
 // 30% slow and the node's clock runs 30% fast.
 #pragma once
