@@ -115,7 +115,8 @@ class SocketSession final : public ApplicationSession {
 
     // ---- Messages from the application
 
-    // Handles a message from the application. An error is a protocol violation, after which the caller must close the session.
+    // Handles a message from the application. An error is a protocol violation, after which the
+    // caller must close the session.
     Result<void> handle_message(const pb::FromApplication& message, int64_t now_us);
     // Returns and clears the responses that have been collected.
     Replies take_replies();

@@ -32,8 +32,8 @@ class DriverCallbacks {
     // Reports that all entries up to `upto` are applied. `results` contains the non-empty write
     // results in index order.
     virtual void on_applied(Index upto, const std::vector<AppliedResult>& results) = 0;
-    // Reports the response to ApplicationDriver::query() or ApplicationDriver::look_up_result(). The response is valid for
-    // the state at index `applied`.
+    // Reports the response to ApplicationDriver::query() or ApplicationDriver::look_up_result().
+    // The response is valid for the state at index `applied`.
     virtual void on_query_response(Token token, const Result<std::string>& response,
                                    Index applied) = 0;
     // Reports that the application crashed while it was running the query. The query must not be

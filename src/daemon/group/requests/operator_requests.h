@@ -10,8 +10,8 @@
 
 namespace assent {
 
-// Returns an error if an operator's request is invalid. `can_skip` is false if no write can stop the
-// application.
+// Returns an error if an operator's request is invalid. `can_skip` is false if no write can stop
+// the application.
 Result<void> validate_operator_request(const pb::Request& request, bool can_skip);
 // Returns the event for such a request. `wall_ms` is the time in milliseconds since 1970.
 Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms);

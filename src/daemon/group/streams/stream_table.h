@@ -42,9 +42,10 @@ template <typename Stream> class StreamTable : public std::map<StreamKey, Stream
             },
             {UINT64_MAX, SIZE_MAX});
     }
-    // Likewise calls `send(key, stream, remaining_bytes)`, which returns the bytes that it has sent.
-    // The streams take turns, so that one with a large backlog delays neither the others nor the
-    // event loop. Returns false if the budget is exhausted, in which case another batch must follow.
+    // Likewise calls `send(key, stream, remaining_bytes)`, which returns the bytes that it has
+    // sent. The streams take turns, so that one with a large backlog delays neither the others nor
+    // the event loop. Returns false if the budget is exhausted, in which case another batch must
+    // follow.
     template <typename Fn> bool serve(const Fn& send, StreamBudget budget) {
         for (size_t n = this->size(); n && !this->empty() && budget.bytes && budget.streams; --n) {
             auto it = this->upper_bound(last_served_);
