@@ -12,7 +12,7 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 	bindings/python/assent/machine/_defaults.py \
 	bindings/python/assent/machine/_definition.py \
 	bindings/python/assent/machine/_errors.py \
-	bindings/python/assent/machine/_host.py \
+	bindings/python/assent/machine/_driver.py \
 	bindings/python/assent/machine/_loader.py \
 	bindings/python/assent/machine/_marks.py \
 	bindings/python/assent/machine/_mistyped.py \

@@ -40,7 +40,7 @@ import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
 from assent.machine import Context, Refused, _native, command, query  # noqa: E402
 from assent.machine._client import Request  # noqa: E402
 from assent.machine._codec import Mismatch, Use, Writer, make_codec, parse  # noqa: E402
-from assent.machine._host import Host  # noqa: E402
+from assent.machine._driver import Driver  # noqa: E402
 from assent.machine.testing import Divergence, TestCluster  # noqa: E402
 
 
@@ -407,12 +407,12 @@ class CallTest(unittest.TestCase):
         self.assertRaises(am.Invalid, other.call_idempotent, "", Bank.deposit, "bob")
 
 
-class HostTest(unittest.TestCase):
+class DriverTest(unittest.TestCase):
     """Tests the callbacks without the additions of the test kit."""
 
-    def step(self, host: Host, *call: Any) -> tuple[int, _native.Reply | None]:
+    def step(self, driver: Driver, *call: Any) -> tuple[int, _native.Reply | None]:
         library, machine = _native.library(), ctypes.c_void_p()
-        host.check(library.machine_create(host.type, None, machine))
+        driver.check(library.machine_create(driver.type, None, machine))
         self.addCleanup(library.machine_destroy, machine)
         request = Request(call[0], call[1:], {}, object)
         step = _native.Step(ctypes.sizeof(_native.Step), 1, 1, 1, call=ctypes.pointer(request.call))
@@ -420,7 +420,7 @@ class HostTest(unittest.TestCase):
 
     def test_exception_has_a_fixed_message_and_a_logged_traceback(self) -> None:
         with self.assertLogs("assent.machine", logging.ERROR) as logs:
-            _, reply = self.step(Host(Bank), Bank.fail, "key")
+            _, reply = self.step(Driver(Bank), Bank.fail, "key")
         assert reply
         self.assertEqual(reply.message, "fail raised KeyError; see the log of a replica")
         self.assertIn("raise ERRORS[kind]", logs.output[0])
@@ -430,19 +430,19 @@ class HostTest(unittest.TestCase):
             raise TimeoutError()
 
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, raise_timeout))
-        host = Host(Bank)
+        driver = Driver(Bank)
         with self.assertRaises(TimeoutError):
-            _native.call_deferring_signals(self.step, host, Bank.fail, "signal")
-        self.assertEqual(host.object.log, ["finished"])
+            _native.call_deferring_signals(self.step, driver, Bank.fail, "signal")
+        self.assertEqual(driver.object.log, ["finished"])
         self.assertIs(signal.getsignal(signal.SIGUSR1), raise_timeout)
 
     def test_exception_that_ctypes_swallows_stops_the_replica(self) -> None:
         # A callback that never reports its status looks the same to the runtime.
-        host = Host(Bank)
-        host.type.execute = _native.ExecuteFn(lambda *_: _native.Status.OK)
-        error, _ = self.step(host, Bank.deposit, "ann")
+        driver = Driver(Bank)
+        driver.type.execute = _native.ExecuteFn(lambda *_: _native.Status.OK)
+        error, _ = self.step(driver, Bank.deposit, "ann")
         with self.assertRaises(am.Fatal):
-            host.check(error)
+            driver.check(error)
 
 
 class ReplicaTest(unittest.TestCase):

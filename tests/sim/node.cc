@@ -197,7 +197,7 @@ std::unique_ptr<Replica> Node::recover_replica(const Disk::OpenResult& opened, I
     return std::make_unique<Replica>(options_, std::move(recovered));
 }
 
-// Mirrors the startup sequence of src/daemon/assentd/hosted_group.cc.
+// Mirrors the startup sequence of src/daemon/assentd/local_group.cc.
 void Node::open_group(const Disk::OpenResult& opened) {
     const auto& [state, entries, accepted_index] = opened.content;
     options_.incarnation = Incarnation(opened.start_number << 32 | world_.random().next() >> 32);

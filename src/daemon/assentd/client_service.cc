@@ -27,7 +27,7 @@ namespace {
 // Returns the permission that a request needs. The user of a group's application may move the
 // master, because the application can already attract it with assent_prefer_master(). Only that
 // user and administrators may join as the application.
-Permission select_permission(const net::SessionInfo& session, HostedGroup& group,
+Permission select_permission(const net::SessionInfo& session, LocalGroup& group,
                              const pb::Request& request) {
     if (request.has_move_master() || request.join().member().is_application()) {
         const bool is_application = session.local && group.application_user() == session.uid;
@@ -85,7 +85,7 @@ pb::ClusterSettings select_program_settings(const NodeSettings& all, bool is_etc
     return part;
 }
 
-Result<void> check_request_format(const HostedGroup& group, const pb::Request& request) {
+Result<void> check_request_format(const LocalGroup& group, const pb::Request& request) {
     if (request.format() == pb::Request::KEY_VALUE &&
         group.application() == ApplicationKind::subscribers) {
         return Error{fmt::format("group '{}' has subscribers instead of keys. Use 'assentctl send'",
@@ -160,8 +160,8 @@ bool ClientService::is_locked_out(const net::SessionInfo& session, const std::st
     if (!keeper_.has_outdated_permissions()) return false;
     if (!session.local) return true;
     if (session.uid == 0 || session.uid == ::geteuid()) return false;
-    const HostedGroup* hosted = groups_.find(group);
-    return hosted ? hosted->application_user() != session.uid : !session.trusted;
+    const LocalGroup* local_group = groups_.find(group);
+    return local_group ? local_group->application_user() != session.uid : !session.trusted;
 }
 
 void ClientService::review_permissions(const pb::Hosts& hosts) {
@@ -251,7 +251,7 @@ net::ClientServer::Handlers ClientService::make_handlers() {
         for (auto& [name, group] : groups_) (*group)->on_request_frame(session, frame);
     };
     handlers.is_urgent = [this](const pb::Request& request) {
-        HostedGroup* group = groups_.find(request.group());
+        LocalGroup* group = groups_.find(request.group());
         return group && (*group)->is_renewal(request);
     };
     return handlers;
@@ -265,7 +265,7 @@ pb::Reply ClientService::reject_unknown_group(const std::string& name) const {
     // Clients treat an unknown group as a permanent error, but a node that has lost its disk or has
     // been offline may lack groups. The default group is exempt, because assentctl relies on its
     // rejection to select another group, also during an outage.
-    HostedGroup* settings = groups_.find(kSettingsGroup);
+    LocalGroup* settings = groups_.find(kSettingsGroup);
     const bool awaits_copy =
         keeper_.settings().is_provisional && (!settings || (*settings)->cluster());
     if (awaits_copy || (!keeper_.is_current() && name != "kv"))
@@ -318,19 +318,19 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
     }
     for (const GroupConfig& group : keeper_.config().groups) reply.add_groups(group.name);
     if (hello.group().empty()) return;
-    HostedGroup* hosted = groups_.find(hello.group());
-    if (!hosted) return copy_refusal(reject_unknown_group(hello.group()), reply);
-    hosted->sessions().insert(session.id);
-    reply.set_cluster_high((*hosted)->cluster().high);
-    reply.set_cluster_low((*hosted)->cluster().low);
-    ClientId id = (*hosted)->create_client_id();
+    LocalGroup* local_group = groups_.find(hello.group());
+    if (!local_group) return copy_refusal(reject_unknown_group(hello.group()), reply);
+    local_group->sessions().insert(session.id);
+    reply.set_cluster_high((*local_group)->cluster().high);
+    reply.set_cluster_low((*local_group)->cluster().low);
+    ClientId id = (*local_group)->create_client_id();
     reply.mutable_client()->set_creation_index(id.creation_index.value);
     reply.mutable_client()->set_random(id.random);
 }
 
 void ClientService::on_request(const net::SessionInfo& session, pb::Request&& request) {
     const std::string& name = request.group();
-    HostedGroup* hosted = groups_.find(name);
+    LocalGroup* local_group = groups_.find(name);
     std::optional<pb::Reply> reply;
     if (request.has_settings()) {
         reply = answer_settings_request(session, request.settings().trusts_local_copy());
@@ -342,13 +342,14 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
                              "the name of the CPG group exceeds 128 bytes");
     } else if (request.has_cpg_members() && hooks_.get_node()) {
         reply = list_cpg_members(session, request.cpg_members().cpg_name());
-    } else if (const std::string delay = hosted ? "" : explain_closed_group(name); !delay.empty()) {
+    } else if (const std::string delay = local_group ? "" : explain_closed_group(name);
+               !delay.empty()) {
         reply = make_refusal(hooks_.get_node() ? pb::BUSY : pb::NO_MAJORITY,
                              ASSENT_CAUSE_GROUP_NOT_OPEN, delay);
     } else if ((reply = answer_host_request(session, request))) {
-    } else if (!hosted) {
+    } else if (!local_group) {
         reply = reject_unknown_group(name);
-    } else if (const Permission needed = select_permission(session, *hosted, request);
+    } else if (const Permission needed = select_permission(session, *local_group, request);
                permissions_.permission_of(session, name) < needed) {
         reply = refuse_permission(session, needed, name);
     } else if (name == kSettingsGroup &&
@@ -369,10 +370,10 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST,
                              "a remote client cannot subscribe, and must send keepalives. Connect "
                              "to the Unix socket of a node instead");
-    } else if (const auto format = check_request_format(*hosted, request); !format) {
+    } else if (const auto format = check_request_format(*local_group, request); !format) {
         reply = make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, format.error());
     } else if (request.recover().follows_other_node()) {
-        reply = follow_recovery(*hosted, request.recover().cluster_id());
+        reply = follow_recovery(*local_group, request.recover().cluster_id());
     } else {
         // Every node that takes part in a recovery first receives the request for its plan.
         if (name == kSettingsGroup && (request.has_recover() || request.has_accept_loss()))
@@ -380,12 +381,13 @@ void ClientService::on_request(const net::SessionInfo& session, pb::Request&& re
         if (request.recover().force() &&
             permissions_.permission_of(session, kSettingsGroup) == Permission::admin)
             hooks_.on_recovery();
-        hosted->sessions().insert(session.id);
-        if (request.has_caller()) *request.mutable_caller() = identify_caller(session, *hosted);
+        local_group->sessions().insert(session.id);
+        if (request.has_caller())
+            *request.mutable_caller() = identify_caller(session, *local_group);
         if (request.stamp() || request.member() || request.has_join() ||
-            hosted->application() == ApplicationKind::subscribers)
+            local_group->application() == ApplicationKind::subscribers)
             request.set_pid(session.reported_pid);
-        return (*hosted)->on_request(session.id, std::move(request));
+        return (*local_group)->on_request(session.id, std::move(request));
     }
     reply->set_id(request.id());
     server_.reply(session.id, *reply);
@@ -425,7 +427,7 @@ std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionIn
         // The key protects the records of all groups.
         if (permissions_.permission_of(session, kSettingsGroup) < Permission::admin)
             return refuse_permission(session, Permission::admin, kSettingsGroup);
-        if (HostedGroup* group = groups_.find(quorum_group))
+        if (LocalGroup* group = groups_.find(quorum_group))
             reply.set_result(arbiter_key_line((*group)->arbiter_key()));
         if (reply.result().empty())
             return make_refusal(pb::BUSY, ASSENT_CAUSE_BUSY,
@@ -490,11 +492,11 @@ pb::Reply ClientService::list_cpg_members(const net::SessionInfo& session,
             if (selected.empty()) continue;
             return refuse_permission(session, Permission::read, group.name);
         }
-        HostedGroup* hosted = groups_.find(group.name);
-        if (!hosted)
+        LocalGroup* local_group = groups_.find(group.name);
+        if (!local_group)
             return make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN,
                                 explain_closed_group(group.name));
-        std::ranges::move((*hosted)->member_service().list_cpg_members(cpg_name),
+        std::ranges::move((*local_group)->member_service().list_cpg_members(cpg_name),
                           std::back_inserter(rows));
     }
     std::ranges::sort(rows, {}, [](const pb::GroupMember& row) {
@@ -507,7 +509,7 @@ pb::Reply ClientService::list_cpg_members(const net::SessionInfo& session,
     return reply;
 }
 
-pb::Reply ClientService::follow_recovery(HostedGroup& group, const std::string& cluster_id) {
+pb::Reply ClientService::follow_recovery(LocalGroup& group, const std::string& cluster_id) {
     if (cluster_id != format_cluster_id(group->cluster()) || group->replica().master())
         return make_refusal(pb::CANCELLED, ASSENT_CAUSE_CANCELLED,
                             "the group has a master or another history by now");
@@ -517,7 +519,7 @@ pb::Reply ClientService::follow_recovery(HostedGroup& group, const std::string& 
     return {};
 }
 
-pb::Caller ClientService::identify_caller(const net::SessionInfo& session, HostedGroup& group) {
+pb::Caller ClientService::identify_caller(const net::SessionInfo& session, LocalGroup& group) {
     const auto [principal, is_new] = principals_.try_emplace(session.id, "anonymous");
     if (is_new && session.local) principal->second = make_user_principal(session.uid);
     if (is_new && !session.identity.empty())
@@ -536,21 +538,21 @@ void ClientService::on_attach(const net::SessionInfo& session, const pb::Attach&
         if (session.local) groups_.record_attach(session.uid, attach);
         return copy_refusal(make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN, delay), reply);
     }
-    HostedGroup* hosted = groups_.find(attach.group());
-    if (!hosted) {
+    LocalGroup* local_group = groups_.find(attach.group());
+    if (!local_group) {
         copy_refusal(reject_unknown_group(attach.group()), reply);
         if (reply.code() != pb::BUSY) reply.set_code(pb::BAD_CONFIGURATION);
         return;
     }
-    const Result<void> permitted = hosted->check_application_user(session.uid);
-    hosted->handle_attach({session.id, session.pid,
-                           session.program + ", " + session.peer_description,
-                           permitted ? "" : permitted.error()},
-                          attach, reply);
+    const Result<void> permitted = local_group->check_application_user(session.uid);
+    local_group->handle_attach({session.id, session.pid,
+                                session.program + ", " + session.peer_description,
+                                permitted ? "" : permitted.error()},
+                               attach, reply);
     if (reply.code() == pb::BAD_CONFIGURATION) reply.set_cause(ASSENT_CAUSE_INVALID_STORE);
     if (reply.code() != pb::DONE) return;
-    applications_[session.id] = hosted;
-    hosted->sessions().insert(session.id);
+    applications_[session.id] = local_group;
+    local_group->sessions().insert(session.id);
 }
 
 std::unique_ptr<ports::LeasePage> ClientService::share_lease_page(uint64_t session) {

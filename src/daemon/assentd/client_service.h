@@ -83,8 +83,8 @@ class ClientService : public ports::Clients {
                                                  const pb::Request& request);
     pb::Reply answer_settings_request(const net::SessionInfo& session, bool trusts_local_copy);
     pb::Reply list_cpg_members(const net::SessionInfo& session, const std::string& cpg_name);
-    pb::Reply follow_recovery(HostedGroup& group, const std::string& cluster_id);
-    pb::Caller identify_caller(const net::SessionInfo& session, HostedGroup& group);
+    pb::Reply follow_recovery(LocalGroup& group, const std::string& cluster_id);
+    pb::Caller identify_caller(const net::SessionInfo& session, LocalGroup& group);
     void on_attach(const net::SessionInfo& session, const pb::Attach& attach,
                    pb::AttachReply& reply);
     void on_closed(net::SessionId session);
@@ -111,7 +111,7 @@ class ClientService : public ports::Clients {
     // The earliest time for the next lookup of `unknown_names_`.
     int64_t next_lookup_us_ = 0;
     // The group of each session that belongs to an attached application.
-    std::map<net::SessionId, HostedGroup*> applications_;
+    std::map<net::SessionId, LocalGroup*> applications_;
     // The principal of each session that has asked to be named.
     std::map<net::SessionId, std::string> principals_;
     // The directory of the socket, which also contains the files with the members' locks.

@@ -226,11 +226,12 @@ void Daemon::open_groups() {
         return summary;
     };
     const auto get_cluster = [this](const std::string& group) {
-        HostedGroup* hosted = groups_.find(group);
-        return hosted ? (*hosted)->cluster() : ClusterId();
+        LocalGroup* local_group = groups_.find(group);
+        return local_group ? (*local_group)->cluster() : ClusterId();
     };
     const auto deliver_event = [this](const std::string& group, Event event) {
-        if (HostedGroup* hosted = groups_.find(group)) (*hosted)->on_event(std::move(event));
+        if (LocalGroup* local_group = groups_.find(group))
+            (*local_group)->on_event(std::move(event));
     };
     arbiters_ = std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
                                                      report_readiness, summarize, get_cluster,
@@ -250,7 +251,7 @@ void Daemon::close_if_removed() {
 
 GroupSet::Hooks Daemon::make_group_hooks() {
     return {std::bind_front(&Daemon::start_group, this),
-            [this](HostedGroup& group, const std::string& reason) {
+            [this](LocalGroup& group, const std::string& reason) {
                 const std::string name = group->name();
                 for (const net::SessionId session : std::exchange(group.sessions(), {}))
                     clients_.close(session, pb::BUSY, reason);
@@ -286,7 +287,7 @@ ClientService::Hooks Daemon::make_client_hooks() {
             }};
 }
 
-void Daemon::start_group(const std::string& name, HostedGroup& group) {
+void Daemon::start_group(const std::string& name, LocalGroup& group) {
     group.start(*corosync_, ring_, clients_, *peers_, arbiters_->port(name));
     group->on_event(event::Quorum{is_quorate_for_groups_});
     if (const auto user = group.application_user()) clients_.server().trust(*user);
@@ -317,8 +318,8 @@ void Daemon::apply_settings() {
 void Daemon::announce_settings_to_groups() {
     const DaemonConfig& config = keeper_.config();
     // All groups use the arbiter key that is stored in the ledger of the quorum group.
-    if (HostedGroup* hosted = groups_.find(config.quorum_group))
-        arbiters_->set_key((*hosted)->arbiter_key());
+    if (LocalGroup* local_group = groups_.find(config.quorum_group))
+        arbiters_->set_key((*local_group)->arbiter_key());
     Cluster cluster = *cluster_;
     std::map<std::string, std::string> placement_problems;
     for (Node& node : cluster.nodes) {
@@ -368,9 +369,9 @@ void Daemon::listen_for_clients() {
 void Daemon::register_flush_hook() {
     loop_.remove_hook(flush_hook_);
     flush_hook_ = loop_.on_batch_end([this] {
-        if (HostedGroup* hosted = groups_.find(kSettingsGroup)) {
-            keeper_.follow(**hosted, [this] { return host_reports_->current_reports(true); });
-            if (!shutting_down_) follow_quorum_group(*hosted);
+        if (LocalGroup* local_group = groups_.find(kSettingsGroup)) {
+            keeper_.follow(**local_group, [this] { return host_reports_->current_reports(true); });
+            if (!shutting_down_) follow_quorum_group(*local_group);
         }
         if (peers_) peers_->sockets().flush();
         clients_.server().flush();
@@ -383,7 +384,7 @@ void Daemon::register_flush_hook() {
 
 // Keeps both masters on one node, so that the settings do not compete with the applications for the
 // arbiters' decision after a split (rule R21).
-void Daemon::follow_quorum_group(HostedGroup& settings) {
+void Daemon::follow_quorum_group(LocalGroup& settings) {
     constexpr int64_t kRetryDelayUs = 10'000'000;
     // After a failure, the quorum group may name the lost master until its own timeout.
     if (!settings->replica().is_master())
@@ -391,7 +392,7 @@ void Daemon::follow_quorum_group(HostedGroup& settings) {
     else if (!earliest_move_us_)
         earliest_move_us_ = raw_now_us() + keeper_.config().master_timeout_ms * 1000;
     if (!earliest_move_us_ || raw_now_us() < earliest_move_us_ || !keeper_.is_current()) return;
-    HostedGroup* leading = groups_.find(keeper_.config().quorum_group);
+    LocalGroup* leading = groups_.find(keeper_.config().quorum_group);
     if (!leading) return;
     const NodeId target = (*leading)->replica().master();
     if (target == cluster_->local) last_move_ = {};
@@ -420,10 +421,10 @@ void Daemon::update_nodes_serving_all_groups() {
 
 // corosync delays a new ring until the vote is cast.
 void Daemon::update_device_vote() {
-    HostedGroup* hosted = groups_.find(keeper_.config().quorum_group);
-    const bool is_starting = !hosted && !report_count_ && !is_closed_;
+    LocalGroup* local_group = groups_.find(keeper_.config().quorum_group);
+    const bool is_starting = !local_group && !report_count_ && !is_closed_;
     if ((is_starting && !voter_.is_forced()) || !quorum_device_.ring.sequence) return;
-    const DeviceVote vote = voter_.decide(quorum_device_, hosted ? &**hosted : nullptr,
+    const DeviceVote vote = voter_.decide(quorum_device_, local_group ? &**local_group : nullptr,
                                           keeper_.config().master_timeout_ms * 1000);
     if (vote != DeviceVote::wait_for_events) corosync_->vote(quorum_device_.ring, vote);
 }
@@ -515,8 +516,8 @@ void Daemon::run_periodic_tasks() {
     // The local address may have changed.
     peers_->update_addresses();
     listen_for_clients();
-    if (HostedGroup* hosted = groups_.find(keeper_.config().quorum_group))
-        arbiters_->set_key((*hosted)->arbiter_key());
+    if (LocalGroup* local_group = groups_.find(keeper_.config().quorum_group))
+        arbiters_->set_key((*local_group)->arbiter_key());
     update_nodes_serving_all_groups();
     const pb::Hosts hosts = host_reports_->current_reports();
     clients_.review_permissions(hosts);

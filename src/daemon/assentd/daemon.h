@@ -42,12 +42,12 @@ class Daemon {
     void on_cluster(const Cluster& cluster);
     void open_groups();
     void close_if_removed();
-    void start_group(const std::string& name, HostedGroup& group);
+    void start_group(const std::string& name, LocalGroup& group);
     void apply_settings();
     void announce_settings_to_groups();
     void listen_for_clients();
     void register_flush_hook();
-    void follow_quorum_group(HostedGroup& settings);
+    void follow_quorum_group(LocalGroup& settings);
     void update_nodes_serving_all_groups();
     void update_device_vote();
     void announce_quorum();

@@ -29,13 +29,13 @@ GroupSet::GroupSet(Loop& loop, ledger::Env& env, const DaemonOptions& options, H
                 },
                 hooks_.list_peers, hooks_.send, std::bind_front(&GroupSet::list_holders, this)}) {}
 
-HostedGroup* GroupSet::find(const std::string& name) const {
+LocalGroup* GroupSet::find(const std::string& name) const {
     const auto found = groups_.find(name);
     return found == groups_.end() ? nullptr : found->second.get();
 }
 
 std::optional<uid_t> GroupSet::find_application_user(const std::string& name) const {
-    if (const HostedGroup* group = find(name)) return group->application_user();
+    if (const LocalGroup* group = find(name)) return group->application_user();
     const auto found = opening_groups_.find(name);
     return found == opening_groups_.end() ? std::nullopt : found->second.application_user;
 }
@@ -50,8 +50,8 @@ void GroupSet::record_attach(uid_t uid, const pb::Attach& attach) {
     if (attach.unusable_from()) found->second.store.reset();
 }
 
-HostedGroupOptions GroupSet::make_options(const DaemonConfig& config, const GroupConfig& group) {
-    HostedGroupOptions options;
+LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const GroupConfig& group) {
+    LocalGroupOptions options;
     options.name = group.name;
     options.state_dir = make_path(group.name);
     options.watermark_file = options_.run_dir + "/" + group.name + ".watermark";
@@ -145,9 +145,9 @@ void GroupSet::open_all(NodeId node, const NodeSettings& settings) {
     std::optional<Failure> first_failure;
     bool is_useful = false;
     for (const auto& [name, group] : wanted_) {
-        std::unique_ptr<HostedGroup> hosted;
+        std::unique_ptr<LocalGroup> local_group;
         try {
-            hosted = open_group_files(group);
+            local_group = open_group_files(group);
         } catch (const ledger::LedgerDamage&) {
         } catch (const StoreAheadOfLedger&) {
         } catch (const Failure& failure) {
@@ -155,7 +155,7 @@ void GroupSet::open_all(NodeId node, const NodeSettings& settings) {
             continue;
         }
         is_useful |= name != kSettingsGroup;
-        if (hosted) start_group(name, std::move(hosted));
+        if (local_group) start_group(name, std::move(local_group));
     }
     if (first_failure && !is_useful) throw Failure(*first_failure);
     for (const auto& [name, group] : wanted_) open_group(name);
@@ -199,12 +199,12 @@ void GroupSet::close_all(const std::string& reason) {
     for (const auto& [name, group] : std::exchange(wanted_, {})) close_group(name, reason);
 }
 
-std::unique_ptr<HostedGroup> GroupSet::open_group_files(const WantedGroup& wanted) {
-    const HostedGroupOptions& options = wanted.options;
+std::unique_ptr<LocalGroup> GroupSet::open_group_files(const WantedGroup& wanted) {
+    const LocalGroupOptions& options = wanted.options;
     advance_generation(env_, options.state_dir, wanted.generation);
     if (const auto result = ledger::make_durable_directory(env_, options.state_dir, 0750); !result)
         throw Failure(result.error() + ". Check the disk and the owner of the state directory");
-    auto group = std::make_unique<HostedGroup>(loop_, env_, options);
+    auto group = std::make_unique<LocalGroup>(loop_, env_, options);
     // The operator's permission must not apply to later damage.
     const std::string permission = options.state_dir + "/" + repair::kCutPermissionName;
     if (const Result<void> result = ledger::remove_file_durably(env_, permission); !result)
@@ -212,10 +212,10 @@ std::unique_ptr<HostedGroup> GroupSet::open_group_files(const WantedGroup& wante
     return group;
 }
 
-void GroupSet::start_group(const std::string& name, std::unique_ptr<HostedGroup> group) {
-    HostedGroup& hosted = *(groups_[name] = std::move(group));
-    hooks_.start(name, hosted);
-    repairs_.add_open(name, hosted.share_ledger());
+void GroupSet::start_group(const std::string& name, std::unique_ptr<LocalGroup> group) {
+    LocalGroup& local_group = *(groups_[name] = std::move(group));
+    hooks_.start(name, local_group);
+    repairs_.add_open(name, local_group.share_ledger());
     ASSENT_NOTICE("group {} is open", name);
 }
 
@@ -231,7 +231,7 @@ void GroupSet::open_group(const std::string& name) {
 
 void GroupSet::load_group(const std::string& name, uint64_t attempt) {
     struct Loaded {
-        std::unique_ptr<HostedGroup> group;
+        std::unique_ptr<LocalGroup> group;
         std::string error;
         std::shared_ptr<repair::DamagedLedger> damaged;
         // The index of a store that is ahead of the ledger.
@@ -264,7 +264,7 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
     };
     const bool is_store_known = opening_groups_[name].store.has_value();
     group_thread_.submit(attempt, [=, this, wanted = wanted_.at(name)] {
-        const HostedGroupOptions& options = wanted.options;
+        const LocalGroupOptions& options = wanted.options;
         const int64_t start_us = raw_now_us();
         const auto examine = [&](const std::string& cause) {
             loaded->damaged =
@@ -303,7 +303,7 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
 // A master has every confirmed entry. So do the other voters together, unless the requester can
 // confirm entries alone.
 std::vector<NodeId> GroupSet::list_holders(const std::string& name, NodeId requester) const {
-    HostedGroup* group = find(name);
+    LocalGroup* group = find(name);
     if (!group) return {};
     const Replica& replica = (*group)->replica();
     if (replica.is_master() && replica.has_established_master()) return {node_};
@@ -369,9 +369,9 @@ void GroupSet::repair_group(const std::string& name, uint64_t attempt,
     });
 }
 
-void GroupSet::close_group_files(std::unique_ptr<HostedGroup> group,
+void GroupSet::close_group_files(std::unique_ptr<LocalGroup> group,
                                  std::function<void()> after_close) {
-    const auto owner = std::make_shared<std::unique_ptr<HostedGroup>>(std::move(group));
+    const auto owner = std::make_shared<std::unique_ptr<LocalGroup>>(std::move(group));
     group_thread_.submit(++last_group_job_, [owner, after_close = std::move(after_close)] {
         owner->reset();
         try {
@@ -387,7 +387,7 @@ void GroupSet::close_group(const std::string& name, const std::string& reason,
                            std::function<void()> after_close) {
     opening_groups_.erase(name);
     repairs_.remove(name);
-    std::unique_ptr<HostedGroup> group;
+    std::unique_ptr<LocalGroup> group;
     if (find(name)) {
         group = std::move(groups_.extract(name).mapped());
         hooks_.stop(*group, reason);

@@ -7,7 +7,7 @@
 #include <memory>
 #include <string>
 
-#include "daemon/assentd/hosted_group.h"
+#include "daemon/assentd/local_group.h"
 #include "daemon/assentd/ledger_repairs.h"
 #include "daemon/assentd/settings_keeper.h"
 
@@ -21,8 +21,8 @@ class GroupSet {
   public:
     struct Hooks {
         // Starts a group that find() already returns, and stops one that it no longer returns.
-        std::function<void(const std::string& name, HostedGroup&)> start;
-        std::function<void(HostedGroup&, const std::string& reason)> stop;
+        std::function<void(const std::string& name, LocalGroup&)> start;
+        std::function<void(LocalGroup&, const std::string& reason)> stop;
         // Receives the arbiter key that is still readable in a damaged ledger.
         std::function<void(const std::string& name, const std::string& key)> on_arbiter_key;
         std::function<std::vector<NodeId>()> list_peers;
@@ -48,7 +48,7 @@ class GroupSet {
     void discard_all() { groups_.clear(); }
 
     // Returns null unless the group is open.
-    HostedGroup* find(const std::string& name) const;
+    LocalGroup* find(const std::string& name) const;
     // Returns the user of the attached application of an open or damaged group, if it is known.
     std::optional<uid_t> find_application_user(const std::string& name) const;
     // Records the store of a process of user `uid` that has tried to attach to a closed group,
@@ -69,7 +69,7 @@ class GroupSet {
 
   private:
     struct WantedGroup {
-        HostedGroupOptions options;
+        LocalGroupOptions options;
         // The settings that determine `options`.
         Section values;
         // Unknown while the settings are provisional.
@@ -91,10 +91,10 @@ class GroupSet {
     };
 
     std::map<std::string, WantedGroup> list_wanted_groups(const NodeSettings& settings);
-    HostedGroupOptions make_options(const DaemonConfig& config, const GroupConfig& group);
+    LocalGroupOptions make_options(const DaemonConfig& config, const GroupConfig& group);
     // Creates or reads the files of a group. Thread-safe. Throws Failure.
-    std::unique_ptr<HostedGroup> open_group_files(const WantedGroup& group);
-    void start_group(const std::string& name, std::unique_ptr<HostedGroup> group);
+    std::unique_ptr<LocalGroup> open_group_files(const WantedGroup& group);
+    void start_group(const std::string& name, std::unique_ptr<LocalGroup> group);
     // Opens a wanted group in the background, and retries until that succeeds or close_group() is
     // called. Does nothing if the group is open or being opened.
     void open_group(const std::string& name);
@@ -109,7 +109,7 @@ class GroupSet {
     void close_group(
         const std::string& name, const std::string& reason,
         std::function<void()> after_close = [] {});
-    void close_group_files(std::unique_ptr<HostedGroup> group, std::function<void()> after_close);
+    void close_group_files(std::unique_ptr<LocalGroup> group, std::function<void()> after_close);
     std::string make_path(const std::string& name) const { return options_.state_dir + "/" + name; }
 
     Loop& loop_;
@@ -120,7 +120,7 @@ class GroupSet {
     // The first configuration determines the size, which changes only with a restart.
     std::shared_ptr<kv::ValueCache> kv_cache_;
     std::map<std::string, WantedGroup> wanted_;
-    std::map<std::string, std::unique_ptr<HostedGroup>> groups_;
+    std::map<std::string, std::unique_ptr<LocalGroup>> groups_;
     std::map<std::string, OpeningGroup> opening_groups_;
     // Opens and closes the files of groups, one job at a time.
     ReaderThread group_thread_{[this](std::function<void()> fn) { loop_.post(std::move(fn)); }};

@@ -15,7 +15,7 @@ daemon_sources = \
 	src/daemon/assentd/settings_keeper.cc src/daemon/assentd/settings_keeper.h \
 	src/daemon/assentd/file_stores.cc src/daemon/assentd/file_stores.h \
 	src/daemon/assentd/guard.cc src/daemon/assentd/guard.h \
-	src/daemon/assentd/hosted_group.cc src/daemon/assentd/hosted_group.h \
+	src/daemon/assentd/local_group.cc src/daemon/assentd/local_group.h \
 	src/daemon/assentd/host_reports.cc src/daemon/assentd/host_reports.h \
 	src/daemon/assentd/generation.cc src/daemon/assentd/generation.h \
 	src/daemon/assentd/ledger_repairs.cc src/daemon/assentd/ledger_repairs.h \

@@ -116,8 +116,8 @@ void PeerNetwork::on_frame(NodeId from, net::FrameKind kind, std::string_view pa
             reports_.on_report(from, forwarded.reply());
         } else if (forwarded.has_ledger_repair()) {
             groups_.repairs().on_message(from, forwarded.group(), forwarded.ledger_repair());
-        } else if (HostedGroup* hosted = groups_.find(forwarded.group())) {
-            (*hosted)->on_forwarded(from, forwarded);
+        } else if (LocalGroup* local_group = groups_.find(forwarded.group())) {
+            (*local_group)->on_forwarded(from, forwarded);
         }
         return;
     }
@@ -126,8 +126,8 @@ void PeerNetwork::on_frame(NodeId from, net::FrameKind kind, std::string_view pa
         ASSENT_WARNING("dropped a message from node {}: {}", from,
                        envelope ? "the sender in the header does not match"
                                 : envelope.error().c_str());
-    } else if (HostedGroup* hosted = groups_.find(envelope->group)) {
-        (*hosted)->on_message(std::move(*envelope), false);
+    } else if (LocalGroup* local_group = groups_.find(envelope->group)) {
+        (*local_group)->on_message(std::move(*envelope), false);
     }
 }
 

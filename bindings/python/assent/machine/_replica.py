@@ -18,7 +18,7 @@ import assent
 from . import _native
 from ._client import Client, Connection
 from ._errors import Fatal, Fenced
-from ._host import Host, logger
+from ._driver import Driver, logger
 from ._task import Handler, Mastership, PerClass, Task, assign_handlers
 
 _S = TypeVar("_S")
@@ -48,7 +48,7 @@ class _ExitHook:
 class _ReplicaTask(Task):
     def __init__(self, replica: Replica[Any], function: Handler, number: int) -> None:
         super().__init__(function, number)
-        self._replica, self._machine = replica, replica._host.definition.cls
+        self._replica, self._machine = replica, replica._driver.definition.cls
 
     def _begin_run(self) -> Client[Any]:
         self._replica._call_if_open(_native.library().replica_task_begin, self._number)
@@ -142,8 +142,8 @@ class Replica(Generic[_S]):
         """
         if not isinstance(sys.excepthook, _ExitHook):
             sys.excepthook = _ExitHook()
-        self._host = Host(machine)
-        self._tasks = assign_handlers("while_master", while_master, self._host.program)
+        self._driver = Driver(machine)
+        self._tasks = assign_handlers("while_master", while_master, self._driver.program)
         self._library = _native.library()
         # Protects the set of clients, and the handle against close().
         self._lock = threading.RLock()
@@ -172,13 +172,13 @@ class Replica(Generic[_S]):
             self._options.changed = self._make_state_callback("on_change", on_change)
         self._handle = ctypes.c_void_p()
         try:
-            self._host.check(
+            self._driver.check(
                 _native.call_deferring_signals(
-                    self._library.replica_open, self._options, self._host.type, None, self._handle
+                    self._library.replica_open, self._options, self._driver.type, None, self._handle
                 )
             )
-            if self._host.fatal_error is not None:
-                raise self._host.fatal_error
+            if self._driver.fatal_error is not None:
+                raise self._driver.fatal_error
             if self._runner:
                 self._runner.thread.start()
         except BaseException:
@@ -192,22 +192,22 @@ class Replica(Generic[_S]):
             try:
                 callback(*arguments)
             except BaseException as error:
-                self._host.fatal_error = error
+                self._driver.fatal_error = error
                 self.stop()
 
         return run
 
     def _make_state_callback(self, option: str, given: Handler | PerClass) -> Any:
-        handlers = assign_handlers(option, given, self._host.program)
+        handlers = assign_handlers(option, given, self._driver.program)
 
         def run() -> None:
-            if handler := handlers[self._host.definition.cls]:
-                handler(self._host.object)
+            if handler := handlers[self._driver.definition.cls]:
+                handler(self._driver.object)
 
         return _native.StateFn(self._guard(run))
 
     def _replace_task(self, number: int) -> None:
-        function = self._tasks[self._host.definition.cls] if number else None
+        function = self._tasks[self._driver.definition.cls] if number else None
         if self._runner:
             self._runner.replace_task(_ReplicaTask(self, function, number) if function else None)
 
@@ -266,10 +266,10 @@ class Replica(Generic[_S]):
         if error == _native.ERROR_INTERRUPT:
             if runner := self._runner:
                 runner.stop()
-            if self._host.fatal_error is not None:
-                raise self._host.fatal_error
+            if self._driver.fatal_error is not None:
+                raise self._driver.fatal_error
             return False
-        self._host.check(error)
+        self._driver.check(error)
         return True
 
     def run(self) -> None:

@@ -34,7 +34,7 @@ from ._codec import _IMMUTABLE, Mismatch, Tolerance, Untyped, Use, parse
 from ._context import Context
 from ._definition import Event, Method, get_method
 from ._errors import Failed, NotDone
-from ._host import Failure, Host
+from ._driver import Failure, Driver
 from ._native import Kind, Reply, Status
 from ._perturb import Environment
 from ._task import Mastership, PerClass, assign_handlers
@@ -184,7 +184,7 @@ class _Execution:
     is_upgrade: bool
 
 
-class _Replica(Host):
+class _Replica(Driver):
     """An assent_machine_t that records every run of a method."""
 
     def __init__(self, cls: type, number: int, caches: Collection[str], now: float) -> None:

@@ -1,6 +1,6 @@
-// Tests a HostedGroup with an attached application, a simulated peer and an in-memory disk.
+// Tests a LocalGroup with an attached application, a simulated peer and an in-memory disk.
 // corosync is not used.
-#include "daemon/assentd/hosted_group.h"
+#include "daemon/assentd/local_group.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -48,7 +48,7 @@ class BlockingReadEnv : public ledger::FaultEnv {
     };
 };
 
-class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
+class LocalGroupTest : public testing::Test, public test::FakeEnvironment {
   protected:
     Loop loop_;
     SharedRing ring_;
@@ -58,7 +58,7 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
         void set_addresses(const std::vector<std::string>&) override {}
         void send_request(const ClusterId&, const OutgoingArbiterRequest&) override {}
     } arbiters_;
-    std::unique_ptr<HostedGroup> hosted_;
+    std::unique_ptr<LocalGroup> local_group_;
     Group* group_ = nullptr;
     std::vector<pb::ToApplication::Role> roles_;
     std::vector<Message> sent_;  // Messages sent to peers.
@@ -81,11 +81,11 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
     void reply(uint64_t, const pb::Reply& reply) override { replies_.push_back(reply); }
     void close(uint64_t, pb::Code, const std::string& reason) override { FAIL() << reason; }
 
-    void TearDown() override { hosted_->stop(corosync_); }
+    void TearDown() override { local_group_->stop(corosync_); }
     void open(const std::string& user) {
-        if (hosted_) hosted_->stop(corosync_);
-        hosted_.reset();
-        HostedGroupOptions options;
+        if (local_group_) local_group_->stop(corosync_);
+        local_group_.reset();
+        LocalGroupOptions options;
         options.name = "jobs";
         options.state_dir = "/nonexistent/jobs";
         options.application = ApplicationKind::attached;
@@ -93,9 +93,9 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
         options.digest_interval = 1;
         options.node = NodeId(1);
         options.ledger_segment_bytes = 64 << 10;
-        hosted_ = std::make_unique<HostedGroup>(loop_, env_, options);
-        hosted_->start(corosync_, ring_, *this, *this, arbiters_);
-        group_ = &**hosted_;
+        local_group_ = std::make_unique<LocalGroup>(loop_, env_, options);
+        local_group_->start(corosync_, ring_, *this, *this, arbiters_);
+        group_ = &**local_group_;
     }
     void SetUp() override {
         open("");
@@ -123,7 +123,7 @@ class HostedGroupTest : public testing::Test, public test::FakeEnvironment {
 };
 
 // Both events are handled in one batch, so the master stays the same and only its epoch changes.
-TEST_F(HostedGroupTest, ReportsRoleWhenSameMasterHasHigherEpoch) {
+TEST_F(LocalGroupTest, ReportsRoleWhenSameMasterHasHigherEpoch) {
     loop_.defer([this] { heartbeat(2, 3); });
     test::run_until(loop_, [this] { return !roles_.empty() && roles_.back().epoch() == 3; });
     roles_.clear();
@@ -138,7 +138,7 @@ TEST_F(HostedGroupTest, ReportsRoleWhenSameMasterHasHigherEpoch) {
 
 // Regression test: a master that blocked on its disk while another node caught up lost its role,
 // and so did its successor.
-TEST_F(HostedGroupTest, StaysResponsiveWhileLedgerIsReadForPeer) {
+TEST_F(LocalGroupTest, StaysResponsiveWhileLedgerIsReadForPeer) {
     const auto sent = [this]<typename M>(const M*) {
         return std::any_of(sent_.begin(), sent_.end(),
                            [](const Message& m) { return std::holds_alternative<M>(m); });
@@ -180,7 +180,7 @@ TEST_F(HostedGroupTest, StaysResponsiveWhileLedgerIsReadForPeer) {
 
 // Regression test: the last node waited two seconds for a successor that could not exist, which
 // made corosync lose its quorum device.
-TEST_F(HostedGroupTest, LastNodeLeavesImmediately) {
+TEST_F(LocalGroupTest, LastNodeLeavesImmediately) {
     group_->on_event(event::NodeList{{{NodeId(1), 1}}});
     group_->on_event(event::View{RingId{NodeId(1), 4}, {NodeId(1)}, {NodeId(1)}});
     group_->on_event(event::Quorum{true});
@@ -190,7 +190,7 @@ TEST_F(HostedGroupTest, LastNodeLeavesImmediately) {
     EXPECT_TRUE(left);
 }
 
-TEST_F(HostedGroupTest, DigestNamesItsComparisonAndTheVersionOfTheApplication) {
+TEST_F(LocalGroupTest, DigestNamesItsComparisonAndTheVersionOfTheApplication) {
     group_->on_event(event::NodeList{{{NodeId(1), 1}}});
     group_->on_event(event::View{RingId{NodeId(1), 4}, {NodeId(1)}, {NodeId(1)}});
     group_->on_event(event::Quorum{true});
@@ -214,7 +214,7 @@ TEST_F(HostedGroupTest, DigestNamesItsComparisonAndTheVersionOfTheApplication) {
     EXPECT_EQ(sent.digests(0).version(), 7u);
 }
 
-TEST_F(HostedGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {
+TEST_F(LocalGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {
     pb::Request status, members, identity;
     status.mutable_status();
     members.mutable_members();
@@ -227,13 +227,14 @@ TEST_F(HostedGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {
     EXPECT_NE(replies_[2].client().random(), 0u);
 }
 
-TEST_F(HostedGroupTest, OnlyPermittedUsersCanAttach) {
-    EXPECT_TRUE(hosted_->check_application_user(0));
-    EXPECT_TRUE(hosted_->check_application_user(::geteuid())) << "the default is the daemon's user";
-    EXPECT_FALSE(hosted_->check_application_user(::geteuid() + 1));
+TEST_F(LocalGroupTest, OnlyPermittedUsersCanAttach) {
+    EXPECT_TRUE(local_group_->check_application_user(0));
+    EXPECT_TRUE(local_group_->check_application_user(::geteuid()))
+        << "the default is the daemon's user";
+    EXPECT_FALSE(local_group_->check_application_user(::geteuid() + 1));
     open("nobody");
-    EXPECT_NE(hosted_->check_application_user(4711).error().find("nobody"), std::string::npos);
-    EXPECT_TRUE(hosted_->check_application_user(65534));
+    EXPECT_NE(local_group_->check_application_user(4711).error().find("nobody"), std::string::npos);
+    EXPECT_TRUE(local_group_->check_application_user(65534));
 }
 
 }  // namespace

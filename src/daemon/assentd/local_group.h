@@ -23,7 +23,7 @@
 
 namespace assent {
 
-struct HostedGroupOptions {
+struct LocalGroupOptions {
     std::string name;
     // The group's own directory, which must exist.
     std::string state_dir;
@@ -46,7 +46,7 @@ struct HostedGroupOptions {
     // The cache that all kv groups share. If it is null, the store creates its own.
     std::shared_ptr<kv::ValueCache> kv_cache;
     int64_t request_timeout_us = 5'000'000;
-    // HostedGroup fills in the node, the incarnation and the random seeds.
+    // LocalGroup fills in the node, the incarnation and the random seeds.
     Options core;
     // Implements ports::Ledger::retire().
     std::function<void(const std::string& record)> retire;
@@ -68,7 +68,7 @@ struct StoreProgress {
 
 // Opens and verifies the built-in store of a closed group. Blocks. The result is empty if the store
 // is missing or damaged. Throws Failure after any other error.
-StoreProgress read_store_progress(ledger::Env& env, const HostedGroupOptions& options);
+StoreProgress read_store_progress(ledger::Env& env, const LocalGroupOptions& options);
 // Returns the index up to which `store` needs no entry of the closed ledger in `dir`, or 0 if the
 // store is not valid for that ledger. Blocks.
 Index find_obsolete_index(ledger::Env& env, const std::string& dir,
@@ -81,15 +81,15 @@ struct StoreAheadOfLedger : Failure {
     Index applied;
 };
 
-class HostedGroup : private ports::Ledger, private ports::Multicast, private ports::Clock {
+class LocalGroup : private ports::Ledger, private ports::Multicast, private ports::Clock {
   public:
     // Opens the ledger and the built-in application, and recovers their state. Throws Failure if
     // either is unusable.
-    HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options);
+    LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& options);
     // A group that has been started must be stopped first.
-    ~HostedGroup() override;
-    HostedGroup(const HostedGroup&) = delete;
-    HostedGroup& operator=(const HostedGroup&) = delete;
+    ~LocalGroup() override;
+    LocalGroup(const LocalGroup&) = delete;
+    LocalGroup& operator=(const LocalGroup&) = delete;
 
     // Creates the Group and connects it to the event loop. The arguments must outlive stop().
     void start(Corosync& corosync, SharedRing& ring, ports::Clients& clients, ports::Peers& peers,
@@ -158,7 +158,7 @@ class HostedGroup : private ports::Ledger, private ports::Multicast, private por
 
     Loop& loop_;
     ledger::Env& env_;
-    const HostedGroupOptions options_;
+    const LocalGroupOptions options_;
     std::shared_ptr<ledger::Ledger> ledger_;
     LedgerId ledger_id_;
     ports::WriteGap write_gap_;

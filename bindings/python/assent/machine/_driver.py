@@ -60,7 +60,7 @@ def _fork() -> int:
             gc.enable()
 
 
-class Host:
+class Driver:
     """Owns the object of a state machine, and the C description through which it is called.
 
     `program` describes the newest class. `definition` and `object` belong to the group's version.

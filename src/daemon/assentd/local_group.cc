@@ -1,4 +1,4 @@
-#include "daemon/assentd/hosted_group.h"
+#include "daemon/assentd/local_group.h"
 
 #include <fmt/format.h>
 #include <gnutls/crypto.h>
@@ -55,7 +55,7 @@ uint64_t hash_secret(uint64_t secret) {
 }
 
 std::unique_ptr<Application> open_application(ledger::Env& env, const std::string& store,
-                                              const HostedGroupOptions& options) {
+                                              const LocalGroupOptions& options) {
     if (options.application == ApplicationKind::settings) return open_settings_store(env, store);
     if (options.application == ApplicationKind::subscribers)
         return open_subscriber_store(env, store, options.max_write_bytes,
@@ -82,7 +82,7 @@ std::unique_ptr<Application> open_application(ledger::Env& env, const std::strin
 #endif
 }
 
-HostedGroupOptions fit_to_volume(HostedGroupOptions options, const FileSystemSpace& space) {
+LocalGroupOptions fit_to_volume(LocalGroupOptions options, const FileSystemSpace& space) {
     if (options.fits_segments_to_volume) {
         const uint64_t fitting = std::max<uint64_t>(
             {space.file_bytes() >> 20 << 20, 2 * options.max_write_bytes, 1 << 20});
@@ -96,7 +96,7 @@ HostedGroupOptions fit_to_volume(HostedGroupOptions options, const FileSystemSpa
 }
 
 // Returns null if the watermark is unavailable, in which case the ledger is opened as unverified.
-std::shared_ptr<ledger::WatermarkPage> open_watermark(const HostedGroupOptions& options) {
+std::shared_ptr<ledger::WatermarkPage> open_watermark(const LocalGroupOptions& options) {
     const std::string& path = options.watermark_file;
     if (path.empty()) return nullptr;
     auto page = ledger::map_watermark(path);
@@ -110,7 +110,7 @@ std::shared_ptr<ledger::WatermarkPage> open_watermark(const HostedGroupOptions& 
 
 // Opens the store, or an empty one in place of a damaged one.
 std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::string& store,
-                                                   const HostedGroupOptions& options) {
+                                                   const LocalGroupOptions& options) {
     try {
         return open_application(env, store, options);
     } catch (const DamagedStore& error) {
@@ -121,7 +121,7 @@ std::unique_ptr<Application> open_or_replace_store(ledger::Env& env, const std::
 
 // Throws Failure if the application's store has applied entries beyond the end of the ledger.
 void check_store(const Application& application, const std::string& store,
-                 const HostedGroupOptions& options, const ledger::RecoveryInfo& recovery_info) {
+                 const LocalGroupOptions& options, const ledger::RecoveryInfo& recovery_info) {
     const Index applied = application.durable_applied();
     if (applied <= recovery_info.last.index) return;
     const std::string message = fmt::format(
@@ -138,7 +138,7 @@ void check_store(const Application& application, const std::string& store,
 // predecessor cluster is accepted, because a cluster that was bootstrapped by a recovery continues
 // from its predecessor's state.
 void check_cluster(const ClusterId& store_cluster, const std::string& store,
-                   const HostedGroupOptions& options, const RecoveredLedger& ledger) {
+                   const LocalGroupOptions& options, const RecoveredLedger& ledger) {
     const ClusterId& ledger_cluster = ledger.state.cluster;
     if (store_cluster && ledger_cluster && store_cluster != ledger_cluster &&
         !is_state_in_lineage(ledger.configs, store_cluster, Index())) {
@@ -176,12 +176,12 @@ class InvariantChecker : public StepChecker {
 
 }  // namespace
 
-std::optional<uid_t> HostedGroupOptions::find_application_user() const {
+std::optional<uid_t> LocalGroupOptions::find_application_user() const {
     if (!is_attached()) return {};
     return user.empty() ? ::geteuid() : uid_of(user);
 }
 
-StoreProgress read_store_progress(ledger::Env& env, const HostedGroupOptions& options) try {
+StoreProgress read_store_progress(ledger::Env& env, const LocalGroupOptions& options) try {
     const std::string store = options.state_dir + kBuiltInStoreDirectory;
     if (env.is_missing(store)) return {};
     const auto lock = env.lock(options.state_dir);
@@ -200,7 +200,7 @@ Index find_obsolete_index(ledger::Env& env, const std::string& dir,
     return load_write_gap(env, dir, ledger.id()).extend(store.durable);
 }
 
-HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions& options)
+LocalGroup::LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& options)
     : loop_(loop), env_(env), options_(fit_to_volume(options, env.space(options.state_dir))) {
     ledger::LedgerOptions ledger_options;
     ledger_options.dir = options_.state_dir;
@@ -294,10 +294,10 @@ HostedGroup::HostedGroup(Loop& loop, ledger::Env& env, const HostedGroupOptions&
     replica_ = std::make_unique<Replica>(core, std::move(recovered));
 }
 
-HostedGroup::~HostedGroup() = default;
+LocalGroup::~LocalGroup() = default;
 
-void HostedGroup::start(Corosync& corosync, SharedRing& ring, ports::Clients& clients,
-                        ports::Peers& peers, ports::Arbiters& arbiters) {
+void LocalGroup::start(Corosync& corosync, SharedRing& ring, ports::Clients& clients,
+                       ports::Peers& peers, ports::Arbiters& arbiters) {
     const auto post = [this](std::function<void()> fn) { loop_.post(std::move(fn)); };
     peer_reader_.emplace(post);
     reader_.emplace(post);
@@ -320,7 +320,7 @@ void HostedGroup::start(Corosync& corosync, SharedRing& ring, ports::Clients& cl
     batch_end_hook_ = loop_.on_batch_end([this] { group_->end_batch(); });
 }
 
-void HostedGroup::stop(Corosync& corosync) {
+void LocalGroup::stop(Corosync& corosync) {
     corosync.leave(*cpg_);
     loop_.cancel(timer_);
     loop_.remove_hook(batch_end_hook_);
@@ -333,7 +333,7 @@ void HostedGroup::stop(Corosync& corosync) {
     peer_reader_.reset();
 }
 
-void HostedGroup::join_cpg_group(Corosync& corosync) {
+void LocalGroup::join_cpg_group(Corosync& corosync) {
     CpgCallbacks cpg;
     cpg.on_view = [this](const CpgView& view) {
         group_->on_event(event::View{view.ring, view.members, view.ring_nodes});
@@ -358,30 +358,30 @@ void HostedGroup::join_cpg_group(Corosync& corosync) {
 
 // ---- The attached application
 
-void HostedGroup::handle_attach(const AttachingProcess& process, const pb::Attach& attach,
-                                pb::AttachReply& reply) {
+void LocalGroup::handle_attach(const AttachingProcess& process, const pb::Attach& attach,
+                               pb::AttachReply& reply) {
     if (!rescue_ || !rescue_->attach(process, attach, reply))
         group_->on_attach(process, attach, reply);
 }
 
-void HostedGroup::handle_attached(uint64_t session) {
+void LocalGroup::handle_attached(uint64_t session) {
     if (rescue_ && rescue_->owns(session)) return rescue_->activate();
     group_->on_attached(session);
 }
 
-void HostedGroup::handle_application_message(uint64_t session, const pb::FromApplication& message) {
+void LocalGroup::handle_application_message(uint64_t session, const pb::FromApplication& message) {
     if (rescue_ && rescue_->owns(session)) return rescue_->handle_message(message);
     group_->on_application_message(session, message);
 }
 
-void HostedGroup::handle_session_closed(uint64_t session) {
+void LocalGroup::handle_session_closed(uint64_t session) {
     if (rescue_ && rescue_->owns(session)) rescue_->handle_session_closed();
     group_->on_session_closed(session);
 }
 
 // ---- Ledger
 
-void HostedGroup::on_ledger_event() {
+void LocalGroup::on_ledger_event() {
     if (const PersistSeq upto = ledger_->completed()) group_->on_event(event::Persisted{upto});
     const ledger::LedgerSpace space = ledger_->space();
     if (std::exchange(disk_space_, space.space) == space.space) return;
@@ -390,8 +390,8 @@ void HostedGroup::on_ledger_event() {
     group_->on_event(event::DiskSpaceChanged{disk_space_});
 }
 
-void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t max_bytes,
-                       ReadFn done) {
+void LocalGroup::read(ports::Reader reader, Index from, Index upto, uint64_t max_bytes,
+                      ReadFn done) {
     ReaderThread& thread = reader < ports::Reader::application ? *peer_reader_ : *reader_;
     thread.submit(uint64_t(reader), [=, this, done = std::move(done)]() -> std::function<void()> {
         bool is_damaged = false;
@@ -408,18 +408,18 @@ void HostedGroup::read(ports::Reader reader, Index from, Index upto, uint64_t ma
     });
 }
 
-void HostedGroup::read_backlog_point(ports::Reader peer, PointFn done) {
+void LocalGroup::read_backlog_point(ports::Reader peer, PointFn done) {
     peer_reader_->submit(uint64_t(peer), [this, done = std::move(done)]() -> std::function<void()> {
         return std::bind_front(done, ledger_->read_backlog_point());
     });
 }
 
-void HostedGroup::list_kept_directories() const {
+void LocalGroup::list_kept_directories() const {
     quarantine_directories_ = list_quarantine_directories(options_.state_dir, kQuarantinePrefix);
     replaced_directories_ = list_quarantine_directories(options_.state_dir, kReplacedDataPrefix);
 }
 
-ports::LedgerStats HostedGroup::stats() const {
+ports::LedgerStats LocalGroup::stats() const {
     const ledger::LedgerStats stats = ledger_->stats();
     if (!quarantine_directories_.empty() || !replaced_directories_.empty()) list_kept_directories();
     return {stats.fsync_p99_us,
@@ -436,11 +436,11 @@ ports::LedgerStats HostedGroup::stats() const {
             stats.backlog_limit_bytes};
 }
 
-std::string HostedGroup::diverged_file() const { return options_.state_dir + kDivergedFile; }
+std::string LocalGroup::diverged_file() const { return options_.state_dir + kDivergedFile; }
 
 // The file is not synced. If a power failure erases it, the next digest comparison detects the
 // divergence again.
-void HostedGroup::record_divergence(const std::string& reason) {
+void LocalGroup::record_divergence(const std::string& reason) {
     if (reason.empty()) {
         ::unlink(diverged_file().c_str());
         return;
@@ -450,7 +450,7 @@ void HostedGroup::record_divergence(const std::string& reason) {
     if (!file) ASSENT_WARNING("group {}: cannot write {}", options_.name, diverged_file());
 }
 
-bool HostedGroup::record_invalid_from(Index from) {
+bool LocalGroup::record_invalid_from(Index from) {
     try {
         assent::store_invalid_from_index(env_, options_.state_dir, from);
         return true;
@@ -462,7 +462,7 @@ bool HostedGroup::record_invalid_from(Index from) {
 }
 
 // Runs on the reader's thread, because the loop must not wait for the disk.
-void HostedGroup::record_gap(const ports::WriteGap& gap) {
+void LocalGroup::record_gap(const ports::WriteGap& gap) {
     reader_->submit(uint64_t(ports::Reader::write_gap), [this, gap]() -> std::function<void()> {
         return [this, gap, result = store_write_gap(env_, options_.state_dir, ledger_id_, gap)] {
             if (result) write_gap_ = gap;
@@ -477,12 +477,12 @@ void HostedGroup::record_gap(const ports::WriteGap& gap) {
     });
 }
 
-void HostedGroup::request_quarantine(const std::string& reason,
-                                     const std::optional<NodeState>& rejoin_state) {
+void LocalGroup::request_quarantine(const std::string& reason,
+                                    const std::optional<NodeState>& rejoin_state) {
     assent::request_quarantine(env_, options_.state_dir, reason, rejoin_state);
 }
 
-void HostedGroup::record_retirement(const std::string& record) {
+void LocalGroup::record_retirement(const std::string& record) {
     try {
         store_retirement_record(env_, options_.state_dir, record);
     } catch (const Failure& failure) {
@@ -492,7 +492,7 @@ void HostedGroup::record_retirement(const std::string& record) {
 }
 
 // The file is not synced, because its loss can only cause an early alert.
-void HostedGroup::record_backup(int64_t wall_ms) {
+void LocalGroup::record_backup(int64_t wall_ms) {
     reader_->submit(uint64_t(ports::Reader::last_backup),
                     [this, wall_ms]() -> std::function<void()> {
                         if (!(std::ofstream(last_backup_file()) << wall_ms << std::endl))
@@ -504,17 +504,17 @@ void HostedGroup::record_backup(int64_t wall_ms) {
 
 // ---- Clock
 
-Now HostedGroup::now() const {
+Now LocalGroup::now() const {
     const int64_t suspended = suspended_us();
     return {raw_now_us(), suspended};
 }
 
-int64_t HostedGroup::raw_us() const { return raw_now_us(); }
+int64_t LocalGroup::raw_us() const { return raw_now_us(); }
 
-int64_t HostedGroup::wall_ms() const { return wall_now_ms(); }
-int64_t HostedGroup::wall_us() const { return wall_now_us(); }
+int64_t LocalGroup::wall_ms() const { return wall_now_ms(); }
+int64_t LocalGroup::wall_us() const { return wall_now_us(); }
 
-void HostedGroup::wake_at(int64_t at_us) {
+void LocalGroup::wake_at(int64_t at_us) {
     loop_.cancel(timer_);
     timer_ = 0;
     if (at_us == kNever) return;
@@ -528,12 +528,12 @@ void HostedGroup::wake_at(int64_t at_us) {
 
 // The lookup is repeated until it succeeds. The result is then cached, because the directory
 // service may become unreachable later.
-std::optional<uid_t> HostedGroup::application_user() const {
+std::optional<uid_t> LocalGroup::application_user() const {
     if (!application_uid_) application_uid_ = options_.find_application_user();
     return application_uid_;
 }
 
-Result<void> HostedGroup::check_application_user(uid_t uid) const {
+Result<void> LocalGroup::check_application_user(uid_t uid) const {
     if (uid == 0 || !options_.is_attached()) return {};
     const std::optional<uid_t> required_uid = application_user();
     if (required_uid == uid) return {};
