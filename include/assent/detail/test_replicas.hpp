@@ -117,10 +117,10 @@ class TestMachine {
     };
 
     // Stores the first PartialChange of a machine for as long as it exists.
-    struct Observer {
-        explicit Observer(const TestMachine& observed) : machine(observed) { observer_ = this; }
-        Observer(const Observer&) = delete;
-        ~Observer() { observer_ = nullptr; }
+    struct ChangeProbe {
+        explicit ChangeProbe(const TestMachine& probed) : machine(probed) { probe_ = this; }
+        ChangeProbe(const ChangeProbe&) = delete;
+        ~ChangeProbe() { probe_ = nullptr; }
 
         const TestMachine& machine;
         std::optional<PartialChange> change;
@@ -157,13 +157,13 @@ class TestMachine {
     // Each method is checked separately, because one step can run several timers or handlers.
     template <auto kCallback, typename... Arguments>
     static assent_call_status_t observe(void* instance, Arguments... arguments) {
-        if (!observer_ || observer_->change || observer_->machine.instance_.get() != instance)
+        if (!probe_ || probe_->change || probe_->machine.instance_.get() != instance)
             return kCallback(instance, arguments...);
-        const auto before = observer_->machine.capture();
+        const auto before = probe_->machine.capture();
         const assent_call_status_t status = kCallback(instance, arguments...);
         if (status != ASSENT_CALL_REFUSED && status != ASSENT_CALL_FAILED) return status;
-        if (const auto after = observer_->machine.capture(); before && after && before != after)
-            observer_->change = {status, before->second, after->second};
+        if (const auto after = probe_->machine.capture(); before && after && before != after)
+            probe_->change = {status, before->second, after->second};
         return status;
     }
 
@@ -174,7 +174,7 @@ class TestMachine {
         return std::nullopt;
     }
 
-    static inline thread_local Observer* observer_ = nullptr;
+    static inline thread_local ChangeProbe* probe_ = nullptr;
     std::unique_ptr<Instance> instance_;
     assent_machine_t* handle_ = nullptr;
 };
@@ -474,9 +474,9 @@ class TestReplicas {
     }
 
     Results run_observed(const assent_step_t& step) {
-        TestMachine::Observer observer(*machines_[kReference]);
+        TestMachine::ChangeProbe probe(*machines_[kReference]);
         const Results results = run_on_all(step);
-        if (const auto& change = observer.change)
+        if (const auto& change = probe.change)
             fail(change->status == ASSENT_CALL_REFUSED ? Divergence::kChangeBeforeRefusal
                                                        : Divergence::kChangeBeforeFailure,
                  compare_fields(change->before, change->after, "before", "after").text +

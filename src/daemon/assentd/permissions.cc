@@ -34,7 +34,7 @@ Permission required_permission(const pb::Request& request) {
         case pb::Request::kMemberTable:
         case pb::Request::kWatch: return Permission::read;
         case pb::Request::kJoin:
-            return request.join().member().is_observer() ? Permission::read : Permission::write;
+            return request.join().member().is_listener() ? Permission::read : Permission::write;
         case pb::Request::kWrite:
         case pb::Request::kAcks:
         case pb::Request::kOutcome: return Permission::write;

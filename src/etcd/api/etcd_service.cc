@@ -154,7 +154,7 @@ ReplicaService::ReplicaService(Loop& loop, Replica& replica, LocalNode& node,
       locks_(runner_), auth_(loop, runner_),
       maintenance_(loop, runner_, node, options_.has_configured_urls),
       health_(replica, options_.json_timeout_us), master_(replica.state().master) {
-    replica_.observe([this] { track_master(); });
+    replica_.add_change_hook([this] { track_master(); });
     check_masterless_calls();
 }
 
@@ -283,7 +283,7 @@ void ReplicaService::check_masterless_calls() {
     masterless_timer_ =
         loop_.timer_once(kMasterlessCheckIntervalUs, [this] { check_masterless_calls(); });
     const int64_t now_us = raw_now_us();
-    if (now_us - masterless_since_us_ > kMasterlessGraceUs) locks_.fail_observers_without_leader();
+    if (now_us - masterless_since_us_ > kMasterlessGraceUs) locks_.fail_listeners_without_leader();
     if (replica_.state().is_forwarding) return;
     for (const auto& renewals : waiting_streams_) {
         if (now_us - renewals->waiting_since_us >= renewals->max_wait_us)

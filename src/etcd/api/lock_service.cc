@@ -52,11 +52,11 @@ struct LockService::Waiter {
     bool may_delete_key = false;
     bool is_confirming = false;
 
-    // The last version of a leader's key that an observer has received. It is a copy, because a
+    // The last version of a leader's key that a listener has received. It is a copy, because a
     // RecordPtr would keep obsolete values on the disk.
     std::optional<Record> reported;
 
-    bool is_observer() const { return call->method() == Method::observe; }
+    bool is_listener() const { return call->method() == Method::observe; }
     bool is_contender() const {
         return call->method() == Method::lock || call->method() == Method::campaign;
     }
@@ -65,7 +65,7 @@ struct LockService::Waiter {
 LockService::LockService(CallRunner& runner)
     : runner_(runner), seen_revision_(runner.store().revision()),
       seen_generation_(runner.replica().state().generation), seen_auth_(runner.store().auth()) {
-    runner_.replica().observe([this] { handle_changes(); });
+    runner_.replica().add_change_hook([this] { handle_changes(); });
 }
 
 void LockService::start_call(const CallPtr& call, std::string_view request,
@@ -118,9 +118,9 @@ void LockService::recheck_access() {
     }
 }
 
-void LockService::fail_observers_without_leader() {
+void LockService::fail_listeners_without_leader() {
     for (const WaiterPtr& waiter : list_waiters()) {
-        if (waiter->is_observer() && waiter->call->requires_leader()) withdraw(waiter, kNoLeader);
+        if (waiter->is_listener() && waiter->call->requires_leader()) withdraw(waiter, kNoLeader);
     }
 }
 
@@ -300,7 +300,7 @@ void LockService::write_and_respond(const CallPtr& call, pb::Command command) {
                   });
 }
 
-// ---- Observers
+// ---- Listeners, which are the clients of the method Observe
 
 void LockService::read_leader(const CallPtr& call, const std::string& name) {
     const std::string prefix = name + "/";
@@ -338,12 +338,12 @@ bool LockService::send_leader(Call& call, const Record& leader) {
     return true;
 }
 
-// An observer that reads too slowly skips to the latest value.
-void LockService::report_leader(Waiter& observer, const RecordPtr& leader) {
-    const std::optional<Record>& last = observer.reported;
+// A listener that reads too slowly skips to the latest value.
+void LockService::report_leader(Waiter& listener, const RecordPtr& leader) {
+    const std::optional<Record>& last = listener.reported;
     if (last && last->key == leader->key && last->mod_revision >= leader->mod_revision) return;
-    if (!observer.call->is_writable()) return;
-    if (send_leader(*observer.call, *leader)) observer.reported = *leader;
+    if (!listener.call->is_writable()) return;
+    if (send_leader(*listener.call, *leader)) listener.reported = *leader;
 }
 
 // ---- Queues
@@ -356,7 +356,7 @@ void LockService::enqueue(const WaiterPtr& waiter) {
     ++waiter_count_;
     Call::Handlers handlers;
     handlers.on_cancel = [this, waiter] { withdraw(WaiterPtr(waiter), {Code::cancelled, {}}); };
-    if (waiter->is_observer())
+    if (waiter->is_listener())
         handlers.on_writable = [this, waiter] {
             update_waiter(waiter, find_owner(waiter->prefix));
         };
@@ -445,7 +445,7 @@ void LockService::update_queue(const std::string& prefix) {
 }
 
 void LockService::update_waiter(const WaiterPtr& waiter, const RecordPtr& owner) {
-    if (waiter->is_observer()) {
+    if (waiter->is_listener()) {
         if (owner) report_leader(*waiter, owner);
         return;
     }

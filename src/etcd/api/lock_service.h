@@ -31,7 +31,7 @@ class LockService {
     // when the users or roles change.
     void recheck_access();
     // Ends the Observe calls that require a leader, so that their clients try another node.
-    void fail_observers_without_leader();
+    void fail_listeners_without_leader();
     // Returns the number of Lock, Campaign and Observe calls that are waiting.
     size_t waiter_count() const { return waiter_count_; }
 
@@ -54,7 +54,7 @@ class LockService {
     void read_leader(const CallPtr& call, const std::string& name);
     void observe_leader(const CallPtr& call, const std::string& name);
     bool send_leader(Call& call, const Record& leader);
-    void report_leader(Waiter& observer, const RecordPtr& leader);
+    void report_leader(Waiter& listener, const RecordPtr& leader);
 
     void enqueue(const WaiterPtr& waiter);
     void dequeue(const WaiterPtr& waiter);

@@ -72,7 +72,7 @@ class WatchService::Impl {
     Impl(Loop& loop, Replica& replica, const Options& options, CheckAccess check_access)
         : loop_(loop), replica_(replica), options_(options),
           check_access_(std::move(check_access)) {
-        replica_.observe(lifetime_.wrap([this] {
+        replica_.add_change_hook(lifetime_.wrap([this] {
             follow_store();
             if (!next_run_.is_scheduled()) run();
         }));

@@ -72,7 +72,7 @@ void expire_leases(AttachedReplica& replica, std::vector<pb::Lease> leases, std:
 LeaderKeys::LeaderKeys(Loop& loop, AttachedReplica& replica, std::vector<std::string> patterns)
     : loop_(loop), replica_(replica), patterns_(std::move(patterns)) {
     update_keys();
-    replica_.observe([this] { update_keys(); });
+    replica_.add_change_hook([this] { update_keys(); });
     update_preference();
 }
 

@@ -101,8 +101,8 @@ class LedgerReplica final : public AttachedReplica {
         on_compaction_ = std::move(listener);
         machine_->store().set_compaction_listener(on_compaction_);
     }
-    void observe(std::function<void()> observer) override {
-        observers_.push_back(std::move(observer));
+    void add_change_hook(std::function<void()> hook) override {
+        change_hooks_.push_back(std::move(hook));
     }
     void expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) override;
     void write_no_op(int64_t timeout_us, ReadDone done) override;
@@ -170,7 +170,7 @@ class LedgerReplica final : public AttachedReplica {
     void request_status();
     bool is_behind_replaced_store() const;
     void update_state();
-    void notify_observers();
+    void run_change_hooks();
 
     Loop& loop_;
     const ReplicaOptions options_;
@@ -194,7 +194,7 @@ class LedgerReplica final : public AttachedReplica {
     Worker result_worker_{loop_};
 
     State state_;
-    std::deque<std::function<void()>> observers_;
+    std::deque<std::function<void()>> change_hooks_;
     std::function<void(int64_t)> on_compaction_;
     bool has_changed_ = false;
     bool has_failed_ = false;
@@ -257,7 +257,7 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
         throw Failure(fmt::format("cannot attach to assentd: {}", assent_error_detail()),
                       kExitConfig);
     update_state();
-    hook_ = loop_.on_batch_end([this] { notify_observers(); });
+    hook_ = loop_.on_batch_end([this] { run_change_hooks(); });
     tick_timer_ = loop_.timer_once(0, [this] { run_tick(); });
 }
 
@@ -815,10 +815,10 @@ void LedgerReplica::update_state() {
     barrier_.set_readable_index(is_readable ? std::optional(position.applied) : std::nullopt);
 }
 
-void LedgerReplica::notify_observers() {
+void LedgerReplica::run_change_hooks() {
     if (!std::exchange(has_changed_, false)) return;
-    // An observer may register another one.
-    for (size_t index = 0; index < observers_.size(); ++index) observers_[index]();
+    // A hook may register another one.
+    for (size_t index = 0; index < change_hooks_.size(); ++index) change_hooks_[index]();
 }
 
 }  // namespace

@@ -57,9 +57,9 @@ class Replica {
     // Returns the remaining time of an existing lease in seconds.
     virtual int64_t lease_time_to_live(int64_t lease) const = 0;
 
-    // Calls `observer` at most once per batch of the loop, after the store or the state has changed
-    // and before the transports write. The observer stays registered for the replica's lifetime.
-    virtual void observe(std::function<void()> observer) = 0;
+    // Calls `hook` at most once per batch of the loop, after the store or the state has changed
+    // and before the transports write. The hook stays registered for the replica's lifetime.
+    virtual void add_change_hook(std::function<void()> hook) = 0;
     // Like Store::set_compaction_listener(), but also for the stores of later snapshots.
     virtual void set_compaction_listener(std::function<void(int64_t)> listener) = 0;
 };

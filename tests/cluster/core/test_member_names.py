@@ -1,4 +1,4 @@
-"""Tests observers, the marks of repetitions, the names of CPG groups, and single CPG calls."""
+"""Tests listeners, the marks of repetitions, the names of CPG groups, and single CPG calls."""
 
 import json
 import shutil
@@ -21,8 +21,8 @@ def list_marks(member):
     return {item["message"]: item["repeated"] for item in member.read("message")}
 
 
-def list_observed(observer):
-    events = [json.loads(line) for line in output_lines(observer) if line[0] == "{"]
+def list_received(listener):
+    events = [json.loads(line) for line in output_lines(listener) if line[0] == "{"]
     return [event["data"] for event in events if event["event"] == "message"]
 
 
@@ -46,7 +46,7 @@ def test_subscribe_acknowledges_only_on_request():
         backlog = [f"task {number}" for number in range(4200)]
         sender.send_line(f"burst task {len(backlog)}")
         named = processes.ctl(host, "-o", "json", "subscribe", "r")
-        wait_for(lambda: list_observed(named) == backlog, 90, "the backlog")
+        wait_for(lambda: list_received(named) == backlog, 90, "the backlog")
         unnamed = processes.ctl(host, "-o", "json", "subscribe")
         wait_for(lambda: output_lines(unnamed), 30, "the start")
         assert master.ctl("send", "--acks", str(host.node), "seen", timeout=3).rc == 113
@@ -63,7 +63,7 @@ def test_subscribe_acknowledges_only_on_request():
         host.daemon.stop()
         sender.send_line("send late")
         host.daemon.start()
-        wait_for(lambda: list_observed(unnamed) == ["seen", "late"], 60, "the resumption")
+        wait_for(lambda: list_received(unnamed) == ["seen", "late"], 60, "the resumption")
         processes.ctl(host, "subscribe", "--acknowledge", "r")
         assert master.ctl("send", "--acks", str(host.node), "consumed", timeout=30).rc == 0
 

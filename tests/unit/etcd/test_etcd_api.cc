@@ -64,7 +64,7 @@ class QueuedReplica : public Replica {
     void set_compaction_listener(std::function<void(int64_t)> listener) override {
         store_.set_compaction_listener(std::move(listener));
     }
-    void observe(std::function<void()> observer) override { observers_.push_back(observer); }
+    void add_change_hook(std::function<void()> hook) override { change_hooks_.push_back(hook); }
 
     // Applies a command that another node has proposed.
     void apply(const std::string& text) {
@@ -75,7 +75,7 @@ class QueuedReplica : public Replica {
     // Answers the requests that are queued now.
     void run_batch() {
         for (const auto& request : std::exchange(requests_, {})) request();
-        for (const auto& observer : observers_) observer();
+        for (const auto& hook : change_hooks_) hook();
     }
     void run() {
         do {
@@ -90,7 +90,7 @@ class QueuedReplica : public Replica {
   private:
     Store store_;
     std::vector<std::function<void()>> requests_;
-    std::vector<std::function<void()>> observers_;
+    std::vector<std::function<void()>> change_hooks_;
 };
 
 struct RecordedCall : Call {

@@ -89,7 +89,7 @@ class WatchedReplica : public Replica {
     void set_compaction_listener(std::function<void(int64_t)> listener) override {
         data->set_compaction_listener(std::move(listener));
     }
-    void observe(std::function<void()> observer) override { notify = std::move(observer); }
+    void add_change_hook(std::function<void()> hook) override { notify = std::move(hook); }
 
     std::unique_ptr<Store> data = std::make_unique<Store>();
     State current;

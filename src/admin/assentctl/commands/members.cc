@@ -50,12 +50,12 @@ pb::GroupMember make_subscriber(const std::string& name, bool keeps_position) {
     return member;
 }
 
-pb::GroupMember make_observer(const std::string& name) {
-    pb::GroupMember observer;
-    observer.set_timeout_ms(5'000);
-    observer.set_is_observer(true);
-    observer.set_observed_name(name);
-    return observer;
+pb::GroupMember make_listener(const std::string& name) {
+    pb::GroupMember listener;
+    listener.set_timeout_ms(5'000);
+    listener.set_is_listener(true);
+    listener.set_position_name(name);
+    return listener;
 }
 
 Output make_member_error(const assent_member_event_t& event) {
@@ -109,7 +109,7 @@ std::string format_member_event(const assent_member_event_t& event, Context& con
     return text;
 }
 
-// An event is acknowledged once it has been printed. For an observer, that only requests more.
+// An event is acknowledged once it has been printed. For a listener, that only requests more.
 struct Subscribe : Command {
     std::string name;
     bool acknowledges = false;
@@ -135,7 +135,7 @@ struct Subscribe : Command {
         // The callback cannot fetch the names.
         context.names();
         client.membership.join(acknowledges ? make_subscriber(name, !starts_now)
-                                            : make_observer(name),
+                                            : make_listener(name),
                                join_deadline, [this, &context](const auto& event) {
                                    handle_event(event, context);
                                });

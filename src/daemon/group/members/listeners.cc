@@ -36,7 +36,7 @@ std::optional<pb::Reply> Listeners::try_start(uint64_t session, const pb::Reques
                                    "cannot continue, because the group has lost entries that this "
                                    "process had received. Subscribe again");
         after = Index(join.after().index());
-    } else if (const std::string& name = join.member().observed_name(); !name.empty()) {
+    } else if (const std::string& name = join.member().position_name(); !name.empty()) {
         after = members_.find_position(name);
         if (!after)
             return refuse_listener(pb::NO_SUCH_KEY,

@@ -14,7 +14,7 @@ class Listeners {
         : options_(std::move(options)), members_(members), roster_(roster), cache_(cache),
           core_(core), ports_(ports) {}
 
-    // Handles a JoinRequest with GroupMember.is_observer.
+    // Handles a JoinRequest with GroupMember.is_listener.
     void start(uint64_t session, const pb::Request& request);
     void handle_update(uint64_t session, const pb::MemberUpdate& update);
     void handle_session_closed(uint64_t session);

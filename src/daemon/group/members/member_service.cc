@@ -33,7 +33,7 @@ AckWaits::Options MemberService::connect(AckWaits::Options options) {
 // ---- Input
 
 bool MemberService::handle_request(uint64_t session, const pb::Request& request) {
-    if (request.join().member().is_observer()) {
+    if (request.join().member().is_listener()) {
         listeners_.start(session, request);
     } else if (request.has_join()) {
         local_.join(session, request);
