@@ -40,8 +40,8 @@ int64_t increase_backoff(int64_t& delay_us) {
 }  // namespace
 
 Control::Control(Loop& loop, ControlEvents events, std::shared_ptr<Quorum> quorum,
-                 LifetimeGuard guard)
-    : events_(std::move(events)), quorum_(std::move(quorum)), guard_(std::move(guard)),
+                 LifetimeHandle lifetime)
+    : events_(std::move(events)), quorum_(std::move(quorum)), lifetime_(std::move(lifetime)),
       loop_(&loop) {}
 
 void Control::start() {
@@ -103,7 +103,7 @@ void Control::post_to_thread(std::function<void()> call) {
 void Control::post_to_loop(std::function<void()> call) {
     std::lock_guard lock(mutex_);
     if (!loop_) return;
-    loop_->post(guard_.wrap(std::move(call)));
+    loop_->post(lifetime_.wrap(std::move(call)));
 }
 
 void Control::run() {
@@ -147,7 +147,7 @@ void Control::step(int64_t now_us) {
 }
 
 void Control::connect(int64_t now_us) {
-    const int error = guard_libqb_connect([this] { return connect_all(); });
+    const int error = wrap_libqb_connect([this] { return connect_all(); });
     if (error == CS_OK) return finish_connect();
     if (error != kNodeIdChanged) {
         warn_once("corosync", error);
@@ -219,7 +219,7 @@ void Control::join_groups(int64_t now_us) {
     for (Group& group : groups_) {
         if (group.handle || now_us < group.retry_at_us) continue;
         CpgConnection connection;
-        const int error = guard_libqb_connect([&] { return group.cpg->open(connection); });
+        const int error = wrap_libqb_connect([&] { return group.cpg->open(connection); });
         if (classify_cs_error(error) == CsStatus::disconnected)
             return handle_connection_loss(error);
         if (error != CS_OK) {
@@ -244,7 +244,7 @@ void Control::refresh_cluster(int64_t now_us) {
     DeviceSettings device;
     int error = read_cluster(cluster);
     if (error == CS_OK && config_changed_)
-        error = guard_libqb_connect([&] { return prepare_device(cluster, device); });
+        error = wrap_libqb_connect([&] { return prepare_device(cluster, device); });
     if (classify_cs_error(error) == CsStatus::disconnected) return handle_connection_loss(error);
     if (error != CS_OK) {
         refresh_at_us_ = now_us + kMinRetryDelayUs;
@@ -305,7 +305,7 @@ int Control::read_votes(Cluster& cluster) {
 }
 
 // Reads the settings of the quorum device, and opens a connection for it if its model is "assent".
-// Must be called inside guard_libqb_connect().
+// Must be called inside wrap_libqb_connect().
 int Control::prepare_device(const Cluster& cluster, DeviceSettings& device) {
     int error = cmap_.read_device(device);
     for (const Node& node : cluster.nodes) device.node_votes += node.votes;

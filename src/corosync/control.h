@@ -52,8 +52,9 @@ class Control : public std::enable_shared_from_this<Control> {
     // The maximum time by which a shutdown of corosync is delayed. corosync waits up to 5 s.
     static constexpr int64_t kShutdownDelayUs = 3'000'000;
 
-    // Events are delivered only until the lifetime of `guard` ends.
-    Control(Loop& loop, ControlEvents events, std::shared_ptr<Quorum> quorum, LifetimeGuard guard);
+    // Events are delivered only until `lifetime` ends.
+    Control(Loop& loop, ControlEvents events, std::shared_ptr<Quorum> quorum,
+            LifetimeHandle lifetime);
 
     // Starts the thread. This and the following public methods must be called on the loop's thread.
     void start();
@@ -112,7 +113,7 @@ class Control : public std::enable_shared_from_this<Control> {
 
     const ControlEvents events_;
     const std::shared_ptr<Quorum> quorum_;
-    const LifetimeGuard guard_;
+    const LifetimeHandle lifetime_;
     std::thread thread_;
 
     EventFd wakeup_;

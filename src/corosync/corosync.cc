@@ -30,7 +30,7 @@ Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
     events.on_shutdown = [this](std::function<void()> allow) {
         callbacks_.on_shutdown(std::move(allow));
     };
-    control_ = std::make_shared<Control>(loop, std::move(events), quorum_, lifetime_.make_guard());
+    control_ = std::make_shared<Control>(loop, std::move(events), quorum_, lifetime_.make_handle());
 }
 
 Corosync::~Corosync() { stop(); }
@@ -77,7 +77,7 @@ void Corosync::set_device(const DeviceSettings& settings, std::shared_ptr<Votequ
             [this](const DeviceState& state) {
                 if (callbacks_.on_device) callbacks_.on_device(state);
             },
-            [this] { on_handle_failed(); }, lifetime_.make_guard());
+            [this] { on_handle_failed(); }, lifetime_.make_handle());
         device_->start();
     }
     device_->configure(settings);

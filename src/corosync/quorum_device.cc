@@ -65,9 +65,9 @@ std::string describe_device_problem(const VoteCounts& counts, bool has_voted_yes
 }
 
 QuorumDevice::QuorumDevice(Loop& loop, OnChange on_change, std::function<void()> on_dead,
-                           LifetimeGuard guard)
-    : on_change_(std::move(on_change)), on_dead_(std::move(on_dead)), guard_(std::move(guard)),
-      timer_loop_(loop), loop_(&loop) {}
+                           LifetimeHandle lifetime)
+    : on_change_(std::move(on_change)), on_dead_(std::move(on_dead)),
+      lifetime_(std::move(lifetime)), timer_loop_(loop), loop_(&loop) {}
 
 void QuorumDevice::start() {
     const ScopedSignalBlock blocked_signals;
@@ -140,7 +140,7 @@ void QuorumDevice::renew_vote() {
 void QuorumDevice::post_to_loop(std::function<void()> call) {
     std::lock_guard lock(mutex_);
     if (!loop_) return;
-    loop_->post(guard_.wrap(std::move(call)));
+    loop_->post(lifetime_.wrap(std::move(call)));
 }
 
 void QuorumDevice::run() {

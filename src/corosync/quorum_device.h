@@ -60,10 +60,10 @@ class QuorumDevice : public std::enable_shared_from_this<QuorumDevice> {
   public:
     using OnChange = std::function<void(const DeviceState&)>;
 
-    // The callbacks run on the loop's thread, and only until the lifetime of `guard` ends.
+    // The callbacks run on the loop's thread, and only until `lifetime` ends.
     // `on_dead` is called when the connection to corosync fails.
     QuorumDevice(Loop& loop, OnChange on_change, std::function<void()> on_dead,
-                 LifetimeGuard guard);
+                 LifetimeHandle lifetime);
 
     // Starts the thread. All public methods must be called on the loop's thread. Only stop()
     // blocks.
@@ -118,7 +118,7 @@ class QuorumDevice : public std::enable_shared_from_this<QuorumDevice> {
 
     const OnChange on_change_;
     const std::function<void()> on_dead_;
-    const LifetimeGuard guard_;
+    const LifetimeHandle lifetime_;
     // Only the loop's thread uses these two fields.
     Loop& timer_loop_;
     Loop::TimerId renewal_timer_ = 0;

@@ -799,7 +799,7 @@ class _Handle:
         # The daemon's window bounds this queue. None or an error marks its end.
         self._member_events: asyncio.Queue[Union[MemberEvent, LibraryError, None]] = asyncio.Queue()
         self._member_events.put_nowait(LibraryError(ErrorCode.NOT_EXIST, "call join() first"))
-        self._member_callback = _MemberFn(self._guarded(self._on_member_event))
+        self._member_callback = _MemberFn(self._wrap_callback(self._on_member_event))
         self._unacknowledged = 0
 
     def _open(self) -> None:
@@ -924,7 +924,7 @@ class _Handle:
     def _on_closed(self) -> None:
         pass
 
-    def _guarded(self, function: Callable[..., None]) -> Callable[..., None]:
+    def _wrap_callback(self, function: Callable[..., None]) -> Callable[..., None]:
         """Wraps a callback so that no exception reaches the C library. An exception finalizes the
         handle, as if the process had crashed, and wait_closed() raises it.
         """
@@ -995,10 +995,10 @@ class Client(_Handle):
         self._has_room = asyncio.Event()
         self._submit_order = asyncio.Lock()  # keeps sender order among requests that wait for room
         self._last_token = 0
-        self._done = _ReplyFn(self._guarded(self._on_reply))
-        self._watched = _WatchFn(self._guarded(self._on_watch_event))
+        self._done = _ReplyFn(self._wrap_callback(self._on_reply))
+        self._watched = _WatchFn(self._wrap_callback(self._on_watch_event))
         self._model.writable = _PlainFn(
-            self._guarded(lambda _handle, _context: self._has_room.set())
+            self._wrap_callback(lambda _handle, _context: self._has_room.set())
         )
 
     def _on_reply(self, _handle: int, reply: Any, user: int) -> None:
@@ -1245,35 +1245,35 @@ class Application(_Handle):
         self._tasks: set[asyncio.Task[None]] = set()
         self._failure_callback: Any = None
         self._durable_index = 0  # the highest durable index reported to the library
-        guarded, m = self._guarded, self._model
-        m.prepare = _EntryFn(guarded(self._prepare))
-        m.confirm = _EntryFn(guarded(self._confirm))
+        wrap, m = self._wrap_callback, self._model
+        m.prepare = _EntryFn(wrap(self._prepare))
+        m.confirm = _EntryFn(wrap(self._confirm))
         m.cancel = _CancelFn(
-            guarded(lambda _h, index, reason, _c: self._notify(self.cancel, index, _text(reason)))
+            wrap(lambda _h, index, reason, _c: self._notify(self.cancel, index, _text(reason)))
         )
-        m.withdraw = _IndexFn(guarded(lambda _h, index, _c: self._notify(self.withdraw, index)))
-        m.query = _QueryFn(guarded(self._query))
+        m.withdraw = _IndexFn(wrap(lambda _h, index, _c: self._notify(self.withdraw, index)))
+        m.query = _QueryFn(wrap(self._query))
         if type(self).promised is not Application.promised:
-            m.promised = _EntryFn(guarded(self._promised))
+            m.promised = _EntryFn(wrap(self._promised))
         m.role = _RoleFn(
-            guarded(lambda _h, master, epoch, _c: self._notify(self.role, bool(master), epoch))
+            wrap(lambda _h, master, epoch, _c: self._notify(self.role, bool(master), epoch))
         )
-        m.attached = _StateFn(guarded(self._state))
+        m.attached = _StateFn(wrap(self._state))
         m.validity = _ValidityFn(
-            guarded(lambda _h, ok, why, _c: self._notify(self.validity, bool(ok), _text(why)))
+            wrap(lambda _h, ok, why, _c: self._notify(self.validity, bool(ok), _text(why)))
         )
         if type(self).snapshot_save is not Application.snapshot_save:
-            m.snapshot_save = _SaveFn(guarded(self._save))
-            m.snapshot_load = _LoadFn(guarded(self._restore))
+            m.snapshot_save = _SaveFn(wrap(self._save))
+            m.snapshot_load = _LoadFn(wrap(self._restore))
         if type(self).snapshot_test is not Application.snapshot_test:
-            m.snapshot_test = _TestFn(guarded(self._test_snapshot))
+            m.snapshot_test = _TestFn(wrap(self._test_snapshot))
         if type(self).members is not Application.members:
-            m.members = _MembersFn(guarded(self._members))
+            m.members = _MembersFn(wrap(self._members))
         if type(self).digest is not Application.digest:
-            m.digest = _IndexFn(guarded(self._digest))
+            m.digest = _IndexFn(wrap(self._digest))
         if type(self).checkpoint_requested is not Application.checkpoint_requested:
             m.checkpoint_requested = _IndexFn(
-                guarded(lambda _h, index, _c: self._notify(self.checkpoint_requested, index))
+                wrap(lambda _h, index, _c: self._notify(self.checkpoint_requested, index))
             )
 
     # ---- Methods to override
@@ -1443,7 +1443,7 @@ class Application(_Handle):
             return
         # The daemon attributes a failure to the current write only if the handle is finalized
         # inside a callback. Send a status request to trigger a callback that raises the error.
-        self._failure_callback = _ReplyFn(self._guarded(partial(_throw, error)))
+        self._failure_callback = _ReplyFn(self._wrap_callback(partial(_throw, error)))
         if _library().assent_status(self._handle, 1, self._failure_callback, None) != ErrorCode.OK:
             self._callback_error = error
             self.close()

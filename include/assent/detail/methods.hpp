@@ -440,8 +440,8 @@ class Instance {
     // that has no special meaning. Work that cannot change the state survives a lack of memory,
     // because one client could otherwise stop every replica with an absurd argument.
     template <typename Work>
-    static assent_call_status_t guard(assent_output_t* output, assent_call_status_t failure,
-                                      bool changes_state, const Work& work) noexcept {
+    static assent_call_status_t catch_errors(assent_output_t* output, assent_call_status_t failure,
+                                             bool changes_state, const Work& work) noexcept {
         try {
             work();
             return ASSENT_CALL_OK;
@@ -468,8 +468,8 @@ class Instance {
                                                    size_t length, assent_output_t* output) {
         const MethodEntry& entry = *description_of<T>().methods[method];
         const std::string_view bytes(static_cast<const char*>(arguments), length);
-        return guard(output, ASSENT_CALL_INVALID, false,
-                     [&entry, bytes] { entry.check_arguments(entry.name, bytes); });
+        return catch_errors(output, ASSENT_CALL_INVALID, false,
+                            [&entry, bytes] { entry.check_arguments(entry.name, bytes); });
     }
 
     static assent_call_status_t on_execute(void* self, size_t method, const void* arguments,
@@ -485,7 +485,7 @@ class Instance {
             entry.execute(instance.object(), entry.name, bytes, context, result);
             result.flush();
         };
-        return guard(output, ASSENT_CALL_FAILED, entry.kind != ASSENT_METHOD_QUERY, work);
+        return catch_errors(output, ASSENT_CALL_FAILED, entry.kind != ASSENT_METHOD_QUERY, work);
     }
 
     static assent_call_status_t on_event(void* self, assent_event_t event,
@@ -494,19 +494,22 @@ class Instance {
         const auto& handlers = instance.description().event_handlers;
         if (static_cast<size_t>(event) >= handlers.size() || !handlers[event])
             return ASSENT_CALL_OK;
-        return guard(output, ASSENT_CALL_FAILED, true, [&instance, &handlers, event, values] {
-            Context context(*values, instance.description(), instance.topic_log);
-            const bool is_replica = event == ASSENT_NODE_JOINED || event == ASSENT_NODE_LEFT;
-            handlers[event](instance.object(), context,
-                            {values->sender, values->sender_node, is_replica});
-        });
+        return catch_errors(output, ASSENT_CALL_FAILED, true,
+                            [&instance, &handlers, event, values] {
+                                Context context(*values, instance.description(),
+                                                instance.topic_log);
+                                const bool is_replica =
+                                    event == ASSENT_NODE_JOINED || event == ASSENT_NODE_LEFT;
+                                handlers[event](instance.object(), context,
+                                                {values->sender, values->sender_node, is_replica});
+                            });
     }
 
     template <typename T>
     static assent_call_status_t on_create(void* self, const assent_context_t* values,
                                           assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
-        return guard(output, ASSENT_CALL_FAILED, true, [&instance, values] {
+        return catch_errors(output, ASSENT_CALL_FAILED, true, [&instance, values] {
             const Description& description = description_of<T>();
             if (instance.description_ != &description) instance.reset<T>();
             Context context(*values, description, instance.topic_log);
@@ -517,13 +520,13 @@ class Instance {
     template <typename T>
     static assent_call_status_t on_upgrade(void* self, const assent_context_t* values,
                                            assent_output_t* output) {
-        return guard(output, ASSENT_CALL_FAILED, true,
-                     [self, values] { static_cast<Instance*>(self)->migrate<T>(*values); });
+        return catch_errors(output, ASSENT_CALL_FAILED, true,
+                            [self, values] { static_cast<Instance*>(self)->migrate<T>(*values); });
     }
 
     static assent_call_status_t on_save(void* self, assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
-        return guard(output, ASSENT_CALL_FAILED, false, [&instance, output] {
+        return catch_errors(output, ASSENT_CALL_FAILED, false, [&instance, output] {
             Writer writer(output);
             instance.save_(writer, instance.object());
             writer.flush();
@@ -534,7 +537,7 @@ class Instance {
     static assent_call_status_t on_load(void* self, const void* data, size_t length,
                                         assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
-        return guard(output, ASSENT_CALL_FAILED, true, [&instance, data, length] {
+        return catch_errors(output, ASSENT_CALL_FAILED, true, [&instance, data, length] {
             Reader reader({static_cast<const char*>(data), length});
             reader.rejects_unknown_fields = true;
             // The old object is destroyed first, so that two large states never exist at once.

@@ -17,7 +17,7 @@ using Kind = Parameter::Kind;
 // Later versions of CLI11 treat a value such as "[[11]]" as an escaped form of "[1]"
 // (findings/cli11-halves-nested-array.sh). While it is parsed, such a value therefore ends with
 // this character, which no real argument can contain.
-constexpr char kValueGuard = '\0';
+constexpr char kValueTerminator = '\0';
 
 // The program itself, or an entry of the table.
 struct ParserNode {
@@ -47,7 +47,7 @@ struct ParserNode {
                 const Parameter& parameter = arguments.parameters()[i];
                 for (std::string value :
                      parameter.kind == Kind::command ? command_words : options[i]->results()) {
-                    if (value.ends_with(kValueGuard)) value.pop_back();
+                    if (value.ends_with(kValueTerminator)) value.pop_back();
                     parameter.store(value);
                 }
             } catch (const Failure& failure) {
@@ -139,7 +139,7 @@ ParsedLine parse_command_line(const CommandTable& table, const Arguments& global
     const std::vector<std::string> command_words =
         extract_command(nodes[is_known ? first : ""].arguments, plain_words, words);
     for (std::string& word : words)
-        if (word.ends_with("]]")) word += kValueGuard;
+        if (word.ends_with("]]")) word += kValueTerminator;
     // CLI11 expects the words in reverse order.
     std::ranges::reverse(words);
 

@@ -49,7 +49,7 @@ QdeviceUnit detect_qdevice_unit(const std::filesystem::path& root) {
     if (!unit) return QdeviceUnit::missing;
     if (is_masked(*unit)) return QdeviceUnit::masked;
     const auto drop_in = find_unit_file(root, "corosync-qdevice.service.d/assent.conf");
-    return drop_in && !is_masked(*drop_in) ? QdeviceUnit::skipped : QdeviceUnit::unguarded;
+    return drop_in && !is_masked(*drop_in) ? QdeviceUnit::skipped : QdeviceUnit::unprotected;
 }
 
 }  // namespace

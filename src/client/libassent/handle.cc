@@ -140,10 +140,10 @@ cs_error_t Handle::dispatch(cs_dispatch_flags_t flags) {
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     if (dispatching_) return CS_ERR_BUSY;
     // Clears dispatching_ and signals the remaining callbacks, even if a C++ callback throws.
-    struct DispatchGuard {
+    struct DispatchScope {
         Handle& handle;
         Lock& lock;
-        ~DispatchGuard() {
+        ~DispatchScope() {
             if (!lock.owns_lock()) lock.lock();
             handle.dispatching_ = false;
             if (!handle.closed_ && !handle.descriptors_lost_) handle.update_readable();
@@ -283,7 +283,7 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     Waiter& waiter = *shared_waiter;
     const Time until = deadline(timeout_ms);
     client_.session.start(Clock::now());
-    const WaiterGuard waiting{*this, lock, &waiter};
+    const WaiterScope waiting{*this, lock, &waiter};
     waiters_.insert(&waiter);
     cs_error_t error = wait_for_room(lock, waiter, request, until);
     if (error == CS_OK) {
@@ -412,7 +412,7 @@ cs_error_t Handle::claim_wait(pb::KvOpen&& terms, uint32_t timeout_ms, uint64_t&
     (void)detect_closed_descriptors();
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     Waiter waiter;
-    const WaiterGuard waiting{*this, lock, &waiter};
+    const WaiterScope waiting{*this, lock, &waiter};
     waiters_.insert(&waiter);
     claim = client_.claims.acquire(std::move(terms), [this] { wake_waiters(); });
     if (!claim) return CS_ERR_TRY_AGAIN;

@@ -101,11 +101,11 @@ class Handle {
     };
 
     // Removes a waiter from waiters_ on destruction, even if the thread is cancelled.
-    struct WaiterGuard {
+    struct WaiterScope {
         Handle& handle;
         Lock& lock;
         Waiter* waiter;
-        ~WaiterGuard() {
+        ~WaiterScope() {
             if (!lock.owns_lock()) lock.lock();
             handle.waiters_.erase(waiter);
         }

@@ -51,7 +51,7 @@ bool reserve_fd_zero(bool replace_stdin) {
 
 }  // namespace
 
-int guard_libqb_connect(const std::function<int()>& connect) {
+int wrap_libqb_connect(const std::function<int()>& connect) {
     return SpareFds::instance().run_with_free_fds([&] {
         if (fd_zero_identity == FileIdentity() && !reserve_fd_zero(true)) return connect();
         const int result = connect();

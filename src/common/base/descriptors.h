@@ -25,6 +25,6 @@ bool reserve_standard_streams();
 // reused it, the process exits, because its descriptors can no longer be trusted.
 //
 // After the first call, standard input is at end of file. Not thread-safe.
-int guard_libqb_connect(const std::function<int()>& connect);
+int wrap_libqb_connect(const std::function<int()>& connect);
 
 }  // namespace assent

@@ -6,11 +6,11 @@
 
 namespace assent {
 
-// Wraps functions so that they do nothing once a Lifetime has ended. Any thread may copy a guard
+// Wraps functions so that they do nothing once a Lifetime has ended. Any thread may copy a handle
 // and wrap a function. The function must run on the thread that ends the lifetime.
-class LifetimeGuard {
+class LifetimeHandle {
   public:
-    explicit LifetimeGuard(std::weak_ptr<void> token) : token_(std::move(token)) {}
+    explicit LifetimeHandle(std::weak_ptr<void> token) : token_(std::move(token)) {}
 
     template <typename Fn> auto wrap(Fn fn) const {
         return [token = token_, fn = std::move(fn)](auto&&... arguments) {
@@ -31,9 +31,9 @@ class Lifetime {
 
     bool has_ended() const { return !token_; }
     void end() { token_.reset(); }
-    LifetimeGuard make_guard() const { return LifetimeGuard(token_); }
+    LifetimeHandle make_handle() const { return LifetimeHandle(token_); }
     // Returns a function that calls `fn` unless the lifetime has ended.
-    template <typename Fn> auto wrap(Fn fn) const { return make_guard().wrap(std::move(fn)); }
+    template <typename Fn> auto wrap(Fn fn) const { return make_handle().wrap(std::move(fn)); }
 
   private:
     std::shared_ptr<void> token_ = std::make_shared<char>();

@@ -91,7 +91,7 @@ class Compactor {
     std::mutex mutex_;
     bool is_stopping_ = false;
     std::vector<std::promise<rocksdb::Status>> requests_;
-    // assent-etcd's AbortGuard recognizes RocksDB's threads by the prefix of this name.
+    // assent-etcd's AbortScope recognizes RocksDB's threads by the prefix of this name.
     Worker worker_{"rocksdb:sweep", [this] { run(); }};
 };
 

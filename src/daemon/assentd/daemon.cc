@@ -58,8 +58,8 @@ bool is_unconfigured(const std::vector<Node>& nodes) {
     });
 }
 
-Daemon::Daemon(const DaemonOptions& options, Guard& guard)
-    : options_(create_directories(options)), guard_(guard),
+Daemon::Daemon(const DaemonOptions& options, Watchdog& watchdog)
+    : options_(create_directories(options)), watchdog_(watchdog),
       keeper_(loop_, ledger::posix_env(), options, [this] { apply_settings(); }),
       groups_(loop_, ledger::posix_env(), options, make_group_hooks()),
       clients_(loop_, options.run_dir + "/assentd.sock", keeper_, groups_, make_client_hooks()),
@@ -110,13 +110,14 @@ void Daemon::run() {
     send_heartbeat();
     sample_cpu_wait();
     loop_.run();
-    guard_.pause();
+    watchdog_.pause();
     if (failure_) throw Failure(*failure_);
 }
 
 void Daemon::send_heartbeat() {
-    guard_.send_heartbeat();
-    loop_.timer_once(until_next_tick_us(Guard::kHeartbeatIntervalUs), [this] { send_heartbeat(); });
+    watchdog_.send_heartbeat();
+    loop_.timer_once(until_next_tick_us(Watchdog::kHeartbeatIntervalUs),
+                     [this] { send_heartbeat(); });
 }
 
 // The groups learn of a significant wait at once, and otherwise from run_periodic_tasks().
@@ -199,7 +200,7 @@ void Daemon::on_cluster(const Cluster& cluster) try {
 
 void Daemon::open_groups() {
     // Pause the watchdog, because reading large ledgers can take a long time.
-    guard_.pause();
+    watchdog_.pause();
     const auto send_report = [this](NodeId to, const pb::Host& report) {
         pb::Forwarded forwarded;
         forwarded.set_reply(report.SerializeAsString());
@@ -237,7 +238,7 @@ void Daemon::open_groups() {
                                                      report_readiness, summarize, get_cluster,
                                                      deliver_event);
     groups_.open_all(cluster_->local, keeper_.settings());
-    guard_.send_heartbeat();
+    watchdog_.send_heartbeat();
 }
 
 void Daemon::close_if_removed() {

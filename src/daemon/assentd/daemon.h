@@ -14,7 +14,7 @@
 #include "daemon/assentd/client_service.h"
 #include "daemon/assentd/device_voter.h"
 #include "daemon/assentd/group_set.h"
-#include "daemon/assentd/guard.h"
+#include "daemon/assentd/watchdog.h"
 #include "daemon/assentd/host_reports.h"
 #include "daemon/assentd/peer_network.h"
 #include "daemon/assentd/settings_keeper.h"
@@ -30,7 +30,7 @@ class Daemon {
   public:
     // Throws Failure if the settings are invalid, or if the directories or the client socket cannot
     // be created. `options` must outlive the object.
-    Daemon(const DaemonOptions& options, Guard& guard);
+    Daemon(const DaemonOptions& options, Watchdog& watchdog);
     ~Daemon();
 
     // Runs until SIGTERM or SIGINT arrives. Throws Failure on a fatal error.
@@ -67,7 +67,7 @@ class Daemon {
     void leave_all_groups(std::function<void()> done);
 
     const DaemonOptions& options_;
-    Guard& guard_;
+    Watchdog& watchdog_;
     Loop loop_;
     SettingsKeeper keeper_;
     std::unique_ptr<Corosync> corosync_;

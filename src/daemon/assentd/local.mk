@@ -14,7 +14,7 @@ daemon_sources = \
 	src/daemon/assentd/peer_permissions.cc src/daemon/assentd/peer_permissions.h \
 	src/daemon/assentd/settings_keeper.cc src/daemon/assentd/settings_keeper.h \
 	src/daemon/assentd/file_stores.cc src/daemon/assentd/file_stores.h \
-	src/daemon/assentd/guard.cc src/daemon/assentd/guard.h \
+	src/daemon/assentd/watchdog.cc src/daemon/assentd/watchdog.h \
 	src/daemon/assentd/local_group.cc src/daemon/assentd/local_group.h \
 	src/daemon/assentd/host_reports.cc src/daemon/assentd/host_reports.h \
 	src/daemon/assentd/generation.cc src/daemon/assentd/generation.h \

@@ -170,11 +170,11 @@ int run(int argc, char** argv) {
     LogOptions log;
     log.foreground = arguments.foreground;
     log.level = arguments.log_level;
-    Guard guard(arguments.watchdog_seconds, log);
+    Watchdog watchdog(arguments.watchdog_seconds, log);
     log_open(log);
     ASSENT_NOTICE("assentd {} starting", software_version());
     try {
-        Daemon(arguments.daemon, guard).run();
+        Daemon(arguments.daemon, watchdog).run();
     } catch (const Failure& failure) {
         log_long_error(failure.what());
         log_close();

@@ -24,7 +24,8 @@ std::string get_queue_end(std::string prefix) {
 }
 
 // Returns a transaction that succeeds if `key` was created at `revision`, or is absent for 0.
-pb::Command make_guarded_txn(const pb::Caller& caller, const std::string& key, int64_t revision) {
+pb::Command make_conditional_txn(const pb::Caller& caller, const std::string& key,
+                                 int64_t revision) {
     pb::Command command;
     *command.mutable_caller() = caller;
     pb::Compare& compare = *command.mutable_txn()->add_compare();
@@ -175,7 +176,7 @@ void LockService::create_lease(const WaiterPtr& waiter, const std::string& value
 // A contender that already has a key keeps its place in the queue.
 void LockService::create_key(const WaiterPtr& waiter, const std::string& value) {
     waiter->key = fmt::format("{}{:x}", waiter->prefix, waiter->lease);
-    pb::Command command = make_guarded_txn(waiter->caller, waiter->key, 0);
+    pb::Command command = make_conditional_txn(waiter->caller, waiter->key, 0);
     pb::TxnRequest& txn = *command.mutable_txn();
     pb::PutRequest& put = *txn.add_success()->mutable_request_put();
     put.set_key(waiter->key);
@@ -225,7 +226,8 @@ void LockService::confirm_ownership(const WaiterPtr& waiter) {
 void LockService::adopt_key(const WaiterPtr& waiter) {
     waiter->is_confirming = true;
     waiter->may_delete_key = false;
-    pb::Command command = make_guarded_txn(waiter->caller, waiter->key, waiter->create_revision);
+    pb::Command command =
+        make_conditional_txn(waiter->caller, waiter->key, waiter->create_revision);
     pb::PutRequest& put = *command.mutable_txn()->add_success()->mutable_request_put();
     put.set_key(waiter->key);
     put.set_ignore_value(true);
@@ -260,7 +262,8 @@ void LockService::grant(const WaiterPtr& waiter) {
 void LockService::withdraw(const WaiterPtr& waiter, const Status& reason) {
     dequeue(waiter);
     if (!std::exchange(waiter->may_delete_key, false)) return waiter->call->finish(reason);
-    pb::Command command = make_guarded_txn(waiter->caller, waiter->key, waiter->create_revision);
+    pb::Command command =
+        make_conditional_txn(waiter->caller, waiter->key, waiter->create_revision);
     pb::Compare& is_latest = *command.mutable_txn()->add_compare();
     is_latest.set_target(pb::Compare::MOD);
     is_latest.set_key(waiter->key);
@@ -274,7 +277,7 @@ void LockService::change_leader_key(const CallPtr& call, const pb::Caller& calle
                                     const pb::ProclaimRequest& request) {
     if (!request.has_leader()) return call->finish(kMissingLeaderKey);
     const pb::LeaderKey& leader = request.leader();
-    pb::Command command = make_guarded_txn(caller, leader.key(), leader.rev());
+    pb::Command command = make_conditional_txn(caller, leader.key(), leader.rev());
     pb::RequestOp& operation = *command.mutable_txn()->add_success();
     if (call->method() == Method::resign) {
         operation.mutable_request_delete_range()->set_key(leader.key());

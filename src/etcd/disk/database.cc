@@ -25,7 +25,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "etcd/disk/abort_guard.h"
+#include "etcd/disk/abort_scope.h"
 #include "etcd/disk/database_files.h"
 #include "etcd/disk/snapshot.h"
 #include "etcd/store/checksum.h"
@@ -147,7 +147,7 @@ class Database::Contents {
         loaded_image = {};
         if (files->has_database()) {
             // Only a verified database is opened for writing, because that rewrites files.
-            const AbortGuard guard(files->get_damage_marker_path());
+            const AbortScope scope(files->get_damage_marker_path());
             files->open(DatabaseFiles::OpenMode::read_only);
             load();
         }
@@ -215,17 +215,17 @@ class Database::Contents {
         staged_totals_ = {};
         may_have_unused_records = true;
         uint64_t next_id = get_staging_id();
-        files->run_guarded([&] { remove_records(next_id, UINT64_MAX); });
-        // An invalid snapshot is not an error of the database, so only the writes are guarded.
+        files->run_checked([&] { remove_records(next_id, UINT64_MAX); });
+        // An invalid snapshot is not an error of the database, so only the writes are checked.
         StoreImage image = read_snapshot(fd, length, [&](Record& record, const std::string& value) {
             record.id = next_id++;
-            files->run_guarded([&] { put_record(record, value, staged_totals_); });
+            files->run_checked([&] { put_record(record, value, staged_totals_); });
             if (!is_batch_full()) return;
             *live_bytes_ = totals_.bytes + staged_totals_.bytes;
-            files->run_guarded([&] { write_batch(); });
+            files->run_checked([&] { write_batch(); });
             check_space_for_snapshot();
         });
-        files->run_guarded([&] { write_batch(); });
+        files->run_checked([&] { write_batch(); });
         image.next_id = next_id;
         staged_readers_ = std::make_shared<bool>();
         image.read_value = make_reader(staged_readers_);
@@ -260,7 +260,7 @@ class Database::Contents {
     ReadValueFn make_reader(const std::shared_ptr<bool>& readers) const {
         return [owner = files, readers](const Record& record) {
             std::string value;
-            owner->run_guarded([&] { value = read_stored_value(*owner, record, {}); });
+            owner->run_checked([&] { value = read_stored_value(*owner, record, {}); });
             return value;
         };
     }
@@ -455,7 +455,7 @@ class Database::Contents {
 Database::Database(const std::string& directory, FaultInjector inject_fault)
     : contents_(std::make_unique<Contents>(directory, std::move(inject_fault))) {
     DatabaseFiles& files = *contents_->files;
-    files.run_guarded([&] {
+    files.run_checked([&] {
         files.create_and_lock_directory();
         try {
             contents_->open();
@@ -481,14 +481,14 @@ StoreImage Database::take_image() { return std::exchange(contents_->loaded_image
 std::optional<Failure> Database::failure() const { return contents_->files->failure(); }
 
 void Database::write(const StoreChanges& changes, const Position& position) {
-    contents_->files->run_guarded([&] { contents_->write(changes, position); });
+    contents_->files->run_checked([&] { contents_->write(changes, position); });
     changes.values->mark_saved(changes.next_id);
 }
 
 bool Database::may_have_unused_records() const { return contents_->may_have_unused_records; }
 
 void Database::flush() {
-    contents_->files->run_guarded([&] { contents_->flush(); });
+    contents_->files->run_checked([&] { contents_->flush(); });
 }
 
 StoreImage Database::stage_snapshot(int fd, uint64_t length) {
@@ -496,13 +496,13 @@ StoreImage Database::stage_snapshot(int fd, uint64_t length) {
 }
 
 void Database::commit_snapshot(const StoreImage& image, const Position& position) {
-    contents_->files->run_guarded([&] { contents_->commit_snapshot(image, position); });
+    contents_->files->run_checked([&] { contents_->commit_snapshot(image, position); });
 }
 
 uint64_t Database::verify_values(uint64_t first_id, size_t max_bytes) {
     DatabaseFiles& files = *contents_->files;
     uint64_t next_id = 0;
-    files.run_guarded([&] {
+    files.run_checked([&] {
         rocksdb::ManagedSnapshot snapshot(&files.db());
         rocksdb::ReadOptions options;
         options.snapshot = snapshot.snapshot();
@@ -539,7 +539,7 @@ Result<void> Database::defragment() {
         return Error{fmt::format("{}. Free that much space on the file system of {}",
                                  status.ToString(), files.directory())};
     }
-    files.run_guarded([&] { files.check(status, StorageStep::write); });
+    files.run_checked([&] { files.check(status, StorageStep::write); });
     return {};
 }
 

@@ -10,7 +10,7 @@
 #include <filesystem>
 
 #include "common/base/directory.h"
-#include "etcd/disk/abort_guard.h"
+#include "etcd/disk/abort_scope.h"
 #include "common/rocks/errors.h"
 #include "common/rocks/options.h"
 #include "common/rocks/pointer.h"
@@ -82,11 +82,11 @@ void DatabaseFiles::check_call(bool has_succeeded, StorageStep step) const {
           step);
 }
 
-void DatabaseFiles::run_guarded(const std::function<void()>& work) {
+void DatabaseFiles::run_checked(const std::function<void()>& work) {
     if (const std::optional<Failure> earlier = failure()) throw Failure(*earlier);
     std::string message;
     try {
-        const AbortGuard guard;
+        const AbortScope scope;
         return work();
     } catch (const DamagedDatabase& damage) {
         // If the marker cannot be created, the background verification finds the damage again.
@@ -188,7 +188,7 @@ void DatabaseFiles::create_reserve_file() const {
 }
 
 void DatabaseFiles::close() {
-    const AbortGuard guard;
+    const AbortScope scope;
     compactor_.reset();
     for (rocksdb::ColumnFamilyHandle* family : std::exchange(families_, {}))
         (void)db_->DestroyColumnFamilyHandle(family);

@@ -68,8 +68,8 @@ class DatabaseFiles {
     void check_intact(bool is_intact, const char* problem, StorageStep step) const;
     // Runs `work`, and adds advice to a storage error. After any error, all later calls fail. After
     // damage, the next start sets the files aside.
-    void run_guarded(const std::function<void()>& work);
-    // Returns the first error in run_guarded().
+    void run_checked(const std::function<void()>& work);
+    // Returns the first error in run_checked().
     std::optional<Failure> failure() const;
 
   private:

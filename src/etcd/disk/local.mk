@@ -1,8 +1,8 @@
 noinst_LIBRARIES += src/etcd/disk/libetcd_disk.a
 src_etcd_disk_libetcd_disk_a_CPPFLAGS = $(etcd_cppflags)
 etcd_disk_sources = \
-	src/etcd/disk/abort_guard.cc \
-	src/etcd/disk/abort_guard.h \
+	src/etcd/disk/abort_scope.cc \
+	src/etcd/disk/abort_scope.h \
 	src/etcd/disk/database.cc \
 	src/etcd/disk/database.h \
 	src/etcd/disk/database_files.cc \

@@ -123,10 +123,10 @@ class LedgerReplica final : public AttachedReplica {
     // Adapts a method to a callback of libassent.
     template <auto Handler, typename... Args> static void invoke(void* context, Args... args) {
         LedgerReplica& self = *static_cast<LedgerReplica*>(context);
-        self.run_guarded([&] { (self.*Handler)(args...); });
+        self.run_checked([&] { (self.*Handler)(args...); });
     }
     // Runs `work` unless the replica has failed. An exception is fatal.
-    template <typename Work> void run_guarded(const Work& work) {
+    template <typename Work> void run_checked(const Work& work) {
         if (has_failed_) return;
         try {
             work();
@@ -209,7 +209,7 @@ class LedgerReplica final : public AttachedReplica {
     // The tokens of the writes whose acceptance waits for the disk, by index.
     std::map<uint64_t, uint64_t> delayed_acceptances_;
     bool has_unreported_writes_ = false;
-    DeferredCall request_sender_{loop_, [this] { run_guarded([this] { send_requests(); }); }};
+    DeferredCall request_sender_{loop_, [this] { run_checked([this] { send_requests(); }); }};
 
     size_t unsaved_bytes_ = 0;
     // The step of the entry that is being applied.
@@ -339,7 +339,7 @@ assent_model_v1_data_t LedgerReplica::make_application_model() const {
 
 DispatchedHandle::DispatchedFn LedgerReplica::make_dispatch_handler() {
     return [this](cs_error_t error) {
-        run_guarded([&] {
+        run_checked([&] {
             if (error != CS_OK)
                 throw Failure(fmt::format("libassent failed: {}", assent_error_detail()));
             if (has_unreported_writes_) report_applied();
@@ -678,7 +678,7 @@ void LedgerReplica::defragment(DoneFn done) {
 
 void LedgerReplica::run_tick() {
     tick_timer_ = loop_.timer_once(kTickUs, [this] { run_tick(); });
-    run_guarded([this] {
+    run_checked([this] {
         const int64_t now_us = raw_now_us();
         if (const std::optional<Failure> failure = storage_.failure()) throw Failure(*failure);
         batcher_.expire_calls(now_us);
@@ -752,7 +752,7 @@ void LedgerReplica::save_changes() {
             for (const auto& [index, token] : std::exchange(delayed_acceptances_, {}))
                 (void)assent_accept(application_.get(), token);
         }
-        if (is_durable && machine_->position().applied) run_guarded([this] { report_applied(); });
+        if (is_durable && machine_->position().applied) run_checked([this] { report_applied(); });
     };
     if (!storage_.save_changes(*machine_, bytes, is_durable, finish)) return defragment();
     if (!is_durable) return;

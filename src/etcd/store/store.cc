@@ -31,12 +31,12 @@ StoreImage make_empty_image() {
 }
 
 // Rolls back any uncommitted changes when a command finishes.
-class RollbackGuard {
+class RollbackScope {
   public:
-    explicit RollbackGuard(StoreData& data) : data_(data) {}
-    RollbackGuard(const RollbackGuard&) = delete;
-    RollbackGuard& operator=(const RollbackGuard&) = delete;
-    ~RollbackGuard() { data_.roll_back(); }
+    explicit RollbackScope(StoreData& data) : data_(data) {}
+    RollbackScope(const RollbackScope&) = delete;
+    RollbackScope& operator=(const RollbackScope&) = delete;
+    ~RollbackScope() { data_.roll_back(); }
 
   private:
     StoreData& data_;
@@ -202,7 +202,7 @@ class Store::State {
     Status change_keys(const pb::Command& command, const EntryContext& context, WorkMeter& work,
                        pb::CommandResult* result) {
         if (has_alarm() && (command.has_put() || contains_put(command.txn()))) return kNoSpace;
-        const RollbackGuard guard(data);
+        const RollbackScope scope(data);
         Executor executor(data, work, context.missing, context.max_result_bytes);
         Status status;
         if (command.has_put()) {

@@ -158,7 +158,7 @@ class Ctdb:
     def processes(self, node):
         """Returns the pids of all processes on the host except those of corosync and assentd."""
         host = self.cluster[node]
-        others = {process.pid for process in host.processes()} | set(host.guards())
+        others = {process.pid for process in host.processes()} | set(host.watchdogs())
         return set(host.namespaces.processes()) - others
 
     def kill(self, node):

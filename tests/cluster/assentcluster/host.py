@@ -347,9 +347,9 @@ class Host:
             process for process in (self.agent, self._daemon, self.corosync) if process is not None
         ]
 
-    def guards(self):
-        """Returns the PIDs of the assentd-guard processes, which can outlive assentd briefly."""
-        return self.find_processes("assentd-guard")
+    def watchdogs(self):
+        """Returns the PIDs of the assent-watchdog processes, which can outlive assentd briefly."""
+        return self.find_processes("assent-watchdog")
 
     def find_processes(self, name):
         """Returns the PIDs of the processes on this host that have the given name."""
@@ -379,7 +379,7 @@ class Host:
                 process.signal(signal.SIGKILL)
                 process.wait_exit(20)
         try:
-            wait_for(lambda: not self.guards(), 15, "the guard to exit after assentd")
+            wait_for(lambda: not self.watchdogs(), 15, "the watchdog to exit after assentd")
         except TimedOut:
-            pass  # Namespaces.close() reports the guard as a leftover process.
+            pass  # Namespaces.close() reports the watchdog as a leftover process.
         return self.namespaces.close()

@@ -407,7 +407,7 @@ def test_fencing_numbers_grow_after_restore():
             for host in cluster:
                 host.daemon.kill()
             for host in cluster:
-                wait_for(lambda host=host: not host.guards(), 20, "the guard to exit")
+                wait_for(lambda host=host: not host.watchdogs(), 20, "the watchdog to exit")
                 while_stopped(host)
             for host in cluster:
                 host.daemon.start()

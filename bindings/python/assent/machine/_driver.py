@@ -102,14 +102,14 @@ class Driver:
             schema=schema,
             schema_length=len(schema),
             check_arguments=_native.CheckFn(
-                self._guard(partial(self._check_arguments, definition))
+                self._wrap_callback(partial(self._check_arguments, definition))
             ),
-            execute=_native.ExecuteFn(self._guard(self._execute)),
-            handle_event=_native.EventFn(self._guard(self._handle_event)),
-            create=_native.HandlerFn(self._guard(partial(self._create, definition))),
-            upgrade=_native.HandlerFn(self._guard(partial(self._upgrade, definition))),
-            save=_native.SaveFn(self._guard(self._save)),
-            load=_native.LoadFn(self._guard(partial(self._load, definition))),
+            execute=_native.ExecuteFn(self._wrap_callback(self._execute)),
+            handle_event=_native.EventFn(self._wrap_callback(self._handle_event)),
+            create=_native.HandlerFn(self._wrap_callback(partial(self._create, definition))),
+            upgrade=_native.HandlerFn(self._wrap_callback(partial(self._upgrade, definition))),
+            save=_native.SaveFn(self._wrap_callback(self._save)),
+            load=_native.LoadFn(self._wrap_callback(partial(self._load, definition))),
             fork=_native.ForkFn(_fork),
             status=ctypes.pointer(self._status),
             previous=ctypes.addressof(self._types[-1]) if self._types else None,
@@ -125,7 +125,7 @@ class Driver:
             message = _native.get_error_detail()
             raise Fatal(message, assent._to_error(error)) from self.fatal_error
 
-    def _guard(self, callback: Callable[..., None]) -> Callable[..., int]:
+    def _wrap_callback(self, callback: Callable[..., None]) -> Callable[..., int]:
         """Converts the exceptions of a callback, whose last argument is the output, to a status.
 
         If an exception escapes nevertheless, ctypes returns an arbitrary value. The runtime

@@ -162,10 +162,10 @@ class Replica(Generic[_S]):
             address=os.fsencode(address) if address else None,
             checkpoint_bytes=checkpoint_bytes,
             member_timeout_ms=_native.to_milliseconds(member_timeout),
-            log=_native.LogFn(self._guard(self._log)),
+            log=_native.LogFn(self._wrap_callback(self._log)),
         )
         if self._runner:
-            self._options.mastership = _native.MastershipFn(self._guard(self._replace_task))
+            self._options.mastership = _native.MastershipFn(self._wrap_callback(self._replace_task))
         if on_ready:
             self._options.ready = self._make_state_callback("on_ready", on_ready)
         if on_change:
@@ -185,7 +185,7 @@ class Replica(Generic[_S]):
             self.close()
             raise
 
-    def _guard(self, callback: Callable[..., object]) -> Callable[..., None]:
+    def _wrap_callback(self, callback: Callable[..., object]) -> Callable[..., None]:
         """Makes an exception in a callback that returns no status stop the replica."""
 
         def run(_object: int, *arguments: Any) -> None:
@@ -204,7 +204,7 @@ class Replica(Generic[_S]):
             if handler := handlers[self._driver.definition.cls]:
                 handler(self._driver.object)
 
-        return _native.StateFn(self._guard(run))
+        return _native.StateFn(self._wrap_callback(run))
 
     def _replace_task(self, number: int) -> None:
         function = self._tasks[self._driver.definition.cls] if number else None

@@ -203,7 +203,7 @@ void ProblemFinder::check_device_with_pcs() {
         case QdeviceUnit::masked:
             report("that unit is masked", "Run 'systemctl unmask corosync-qdevice'");
             break;
-        case QdeviceUnit::unguarded:
+        case QdeviceUnit::unprotected:
             report("that unit fails when the device model is 'assent'",
                    "Reinstall assent to restore corosync-qdevice.service.d/assent.conf");
             break;

@@ -22,8 +22,8 @@ namespace assent::diagnosis {
 enum class QdeviceUnit {
     missing,
     masked,
-    unguarded,  // assent's drop-in is missing
-    skipped,    // the drop-in skips the start if the model is "assent"
+    unprotected,  // assent's drop-in is missing
+    skipped,      // the drop-in skips the start if the model is "assent"
 };
 
 // The cluster management tools that are installed on this host.

@@ -30,7 +30,7 @@ TEST(ClusterTools, DetectsToolsAndStateOfQdeviceUnit) {
 
     EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::missing);
     create("lib/systemd/system/corosync-qdevice.service");
-    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::unguarded);
+    EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::unprotected);
     create("usr/local/lib/systemd/system/corosync-qdevice.service.d/assent.conf");
     EXPECT_EQ(detect_cluster_tools(root).qdevice_unit, QdeviceUnit::skipped);
     fs::create_directories(root / "etc/systemd/system");

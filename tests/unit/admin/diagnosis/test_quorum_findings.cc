@@ -65,7 +65,7 @@ TEST(Findings, ReportsQdeviceUnitThatBreaksPcs) {
     TestFacts observed = with_assent_device();
     EXPECT_EQ(finding_ids(observed), Ids());
     observed.tools.has_pcs = true;
-    for (QdeviceUnit unit : {QdeviceUnit::missing, QdeviceUnit::masked, QdeviceUnit::unguarded}) {
+    for (QdeviceUnit unit : {QdeviceUnit::missing, QdeviceUnit::masked, QdeviceUnit::unprotected}) {
         observed.tools.qdevice_unit = unit;
         EXPECT_EQ(finding_ids(observed), Ids{"device-pcs"});
     }

@@ -1,4 +1,4 @@
-#include "daemon/assentd/guard.h"
+#include "daemon/assentd/watchdog.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -18,7 +18,7 @@ namespace assent {
 namespace {
 
 constexpr int kPollIntervalMs = 1000;
-// The time limit for cleaning up cmap, so that the guard exits even if corosync hangs.
+// The time limit for cleaning up cmap, so that the watchdog exits even if corosync hangs.
 constexpr unsigned kCleanupTimeoutSeconds = 10;
 
 // Closes the inherited descriptors except `pipe` and standard error, and redirects standard input
@@ -63,10 +63,10 @@ void watch_daemon(int pipe, pid_t pid, int limit_seconds, const LogOptions& log)
     }
 }
 
-[[noreturn]] void run_guard(int pipe, pid_t pid, int limit_seconds, const LogOptions& log) {
+[[noreturn]] void run_watchdog(int pipe, pid_t pid, int limit_seconds, const LogOptions& log) {
     for (int signal_number : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGPIPE})
         ::signal(signal_number, SIG_IGN);
-    ::prctl(PR_SET_NAME, "assentd-guard");
+    ::prctl(PR_SET_NAME, "assent-watchdog");
     close_inherited_fds(pipe);
     if (::chdir("/") != 0) ::_exit(1);
     watch_daemon(pipe, pid, limit_seconds, log);
@@ -77,29 +77,30 @@ void watch_daemon(int pipe, pid_t pid, int limit_seconds, const LogOptions& log)
 
 }  // namespace
 
-Guard::Guard(int limit_seconds, const LogOptions& log) {
+Watchdog::Watchdog(int limit_seconds, const LogOptions& log) {
     const pid_t pid = ::getpid();
     int pipe_fds[2];
     if (::pipe2(pipe_fds, O_CLOEXEC | O_NONBLOCK) != 0)
-        throw Failure(
-            fmt::format("cannot create the pipe to the guard process: {}", std::strerror(errno)));
+        throw Failure(fmt::format("cannot create the pipe to the watchdog process: {}",
+                                  std::strerror(errno)));
     const Fd read_end(pipe_fds[0]);
     pipe_ = Fd(pipe_fds[1]);
-    // Ignore SIGCHLD so that the guard never becomes a zombie, because the daemon does not wait for
-    // it.
+    // Ignore SIGCHLD so that the watchdog never becomes a zombie, because the daemon does not wait
+    // for it.
     ::signal(SIGCHLD, SIG_IGN);
     const pid_t child = ::fork();
     if (child < 0)
-        throw Failure(fmt::format("cannot start the guard process: {}", std::strerror(errno)));
+        throw Failure(fmt::format("cannot start the watchdog process: {}", std::strerror(errno)));
     if (child > 0) return;
     pipe_ = Fd();
-    run_guard(read_end.get(), pid, limit_seconds, log);
+    run_watchdog(read_end.get(), pid, limit_seconds, log);
 }
 
-void Guard::send_command(char command) {
+void Watchdog::send_command(char command) {
     if (!pipe_ || ::write(pipe_.get(), &command, 1) == 1 || errno != EPIPE) return;
     ASSENT_WARNING(
-        "the guard process has exited, so a hang will not be detected until assentd is restarted");
+        "the watchdog process has exited, so a hang will not be detected until assentd is "
+        "restarted");
     pipe_ = Fd();
 }
 

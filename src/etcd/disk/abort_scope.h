@@ -6,15 +6,15 @@
 
 namespace assent::etcd {
 
-// Covers the creating thread for the guard's lifetime. The first guard installs a handler for
+// Covers the creating thread for the scope's lifetime. The first scope installs a handler for
 // SIGABRT, which from then on also covers RocksDB's background threads. Any other SIGABRT, such as
 // that of systemd's watchdog, still dumps core.
-class AbortGuard {
+class AbortScope {
   public:
     // After an abort in this thread, the file `marker_path` is created, unless that is empty.
-    explicit AbortGuard(std::string marker_path = {});
-    AbortGuard(const AbortGuard&) = delete;
-    ~AbortGuard();
+    explicit AbortScope(std::string marker_path = {});
+    AbortScope(const AbortScope&) = delete;
+    ~AbortScope();
 
   private:
     const std::string marker_path_;

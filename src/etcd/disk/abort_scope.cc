@@ -1,4 +1,4 @@
-#include "etcd/disk/abort_guard.h"
+#include "etcd/disk/abort_scope.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -13,7 +13,7 @@ namespace assent::etcd {
 
 namespace {
 
-// The marker of this thread's innermost guard, or null if the thread has no guard.
+// The marker of this thread's innermost scope, or null if the thread has no scope.
 thread_local const char* active_marker_path = nullptr;
 
 bool is_rocksdb_thread() {
@@ -39,7 +39,7 @@ void handle_abort(int, siginfo_t* info, void*) {
 
 }  // namespace
 
-AbortGuard::AbortGuard(std::string marker_path)
+AbortScope::AbortScope(std::string marker_path)
     : marker_path_(std::move(marker_path)),
       outer_marker_path_(std::exchange(active_marker_path, marker_path_.c_str())) {
     static std::once_flag installed;
@@ -51,6 +51,6 @@ AbortGuard::AbortGuard(std::string marker_path)
     });
 }
 
-AbortGuard::~AbortGuard() { active_marker_path = outer_marker_path_; }
+AbortScope::~AbortScope() { active_marker_path = outer_marker_path_; }
 
 }  // namespace assent::etcd

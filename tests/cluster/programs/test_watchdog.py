@@ -1,4 +1,4 @@
-"""Tests assentd's guard process, which kills a hung daemon and removes the daemon's cmap keys."""
+"""Tests assentd's watchdog process, which kills a hung daemon and removes the daemon's cmap keys."""
 
 import os
 import signal
@@ -73,12 +73,12 @@ def check_no_duplicate_journal_lines(host):
 
 
 def check_cleanup(host):
-    wait_for(lambda: not host.guards(), 20, "the guard to exit")
+    wait_for(lambda: not host.watchdogs(), 20, "the watchdog to exit")
     assert not read_runtime_keys(host)
 
 
 @pytest.mark.time_limit(90)
-def test_guard_kills_hung_daemon_and_removes_its_keys():
+def test_watchdog_kills_hung_daemon_and_removes_its_keys():
     with Cluster() as cluster:
         host = cluster[3]
         check_requests_fail_without_corosync(host)
@@ -89,7 +89,7 @@ def test_guard_kills_hung_daemon_and_removes_its_keys():
         wait_for(
             lambda: has_key(host, "runtime.assent.kv.state"), 5, "node 3 to publish its cmap keys"
         )
-        assert len(host.guards()) == 1
+        assert len(host.watchdogs()) == 1
 
         host.daemon.pause()
         assert host.daemon.wait_exit(15) == -9
@@ -112,7 +112,7 @@ def test_guard_kills_hung_daemon_and_removes_its_keys():
             "node 3 to publish its cmap keys after the second restart",
         )
 
-        for pid in host.guards() + [host.daemon.pid]:
+        for pid in host.watchdogs() + [host.daemon.pid]:
             os.kill(pid, signal.SIGKILL)
         host.daemon.wait_exit(10)
         assert read_runtime_keys(host)
