@@ -152,7 +152,7 @@ class Load {
     }
 
     void send_request(size_t group, bool is_in_sync_set) {
-        const Member first{NodeId(1), LedgerId(11)}, second{NodeId(2), LedgerId(22)};
+        const VoterId first{NodeId(1), LedgerId(11)}, second{NodeId(2), LedgerId(22)};
         wire::ArbiterRequestFrame frame{
             group * 2 + is_in_sync_set,
             {1, group + 1},

@@ -16,7 +16,7 @@ namespace assent {
 struct CpgView {
     RingId ring;
     // The nodes that have a process in the group, sorted and without duplicates.
-    std::vector<NodeId> members;
+    std::vector<NodeId> online_nodes;
     // All nodes of the ring, including those without a process in the group, sorted.
     std::vector<NodeId> ring_nodes = {};
     bool operator==(const CpgView&) const = default;

@@ -68,7 +68,7 @@ struct Probe {
     void on_view(const CpgView& view) {
         std::printf("view %u.%llu members", view.ring.representative.value,
                     (unsigned long long)view.ring.sequence);
-        for (NodeId node : view.members) std::printf(" %u", node.value);
+        for (NodeId node : view.online_nodes) std::printf(" %u", node.value);
         std::printf("\n");
         if (!in_view) started_us = raw_now_us();
         in_view = true;

@@ -55,7 +55,7 @@ struct Probe {
     void on_view(const CpgView& view) {
         ring = view.ring;
         std::printf("%.3f view %llu %zu\n", now_s(), (unsigned long long)ring.sequence,
-                    view.members.size());
+                    view.online_nodes.size());
         loop.timer_once(delay_us, [this, of = ring] {
             if (of == ring) corosync->vote(ring, vote);
         });

@@ -41,7 +41,7 @@ class SimulatedNode {
         for (uint32_t node = 1; node <= kinds.size(); ++node) {
             summary.voters[node] = kNodeNames[node - 1];
             if (kinds[node - 1] != 'b' && kinds[node - 1] != '-')
-                set.members.push_back({NodeId(node), LedgerId(node)});
+                set.voter_ids.push_back({NodeId(node), LedgerId(node)});
         }
         report_.report.emplace();
         for (const std::string group : kGroupNames) {

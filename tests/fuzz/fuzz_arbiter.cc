@@ -49,7 +49,7 @@ void check_request(ArbiterRecord& record, WinnerSelector& selector, std::string_
     ASSENT_ASSERT(record.ballot >= before.ballot && record.in_sync.epoch >= before.in_sync.epoch);
     ASSENT_ASSERT(record.ballot != before.ballot || record.voted_for == before.voted_for ||
                   !before.ballot);
-    ASSENT_ASSERT(record.in_sync.members.size() <= wire::kMaxArbiterMembers);
+    ASSENT_ASSERT(record.in_sync.voter_ids.size() <= wire::kMaxArbiterVoters);
 
     const std::string response =
         wire::encode(wire::ArbiterResponseFrame{request->id, granted, record, {}});

@@ -67,7 +67,7 @@ class Harness : public test::FakeEnvironment, public test::NullDriver {
     bool is_master() const override { return master_ == kSelf; }
     NodeId master() const override { return master_; }
     const WriteAvailability& availability() const override { return availability_; }
-    const std::vector<NodeId>& members() const override { return members_; }
+    const std::vector<NodeId>& online_nodes() const override { return members_; }
     bool is_application_healthy() const override { return availability_.can_read; }
     Index applied() const override { return applied_; }
 

@@ -172,7 +172,7 @@ std::vector<pb::Request> requests() {
     all[3].mutable_outcome()->set_sequence(1);
     all[4].mutable_status();
     all[5].mutable_move_master()->set_node(2);
-    all[6].mutable_members();
+    all[6].mutable_participants();
     all[7].mutable_identity();
     return all;
 }
@@ -555,7 +555,7 @@ void etcd_store_seeds(Seeds& seeds) {
 }
 
 void arbiter_seeds(Seeds& seeds) {
-    const Member one{NodeId(1), LedgerId(3)}, two{NodeId(2), LedgerId(4)};
+    const VoterId one{NodeId(1), LedgerId(3)}, two{NodeId(2), LedgerId(4)};
     const auto encode_request = [](const ArbiterRequest& request) {
         return wire::encode({7, {1, 2}, "kv", request});
     };

@@ -53,26 +53,26 @@ std::string ClusterInvariants::on_restart(NodeId node, Incarnation incarnation,
                                           const NodeState& state,
                                           const std::vector<EntryPtr>& entries,
                                           Index accepted_index) {
-    Member& member = members_[node];
-    if (member.incarnation &&
-        (member.durable.state.ledger != state.ledger || rolled_back_nodes_.erase(node))) {
-        lost_ledgers_[member.durable.state.ledger].push_back(member.durable);
-    } else if (member.incarnation) {
-        const Ledger& reported = member.durable;
+    NodeRecord& record = node_records_[node];
+    if (record.incarnation &&
+        (record.durable.state.ledger != state.ledger || rolled_back_nodes_.erase(node))) {
+        lost_ledgers_[record.durable.state.ledger].push_back(record.durable);
+    } else if (record.incarnation) {
+        const Ledger& reported = record.durable;
         require(state.ballot >= reported.state.ballot, "I9", "node {} lost its ballot {}", node,
                 reported.state.ballot);
         require(state.ballot != reported.state.ballot || !reported.state.voted_for ||
                     state.voted_for == reported.state.voted_for,
                 "I9", "node {} lost its vote in epoch {}", node, state.ballot);
     }
-    member.incarnation = incarnation;
-    member.master_epoch = Epoch();
-    member.durable = Ledger();
-    for (const EntryPtr& entry : entries) member.durable.index_entry(entry);
-    member.durable.entries = entries;
-    member.durable.state = state;
-    member.durable.accepted_index = accepted_index;
-    member.requested = member.durable;
+    record.incarnation = incarnation;
+    record.master_epoch = Epoch();
+    record.durable = Ledger();
+    for (const EntryPtr& entry : entries) record.durable.index_entry(entry);
+    record.durable.entries = entries;
+    record.durable.state = state;
+    record.durable.accepted_index = accepted_index;
+    record.requested = record.durable;
     record_vote(node, state);
     return take_violation();
 }
@@ -87,19 +87,19 @@ void ClusterInvariants::record_vote(NodeId node, const NodeState& state) {
 void ClusterInvariants::on_rollback(NodeId node) { rolled_back_nodes_.insert(node); }
 
 void ClusterInvariants::on_resume(NodeId node) {
-    Member& member = members_[node];
-    const auto master = masters_.find(member.durable.state.ballot);
-    if (master == masters_.end() || master->second.incarnation != member.incarnation) return;
+    NodeRecord& record = node_records_[node];
+    const auto master = masters_.find(record.durable.state.ballot);
+    if (master == masters_.end() || master->second.incarnation != record.incarnation) return;
     master->second.was_resumed = true;
-    member.master_epoch = master->first;
+    record.master_epoch = master->first;
 }
 
 // The node never took part in an epoch above its ballot, so it may now reuse those epochs.
 void ClusterInvariants::on_forced_recovery(NodeId node) {
     recovering_node_ = node;
-    std::erase_if(members_, [node](const auto& member) { return member.first != node; });
+    std::erase_if(node_records_, [node](const auto& record) { return record.first != node; });
     lost_ledgers_.clear();
-    const Epoch ballot = members_[node].requested.state.ballot;
+    const Epoch ballot = node_records_[node].requested.state.ballot;
     const auto later = [ballot](const auto& of) { return of.first > ballot; };
     std::erase_if(masters_, later);
     std::erase_if(votes_, later);
@@ -110,7 +110,7 @@ void ClusterInvariants::on_forced_recovery(NodeId node) {
 }
 
 std::string ClusterInvariants::on_sync(NodeId node, const Persist& unit) {
-    Ledger& ledger = members_[node].durable;
+    Ledger& ledger = node_records_[node].durable;
     ledger.apply(unit, decided_);
     for (const EntryPtr& entry : unit.append) {
         if (creates_cluster(*entry)) check_log_matching(node, entry, ledger);
@@ -133,7 +133,7 @@ std::string ClusterInvariants::on_step(NodeId node, const ReplicaView& before,
             after.confirmed <= decided(), "R7",
             "node {} considers index {} confirmed, but no master has confirmed an index above {}",
             node, after.confirmed, decided());
-        const Entry* local_entry = members_[node].requested.at(after.confirmed);
+        const Entry* local_entry = node_records_[node].requested.at(after.confirmed);
         bool same = after.confirmed <= decided() && local_entry &&
                     is_same_entry(*local_entry, *decided(after.confirmed));
         require(same, "I3",
@@ -146,15 +146,15 @@ std::string ClusterInvariants::on_step(NodeId node, const ReplicaView& before,
 }
 
 void ClusterInvariants::check_master(NodeId node, const ReplicaView& after) {
-    Member& member = members_[node];
+    NodeRecord& record = node_records_[node];
     if (after.role != Role::master) {
-        member.master_epoch = Epoch();
+        record.master_epoch = Epoch();
         return;
     }
-    if (member.master_epoch == after.master_epoch) return;
-    member.master_epoch = after.master_epoch;
+    if (record.master_epoch == after.master_epoch) return;
+    record.master_epoch = after.master_epoch;
     auto [it, inserted] =
-        masters_.try_emplace(after.master_epoch, Master{node, member.incarnation});
+        masters_.try_emplace(after.master_epoch, Master{node, record.incarnation});
     require(inserted, "I1", "epoch {} has two elected masters: nodes {} and {}", after.master_epoch,
             it->second.node, node);
     check_election(node, after);
@@ -164,7 +164,7 @@ void ClusterInvariants::check_master(NodeId node, const ReplicaView& after) {
     while (count > 0 && decided_in_[count - 1] >= after.master_epoch) --count;
     if (count == 0) return;
     const Entry& newest = *decided_[count - 1];
-    const Entry* stored_entry = member.requested.at(newest.index);
+    const Entry* stored_entry = record.requested.at(newest.index);
     // By I2, ledgers with the same last entry have the same prefix.
     require(stored_entry && is_same_entry(*stored_entry, newest), "I3",
             "node {} is master of epoch {} without the confirmed entry {}", node,
@@ -201,7 +201,7 @@ void ClusterInvariants::on_arbiter_sync(ArbiterId id, const ArbiterRecord& recor
 void ClusterInvariants::check_counted_acks(NodeId node, const ReplicaView& after) {
     for (const Progress& p : after.followers) {
         if (p.node == node || !p.durable) continue;
-        const Ack& reported = members_[p.node].acked[p.incarnation];
+        const Ack& reported = node_records_[p.node].acked[p.incarnation];
         if (reported.epoch > after.master_epoch) continue;
         require(reported.epoch == after.master_epoch && p.durable <= reported.durable &&
                     p.accepted <= reported.accepted,
@@ -219,7 +219,7 @@ void ClusterInvariants::check_announcement(const ReplicaView& after, const Decid
 }
 
 void ClusterInvariants::record_persist(NodeId node, const Persist& unit) {
-    Ledger& ledger = members_[node].requested;
+    Ledger& ledger = node_records_[node].requested;
     if (unit.compaction_point) check_compaction_point(node, *unit.compaction_point);
     ledger.apply(unit, decided_);
     for (const EntryPtr& entry : unit.append) {
@@ -274,7 +274,7 @@ void ClusterInvariants::check_log_matching(NodeId node, const EntryPtr& entry,
 }
 
 void ClusterInvariants::record_decisions(NodeId node, Epoch epoch, Index last_index, Index stored) {
-    const Ledger& ledger = members_[node].requested;
+    const Ledger& ledger = node_records_[node].requested;
     while (decided() < last_index) {
         Index i = next(decided());
         if (!ledger.at(i)) {
@@ -288,12 +288,12 @@ void ClusterInvariants::record_decisions(NodeId node, Epoch epoch, Index last_in
         decided_.push_back(entry);
         decided_in_.push_back(epoch);
     }
-    for (const auto& [id, member] : members_) {
-        if (member.master_epoch <= epoch) continue;
-        const Entry* stored_entry = member.requested.at(last_index);
+    for (const auto& [id, record] : node_records_) {
+        if (record.master_epoch <= epoch) continue;
+        const Entry* stored_entry = record.requested.at(last_index);
         require(stored_entry && is_same_entry(*stored_entry, *decided_.back()), "I3",
                 "node {}, master of epoch {}, lacks {}, which epoch {} confirmed", id,
-                member.master_epoch, last_index, epoch);
+                record.master_epoch, last_index, epoch);
     }
 }
 
@@ -301,7 +301,7 @@ void ClusterInvariants::record_decisions(NodeId node, Epoch epoch, Index last_in
 // confirmed otherwise.
 void ClusterInvariants::record_decision(NodeId node, Epoch epoch, const EntryPtr& entry,
                                         Index stored) {
-    const Ledger& ledger = members_[node].requested;
+    const Ledger& ledger = node_records_[node].requested;
     auto cancel = ledger.cancels.find(entry->index);
     if (cancel != ledger.cancels.end()) {
         require(cancel->second <= stored, "R7",
@@ -354,34 +354,34 @@ void ClusterInvariants::check_outcome(NodeId node, const DecidedEntry& decided_e
 }
 
 bool ClusterInvariants::has_acked(const Voter& voter, const Entry& entry) const {
-    const auto it = members_.find(voter.node);
+    const auto it = node_records_.find(voter.node);
     const auto lost = lost_ledgers_.find(voter.ledger);
     const auto acked = [&entry](const Ledger& ledger) {
         const Entry* stored_entry = ledger.at(entry.index);
         return stored_entry && stored_entry->digest == entry.digest &&
                (entry.kind != EntryKind::write || ledger.accepted_index >= entry.index);
     };
-    const bool here = it != members_.end() && it->second.durable.state.ledger == voter.ledger;
+    const bool here = it != node_records_.end() && it->second.durable.state.ledger == voter.ledger;
     const bool previous =
         lost != lost_ledgers_.end() && std::any_of(lost->second.begin(), lost->second.end(), acked);
     return previous || (here && acked(it->second.durable));
 }
 
-// Returns whether the entry is safe under R14. All members of the latest in-sync set that a
-// majority of arbiters recorded must have it, and so must the members of any later set that one
+// Returns whether the entry is safe under R14. All voters of the latest in-sync set that a
+// majority of arbiters recorded must have it, and so must the voters of any later set that one
 // arbiter recorded.
 bool ClusterInvariants::in_sync_set_has_acked(Epoch epoch, const VoterSet& voter_set,
                                               const Entry& entry) const {
     if (!is_majority_with_arbiters(voter_set, [&](const Voter& v) { return has_acked(v, entry); }))
         return false;
-    const auto member_has_acked = [&](const assent::Member& member) {
-        return has_acked(Voter{member.node, member.ledger}, entry);
+    const auto voter_has_acked = [&](const VoterId& voter_id) {
+        return has_acked(Voter{voter_id.node, voter_id.ledger}, entry);
     };
     for (auto it = in_sync_.rbegin(); it != in_sync_.rend() && it->first.first >= epoch; ++it) {
         const auto& [set, by] = it->second;
         // The master may not know yet that it has been deposed.
         if (it->first.first > epoch) continue;
-        if (!std::all_of(set.members.begin(), set.members.end(), member_has_acked)) return false;
+        if (!std::all_of(set.voter_ids.begin(), set.voter_ids.end(), voter_has_acked)) return false;
         if (is_arbiter_majority(voter_set.arbitration,
                                 [&by = by](ArbiterId id) { return by.count(id) != 0; }))
             return true;
@@ -395,12 +395,12 @@ std::string ClusterInvariants::describe_in_sync_set() const {
     const auto& [set, by] = in_sync_.rbegin()->second;
     std::string text = fmt::format("; {} arbiters recorded in-sync set {} of epoch {}:", by.size(),
                                    set.generation, set.epoch);
-    for (const assent::Member& member : set.members) text += fmt::format(" {}", member.node);
+    for (const VoterId& voter_id : set.voter_ids) text += fmt::format(" {}", voter_id.node);
     return text;
 }
 
 void ClusterInvariants::check_acked_by_quorum(NodeId node, Epoch epoch, const Entry& entry) {
-    const Ledger& ledger = members_[node].requested;
+    const Ledger& ledger = node_records_[node].requested;
     const Config* config = ledger.configs.empty() ? nullptr : ledger.configs.back()->config.get();
     if (!config) {
         require(false, "I4", "node {} confirms {} without a CONFIG", node, entry.index);
@@ -429,7 +429,7 @@ void ClusterInvariants::check_message(NodeId node, const ReplicaView& after,
         check_announcement(after, beat->announced);
     if (const auto* entries = std::get_if<Entries>(&out.message))
         check_announcement(after, entries->announced);
-    const NodeState& durable = members_[node].durable.state;
+    const NodeState& durable = node_records_[node].durable.state;
     if (const auto* vote = std::get_if<Vote>(&out.message); vote && vote->granted) {
         require(durable.ballot == vote->epoch &&
                     (!out.header.to || durable.voted_for == out.header.to),
@@ -446,8 +446,8 @@ void ClusterInvariants::check_message(NodeId node, const ReplicaView& after,
                 node);
     }
     if (const auto* transfer = std::get_if<Transfer>(&out.message)) {
-        Index last = members_[node].requested.last();
-        const Ledger& target = members_[transfer->target].durable;
+        Index last = node_records_[node].requested.last();
+        const Ledger& target = node_records_[transfer->target].durable;
         // The target's ledger does not matter if it is already in a later epoch and ignores the
         // message, or if its disk was wiped or rolled back and it cannot win.
         const auto recorded =
@@ -469,7 +469,7 @@ void ClusterInvariants::check_message(NodeId node, const ReplicaView& after,
                 "node {} acks in epoch {} but its durable ballot is {}", node, ack->epoch,
                 durable.ballot);
         check_ack(node, *ack);
-        Ack& highest = members_[node].acked[out.header.incarnation];
+        Ack& highest = node_records_[node].acked[out.header.incarnation];
         if (ack->epoch > highest.epoch) highest = Ack{ack->epoch, Index(), Index(), {}};
         if (ack->epoch == highest.epoch) {
             highest.durable = std::max(highest.durable, ack->durable);
@@ -479,7 +479,7 @@ void ClusterInvariants::check_message(NodeId node, const ReplicaView& after,
 }
 
 void ClusterInvariants::check_ack(NodeId node, const Ack& ack) {
-    const Ledger& durable = members_[node].durable;
+    const Ledger& durable = node_records_[node].durable;
     require(durable.last() >= ack.durable, "I9",
             "node {} acks index {} but its ledger is durable only up to {}", node, ack.durable,
             durable.last());
@@ -490,10 +490,10 @@ void ClusterInvariants::check_ack(NodeId node, const Ack& ack) {
     require(master != masters_.end(), "R5", "node {} acks in epoch {}, which has no master", node,
             ack.epoch);
     if (master == masters_.end()) return;
-    const Member& member = members_[master->second.node];
-    if (member.master_epoch != ack.epoch || master->second.was_resumed) return;
+    const NodeRecord& record = node_records_[master->second.node];
+    if (record.master_epoch != ack.epoch || master->second.was_resumed) return;
     const Entry* local_entry = durable.at(ack.durable);
-    const Entry* master_entry = member.requested.at(ack.durable);
+    const Entry* master_entry = record.requested.at(ack.durable);
     require(!ack.durable ||
                 (local_entry && master_entry && local_entry->epoch == master_entry->epoch),
             "R5", "node {} acks {} in epoch {} where its ledger differs from the master's", node,
@@ -513,8 +513,8 @@ std::vector<std::vector<Voter>> ClusterInvariants::voter_sets() const {
     };
     if (!config_) return sets;
     add(*config_->config);
-    for (const auto& [node, member] : members_) {
-        for (const Ledger* ledger : {&member.requested, &member.durable}) {
+    for (const auto& [node, record] : node_records_) {
+        for (const Ledger* ledger : {&record.requested, &record.durable}) {
             for (auto it = ledger->configs.rbegin();
                  it != ledger->configs.rend() && (*it)->index > config_->index; ++it)
                 add(*(*it)->config);

@@ -76,7 +76,7 @@ class ClusterInvariants {
         void apply(const Persist& unit, const std::vector<EntryPtr>& decided);
         void index_entry(const EntryPtr& entry);
     };
-    struct Member {
+    struct NodeRecord {
         Incarnation incarnation;
         // The ledger after all Persist requests that the replica has issued.
         Ledger requested;
@@ -121,7 +121,7 @@ class ClusterInvariants {
     void record_violation(const char* rule, const std::string& detail);
     std::string take_violation();
 
-    std::map<NodeId, Member> members_;
+    std::map<NodeId, NodeRecord> node_records_;
     // The earlier contents of ledgers that were wiped or rolled back.
     std::map<LedgerId, std::vector<Ledger>> lost_ledgers_;
     std::set<NodeId> rolled_back_nodes_;

@@ -48,7 +48,7 @@ std::vector<NodeId> Cpg::reachable(NodeId n) const {
     return found;
 }
 
-std::vector<Cpg::Process> Cpg::members_of(const Ring& ring) const {
+std::vector<Cpg::Process> Cpg::voter_ids_of(const Ring& ring) const {
     std::vector<Process> members = ghosts_;
     for (NodeId n : ring.nodes) {
         if (at(n).joined && at(n).ring.get() == &ring) members.push_back({n, at(n).incarnation});
@@ -91,7 +91,7 @@ void Cpg::corosync_stop(NodeId n) {
         auto ring = node.ring;
         deliver_(n, event::CpgLost{});
         end_process(n);
-        if (!ring->frozen) append(ring, Item{nullptr, members_of(*ring)}, n);
+        if (!ring->frozen) append(ring, Item{nullptr, voter_ids_of(*ring)}, n);
     }
     corosync_down(n, false);
 }
@@ -152,7 +152,7 @@ void Cpg::form_ring(const std::vector<NodeId>& nodes, RingId id) {
         node.last_due = schedule_.now();
         node.ring_sequence = std::max(node.ring_sequence, id.sequence);
     }
-    ring->log.push_back(Item{nullptr, members_of(*ring)});
+    ring->log.push_back(Item{nullptr, voter_ids_of(*ring)});
     for (NodeId n : nodes) {
         if (at(n).joined) schedule_delivery(n, 0, random_.pick(times_.view));
         if (!at(n).queue.empty()) schedule_ordering(n);
@@ -268,7 +268,7 @@ void Cpg::change_members(NodeId n) {
     auto ring = at(n).ring;
     // The initial membership of the next ring will include the change.
     if (ring->frozen) return;
-    append(ring, Item{nullptr, members_of(*ring)}, n);
+    append(ring, Item{nullptr, voter_ids_of(*ring)}, n);
 }
 
 void Cpg::send(NodeId n, PacketPtr packet) {
@@ -424,7 +424,7 @@ void Cpg::notify_view(NodeId n, const std::optional<CpgView>& view) {
         if (!std::ranges::count(previous, NodeId(other)))
             nodes_[other].lost_until_us = schedule_.now();
     }
-    deliver_(n, event::View{view->ring, view->members, view->ring_nodes});
+    deliver_(n, event::View{view->ring, view->online_nodes, view->ring_nodes});
 }
 
 bool Cpg::was_lost_since(NodeId n, int64_t time_us) const {

@@ -161,7 +161,7 @@ class Cpg {
     const Node& at(NodeId n) const { return nodes_[n.value]; }
     bool connected(NodeId a, NodeId b) const;
     std::vector<NodeId> reachable(NodeId n) const;
-    std::vector<Process> members_of(const Ring& ring) const;
+    std::vector<Process> voter_ids_of(const Ring& ring) const;
     void topology_changed();
     void lose_token(const std::shared_ptr<Ring>& ring);
     void reform_ring(NodeId n);

@@ -45,10 +45,10 @@ void Node::update_rollback_state() {
 // Checks that a node votes only after every member has had the chance to report a rollback (R15).
 void Node::check_votes(const ReplicaView& after) {
     const int64_t now = last_clock_.raw_us;
-    for (NodeId n : after.members) awaiting_rollback_check_.try_emplace(n, now);
+    for (NodeId n : after.online_nodes) awaiting_rollback_check_.try_emplace(n, now);
     std::erase_if(awaiting_rollback_check_, [&](const auto& w) {
         return w.second != INT64_MAX &&
-               !std::binary_search(after.members.begin(), after.members.end(), w.first);
+               !std::binary_search(after.online_nodes.begin(), after.online_nodes.end(), w.first);
     });
     if (!after.state.voted_for || after.state.ballot == before_.state.ballot) return;
     for (const auto& [n, since] : awaiting_rollback_check_) {
@@ -76,7 +76,8 @@ bool Node::update_cpg_backlog_tracking() {
     });
     std::erase_if(cpg_backlog_, [&](const auto& p) {
         return !connected || p.second.epoch != before_.master_epoch ||
-               !std::binary_search(before_.members.begin(), before_.members.end(), p.first);
+               !std::binary_search(before_.online_nodes.begin(), before_.online_nodes.end(),
+                                   p.first);
     });
     return connected;
 }
@@ -84,7 +85,7 @@ bool Node::update_cpg_backlog_tracking() {
 void Node::check_cpg_backlog(const Message& multicast) {
     const auto* propose = std::get_if<Propose>(&multicast);
     if (!propose || propose->entries.empty() || !update_cpg_backlog_tracking()) return;
-    for (NodeId n : before_.members) {
+    for (NodeId n : before_.online_nodes) {
         CpgBacklog& p =
             cpg_backlog_.try_emplace(n, CpgBacklog{before_.master_epoch, last_clock_.raw_us, 0})
                 .first->second;

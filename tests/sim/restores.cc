@@ -199,7 +199,7 @@ void Restores::check_in_sync_members() {
     for (size_t i = 0; i < world_.arbiters().size(); ++i) {
         const InSyncSet& set = world_.arbiters().durable(i, world_.cluster_id()).in_sync;
         if (set.epoch != world_.node(master_id).view().master_epoch) continue;
-        for (const Member& m : set.members) {
+        for (const VoterId& m : set.voter_ids) {
             Node& node = world_.node(m.node);
             if (!node.is_running() || node.disk().synced().state.rolled_back) continue;
             if (has_entry(m.node)) continue;

@@ -395,8 +395,8 @@ class Run {
         const Arbiters& arbiters = world_.arbiters();
         for (size_t i = 0; i < arbiters.size(); ++i) {
             const InSyncSet& set = arbiters.durable(i, world_.cluster_id()).in_sync;
-            const bool here = std::any_of(set.members.begin(), set.members.end(),
-                                          [this](const Member& m) { return is_online(m.node); });
+            const bool here = std::any_of(set.voter_ids.begin(), set.voter_ids.end(),
+                                          [this](const VoterId& m) { return is_online(m.node); });
             const bool later = options_.aim == "old-set" &&
                                std::any_of(online_.begin(), online_.end(), [&](NodeId n) {
                                    return world_.node(n).is_running() &&
@@ -462,7 +462,7 @@ class Run {
                 if (std::pair(other.epoch, other.generation) > std::pair(set.epoch, set.generation))
                     set = other;
             }
-            return set.epoch && std::ranges::any_of(set.members, [&](const Member& member) {
+            return set.epoch && std::ranges::any_of(set.voter_ids, [&](const VoterId& member) {
                        return is_available({member.node, member.ledger});
                    });
         };
@@ -685,7 +685,7 @@ class Run {
         if (!config->arbitration) return true;
         const auto lists_all_voters = [&](ArbiterId id) {
             const ArbiterRecord record = record_of(id);
-            const auto in_sync = is_member_of(record.in_sync.members);
+            const auto in_sync = is_one_of(record.in_sync.voter_ids);
             return std::all_of(config->voters.begin(), config->voters.end(),
                                [&](const Voter& v) { return in_sync(v) || !is_online(v.node); });
         };
@@ -754,7 +754,7 @@ class Run {
                 "{} stored {} confirmed {} applied {} view of {}{}{}",
                 n.value, int(v.role), v.state.ballot.value, v.master.value, to_string(v.last),
                 v.durable.value, v.matched.value, v.accepted_index.value, v.stored.value,
-                v.confirmed.value, v.applied.value, v.members.size(),
+                v.confirmed.value, v.applied.value, v.online_nodes.size(),
                 v.quorate ? " quorate " : " not quorate ", describe(availability.reason));
             for (const VoterChange& step : availability.voter_changes)
                 all += "\n        " + describe(step.description) + ": waits for " +

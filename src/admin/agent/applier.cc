@@ -140,7 +140,7 @@ void notify_offline_nodes() {
     if (!document || !is_owned_by_assent(read_conf_text(kCorosyncConfPath))) return;
     Nodelist offline = list_other_nodes();
     std::erase_if(offline, [hosts = read_host_states({})](const pb::NodeIntent& node) {
-        return hosts.contains(node.id()) || node.state() != pb::NodeIntent::MEMBER;
+        return hosts.contains(node.id()) || node.state() != pb::NodeIntent::ACTIVE;
     });
     pb::AgentRequest request;
     request.mutable_sync()->set_version(document->version());
@@ -235,7 +235,7 @@ bool Applier::learn_from(const std::string& address) {
     const std::optional<pb::ClusterSettings> document = fetch_newer_settings({stranger});
     const pb::NodeIntent* self =
         document ? settings::find_intent(*document, find_own_id()) : nullptr;
-    if (!document || (self && self->state() != pb::NodeIntent::MEMBER)) return false;
+    if (!document || (self && self->state() != pb::NodeIntent::ACTIVE)) return false;
     apply(*document, false);
     return true;
 }

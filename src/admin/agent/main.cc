@@ -52,7 +52,7 @@ void redeem_token(const std::string& identity, const pb::AgentRequest& request) 
             fail(
                 "another host has already used the token. Create a new one with 'assentctl "
                 "cluster token'");
-        if (std::ranges::count(request.change().intents(), pb::NodeIntent::MEMBER,
+        if (std::ranges::count(request.change().intents(), pb::NodeIntent::ACTIVE,
                                &pb::NodeIntent::state))
             token->set_expires_ms(std::min(token->expires_ms(), wall_now_ms() + kTokenGraceMs));
     });
@@ -63,7 +63,7 @@ void serve_new_node(const pb::AgentRequest& request, Applier& applier, pb::Agent
     if (request.has_probe()) {
         Nodelist online = list_nodes(read_conf_text(kCorosyncConfPath));
         std::erase_if(online, [hosts = read_host_states({})](const pb::NodeIntent& node) {
-            return !hosts.contains(node.id()) || node.state() != pb::NodeIntent::MEMBER;
+            return !hosts.contains(node.id()) || node.state() != pb::NodeIntent::ACTIVE;
         });
         pb::AgentRequest forwarded;
         *forwarded.mutable_probe() = request.probe();

@@ -120,7 +120,7 @@ void write_archive(const Manifest& manifest, const std::filesystem::path& stagin
 }
 
 Manifest parse_manifest(const std::string& text,
-                        const std::function<std::string(const std::string&)>& read_member) try {
+                        const std::function<std::string(const std::string&)>& read_entry) try {
     constexpr size_t kMaxItems = 4096;
     // The depth is limited, because serializing the manifest is recursive.
     ManifestJson json = ManifestJson::parse(text, [](int depth, auto, const auto&) {
@@ -143,7 +143,7 @@ Manifest parse_manifest(const std::string& text,
         if (!file.path.starts_with('/') || file.mode > 0777 ||
             std::filesystem::path(file.path).lexically_normal().string() != file.path)
             reject_archive("its manifest has an invalid path or mode");
-        file.contents = read_member("files" + file.path);
+        file.contents = read_entry("files" + file.path);
         total_bytes += file.contents.size();
         if (item.at("checksum") != crc32c(file.contents) || total_bytes > kMaxHostFilesBytes)
             reject_archive(fmt::format("its copy of {} is corrupt", file.path));
@@ -175,25 +175,25 @@ Archive open_archive(const std::string& path) {
         return archive;
     }
     try {
-        const std::map<std::string, TarMember> members = list_tar_members(file.get());
-        const auto find_member = [&members](const std::string& name) {
-            if (!members.contains(name)) reject_archive("it lacks the member " + name);
-            return members.at(name);
+        const std::map<std::string, TarEntry> entries = list_tar_entries(file.get());
+        const auto find_entry = [&entries](const std::string& name) {
+            if (!entries.contains(name)) reject_archive("it lacks the member " + name);
+            return entries.at(name);
         };
-        const auto read_member = [&](const std::string& name) {
-            const auto [offset, size] = find_member(name);
+        const auto read_entry = [&](const std::string& name) {
+            const auto [offset, size] = find_entry(name);
             if (size > kMaxHostFilesBytes) reject_archive("its member " + name + " is too large");
             return read_range(file, offset, size);
         };
-        archive.manifest = parse_manifest(read_member(kManifestName), read_member);
+        archive.manifest = parse_manifest(read_entry(kManifestName), read_entry);
         for (const auto& [name, application] : archive.manifest.applications) {
             SavedGroup& group = archive.groups[name] =
-                open_snapshot(path, find_member(make_snapshot_path(name)).offset);
+                open_snapshot(path, find_entry(make_snapshot_path(name)).offset);
             if (group.header.group != name) reject_archive("a snapshot belongs to another group");
             group.application = application;
             if (archive.manifest.backlogs.contains(name))
                 group.backlog =
-                    open_backlog(path, find_member(make_backlog_path(name)).offset, group.header);
+                    open_backlog(path, find_entry(make_backlog_path(name)).offset, group.header);
         }
     } catch (const Failure& failure) {
         reject_archive(

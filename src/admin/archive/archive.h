@@ -67,9 +67,9 @@ std::string make_backlog_path(const std::string& group);
 void write_archive(const Manifest& manifest, const std::filesystem::path& staging,
                    const std::string& path);
 
-// Parses the text of manifest.json. `read_member` returns the contents of another member.
+// Parses the text of manifest.json. `read_entry` returns the contents of another entry.
 Manifest parse_manifest(const std::string& text,
-                        const std::function<std::string(const std::string&)>& read_member);
+                        const std::function<std::string(const std::string&)>& read_entry);
 
 // Opens a backup, and verifies all of its checksums. A snapshot file counts as a backup of one
 // group with an empty manifest.

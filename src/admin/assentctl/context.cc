@@ -78,7 +78,7 @@ const status::Names& Context::names() {
     if (names_) return *names_;
     if (is_json()) return names_.emplace();
     pb::Request request;
-    request.mutable_members();
+    request.mutable_participants();
     const pb::Reply reply = session.fake_daemon
                                 ? session.fake_daemon(request)
                                 : client().call(request, admin::deadline_after(admin::Seconds(1)));

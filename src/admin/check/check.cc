@@ -47,7 +47,7 @@ class DaemonQuery {
 
     void fetch_reports(diagnosis::Facts& facts) {
         pb::Request request;
-        request.mutable_members();
+        request.mutable_participants();
         facts.now_ms = uint64_t(wall_now_ms());
         facts.add_hosts(send(request));
         if (facts.daemon_error) return;
@@ -69,7 +69,7 @@ class DaemonQuery {
             local.ParseFromString(send(request).result()) && local.has_secrets()) {
             facts.cluster_settings = settings::get_values(local.settings());
             const pb::NodeIntent* self = settings::find_intent(local.settings(), local.node());
-            facts.is_leaving = self && self->state() != pb::NodeIntent::MEMBER &&
+            facts.is_leaving = self && self->state() != pb::NodeIntent::ACTIVE &&
                                self->state() != pb::NodeIntent::JOINING;
         }
         if (!facts.cluster_settings)

@@ -42,7 +42,7 @@ pb::Reply Session::send_once(const std::string& name, pb::Request request, TimeP
 std::vector<std::string> Session::list_groups(TimePoint until) const {
     if (fake_daemon) return {group};
     pb::Request request;
-    request.mutable_members();
+    request.mutable_participants();
     for (;;) {
         lib::Reactor reactor;
         lib::Client client(reactor, make_client_options(""));

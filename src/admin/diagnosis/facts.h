@@ -30,7 +30,7 @@ struct Facts {
     // The Unix time, by the clock of assentd's host if that is known.
     uint64_t now_ms = 0;
 
-    // Records the reply to a MembersRequest without a group. Keeps an existing `check`.
+    // Records the reply to a ParticipantsRequest without a group. Keeps an existing `check`.
     void add_hosts(const pb::Reply& reply);
     // Records the reply to a StatusRequest.
     void add_status(const std::string& group, const pb::Reply& reply);

@@ -1,4 +1,4 @@
-// The rules for a group's data, members, arbiters and quorum.
+// The rules for a group's data, participants, arbiters and quorum.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -13,7 +13,7 @@ namespace {
 using enum Severity;
 using status::Health;
 using status::Status;
-using Member = status::ListedMember;
+using Participant = status::ListedParticipant;
 using Words = std::vector<std::string>;
 
 // The number of ring changes per minute that indicates an unstable network. A normal cluster start
@@ -38,7 +38,8 @@ class GroupRules {
         check_arbiters();
         if (status_.group == kSettingsGroup && is_known("no-writes")) return std::move(found_);
         check_network();
-        for (const Member& member : list_members(status_)) check_member(member);
+        for (const Participant& participant : list_participants(status_))
+            check_participant(participant);
         check_non_voters();
         if (status_.can_write)
             check_fault_tolerance();
@@ -57,7 +58,8 @@ class GroupRules {
         return has_finding(known_, id, node) || has_finding(found_, id, node);
     }
 
-    // Raises this group's findings with one of the IDs to `severity`. Returns whether there are any.
+    // Raises this group's findings with one of the IDs to `severity`. Returns whether there are
+    // any.
     bool escalate(std::initializer_list<std::string_view> ids, Severity severity) {
         const auto matches = [&](const Finding& finding) {
             return std::ranges::count(ids, finding.id) > 0;
@@ -96,12 +98,12 @@ class GroupRules {
                  "$NODES has an unrelated history of $GROUPS, and may accept writes independently",
                  "Decide which data to keep, and see \"A disk is lost\" in the runbook",
                  {status_.foreign_node}});
-        for (const status::Member& member : find_diverged_members(status_))
+        for (const status::Participant& participant : find_diverged_participants(status_))
             add({"diverged",
                  danger,
                  "The data of $GROUPS on $NODES differs from that of the majority",
                  remedy,
-                 {member.node}});
+                 {participant.node}});
         if (status_.mismatch)
             add({"replicas-differ", danger,
                  fmt::format("The data of $GROUPS differs between $NODES at index {}, and no "
@@ -156,7 +158,7 @@ class GroupRules {
 
     void report_broken_link(uint32_t from, uint32_t to, const std::string& reason) {
         const status::Nodes ends{std::min(from, to), std::max(from, to)};
-        for (const status::Member& voter : status_.voters)
+        for (const status::Participant& voter : status_.voters)
             if (voter.health == Health::silent && status::has_node(ends, voter.node)) return;
         for (const Finding& finding : found_)
             if (finding.id == "no-link" && finding.nodes == ends) return;
@@ -225,47 +227,48 @@ class GroupRules {
         }
     }
 
-    // ---- Members
+    // ---- Participants
 
-    void check_member(const Member& member) {
-        using Kind = MemberCondition::Kind;
-        const status::Nodes self{member.node};
-        const Kind kind = classify_member(member).kind;
-        if (kind == Kind::unreachable || member.health == Health::silent)
-            return report_absence(member);
-        if (is_known("disk-hung", member.node)) return;
-        if (member.disk == status::DiskState::nearly_full)
+    void check_participant(const Participant& participant) {
+        using Kind = ParticipantCondition::Kind;
+        const status::Nodes self{participant.node};
+        const Kind kind = classify_participant(participant).kind;
+        if (kind == Kind::unreachable || participant.health == Health::silent)
+            return report_absence(participant);
+        if (is_known("disk-hung", participant.node)) return;
+        if (participant.disk == status::DiskState::nearly_full)
             add({"disk-full", warning, "The disk or a ledger's quota is nearly full on $NODES",
                  "Free space in /var/lib/assent, or see \"A disk is full\" in the runbook", self});
         else if (kind == Kind::unhealthy)
-            report_unhealthy_member(member);
+            report_unhealthy_participant(participant);
         else if (kind == Kind::catching_up ||
-                 (member.is_voter && status_.master && !status_.in_sync.empty() &&
-                  !status::has_node(status_.in_sync, member.node)))
+                 (participant.is_voter && status_.master && !status_.in_sync.empty() &&
+                  !status::has_node(status_.in_sync, participant.node)))
             add({"catching-up", advice,
                  fmt::format("The copy of $GROUPS on $NODES is {}{}",
-                             member.loading ? "receiving a snapshot" : "catching up",
-                             member.seconds_left > 0u
-                                 ? ", and needs about " + format_age(*member.seconds_left)
+                             participant.loading ? "receiving a snapshot" : "catching up",
+                             participant.seconds_left > 0u
+                                 ? ", and needs about " + format_age(*participant.seconds_left)
                                  : ""),
                  "Keep the other nodes running, and follow the progress with '$CTL status'", self});
-        const bool is_bottleneck = status_.bottleneck && status_.bottleneck->node == member.node;
-        if (member.disk == status::DiskState::slow)
+        const bool is_bottleneck =
+            status_.bottleneck && status_.bottleneck->node == participant.node;
+        if (participant.disk == status::DiskState::slow)
             add({"disk-slow", advice,
                  fmt::format("The disk of $NODES needs {} ms for a sync, which is much longer than "
                              "on the other nodes{}",
-                             member.sync_us / 1000,
+                             participant.sync_us / 1000,
                              is_bottleneck ? ", so $NODES is delaying writes" : ""),
                  "Check its load with 'iostat -x 1', and its health with smartctl", self});
         else if (is_bottleneck)
             add({"bottleneck", advice,
                  "$NODES is delaying writes to $GROUPS: " + status_.bottleneck->reason,
                  "See \"The cluster is slow\" in the runbook", self});
-        if (member.packet_loss_percent)
+        if (participant.packet_loss_percent)
             add({"packet-loss", advice,
                  fmt::format(
                      "{} % of the requests from $NODES to the arbiters need a retransmission",
-                     member.packet_loss_percent),
+                     participant.packet_loss_percent),
                  "Check the cable, the switch port and the error counters of 'ip -s link'", self});
     }
 
@@ -276,21 +279,21 @@ class GroupRules {
         });
     }
 
-    void report_absence(const Member& member) {
-        const uint32_t node = member.node;
+    void report_absence(const Participant& participant) {
+        const uint32_t node = participant.node;
         const std::string name = names_.describe(node);
         const uint64_t since_ms = facts_.find_loss_time_ms(node);
         const std::string duration = since_ms && since_ms <= facts_.now_ms
                                          ? " for " + format_age((facts_.now_ms - since_ms) / 1000)
                                          : "";
         const char* const verb = duration.empty() ? "is" : "has been";
-        Finding finding{member.is_voter ? "voter-missing" : "observer-missing",
-                        member.is_voter ? warning : advice};
+        Finding finding{participant.is_voter ? "voter-missing" : "observer-missing",
+                        participant.is_voter ? warning : advice};
         finding.nodes = {node};
         if (node == status_.node || node == status_.foreign_node || is_known("no-corosync", node) ||
             is_known("corosync-hung", node))
             return;
-        if (member.is_present) {
+        if (participant.is_present) {
             finding.cause = fmt::format("assentd on {} does not respond", name);
             finding.remedy = "Check that host's load, and run 'assentctl status' there";
         } else if (!facts_.find_host(node) && facts_.find_listed_node(node).is_in_ring()) {
@@ -319,30 +322,31 @@ class GroupRules {
         add(std::move(finding));
     }
 
-    void report_unhealthy_member(const Member& member) {
-        const Health health = member.health;
+    void report_unhealthy_participant(const Participant& participant) {
+        const Health health = participant.health;
         if (health == Health::no_link)
-            return report_broken_link(member.node, status_.master ? status_.master : status_.node,
-                                      "");
+            return report_broken_link(participant.node,
+                                      status_.master ? status_.master : status_.node, "");
         if (health == Health::unknown || health == Health::diverged) return;
-        // Only the member's own status has the reason.
-        const Status* own = member.node == status_.node ? &status_ : nullptr;
+        // Only the participant's own status has the reason.
+        const Status* own = participant.node == status_.node ? &status_ : nullptr;
         for (const Status& other : facts_.peer_groups)
-            if (other.node == member.node && other.group == status_.group) own = &other;
+            if (other.node == participant.node && other.group == status_.group) own = &other;
         if (own && own->application.awaits_import) return;
         const bool has_reason =
             own && own->application.state == health && !own->application.reason.empty();
         // A client can cause rejections with invalid writes.
         const bool is_serving = health == Health::rejecting || health == Health::slow;
         add(quote_message({"member-unhealthy",
-                           is_serving || !member.is_voter ? advice : warning,
+                           is_serving || !participant.is_voter ? advice : warning,
                            is_serving ? "The copy of $GROUPS on $NODES is impaired"
                                       : "$NODES cannot serve $GROUPS",
                            health == Health::absent
                                ? "Start the application there"
                                : "Read the logs of the application and of assentd there",
-                           {member.node}},
-                          has_reason ? own->application.reason : classify_member(member).label));
+                           {participant.node}},
+                          has_reason ? own->application.reason
+                                     : classify_participant(participant).label));
     }
 
     // Reports nodes in the nodelist that are not voters, for example because they were offline for
@@ -350,17 +354,17 @@ class GroupRules {
     void check_non_voters() {
         // An interrupted restore leaves a group without voters.
         if (status_.voters.empty() && status_.is_restoring) {
-            for (Member member; const auto& entry : names_.nodes) {
-                member.node = entry.node;
-                member.is_voter = true;
-                if (!facts_.find_host(entry.node)) report_absence(member);
+            for (Participant participant; const auto& entry : names_.nodes) {
+                participant.node = entry.node;
+                participant.is_voter = true;
+                if (!facts_.find_host(entry.node)) report_absence(participant);
             }
         }
         if (status_.voters.empty()) return;
         status::Nodes non_voters;
         bool is_any_absent = false;
         for (const auto& [node, name] : names_.nodes) {
-            if (std::ranges::count(status_.voters, node, &status::Member::node) ||
+            if (std::ranges::count(status_.voters, node, &status::Participant::node) ||
                 !facts_.find_listed_node(node).has_votes())
                 continue;
             non_voters.push_back(node);
@@ -491,7 +495,8 @@ class GroupRules {
 
     // Such a voter can leave a write pending, which only assentd's reason explains.
     bool has_rejecting_voter() const {
-        return std::ranges::count(status_.voters, Health::rejecting, &status::Member::health) > 0;
+        return std::ranges::count(status_.voters, Health::rejecting, &status::Participant::health) >
+               0;
     }
 
     const Status& status_;
@@ -507,13 +512,14 @@ Findings find_group_problems(const Status& status, const Facts& facts, const Fin
     return GroupRules(status, facts, known).run();
 }
 
-MemberCondition classify_member(const status::Member& member) {
-    using Kind = MemberCondition::Kind;
-    const Health health = member.health;
+ParticipantCondition classify_participant(const status::Participant& participant) {
+    using Kind = ParticipantCondition::Kind;
+    const Health health = participant.health;
     const std::string name = to_string(health);
-    if (!member.is_present) return {Kind::unreachable, "unreachable"};
-    const bool is_reducing_lag = health == Health::healthy && member.seconds_left > 0u;
-    if (member.loading || health == Health::behind || health == Health::loading || is_reducing_lag)
+    if (!participant.is_present) return {Kind::unreachable, "unreachable"};
+    const bool is_reducing_lag = health == Health::healthy && participant.seconds_left > 0u;
+    if (participant.loading || health == Health::behind || health == Health::loading ||
+        is_reducing_lag)
         return {Kind::catching_up, "catching up"};
     if (health == Health::healthy) return {Kind::healthy, name};
     if (health == Health::absent) return {Kind::unhealthy, "no application"};

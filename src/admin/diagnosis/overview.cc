@@ -21,7 +21,7 @@ std::string describe_node_state(uint32_t node, const Facts& facts, const Finding
     if (facts.daemon_error)
         return has_finding(findings, "no-assentd", node) ? "no assentd" : "unknown";
     const bool is_in_view = std::ranges::any_of(facts.groups, [node](const status::Status& group) {
-        return status::has_node(group.view.members, node);
+        return status::has_node(group.view.online_nodes, node);
     });
     if (!host && is_in_view) return "no connection";
     if (!host && facts.find_listed_node(node).is_in_ring()) return "no assentd";
@@ -38,7 +38,7 @@ void add_nodes(const Facts& facts, const status::Names& names, Overview& overvie
     std::set<uint32_t> nodes;
     for (const auto& [node, name] : names.nodes) nodes.insert(node);
     for (const status::Status& group : facts.groups)
-        for (const status::Member& voter : group.voters) nodes.insert(voter.node);
+        for (const status::Participant& voter : group.voters) nodes.insert(voter.node);
     for (const uint32_t node : nodes) {
         Overview::Host row{node, names.name(node),
                            describe_node_state(node, facts, overview.findings)};
@@ -79,9 +79,9 @@ void add_groups(const Facts& facts, const status::Names& names, Overview& overvi
     for (const status::Status& group : facts.groups) {
         add_arbiters(group, overview);
         if (group.group == kSettingsGroup) continue;
-        const auto is_copy = [](const status::Member& voter) {
+        const auto is_copy = [](const status::Participant& voter) {
             // Without a TCP connection, a voter receives the writes over CPG.
-            return (classify_member(voter).kind == MemberCondition::Kind::healthy ||
+            return (classify_participant(voter).kind == ParticipantCondition::Kind::healthy ||
                     voter.health == status::Health::no_link) &&
                    voter.disk != status::DiskState::nearly_full;
         };

@@ -217,7 +217,7 @@ void check_replica(const status::Status& status, Findings& findings) {
 void check_backups(const status::Status& status, const Facts& facts, Findings& findings) {
     constexpr uint64_t kHourMs = 3'600'000;
     if (status.group == kSettingsGroup || status.cluster_id.empty()) return;
-    for (const status::Member& voter : status.voters)
+    for (const status::Participant& voter : status.voters)
         if (!facts.find_host(voter.node) && !facts.find_loss_time_ms(voter.node)) return;
     const uint64_t last_ms = facts.find_last_backup(status).last_backup_ms;
     const uint64_t age_ms = facts.now_ms - std::min(last_ms, facts.now_ms);

@@ -15,11 +15,11 @@ Findings find_group_problems(const status::Status& status, const Facts& facts,
                              const Findings& known);
 
 // The condition of one voter or observer.
-struct MemberCondition {
+struct ParticipantCondition {
     enum class Kind : uint8_t { healthy, catching_up, unhealthy, unreachable } kind;
     // A few words, such as "no application".
     std::string label;
 };
-MemberCondition classify_member(const status::Member& member);
+ParticipantCondition classify_participant(const status::Participant& participant);
 
 }  // namespace assent::diagnosis

@@ -1,5 +1,5 @@
-// Renders the cluster diagram of the status page, with the members on a circle and the arbiters
-// below them.
+// Renders the cluster diagram of the status page, with the participants on a circle and the
+// arbiters below them.
 #pragma once
 
 #include "admin/exporter/html.h"
@@ -7,11 +7,11 @@
 
 namespace assent::exporter {
 
-// Returns the diagram as an SVG element, or a placeholder paragraph if the group has no members.
-// The diagram shows only connections whose state is known to this node: its own, the master's, and
-// those that are reported in `dead_paths`.
+// Returns the diagram as an SVG element, or a placeholder paragraph if the group has no
+// participants. The diagram shows only connections whose state is known to this node: its own, the
+// master's, and those that are reported in `dead_paths`.
 Html render_cluster_diagram(const Status& status);
-// Returns the class in page.css that colours a member according to its condition.
-const char* select_tone(const Member& member);
+// Returns the class in page.css that colours a participant according to its condition.
+const char* select_tone(const Participant& participant);
 
 }  // namespace assent::exporter

@@ -25,8 +25,9 @@ std::string format_node_label(uint32_t node) { return format_label("node", std::
 
 double to_seconds(uint64_t us) { return double(us) / 1e6; }
 
-// Applies member pointers or functions to `value` in turn, and returns the resulting number, or the
-// size of the resulting list. Returns nothing as soon as one of them yields an empty optional.
+// Applies pointers to fields or functions to `value` in turn, and returns the resulting number,
+// or the size of the resulting list. Returns nothing as soon as one of them yields an empty
+// optional.
 Number select_number(const auto& value, const auto&... steps) {
     if constexpr (requires { value.has_value(); }) {
         return value ? select_number(*value, steps...) : Number();
@@ -51,7 +52,7 @@ class MetricsWriter {
         for (const GroupSample& group : input.node->groups) {
             if (group.status)
                 groups_.push_back({format_label("group", group.name), *group.status,
-                                   list_members(*group.status)});
+                                   list_participants(*group.status)});
         }
     }
 
@@ -96,27 +97,28 @@ class MetricsWriter {
         common_labels_.clear();
     }
 
-    // Calls visit(status, member) for each member of each group. Any values that `visit` adds get
-    // "group" and "node" labels.
-    void for_each_member(const auto& visit) {
+    // Calls visit(status, participant) for each participant of each group. Any values that `visit`
+    // adds get "group" and "node" labels.
+    void for_each_participant(const auto& visit) {
         for (const Group& group : groups_) {
-            for (const Member& member : group.member_list) {
-                common_labels_ = group.label_text + "," + format_node_label(member.node);
-                visit(group.status, member);
+            for (const Participant& participant : group.participant_list) {
+                common_labels_ = group.label_text + "," + format_node_label(participant.node);
+                visit(group.status, participant);
             }
         }
         common_labels_.clear();
     }
 
-    // These functions add a metric whose values are select_number() of each status or member.
+    // These functions add a metric whose values are select_number() of each status or participant.
     void add_group_metric(const char* name, const char* help, const auto&... steps) {
         declare(name, help);
         for_each_group([&](const Status& status) { add_value(select_number(status, steps...)); });
     }
-    void add_member_metric(const char* name, const char* help, const auto& step) {
+    void add_participant_metric(const char* name, const char* help, const auto& step) {
         declare(name, help);
-        for_each_member(
-            [&](const Status&, const Member& member) { add_value(select_number(member, step)); });
+        for_each_participant([&](const Status&, const Participant& participant) {
+            add_value(select_number(participant, step));
+        });
     }
 
     // Adds one value to the current metric for each pair of a label's value and a number.
@@ -132,14 +134,14 @@ class MetricsWriter {
     struct Group {
         std::string label_text;
         const Status& status;
-        std::vector<Member> member_list;
+        std::vector<Participant> participant_list;
     };
     const Format format_;
     std::vector<Group> groups_;
     // The name of the metric that was declared last.
     std::string name_;
     std::string cluster_label_;
-    // The labels that are added to every value during for_each_group() and for_each_member().
+    // The labels that are added to every value during for_each_group() and for_each_participant().
     std::string common_labels_;
     std::string text_;
 };
@@ -295,63 +297,70 @@ void write_lease_metrics(MetricsWriter& out) {
                          &Status::leases, &Status::Leases::quota_bytes);
 }
 
-void write_member_latency(MetricsWriter& out, const std::string& component,
-                          std::optional<status::Percentiles> Member::*field, const char* help) {
+void write_participant_latency(MetricsWriter& out, const std::string& component,
+                               std::optional<status::Percentiles> Participant::*field,
+                               const char* help) {
     out.declare("member_" + component + "_seconds", help);
-    out.for_each_member([&](const Status&, const Member& member) {
-        if (!(member.*field)) return;
-        out.add_value(to_seconds((member.*field)->p50_us), format_label("percentile", "50"));
-        out.add_value(to_seconds((member.*field)->p99_us), format_label("percentile", "99"));
+    out.for_each_participant([&](const Status&, const Participant& participant) {
+        if (!(participant.*field)) return;
+        out.add_value(to_seconds((participant.*field)->p50_us), format_label("percentile", "50"));
+        out.add_value(to_seconds((participant.*field)->p99_us), format_label("percentile", "99"));
     });
 }
 
-void write_member_metrics(MetricsWriter& out) {
-    out.declare("member_info", "Name, version and state of a member.");
-    out.for_each_member([&](const Status&, const Member& member) {
-        out.add_value(1, format_label("name", member.name) + "," +
-                             format_label("version", member.version) + "," +
-                             format_label("state", to_string(member.health)));
+void write_participant_metrics(MetricsWriter& out) {
+    out.declare("member_info", "Name, version and state of a node.");
+    out.for_each_participant([&](const Status&, const Participant& participant) {
+        out.add_value(1, format_label("name", participant.name) + "," +
+                             format_label("version", participant.version) + "," +
+                             format_label("state", to_string(participant.health)));
     });
-    out.add_member_metric("member_present", "1 if the member is reachable from this node.",
-                          &Member::is_present);
-    out.add_member_metric("member_votes", "Number of votes that the member has; 0 for an observer.",
-                          [](const Member& member) { return member.is_voter ? member.votes : 0; });
-    out.add_member_metric("member_healthy",
-                          "1 if the member and its application can accept writes.",
-                          [](const Member& member) {
-                              return member.health == status::Health::healthy;
-                          });
-    out.add_member_metric("member_lag_entries",
-                          "Number of the master's entries that the member has not accepted yet.",
-                          [](const Member& member) {
-                              return member.is_present ? member.lag : std::nullopt;
-                          });
-    out.add_member_metric(
+    out.add_participant_metric("member_present", "1 if the node is reachable from this node.",
+                               &Participant::is_present);
+    out.add_participant_metric("member_votes",
+                               "Number of votes that the node has; 0 for an observer.",
+                               [](const Participant& participant) {
+                                   return participant.is_voter ? participant.votes : 0;
+                               });
+    out.add_participant_metric("member_healthy",
+                               "1 if the node and its application can accept writes.",
+                               [](const Participant& participant) {
+                                   return participant.health == status::Health::healthy;
+                               });
+    out.add_participant_metric("member_lag_entries",
+                               "Number of the master's entries that the node has not accepted yet.",
+                               [](const Participant& participant) {
+                                   return participant.is_present ? participant.lag : std::nullopt;
+                               });
+    out.add_participant_metric(
         "member_disk_full",
-        "1 if the member's disk is nearly full or its ledger has reached its quota.",
-        [](const Member& member) { return member.disk == status::DiskState::nearly_full; });
-    out.add_member_metric(
+        "1 if the node's disk is nearly full or its ledger has reached its quota.",
+        [](const Participant& participant) {
+            return participant.disk == status::DiskState::nearly_full;
+        });
+    out.add_participant_metric(
         "member_disk_slow",
-        "1 if the member's disk is much slower than the disks of the other members.",
-        [](const Member& member) { return member.disk == status::DiskState::slow; });
+        "1 if the node's disk is much slower than the disks of the other nodes.",
+        [](const Participant& participant) { return participant.disk == status::DiskState::slow; });
     out.declare("member_is_bottleneck",
-                "1 if the master reports that this member is delaying writes.");
-    out.for_each_member([&](const Status& status, const Member& member) {
-        out.add_value(status.bottleneck && status.bottleneck->node == member.node);
+                "1 if the master reports that this node is delaying writes.");
+    out.for_each_participant([&](const Status& status, const Participant& participant) {
+        out.add_value(status.bottleneck && status.bottleneck->node == participant.node);
     });
     out.declare("member_in_sync",
-                "1 if the member is in the in-sync set, meaning that the arbiters would allow it "
+                "1 if the node is in the in-sync set, meaning that the arbiters would allow it "
                 "to continue alone.");
-    out.for_each_member([&](const Status& status, const Member& member) {
-        if (!status.in_sync.empty()) out.add_value(status::has_node(status.in_sync, member.node));
+    out.for_each_participant([&](const Status& status, const Participant& participant) {
+        if (!status.in_sync.empty())
+            out.add_value(status::has_node(status.in_sync, participant.node));
     });
-    write_member_latency(out, "disk", &Member::disk_latency,
-                         "Disk write latency of the member over the last minute.");
-    write_member_latency(out, "application", &Member::application_latency,
-                         "Write latency of the member's application over the last minute.");
-    write_member_latency(
-        out, "ack", &Member::ack_latency,
-        "Time from the master's proposal to the member's acknowledgement, over the last minute.");
+    write_participant_latency(out, "disk", &Participant::disk_latency,
+                              "Disk write latency of the node over the last minute.");
+    write_participant_latency(out, "application", &Participant::application_latency,
+                              "Write latency of the node's application over the last minute.");
+    write_participant_latency(
+        out, "ack", &Participant::ack_latency,
+        "Time from the master's proposal to the node's acknowledgement, over the last minute.");
 }
 
 void write_arbiter_metric(MetricsWriter& out, const char* name, bool status::Arbiter::*field,
@@ -429,7 +438,7 @@ void write_network_metrics(MetricsWriter& out) {
         "Number of node pairs that cannot reach each other, although other nodes can reach both.",
         &Status::dead_paths);
     out.add_group_metric("ring_members", "Number of nodes in the current corosync view.",
-                         &Status::view, &Status::View::members);
+                         &Status::view, &Status::View::online_nodes);
     out.add_group_metric("recent_ring_changes",
                          "Number of corosync ring changes in the last minute.", &Status::view,
                          &Status::View::changes);
@@ -470,7 +479,7 @@ void write_node_metrics(MetricsWriter& out, const Sample& sample) {
     write_availability_metrics(out);
     write_request_and_ledger_metrics(out);
     write_lease_metrics(out);
-    write_member_metrics(out);
+    write_participant_metrics(out);
     write_network_metrics(out);
     write_replication_metrics(out);
     write_machine_metrics(out);

@@ -120,47 +120,49 @@ Html render_latency_cell(const char* label, const std::optional<status::Percenti
                        "p99 " + diagnosis::format_duration(double(percentiles->p99_us)), tone);
 }
 
-Html render_connection_cell(const Status& status, const Member& member) {
+Html render_connection_cell(const Status& status, const Participant& participant) {
     for (const status::Link& link : status.links) {
-        if (link.node != member.node) continue;
+        if (link.node != participant.node) continue;
         if (!link.is_up) return render_cell("Connection", "down", "", "bad");
         std::string text = link.key_source == status::KeySource::none ? "up, not encrypted" : "up";
         if (link.has_small_packets) text += ", drops large packets";
         return render_cell("Connection", text, link.address);
     }
-    return render_cell("Connection", member.node == status.node ? "this node" : "–");
+    return render_cell("Connection", participant.node == status.node ? "this node" : "–");
 }
 
-Html render_member_row(const Status& status, const Member& member) {
-    const bool has_lag = member.is_present && member.lag;
-    const uint64_t lag = has_lag ? *member.lag : 0;
-    const char* role = member.node == status.master ? "master"
-                       : member.is_voter            ? "voter"
-                                                    : "observer";
-    const char* sync_state = status.in_sync.empty()                          ? ""
-                             : status::has_node(status.in_sync, member.node) ? "in sync"
-                                                                             : "not in sync";
+Html render_participant_row(const Status& status, const Participant& participant) {
+    const bool has_lag = participant.is_present && participant.lag;
+    const uint64_t lag = has_lag ? *participant.lag : 0;
+    const char* role = participant.node == status.master ? "master"
+                       : participant.is_voter            ? "voter"
+                                                         : "observer";
+    const char* sync_state = status.in_sync.empty()                               ? ""
+                             : status::has_node(status.in_sync, participant.node) ? "in sync"
+                                                                                  : "not in sync";
     Html row =
         html(R"(<tr><th scope="row"><span class="dot {}">{}</span><small>node {}, {}</small></th>)",
-             select_tone(member), status.names.describe(member.node), member.node, role);
-    row += render_cell("State", diagnosis::classify_member(member).label, sync_state,
-                       select_tone(member));
-    row += render_connection_cell(status, member);
+             select_tone(participant), status.names.describe(participant.node), participant.node,
+             role);
+    row += render_cell("State", diagnosis::classify_participant(participant).label, sync_state,
+                       select_tone(participant));
+    row += render_connection_cell(status, participant);
     row += render_cell("Lag", has_lag ? diagnosis::format_count(double(lag)) : "–",
                        lag == 0   ? ""
                        : lag == 1 ? "entry"
                                   : "entries");
-    row += render_latency_cell("Disk", member.disk_latency,
-                               member.is_present ? to_string(member.disk) : "");
-    row += render_latency_cell("Application", member.application_latency);
-    row += render_latency_cell("Ack", member.ack_latency);
+    row += render_latency_cell("Disk", participant.disk_latency,
+                               participant.is_present ? to_string(participant.disk) : "");
+    row += render_latency_cell("Application", participant.application_latency);
+    row += render_latency_cell("Ack", participant.ack_latency);
     row += html("</tr>");
     return row;
 }
 
-Html render_members_table(const Status& status) {
+Html render_participants_table(const Status& status) {
     Html rows;
-    for (const Member& member : list_members(status)) rows += render_member_row(status, member);
+    for (const Participant& participant : list_participants(status))
+        rows += render_participant_row(status, participant);
     if (rows.markup.empty()) return {};
     return html(R"(<section class="card"><header><h2>Copies</h2>)"
                 "<p>latencies are medians over the last minute{}</p></header>"
@@ -229,8 +231,9 @@ std::string render_page(const Sample& sample, const History& history,
                 format_title(sample.overview), render_header(sample.overview, has_fleet),
                 render_findings(sample.overview), render_overview(sample.overview),
                 render_tabs(groups, displayed), render_section(render_cluster_section),
-                render_charts(history.points(displayed.name)), render_section(render_members_table),
-                render_section(render_statistics), render_footer(displayed.status))
+                render_charts(history.points(displayed.name)),
+                render_section(render_participants_table), render_section(render_statistics),
+                render_footer(displayed.status))
         .markup;
 }
 

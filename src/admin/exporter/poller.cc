@@ -75,7 +75,7 @@ void Poller::request_reports(lib::Time deadline) {
     pb::ClientFrame frame;
     pb::Request& request = *frame.mutable_request();
     request.set_id(1);
-    request.mutable_members();
+    request.mutable_participants();
     session_->push(frame);
     request.mutable_status();
     for (const std::string& group : groups_) {

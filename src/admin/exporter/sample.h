@@ -12,7 +12,7 @@
 namespace assent::exporter {
 
 using status::Status;
-using Member = status::ListedMember;
+using Participant = status::ListedParticipant;
 // A value that may be unknown.
 using Number = std::optional<double>;
 

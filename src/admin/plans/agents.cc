@@ -259,7 +259,7 @@ void merge_intents(pb::ClusterSettings& document, const pb::IntentChange& change
     if (known && (known->state() == pb::NodeIntent::JOINING
                       ? !is_same_host || first.state() == pb::NodeIntent::LEAVING
                       : first.state() == pb::NodeIntent::JOINING &&
-                            (!is_same_host || known->state() == pb::NodeIntent::MEMBER)))
+                            (!is_same_host || known->state() == pb::NodeIntent::ACTIVE)))
         fail(fmt::format("another command is adding or has added {}. Try again afterwards",
                          describe_node(*known)),
              ExitCode::busy);
@@ -315,7 +315,7 @@ std::vector<std::string> IntentWatch::expire(pb::ClusterSettings& document, cons
         if ((is_joining || intent.state() == pb::NodeIntent::LEAVING) &&
             now - since > kIntentLifetime) {
             changes.push_back("Undoing the abandoned change of " + describe_node(intent));
-            intent.set_state(is_joining ? pb::NodeIntent::REMOVED : pb::NodeIntent::MEMBER);
+            intent.set_state(is_joining ? pb::NodeIntent::REMOVED : pb::NodeIntent::ACTIVE);
         } else if (intent.state() == pb::NodeIntent::DEMOTED && !nodes.empty() &&
                    !std::ranges::count(nodes, intent.id(), &pb::NodeIntent::id)) {
             changes.push_back(describe_node(intent) + " has left the nodelist");

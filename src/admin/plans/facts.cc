@@ -110,7 +110,7 @@ status::Status parse_group_status(const std::string& group, const pb::Reply& rep
 
 pb::Hosts read_host_reports(const Session& session) {
     pb::Request request;
-    request.mutable_members();
+    request.mutable_participants();
     return parse_result<pb::Hosts>(session.call("", request, make_request_deadline(session)),
                                    "cannot list the hosts");
 }
@@ -155,8 +155,9 @@ void identify_removed_node(const ClusterFacts& facts, const std::vector<status::
             node.add_ledger_ids(id);
     };
     for (auto group = groups.rbegin(); group != groups.rend(); ++group)
-        for (const status::Member& member : status::list_members(*group))
-            if (member.node == node.id()) add(std::strtoull(member.ledger_id.c_str(), nullptr, 16));
+        for (const status::Participant& participant : status::list_participants(*group))
+            if (participant.node == node.id())
+                add(std::strtoull(participant.ledger_id.c_str(), nullptr, 16));
     const pb::NodeIntent* earlier = settings::find_intent(facts.document, node.id());
     if (earlier && !settings::has_removal(facts.document.removals(), *earlier))
         std::ranges::for_each(earlier->ledger_ids(), add);
@@ -168,7 +169,7 @@ void require_writable_settings(const ClusterFacts& facts, Plan& plan) {
         plan.refuse(kNotMember,
                     "this host was removed from the cluster. Run the command on a node, or "
                     "'assentctl cluster leave' here");
-    else if (self && self->state() != pb::NodeIntent::MEMBER && !facts.settings_error.empty())
+    else if (self && self->state() != pb::NodeIntent::ACTIVE && !facts.settings_error.empty())
         plan.refuse(kSettingsQuorum,
                     facts.settings_error +
                         ". This host was being added or removed, so the cluster may have continued "
@@ -254,9 +255,11 @@ std::vector<std::string> wait_for_settings(const Session& session, uint64_t vers
             hosts = read_host_states(session);
             confirmed = find_confirmed_nodes(session, hosts, version);
         } while (confirmed.size() < hosts.size() && pause_before_retry(deadline));
-        const auto members = status::list_members(read_group_status(session, kSettingsGroup));
-        if (members.empty()) fail("the status of the settings is unavailable");
-        for (const auto& member : members) names.try_emplace(member.node, member.name);
+        const auto participants =
+            status::list_participants(read_group_status(session, kSettingsGroup));
+        if (participants.empty()) fail("the status of the settings is unavailable");
+        for (const auto& participant : participants)
+            names.try_emplace(participant.node, participant.name);
         for (const auto& [node, host] : hosts) names.try_emplace(node);
     } catch (const Failure& failure) {
         print_progress(fmt::format("Cannot verify the change: {}.", failure.what()));

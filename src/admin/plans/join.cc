@@ -261,13 +261,13 @@ JoinFacts collect_join_facts(const Issuer& issuer, const JoinOptions& options) {
         parse_assent_conf(find_contents(facts.files, kAssentConfPath), kAssentConfPath);
     if (cluster.nodes.empty() || cluster.groups.empty())
         fail(issuer.token.host + " has no nodelist or no group");
-    for (const uint32_t node : cluster.groups.back().view.members)
+    for (const uint32_t node : cluster.groups.back().view.online_nodes)
         cluster.hosts[node].set_run(offer.runs().contains(node) ? offer.runs().at(node) : 0);
     cluster.now_ms = wall_now_ms();
     facts.has_backup_timer = offer.has_backup_timer();
     const auto listed = std::ranges::find_if(cluster.nodes, is_local_node);
     const bool is_member =
-        listed != cluster.nodes.end() && listed->state() == pb::NodeIntent::MEMBER;
+        listed != cluster.nodes.end() && listed->state() == pb::NodeIntent::ACTIVE;
     facts.local =
         is_member ? *listed : describe_local_node(facts.host, options, [&] { return local_ip; });
     if (is_owned_by_assent(cluster.corosync_conf) && (!is_member || options.replaces_node)) {
@@ -283,7 +283,7 @@ uint32_t choose_node_id(const ClusterFacts& cluster, const pb::NodeIntent& local
     uint32_t highest = 0;
     for (const pb::NodeIntent& node : cluster.nodes) highest = std::max(highest, node.id());
     for (const pb::NodeIntent& node : cluster.document.nodes()) {
-        if (node.state() != pb::NodeIntent::MEMBER &&
+        if (node.state() != pb::NodeIntent::ACTIVE &&
             std::ranges::equal(node.addresses(), local.addresses()))
             return node.id();
         highest = std::max(highest, node.id());
@@ -303,7 +303,7 @@ void plan_new_node(const JoinFacts& facts, const JoinOptions& options, SetupPlan
     settings::validate_intent(plan.node);
     Nodelist offline = cluster.nodes;
     std::erase_if(offline, [&cluster](const pb::NodeIntent& node) {
-        return cluster.hosts.contains(node.id()) || node.state() != pb::NodeIntent::MEMBER;
+        return cluster.hosts.contains(node.id()) || node.state() != pb::NodeIntent::ACTIVE;
     });
     if (options.replaces_node) {
         if (const pb::NodeIntent* namesake = find_node(offline, plan.node.name()))
@@ -507,7 +507,7 @@ std::string issue_token(const Session& session, Seconds lifetime) {
             ExitCode::bad_configuration);
     const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
     const auto local = std::ranges::find_if(nodes, is_local_node);
-    if (local == nodes.end() || local->state() != pb::NodeIntent::MEMBER)
+    if (local == nodes.end() || local->state() != pb::NodeIntent::ACTIVE)
         fail("this host is not a member of the cluster. Create the token on another node");
     pb::Probe probe;
     probe.add_targets()->set_host(local->addresses(0));
@@ -531,7 +531,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
     SetupPlan plan;
     plan.node = facts.local;
     const bool is_listed = std::ranges::any_of(cluster.nodes, [&](const pb::NodeIntent& node) {
-        return node.state() == pb::NodeIntent::MEMBER &&
+        return node.state() == pb::NodeIntent::ACTIVE &&
                node.addresses(0) == plan.node.addresses(0);
     });
     Section keys = parse_corosync_conf(host.corosync_conf),
@@ -656,7 +656,7 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
         else
             change.set_expected(pb::NodeIntent::JOINING);
         (*change.add_intents() = plan.node).set_state(to);
-        if (to == pb::NodeIntent::MEMBER && plan.replaced)
+        if (to == pb::NodeIntent::ACTIVE && plan.replaced)
             (*change.add_intents() = *plan.replaced).set_state(pb::NodeIntent::REMOVED);
         issuer.change(change);
     };
@@ -674,7 +674,7 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
             case SetupStep::start:
                 return start_services(session, is_owned_by_assent(facts.cluster.corosync_conf));
             case SetupStep::catch_up: return wait_for_groups(session, false, empty_groups);
-            case SetupStep::promote: renewer.reset(); return change_state(pb::NodeIntent::MEMBER);
+            case SetupStep::promote: renewer.reset(); return change_state(pb::NodeIntent::ACTIVE);
             default:
                 if ((missing = bootstrap_if_last(session)).empty() &&
                     !consent.overrides(kGroupUnavailable))

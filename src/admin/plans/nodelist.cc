@@ -91,14 +91,14 @@ void apply_intent(std::string& conf, const pb::NodeIntent& intent, bool is_self)
         conf.insert(successor == nodes.end() ? find_section(conf, "nodelist").closing_line
                                              : find_section(conf, "nodelist.node", position).begin,
                     format_node(intent, list_links(conf)));
-    const bool has_vote = listed == nodes.end() || listed->state() == pb::NodeIntent::MEMBER;
-    if (has_vote != (intent.state() == pb::NodeIntent::MEMBER))
+    const bool has_vote = listed == nodes.end() || listed->state() == pb::NodeIntent::ACTIVE;
+    if (has_vote != (intent.state() == pb::NodeIntent::ACTIVE))
         set_key(conf, "nodelist.node", position, "quorum_votes", has_vote ? "0" : "");
 }
 
 size_t count_voters(const std::string& conf) {
     return size_t(
-        std::ranges::count(list_nodes(conf), pb::NodeIntent::MEMBER, &pb::NodeIntent::state));
+        std::ranges::count(list_nodes(conf), pb::NodeIntent::ACTIVE, &pb::NodeIntent::state));
 }
 
 // corosync derives the device's votes only if every node has one vote. While a node has none, the

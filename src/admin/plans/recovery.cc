@@ -81,7 +81,7 @@ RecoveryFacts collect_settled_facts(const Session& session) {
                                               &Refusal::check);
         for (const auto& replicas : facts.groups)
             for (const auto& [node, replica] : replicas)
-                is_settled &= replica.status.view.members.size() >= replicas.size() &&
+                is_settled &= replica.status.view.online_nodes.size() >= replicas.size() &&
                               replica.assessment.cause() != ASSENT_CAUSE_MAJORITY_PRESENT;
         if (is_settled || !pause_before_retry(deadline)) return facts;
     }
@@ -212,7 +212,7 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     const ClusterFacts& cluster = facts.cluster;
     RecoveryPlan plan;
     if (const auto* self = settings::find_intent(cluster.document, cluster.node);
-        self && self->state() != pb::NodeIntent::MEMBER && self->state() != pb::NodeIntent::LEAVING)
+        self && self->state() != pb::NodeIntent::ACTIVE && self->state() != pb::NodeIntent::LEAVING)
         plan.refuse(kNotMember,
                     "this host is not a member of the cluster. Run the command on a node");
     if (!cluster.groups.back().is_quorate)

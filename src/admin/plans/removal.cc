@@ -11,8 +11,8 @@ namespace {
 
 constexpr char kKeepClusterGuide[] = "'Remove assent and keep the cluster' in the runbook";
 
-bool is_working(const status::Member& member) {
-    return member.is_present && member.health == status::Health::healthy;
+bool is_working(const status::Participant& participant) {
+    return participant.is_present && participant.health == status::Health::healthy;
 }
 
 void require_working_group(const status::Status& group, const Nodelist& leaving, bool is_orderly,
@@ -23,12 +23,12 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
     std::vector<std::string> names;
     for (const pb::NodeIntent& node : leaving) names.push_back(describe_node(node));
     size_t remaining = 0, working = 0, intact = 0;
-    for (const status::Member& voter : group.voters) {
+    for (const status::Participant& voter : group.voters) {
         remaining += stays(voter.node);
         working += stays(voter.node) && is_working(voter);
         // A voter that is also an observer has lost the ledger with which it voted.
         intact += stays(voter.node) &&
-                  !std::ranges::count(group.observers, voter.node, &status::Member::node);
+                  !std::ranges::count(group.observers, voter.node, &status::Participant::node);
     }
     const auto reachable =
         size_t(std::ranges::count(group.arbiters, true, &status::Arbiter::is_reachable));
@@ -92,7 +92,7 @@ void wait_until_demoted(const Session& session, const ClusterFacts& facts,
                 if (!step.node) return step.change + "; " + step.waits_for;
             for (const pb::NodeIntent& node : leaving)
                 if (now.master == node.id() ||
-                    std::ranges::count(now.voters, node.id(), &status::Member::node))
+                    std::ranges::count(now.voters, node.id(), &status::Participant::node))
                     return describe_node(node) + " is still a voter";
             return now.can_write ? "" : "it cannot write: " + now.reason;
         });
@@ -117,7 +117,7 @@ ClusterFacts collect_leave_facts(const Session& session) try {
 // Explains why the other nodes are not enough for the group with this status.
 std::string explain_dependence(const status::Status& group) {
     std::vector<std::string> causes;
-    for (const status::Member& voter : group.voters) {
+    for (const status::Participant& voter : group.voters) {
         if (voter.node == group.node) continue;
         if (voter.health != status::Health::healthy)
             causes.push_back(fmt::format("the replica on node {} is {}",
@@ -195,7 +195,7 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
         };
         const bool has_left =
             !self || !is_remaining(*self) ||
-            (self->state() != pb::NodeIntent::MEMBER && !facts.settings_error.empty());
+            (self->state() != pb::NodeIntent::ACTIVE && !facts.settings_error.empty());
         if (!has_left && std::ranges::count_if(facts.nodes, is_remaining) == 1)
             plan.refuse(
                 kLastNode,
@@ -320,7 +320,7 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
         if (!renewer) throw;
         renewer.reset();
         try {
-            change_state(pb::NodeIntent::MEMBER);
+            change_state(pb::NodeIntent::ACTIVE);
         } catch (const Failure&) {
             // The agents return the vote when the intent expires.
         }

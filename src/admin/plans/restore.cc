@@ -19,19 +19,19 @@ constexpr std::chrono::seconds kRestoreNoticeInterval(2);
 
 // Returns what the restored group still lacks, or an empty string.
 std::string describe_pending_work(const status::Status& status) {
-    for (const status::ListedMember& member : list_members(status)) {
-        if (!status::has_node(status.view.members, member.node) ||
-            (member.is_voter && member.health == status::Health::healthy))
+    for (const status::ListedParticipant& participant : list_participants(status)) {
+        if (!status::has_node(status.view.online_nodes, participant.node) ||
+            (participant.is_voter && participant.health == status::Health::healthy))
             continue;
-        if (member.loading)
-            return fmt::format("node {} has received {} bytes", status.names.name(member.node),
-                               member.loading->bytes);
-        return fmt::format("node {} is joining (application: {})", status.names.name(member.node),
-                           to_string(member.health));
+        if (participant.loading)
+            return fmt::format("node {} has received {} bytes", status.names.name(participant.node),
+                               participant.loading->bytes);
+        return fmt::format("node {} is joining (application: {})",
+                           status.names.name(participant.node), to_string(participant.health));
     }
     if (!status.can_write) return "waiting until the group can write (" + status.reason + ")";
     for (const auto& step : status.voter_changes) {
-        if (!step.node || status::has_node(status.view.members, step.node))
+        if (!step.node || status::has_node(status.view.online_nodes, step.node))
             return fmt::format("{}; {}", step.change, step.waits_for);
     }
     if (!status.arbiters.empty() && status.voters.size() > 1 && !status.tolerated_failures)

@@ -97,11 +97,11 @@ void plan_groups(const ClusterFacts& facts, const DaemonConfig& next, SettingsPl
                 group.name);
     }
     plan.document.mutable_new_groups()->Assign(pending.begin(), pending.end());
-    for (const auto& member : status::list_members(facts.groups.back())) {
-        if (!pending.empty() && !facts.hosts.contains(member.node))
+    for (const auto& participant : status::list_participants(facts.groups.back())) {
+        if (!pending.empty() && !facts.hosts.contains(participant.node))
             plan.refuse(kAbsentNodes, fmt::format("a new group should start with all nodes, but {} "
                                                   "is offline. It would follow when it returns",
-                                                  facts.describe(member.node)));
+                                                  facts.describe(participant.node)));
     }
 }
 
@@ -147,9 +147,10 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
         next.arbiters.empty() || next.last_man_standing < current.last_man_standing;
     if (loses_votes) require_no_reservation(facts, plan);
     for (const status::Status& group : facts.groups) {
-        const auto healthy = std::ranges::count_if(group.voters, [](const status::Member& voter) {
-            return voter.is_present && voter.health == status::Health::healthy;
-        });
+        const auto healthy =
+            std::ranges::count_if(group.voters, [](const status::Participant& voter) {
+                return voter.is_present && voter.health == status::Health::healthy;
+            });
         if (loses_votes && group.can_write &&
             2 * size_t(healthy) < group.voters.size() + next.arbiters.empty())
             plan.refuse(kGroupNeedsArbiter,
@@ -322,7 +323,7 @@ void wait_for_arbiters(const Session& session, const DaemonConfig& config,
                 return "the group still uses the previous arbiters";
             const bool should_survive =
                 !added.empty() && config.groups.size() == 1 && state.voters.size() > 1 &&
-                std::ranges::all_of(state.voters, [](const status::Member& voter) {
+                std::ranges::all_of(state.voters, [](const status::Participant& voter) {
                     return voter.is_present && voter.health == status::Health::healthy;
                 });
             return should_survive && !state.tolerated_failures ? "the nodes are not in sync yet"
@@ -430,7 +431,8 @@ void require_settings_level(const ClusterFacts& facts, const std::string& key, u
     if (level == 0) return;
     std::set<uint32_t> nodes;
     for (const pb::NodeIntent& node : facts.nodes) nodes.insert(node.id());
-    for (const auto& member : status::list_members(facts.groups.back())) nodes.insert(member.node);
+    for (const auto& participant : status::list_participants(facts.groups.back()))
+        nodes.insert(participant.node);
     for (const uint32_t node : nodes) {
         const auto host = facts.hosts.find(node);
         const bool is_offline = host == facts.hosts.end();

@@ -35,8 +35,8 @@ std::string name_in_sync_nodes(const pb::ArbiterStatus& status,
                                const pb::ArbiterClusterStatus& cluster,
                                const pb::ArbiterGroup& group) {
     std::map<uint32_t, std::string> names;
-    for (const auto& member : group.in_sync().members())
-        names[member.node()] = fmt::format("node {}", member.node());
+    for (const auto& voter_id : group.in_sync().voter_ids())
+        names[voter_id.node()] = fmt::format("node {}", voter_id.node());
     for (const pb::Site& site : status.sites())
         for (const pb::Site::Node& node : site.nodes())
             if (cluster.cluster().identity().starts_with(site.key()) && names.contains(node.id()))
@@ -51,10 +51,10 @@ bool is_abandoned(const pb::ArbiterGroup& group) {
     return std::max(group.ballot(), group.in_sync().epoch()) >= kAbandonedEpoch.value;
 }
 
-// Returns true if the group has an in-sync set but none of its members is connected to this
+// Returns true if the group has an in-sync set but none of its voters is connected to this
 // arbiter.
 bool lacks_in_sync_node(const pb::ArbiterClusterStatus& cluster, const pb::ArbiterGroup& group) {
-    const auto& set = group.in_sync().members();
+    const auto& set = group.in_sync().voter_ids();
     return !is_abandoned(group) && !set.empty() &&
            std::none_of(set.begin(), set.end(), [&cluster](const auto& m) {
                return std::any_of(cluster.nodes().begin(), cluster.nodes().end(),
@@ -70,9 +70,9 @@ std::string describe_effect_of_stop(const pb::ArbiterClusterStatus& cluster,
     if (is_abandoned(group)) return "no effect: the group was abandoned and bootstrapped again";
     if (lacks_in_sync_node(cluster, group))
         return fmt::format("no effect: in-sync {} {} not connected to this arbiter", in_sync,
-                           set.members_size() == 1 ? "is" : "are");
+                           set.voter_ids_size() == 1 ? "is" : "are");
     if (set.epoch() == 0) return "continues; no in-sync set is recorded yet";
-    if (set.members_size() == 1)
+    if (set.voter_ids_size() == 1)
         return fmt::format(
             "continues on {}; restarting that node will require a majority of the arbiters",
             in_sync);
@@ -84,7 +84,7 @@ size_t count_single_node_groups(const pb::ArbiterStatus& status) {
     for (const auto& entry : status.clusters())
         n += size_t(std::count_if(entry.groups().begin(), entry.groups().end(),
                                   [&entry](const auto& record) {
-                                      return record.in_sync().members_size() == 1 &&
+                                      return record.in_sync().voter_ids_size() == 1 &&
                                              !is_abandoned(record) &&
                                              !lacks_in_sync_node(entry, record);
                                   }));
@@ -238,7 +238,7 @@ std::string status_json(const pb::ArbiterStatus& status) {
             group["epoch"] = is_abandoned(record) ? Json() : Json(record.in_sync().epoch());
             group["generation"] = record.in_sync().generation();
             group["in_sync"] = Json::array();
-            for (const auto& m : record.in_sync().members())
+            for (const auto& m : record.in_sync().voter_ids())
                 group["in_sync"].push_back(
                     {{"node", m.node()}, {"ledger_id", format_hex(m.ledger())}});
             group["effect_of_stop"] =

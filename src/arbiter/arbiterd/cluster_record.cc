@@ -34,7 +34,7 @@ void from_proto(const pb::ArbiterCluster& from, ClusterRecord& to) {
 
 GroupRecord group_from_proto(const pb::ArbiterGroup& from) {
     return {from.name(),
-            {Epoch(from.ballot()), wire::member_of(from.voted_for()),
+            {Epoch(from.ballot()), wire::voter_id_of(from.voted_for()),
              wire::in_sync_set_of(from.in_sync()), wire::entry_id_of(from.confirmed())}};
 }
 

@@ -346,8 +346,8 @@ void Server::handle_probe_reply(Id id, Connection& connection, Id challenger) {
     challengers_.erase(found);
     // From now on, treat the connected nodes as the original cluster, even if they were once
     // refused.
-    for (const Id member : connections_of(*connection.cluster))
-        connections_.at(member)->hello.set_is_refused_as_clone(false);
+    for (const Id id : connections_of(*connection.cluster))
+        connections_.at(id)->hello.set_is_refused_as_clone(false);
     refuse_clone(*connections_.at(challenger), *connection.cluster);
 }
 
@@ -430,7 +430,7 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
             const Connection& other = *connections_.at(other_id);
             if (other.report &&
                 connection.report_received_us - other.report_received_us < kNodeReportLifetimeUs &&
-                result.response.running_nodes.size() < wire::kMaxArbiterMembers)
+                result.response.running_nodes.size() < wire::kMaxArbiterVoters)
                 result.response.running_nodes.push_back(other.hello.node());
         }
         const auto& groups = connection.cluster->groups;

@@ -93,7 +93,7 @@ class SiteJudge {
 
     void collect_voters() {
         const auto add = [this](uint32_t node, const std::string& name = "") {
-            if (voters_.size() < wire::kMaxArbiterMembers && !voters_.contains(node))
+            if (voters_.size() < wire::kMaxArbiterVoters && !voters_.contains(node))
                 voters_[node] = name.empty() ? fmt::format("node {}", node) : name;
         };
         for (const auto& [id, contact] : contacts_) {
@@ -101,7 +101,8 @@ class SiteJudge {
             for (const auto& [node, name] : contact->summary->voters) add(node, name);
         }
         for (const auto& [id, group] : groups_)
-            for (const Member& member : group->record.in_sync.members) add(member.node.value);
+            for (const VoterId& voter_id : group->record.in_sync.voter_ids)
+                add(voter_id.node.value);
     }
 
     enum class Standing { absent, not_ready, not_in_sync, serving };
@@ -112,8 +113,8 @@ class SiteJudge {
         const auto found = std::ranges::find(reported, group, &GroupReadiness::cluster);
         if (found == reported.end()) return Standing::not_in_sync;
         if (!found->is_ready) return Standing::not_ready;
-        const auto& members = groups_.at(group)->record.in_sync.members;
-        return std::ranges::binary_search(members, Member{NodeId(node), found->ledger})
+        const auto& voter_ids = groups_.at(group)->record.in_sync.voter_ids;
+        return std::ranges::binary_search(voter_ids, VoterId{NodeId(node), found->ledger})
                    ? Standing::serving
                    : Standing::not_in_sync;
     }
@@ -182,8 +183,8 @@ class SiteJudge {
     // A node that stays in the in-sync sets may have lost only its path to the arbiter.
     void report_absence(uint32_t node, const std::string& name) {
         const bool is_in_sync = std::ranges::any_of(groups_, [node](const auto& group) {
-            return std::ranges::count(group.second->record.in_sync.members, NodeId(node),
-                                      &Member::node);
+            return std::ranges::count(group.second->record.in_sync.voter_ids, NodeId(node),
+                                      &VoterId::node);
         });
         const auto last = cluster_.last_reports_ms.find(node);
         report(pb::Site::DEGRADED,

@@ -101,7 +101,7 @@ class Participation {
     const std::string group_;
     DeliveryQueue& queue_;
 
-    // Protects the members below.
+    // Protects the fields below.
     std::mutex mutex_;
     std::condition_variable changed_;
     Stage stage_ = Stage::joining;

@@ -87,7 +87,7 @@ class Compactor {
     Clock::duration last_sweep_duration_{};
     bool has_lacked_space_ = false;
 
-    // Guards the following two members.
+    // Guards the following two fields.
     std::mutex mutex_;
     bool is_stopping_ = false;
     std::vector<std::promise<rocksdb::Status>> requests_;

@@ -68,7 +68,7 @@ bool cancel_removals(pb::ClusterSettings& document) {
     bool has_changed = false;
     for (pb::NodeIntent& intent : *document.mutable_nodes()) {
         if (intent.state() != pb::NodeIntent::LEAVING) continue;
-        intent.set_state(pb::NodeIntent::MEMBER);
+        intent.set_state(pb::NodeIntent::ACTIVE);
         has_changed = true;
     }
     return has_changed;

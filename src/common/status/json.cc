@@ -83,10 +83,10 @@ void visit(auto& field, Latency& value) {
     field("last_minute_us", value.last_minute);
     visit(field, static_cast<Histogram&>(value));
 }
-void visit(auto& field, Member::SnapshotTransfer& value) {
+void visit(auto& field, Participant::SnapshotTransfer& value) {
     field("bytes", value.bytes)("estimated_bytes", value.estimated_bytes);
 }
-void visit(auto& field, Member& value) {
+void visit(auto& field, Participant& value) {
     field("node", value.node)("name", value.name, kOmitIfEmpty);
     field("address", value.address, kOmitIfEmpty)("version", value.version, kOmitIfEmpty);
     field("ledger_id", value.ledger_id)("votes", value.votes)("present", value.is_present);
@@ -134,16 +134,16 @@ void visit(auto& field, Application& value) {
     field("faults", value.faults, kOmitIfEmpty);
     field("methods", value.methods, kOmitIfEmpty);
 }
-void visit(auto& field, Membership::VoterChange& value) {
+void visit(auto& field, Participants::VoterChange& value) {
     field("node", value.node, kNullIfEmpty)("change", value.change)("waits_for", value.waits_for);
 }
-void visit(auto& field, Membership::Bottleneck& value) {
+void visit(auto& field, Participants::Bottleneck& value) {
     field("node", value.node)("reason", value.reason);
 }
 void visit(auto& field, Names::Node& value) {
     field("node", value.node)("name", value.name);
 }
-void visit(auto& field, Membership& value) {
+void visit(auto& field, Participants& value) {
     field("group", value.group)("cluster_id", value.cluster_id)("reason", value.reason);
     field("cluster_name", value.names.cluster)("nodelist", value.names.nodes);
     field("voters", value.voters)("observers", value.observers)("in_sync", value.in_sync);
@@ -165,7 +165,7 @@ void visit(auto& field, Status::Mismatch& value) {
     field("index", value.index)("nodes", value.nodes)("reason", value.reason);
 }
 void visit(auto& field, Status::View& value) {
-    field("ring", value.ring)("members", value.members)("changes", value.changes);
+    field("ring", value.ring)("members", value.online_nodes)("changes", value.changes);
 }
 void visit(auto& field, Status::Indexes& value) {
     field("first", value.first)("last", value.last)("durable", value.durable);
@@ -214,7 +214,7 @@ void visit(auto& field, Status::Latencies& value) {
     field("application", value.application);
 }
 void visit(auto& field, Status& value) {
-    visit(field, static_cast<Membership&>(value));
+    visit(field, static_cast<Participants&>(value));
     field("node", value.node)("version", value.version, kOmitIfEmpty);
     field("history_id", value.history_id)("fencing_number", value.fencing_number);
     field("restoring", value.is_restoring)("last_backup_ms", value.last_backup_ms);
@@ -352,7 +352,7 @@ template <typename Document> std::optional<Document> read_document(std::string_v
 }  // namespace
 
 std::string to_json(const Status& status) { return write_document(status); }
-std::string to_json(const Membership& membership) { return write_document(membership); }
+std::string to_json(const Participants& lists) { return write_document(lists); }
 std::string to_json(const Sessions& sessions) { return write_document(sessions); }
 
 std::optional<Status> parse_status(std::string_view json) { return read_document<Status>(json); }

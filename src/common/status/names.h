@@ -54,7 +54,8 @@ struct Names {
 };
 
 // The names that assentd uses in its messages. Like the log level, they apply to the whole process,
-// and no decision may depend on them. Clients use Membership::names. All functions are thread-safe.
+// and no decision may depend on them. Clients use Participants::names. All functions are
+// thread-safe.
 class LocalNames {
   public:
     static void set(Names names) {

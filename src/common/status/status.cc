@@ -4,24 +4,25 @@
 
 namespace assent::status {
 
-std::vector<ListedMember> list_members(const Membership& membership) {
-    std::vector<ListedMember> members;
+std::vector<ListedParticipant> list_participants(const Participants& lists) {
+    std::vector<ListedParticipant> participants;
     for (const bool is_voter : {true, false}) {
-        for (const Member& member : is_voter ? membership.voters : membership.observers) {
-            const auto place = std::ranges::lower_bound(members, member.node, {}, &Member::node);
-            if (place == members.end() || place->node != member.node)
-                members.insert(place, {member, is_voter});
-            else if (member.is_present && !place->is_present)
-                *place = {member, is_voter};
+        for (const Participant& participant : is_voter ? lists.voters : lists.observers) {
+            const auto place =
+                std::ranges::lower_bound(participants, participant.node, {}, &Participant::node);
+            if (place == participants.end() || place->node != participant.node)
+                participants.insert(place, {participant, is_voter});
+            else if (participant.is_present && !place->is_present)
+                *place = {participant, is_voter};
         }
     }
-    return members;
+    return participants;
 }
 
 bool has_node(const Nodes& nodes, uint32_t node) { return std::ranges::count(nodes, node) > 0; }
 
-bool is_seen_by_arbiter(const Membership& membership, uint32_t node) {
-    return std::ranges::any_of(membership.arbiters, [node](const Arbiter& arbiter) {
+bool is_seen_by_arbiter(const Participants& lists, uint32_t node) {
+    return std::ranges::any_of(lists.arbiters, [node](const Arbiter& arbiter) {
         return has_node(arbiter.running_nodes, node);
     });
 }
@@ -29,19 +30,19 @@ bool is_seen_by_arbiter(const Membership& membership, uint32_t node) {
 std::vector<Link> find_broken_links(const Status& status) {
     std::vector<Link> links;
     for (const Link& link : status.links) {
-        if (!link.is_up && has_node(status.view.members, link.node)) links.push_back(link);
+        if (!link.is_up && has_node(status.view.online_nodes, link.node)) links.push_back(link);
     }
     return links;
 }
 
-std::vector<Member> find_diverged_members(const Status& status) {
-    std::vector<Member> members;
-    for (const Member& member : list_members(status)) {
-        if (member.health == Health::diverged ||
-            (member.node == status.node && status.application.state == Health::diverged))
-            members.push_back(member);
+std::vector<Participant> find_diverged_participants(const Status& status) {
+    std::vector<Participant> participants;
+    for (const Participant& participant : list_participants(status)) {
+        if (participant.health == Health::diverged ||
+            (participant.node == status.node && status.application.state == Health::diverged))
+            participants.push_back(participant);
     }
-    return members;
+    return participants;
 }
 
 }  // namespace assent::status

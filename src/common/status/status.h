@@ -75,7 +75,7 @@ struct Latency : Histogram {
 };
 
 // A voter or an observer.
-struct Member {
+struct Participant {
     uint32_t node = 0;
     std::string name, address, version, ledger_id;
     uint32_t votes = 0;
@@ -148,14 +148,14 @@ struct Application {
     std::vector<Method> methods;
 };
 
-// The fields of the status that the reply to a MembersRequest contains.
-struct Membership {
+// The fields of the status that the reply to a ParticipantsRequest contains.
+struct Participants {
     std::string group, cluster_id;
     Names names;
     // The human-readable reason why this node cannot write or read.
     std::string reason;
     // A node whose ledger was replaced can appear in both lists. See list_members().
-    std::vector<Member> voters, observers;
+    std::vector<Participant> voters, observers;
     // It is empty without arbiters, and on a follower that has a master.
     Nodes in_sync;
     std::vector<Arbiter> arbiters;
@@ -172,7 +172,7 @@ struct Membership {
 };
 
 // The status of one group, as seen by `node`.
-struct Status : Membership {
+struct Status : Participants {
     uint32_t node = 0, master = 0, foreign_node = 0;
     std::string version, history_id;
     NodeState state = NodeState::unknown;
@@ -208,7 +208,7 @@ struct Status : Membership {
     std::optional<Mismatch> mismatch;
     struct View {
         std::string ring;
-        Nodes members;
+        Nodes online_nodes;
         uint32_t changes = 0;
     } view;
     std::vector<std::pair<uint32_t, uint32_t>> dead_paths;
@@ -290,13 +290,13 @@ struct Sessions {
 
 // These functions serialize a document on one line. They replace invalid UTF-8 with U+FFFD.
 std::string to_json(const Status& status);
-std::string to_json(const Membership& membership);
+std::string to_json(const Participants& lists);
 std::string to_json(const Sessions& sessions);
 
 // These functions return nothing unless `json` is an object. They ignore unknown fields, and a
 // field that is missing or has another type keeps its default, because the writer may have another
-// version. parse_status() also accepts a Membership. The nesting of `json` does not affect the use
-// of the stack.
+// version. parse_status() also accepts the JSON of Participants. The nesting of `json` does not
+// affect the use of the stack.
 std::optional<Status> parse_status(std::string_view json);
 std::optional<Sessions> parse_sessions(std::string_view json);
 
@@ -313,18 +313,18 @@ ApplicationKind parse_application_kind(std::string_view name);
 
 // ---- Queries
 
-struct ListedMember : Member {
+struct ListedParticipant : Participant {
     bool is_voter = false;
 };
 // Returns the voters and observers, sorted by node ID. For a node that appears with two ledgers,
 // the result contains only the entry that is present, which describes the new ledger.
-std::vector<ListedMember> list_members(const Membership& membership);
+std::vector<ListedParticipant> list_participants(const Participants& lists);
 bool has_node(const Nodes& nodes, uint32_t node);
 // Returns whether an arbiter is in contact with the node.
-bool is_seen_by_arbiter(const Membership& membership, uint32_t node);
+bool is_seen_by_arbiter(const Participants& lists, uint32_t node);
 // Returns the peer connections that are down although the peer is a corosync member.
 std::vector<Link> find_broken_links(const Status& status);
-// Returns the members whose store differs from that of the majority.
-std::vector<Member> find_diverged_members(const Status& status);
+// Returns the participants whose store differs from that of the majority.
+std::vector<Participant> find_diverged_participants(const Status& status);
 
 }  // namespace assent::status

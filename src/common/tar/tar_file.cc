@@ -15,7 +15,7 @@ namespace {
 std::string describe_tar_error(archive* tar) {
     if (archive_errno(tar) > 0 && archive_errno(tar) != EILSEQ)
         return std::strerror(archive_errno(tar));
-    return archive_error_string(tar) ? archive_error_string(tar) : "a member has changed its size";
+    return archive_error_string(tar) ? archive_error_string(tar) : "an entry has changed its size";
 }
 
 }  // namespace
@@ -28,7 +28,7 @@ TarWriter::TarWriter(int fd, std::string path, bool uses_gzip)
 }
 
 void TarWriter::add(const std::string& name, std::string_view contents) {
-    begin_member(name, contents.size());
+    begin_entry(name, contents.size());
     write_data(contents);
 }
 
@@ -36,7 +36,7 @@ void TarWriter::add_file(const std::string& name, const std::string& source) {
     const Fd file(::open(source.c_str(), O_RDONLY | O_CLOEXEC));
     struct stat status {};
     ssize_t size = file && ::fstat(file.get(), &status) == 0 ? 1 : -1;
-    begin_member(name, uint64_t(status.st_size));
+    begin_entry(name, uint64_t(status.st_size));
     std::string buffer(1u << 20, '\0');
     while (size > 0 && (size = ::read(file.get(), buffer.data(), buffer.size())) > 0) {
         write_data({buffer.data(), size_t(size)});
@@ -49,7 +49,7 @@ void TarWriter::add_file(const std::string& name, const std::string& source) {
 
 void TarWriter::finish() { require(archive_write_close(archive_.get()) == ARCHIVE_OK); }
 
-void TarWriter::begin_member(const std::string& name, uint64_t size) {
+void TarWriter::begin_entry(const std::string& name, uint64_t size) {
     const std::unique_ptr<archive_entry, void (*)(archive_entry*)> entry(archive_entry_new(),
                                                                          archive_entry_free);
     archive_entry_set_pathname(entry.get(), name.c_str());
@@ -69,22 +69,22 @@ void TarWriter::require(bool has_succeeded) const {
                               describe_tar_error(archive_.get())));
 }
 
-std::map<std::string, TarMember> list_tar_members(int fd) {
-    constexpr size_t kMaxMembers = 1 << 16;
+std::map<std::string, TarEntry> list_tar_entries(int fd) {
+    constexpr size_t kMaxEntries = 1 << 16;
     const std::unique_ptr<archive, int (*)(archive*)> tar(archive_read_new(), archive_read_free);
     archive_read_support_format_tar(tar.get());
-    std::map<std::string, TarMember> members;
+    std::map<std::string, TarEntry> entries;
     int result = archive_read_open_fd(tar.get(), fd, 1 << 16);
     for (archive_entry* entry = nullptr; result == ARCHIVE_OK || result == ARCHIVE_WARN;) {
-        if (members.size() > kMaxMembers) throw Failure("it has too many members");
+        if (entries.size() > kMaxEntries) throw Failure("it has too many entries");
         if (entry && archive_entry_filetype(entry) == AE_IFREG && archive_entry_pathname(entry)) {
-            members.emplace(archive_entry_pathname(entry),
-                            TarMember{uint64_t(archive_filter_bytes(tar.get(), 0)),
-                                      uint64_t(archive_entry_size(entry))});
+            entries.emplace(archive_entry_pathname(entry),
+                            TarEntry{uint64_t(archive_filter_bytes(tar.get(), 0)),
+                                     uint64_t(archive_entry_size(entry))});
         }
         result = archive_read_next_header(tar.get(), &entry);
     }
-    if (result == ARCHIVE_EOF) return members;
+    if (result == ARCHIVE_EOF) return entries;
     throw Failure("it is corrupt or truncated (" + describe_tar_error(tar.get()) + ")");
 }
 

@@ -13,7 +13,7 @@ struct archive;
 
 namespace assent {
 
-// Writes a GNU tar file whose members only their owner can read.
+// Writes a GNU tar file whose entries only their owner can read.
 class TarWriter {
   public:
     // The caller keeps `fd` open, and syncs it after finish(). `path` appears in errors.
@@ -26,7 +26,7 @@ class TarWriter {
     void finish();
 
   private:
-    void begin_member(const std::string& name, uint64_t size);
+    void begin_entry(const std::string& name, uint64_t size);
     void write_data(std::string_view data);
     void require(bool has_succeeded) const;
 
@@ -36,13 +36,13 @@ class TarWriter {
     const std::unique_ptr<archive, int (*)(archive*)> archive_;
 };
 
-// The position of a member's data in its tar file.
-struct TarMember {
+// The position of an entry's data in its tar file.
+struct TarEntry {
     uint64_t offset = 0;
     uint64_t size = 0;
 };
 
-// Returns the regular members of an uncompressed tar file by name, without reading their data.
-std::map<std::string, TarMember> list_tar_members(int fd);
+// Returns the regular entries of an uncompressed tar file by name, without reading their data.
+std::map<std::string, TarEntry> list_tar_entries(int fd);
 
 }  // namespace assent

@@ -35,7 +35,7 @@ struct Start {
 // not in the ring.
 struct View {
     RingId ring;
-    std::vector<NodeId> members;
+    std::vector<NodeId> online_nodes;
     // The nodes on which corosync is running, whether or not assentd is. The list is sorted.
     std::vector<NodeId> ring_nodes = {};
 };

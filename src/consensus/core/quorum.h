@@ -101,11 +101,12 @@ bool is_election_quorum(const Config& config, const Predicate& is_selected,
     });
 }
 
-// Returns a predicate that tests whether a voter is in `members`. The vector must be sorted and
+// Returns a predicate that tests whether a voter is in `voter_ids`. The vector must be sorted and
 // must outlive the predicate.
-inline auto is_member_of(const std::vector<Member>& members) {
-    return [&members](const Voter& voter) {
-        return std::binary_search(members.begin(), members.end(), Member{voter.node, voter.ledger});
+inline auto is_one_of(const std::vector<VoterId>& voter_ids) {
+    return [&voter_ids](const Voter& voter) {
+        return std::binary_search(voter_ids.begin(), voter_ids.end(),
+                                  VoterId{voter.node, voter.ledger});
     };
 }
 
@@ -117,21 +118,21 @@ bool holds_for_all_voters(const Config& config, const Predicate& predicate) {
            std::all_of(config.outgoing.begin(), config.outgoing.end(), predicate);
 }
 
-// The rule by which a master decides entries. It needs either a majority or all members of the
+// The rule by which a master decides entries. It needs either a majority or all voters of the
 // current in-sync set (rule R14). `in_sync` is empty if there is no such set.
 struct QuorumRule {
     const Config& config;
-    const std::vector<Member>& in_sync;
+    const std::vector<VoterId>& in_sync;
 
     bool can_use_in_sync_set(const VoterSet& voter_set) const {
-        return !in_sync.empty() && is_majority_with_arbiters(voter_set, is_member_of(in_sync));
+        return !in_sync.empty() && is_majority_with_arbiters(voter_set, is_one_of(in_sync));
     }
 };
 
 // Returns whether the selected voters are a quorum under the given rule.
 template <typename Predicate> bool is_quorum(const QuorumRule& rule, const Predicate& is_selected) {
-    const auto in_sync = [&is_selected](const Member& member) {
-        return is_selected(Voter{member.node, member.ledger});
+    const auto in_sync = [&is_selected](const VoterId& voter_id) {
+        return is_selected(Voter{voter_id.node, voter_id.ledger});
     };
     return holds_for_all_voter_sets(rule.config, [&](const VoterSet& voter_set) {
         return is_majority(voter_set, is_selected) ||
@@ -167,10 +168,10 @@ Value highest_quorum_value(const QuorumRule& rule, const ValueFunction& value_of
     const auto quorum_value = [&](const VoterSet& voter_set) {
         const Value majority_value = detail::highest_majority_value<Value>(voter_set, value_of);
         if (!rule.can_use_in_sync_set(voter_set)) return majority_value;
-        const auto less = [&value_of](const Member& a, const Member& b) {
+        const auto less = [&value_of](const VoterId& a, const VoterId& b) {
             return value_of(Voter{a.node, a.ledger}) < value_of(Voter{b.node, b.ledger});
         };
-        const Member slowest = *std::min_element(rule.in_sync.begin(), rule.in_sync.end(), less);
+        const VoterId slowest = *std::min_element(rule.in_sync.begin(), rule.in_sync.end(), less);
         return std::max<Value>(majority_value, value_of(Voter{slowest.node, slowest.ledger}));
     };
     const Value value = quorum_value({rule.config.voters, rule.config.arbitration});

@@ -102,7 +102,7 @@ class Replica::Impl {
 
     // The deadline that was computed in the last full step.
     int64_t deadline_us_ = kNever;
-    // References to the members below, from which each component copies the ones that it needs.
+    // References to the fields below, from which each component copies the ones that it needs.
     const core::Components components_{options,       context,
                                        update,        outbox,
                                        log,           durability,
@@ -386,7 +386,7 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
 }
 
 void Replica::Impl::handle_view(const event::View& new_view) {
-    trust.handle_view(new_view.members);
+    trust.handle_view(new_view.online_nodes);
     view.set_view(new_view);
     // Messages may have been lost and nodes may have restarted, even if the members are the same.
     // All nodes therefore report their state again (rule R2).
@@ -403,7 +403,7 @@ void Replica::Impl::handle_view(const event::View& new_view) {
 
 void Replica::Impl::handle_cpg_lost() {
     departure.end();
-    view.clear_members();
+    view.clear_online_nodes();
     election.restart_round();
 }
 
@@ -508,7 +508,8 @@ void Replica::Impl::advance_as_follower() {
     // A former master may still have waiting clients. Without corosync or with a stalled disk it
     // cannot learn their outcomes soon, so it lets them query the new master instead.
     if (!outcomes.has_waiters()) return;
-    if (view.members().empty() || (master_state.master() && suitability.is_local_disk_stalled()))
+    if (view.online_nodes().empty() ||
+        (master_state.master() && suitability.is_local_disk_stalled()))
         outcomes.release_all_waiters();
 }
 
@@ -615,7 +616,7 @@ Index Replica::first_withheld_index() const {
 ClusterId Replica::cluster() const { return impl_->hard_state.cluster(); }
 const Config& Replica::config() const { return impl_->log.config(); }
 const std::vector<EntryPtr>& Replica::configs() const { return impl_->log.configs(); }
-const std::vector<NodeId>& Replica::members() const { return impl_->view.members(); }
+const std::vector<NodeId>& Replica::online_nodes() const { return impl_->view.online_nodes(); }
 RingId Replica::ring() const { return impl_->view.ring(); }
 bool Replica::is_in_ring(NodeId node) const {
     return impl_->view.contains(node) || impl_->view.is_in_ring(node);

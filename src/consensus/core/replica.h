@@ -70,7 +70,7 @@ class Replica {
     const std::vector<EntryPtr>& configs() const;
     // Returns the current quorum rule. The result is valid until the next step().
     QuorumRule quorum_rule() const;
-    const std::vector<NodeId>& members() const;
+    const std::vector<NodeId>& online_nodes() const;
     RingId ring() const;
     // Returns whether corosync runs on `node`, with or without assentd.
     bool is_in_ring(NodeId node) const;

@@ -113,11 +113,11 @@ struct Voter {
     bool operator==(const Voter&) const = default;
 };
 
-// A node together with its ledger. The same node with a different disk is a different member.
-struct Member {
+// A node together with its ledger. The same node with a different disk is a different voter.
+struct VoterId {
     NodeId node;
     LedgerId ledger;
-    auto operator<=>(const Member&) const = default;
+    auto operator<=>(const VoterId&) const = default;
 };
 
 // A configured arbiter. If it has never been reached, its ID is 0 and it does not count towards a

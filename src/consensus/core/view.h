@@ -36,7 +36,7 @@ struct ReplicaView {
     NodeId master;
     Epoch master_epoch;
     RingId ring;
-    std::vector<NodeId> members;
+    std::vector<NodeId> online_nodes;
     Position last;
     // On a follower, the last index that the master has reported.
     Index master_last_index;

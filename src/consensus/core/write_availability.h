@@ -37,7 +37,7 @@ struct WriteAvailability {
     std::vector<VoterChange> voter_changes{};
     // Explains why the arbiters do not count fully towards `tolerated_failures`; otherwise empty.
     Reason tolerance_reason{};
-    // The members of the in-sync set that the arbiters have recorded in this epoch, if any.
+    // The voters of the in-sync set that the arbiters have recorded in this epoch, if any.
     std::vector<NodeId> in_sync{};
     bool operator==(const WriteAvailability&) const = default;
 };

@@ -18,12 +18,12 @@ bool Transport::observe(const Event& event, int64_t now_us) {
     is_handling_heartbeat_ = received && std::holds_alternative<Heartbeat>(received->message);
     if (received) return receive(*received, now_us);
     if (const auto* view = std::get_if<event::View>(&event)) {
-        set_members(view->members, now_us);
+        set_online_nodes(view->online_nodes, now_us);
     } else if (const auto* connections = std::get_if<event::Connections>(&event)) {
         connections_ = connections->peers;
         std::sort(connections_.begin(), connections_.end());
     } else if (std::holds_alternative<event::CpgLost>(event)) {
-        members_.clear();
+        online_nodes_.clear();
         last_delivered_sequence_ = last_sent_sequence_;
         timed_message_.reset();
         cpg_stalled_ = false;
@@ -41,11 +41,11 @@ bool Transport::receive(const event::MessageReceived& received, int64_t now_us) 
     }
     if (std::holds_alternative<Propose>(received.message))
         follows_master_until_us_ = received.via_cpg ? 0 : now_us + kFollowMasterUs;
-    const auto member = members_.find(header.from);
-    if (member == members_.end()) return true;
+    const auto found = online_nodes_.find(header.from);
+    if (found == online_nodes_.end()) return true;
     if (const auto* response = std::get_if<HeartbeatResponse>(&received.message)) {
         if (response->epoch == epoch_)
-            member->second = {now_us, proposed_bytes_, response->declines_proposals};
+            found->second = {now_us, proposed_bytes_, response->declines_proposals};
     } else if (const auto* status = std::get_if<Status>(&received.message)) {
         has_reverse_connection_[header.from] =
             std::count(status->connections.begin(), status->connections.end(), options_.node);
@@ -53,13 +53,13 @@ bool Transport::receive(const event::MessageReceived& received, int64_t now_us) 
     return true;
 }
 
-void Transport::set_members(const std::vector<NodeId>& members, int64_t now_us) {
-    const auto has_left = [&members](const auto& message) {
-        return !std::binary_search(members.begin(), members.end(), message.first);
+void Transport::set_online_nodes(const std::vector<NodeId>& nodes, int64_t now_us) {
+    const auto has_left = [&nodes](const auto& message) {
+        return !std::binary_search(nodes.begin(), nodes.end(), message.first);
     };
-    std::erase_if(members_, has_left);
+    std::erase_if(online_nodes_, has_left);
     std::erase_if(has_reverse_connection_, has_left);
-    for (NodeId n : members) members_.try_emplace(n, MemberState{now_us, proposed_bytes_});
+    for (NodeId n : nodes) online_nodes_.try_emplace(n, PeerState{now_us, proposed_bytes_});
 }
 
 // Outgoing messages.
@@ -93,7 +93,7 @@ Route Transport::route(OutgoingMessage& out, const QuorumRule& rule, int64_t now
     return route;
 }
 
-// CPG delivers a unicast message to all members. Every member except the recipient ignores it.
+// CPG delivers a unicast message to all nodes. Every node except the recipient ignores it.
 Route Transport::route_unicast(const OutgoingMessage& out, int64_t now_us) const {
     const Message& message = out.message;
     // An ack that accompanies a heartbeat response must arrive before the response, because a
@@ -114,19 +114,19 @@ Route Transport::route_multicast() const {
     Route route{true};
     if (!cpg_stalled_) return route;
     std::copy_if(connections_.begin(), connections_.end(), std::back_inserter(route.connections),
-                 [this](NodeId n) { return members_.contains(n); });
+                 [this](NodeId n) { return online_nodes_.contains(n); });
     return route;
 }
 
 Route Transport::route_proposal(Propose& propose, const QuorumRule& rule, int64_t now_us) {
     // Reset the timers in a new epoch, because the new master has not sent any heartbeats yet.
     if (std::exchange(epoch_, propose.epoch) != propose.epoch) {
-        for (auto& [node, member_state] : members_) member_state = {now_us, proposed_bytes_};
+        for (auto& [node, peer_state] : online_nodes_) peer_state = {now_us, proposed_bytes_};
     }
     if (should_propose_directly(rule, now_us)) {
         const auto accepts_proposals = [&](NodeId n) {
-            const auto member = members_.find(n);
-            return member != members_.end() && !member->second.declines_proposals &&
+            const auto found = online_nodes_.find(n);
+            return found != online_nodes_.end() && !found->second.declines_proposals &&
                    !is_unresponsive(n, now_us);
         };
         Route route;
@@ -156,16 +156,16 @@ bool Transport::is_connected(NodeId node) const {
 }
 
 bool Transport::is_unresponsive(NodeId node, int64_t now_us) const {
-    const auto member = members_.find(node);
-    return node != options_.node && member != members_.end() &&
-           now_us - member->second.last_response_us > kResponseTimeoutUs;
+    const auto found = online_nodes_.find(node);
+    return node != options_.node && found != online_nodes_.end() &&
+           now_us - found->second.last_response_us > kResponseTimeoutUs;
 }
 
 // A stalled corosync queues the messages of all programs together, and refuses or loses further
 // messages when that queue is full. The messages of elections are exempt, because they are small
 // and rare, and because a delivery must end the stall even if the earlier messages were lost.
 bool Transport::can_use_cpg(const Message& message) const {
-    if (members_.empty()) return false;
+    if (online_nodes_.empty()) return false;
     if (!cpg_stalled_ || last_sent_sequence_ - last_delivered_sequence_ < kMaxStalledMessages)
         return true;
     return std::holds_alternative<Status>(message) ||
@@ -174,17 +174,17 @@ bool Transport::can_use_cpg(const Message& message) const {
 }
 
 // If there is a reason to avoid CPG, the peer connections carry the proposals provided that they
-// reach every responsive member. Reaching a quorum is sufficient if CPG is stalled or slow, or has
-// queued too much data for an unresponsive member.
+// reach every responsive node. Reaching a quorum is sufficient if CPG is stalled or slow, or has
+// queued too much data for an unresponsive node.
 bool Transport::should_propose_directly(const QuorumRule& rule, int64_t now_us) const {
     const auto is_reachable = [&](NodeId n) {
         return n == options_.node || (is_connected(n) && !is_unresponsive(n, now_us));
     };
     bool reaches_all = true;
     bool cpg_queue_full = false;
-    for (const auto& [node, member_state] : members_) {
+    for (const auto& [node, peer_state] : online_nodes_) {
         if (is_unresponsive(node, now_us)) {
-            cpg_queue_full |= proposed_bytes_ - member_state.proposed_bytes_at_response >
+            cpg_queue_full |= proposed_bytes_ - peer_state.proposed_bytes_at_response >
                               options_.max_cpg_backlog_bytes;
         } else {
             reaches_all &= is_reachable(node);
@@ -234,8 +234,8 @@ int64_t Transport::stall_deadline_us() const {
 // A probe is useful only if nothing but the ring's speed would keep this group from using CPG.
 int64_t Transport::probe_deadline_us() const {
     const bool can_probe = options_.mode == ReplicationMode::automatic &&
-                           !ring_->would_expose_writes && !members_.empty() && last_header_.from &&
-                           last_sent_sequence_ == last_delivered_sequence_;
+                           !ring_->would_expose_writes && !online_nodes_.empty() &&
+                           last_header_.from && last_sent_sequence_ == last_delivered_sequence_;
     if (!can_probe) return kNever;
     return std::max({ring_->monitor.next_probe_us(), ring_->budget.exceeded_until_us(),
                      follows_master_until_us_});
@@ -255,24 +255,24 @@ std::optional<OutgoingMessage> Transport::take_probe(int64_t now_us) {
 TcpReason Transport::choose_tcp_reason(int64_t now_us) const {
     if (options_.mode == ReplicationMode::tcp) return TcpReason::configured;
     if (ring_->would_expose_writes) return TcpReason::unencrypted;
-    if (cpg_stalled_ || members_.empty()) return TcpReason::silent;
+    if (cpg_stalled_ || online_nodes_.empty()) return TcpReason::silent;
     if (ring_->monitor.has_stalled_recently(now_us)) return TcpReason::backlogged;
     if (options_.mode == ReplicationMode::cpg) return TcpReason::none;
     if (now_us < ring_->budget.exceeded_until_us()) return TcpReason::over_budget;
     return ring_->monitor.is_slow() ? TcpReason::backlogged : TcpReason::none;
 }
 
-// Assumes that proposals use the peer connections. Without another reason, a member that has
+// Assumes that proposals use the peer connections. Without another reason, a node that has
 // stopped reading is the cause.
 TcpReason Transport::explain_direct_proposal() const {
     return tcp_reason_ == TcpReason::none ? TcpReason::backlogged : tcp_reason_;
 }
 
 // Returns `none` if acks should use CPG. They follow the master's proposals to TCP, because only
-// the master knows its budget and whether a member has stopped reading.
+// the master knows its budget and whether a node has stopped reading.
 TcpReason Transport::explain_direct_ack(NodeId master, int64_t now_us) const {
     if (tcp_reason_ != TcpReason::none) return tcp_reason_;
-    if (master && !members_.contains(master)) return TcpReason::silent;
+    if (master && !online_nodes_.contains(master)) return TcpReason::silent;
     return now_us < follows_master_until_us_ ? TcpReason::follows_master : TcpReason::none;
 }
 

@@ -34,7 +34,7 @@ struct TransportOptions {
     // Proposals are held back while this many of the node's own CPG messages are awaiting local
     // delivery.
     uint64_t max_cpg_messages_in_flight = 4;
-    // The number of bytes that CPG may queue for an unresponsive member before proposals switch to
+    // The number of bytes that CPG may queue for an unresponsive node before proposals switch to
     // peer connections.
     uint64_t max_cpg_backlog_bytes = 16 << 20;
 };
@@ -83,9 +83,9 @@ class Transport {
     status::Replication report_replication(NodeId master, int64_t now_us) const;
 
   private:
-    // The state that a master keeps for each member of the view.
-    struct MemberState {
-        // The time of the member's last heartbeat response.
+    // The state that a master keeps for each node of the view.
+    struct PeerState {
+        // The time of the node's last heartbeat response.
         int64_t last_response_us;
         // The value of `proposed_bytes_` when the last heartbeat response arrived.
         uint64_t proposed_bytes_at_response;
@@ -100,7 +100,7 @@ class Transport {
     };
 
     bool receive(const event::MessageReceived& received, int64_t now_us);
-    void set_members(const std::vector<NodeId>& members, int64_t now_us);
+    void set_online_nodes(const std::vector<NodeId>& nodes, int64_t now_us);
     Route route_unicast(const OutgoingMessage& out, int64_t now_us) const;
     Route route_multicast() const;
     Route route_proposal(Propose& propose, const QuorumRule& rule, int64_t now_us);
@@ -122,7 +122,7 @@ class Transport {
 
     TransportOptions options_;
     SharedRing* ring_;
-    std::map<NodeId, MemberState> members_;
+    std::map<NodeId, PeerState> online_nodes_;
     std::vector<NodeId> connections_;  // sorted
     // For each node, whether its last STATUS message listed a connection to this node.
     std::map<NodeId, bool> has_reverse_connection_;

@@ -14,10 +14,10 @@ constexpr size_t kMaxGroupNameBytes = 64;
 constexpr size_t kMaxNodeNameBytes = 64;
 constexpr size_t kMaxRefusalBytes = 1024;
 
-template <typename Members> std::vector<Member> members_of(const Members& from) {
-    std::vector<Member> members;
-    for (const pb::Member& m : from) members.push_back(member_of(m));
-    return members;
+template <typename List> std::vector<VoterId> voter_ids_of(const List& from) {
+    std::vector<VoterId> voter_ids;
+    for (const pb::VoterId& m : from) voter_ids.push_back(voter_id_of(m));
+    return voter_ids;
 }
 
 bool is_too_large(const EpochEnd& end) {
@@ -46,7 +46,7 @@ EpochEnd epoch_end_of(const pb::EpochEnd& from) {
 
 void fill_node_summary(const NodeSummary& from, pb::NodeSummary* to) {
     for (const auto& [node, name] : from.voters) {
-        if (size_t(to->voters_size()) == kMaxArbiterMembers) break;
+        if (size_t(to->voters_size()) == kMaxArbiterVoters) break;
         pb::NodeSummary::Voter* voter = to->add_voters();
         voter->set_node(node);
         voter->set_name(name.substr(0, kMaxNodeNameBytes));
@@ -59,7 +59,7 @@ void fill_node_summary(const NodeSummary& from, pb::NodeSummary* to) {
 
 // An oversized summary is ignored, because it must not cost the node its connection.
 std::optional<NodeSummary> node_summary_of(const pb::NodeSummary& from) {
-    if (size_t(from.voters_size()) > kMaxArbiterMembers ||
+    if (size_t(from.voters_size()) > kMaxArbiterVoters ||
         size_t(from.unwritable_groups_size()) > kMaxReportedGroups)
         return std::nullopt;
     NodeSummary summary;
@@ -72,11 +72,11 @@ std::optional<NodeSummary> node_summary_of(const pb::NodeSummary& from) {
 
 Result<void> validate(const InSyncSet& set) {
     if (set.end && is_too_large(*set.end)) return Error{"the end of the epoch is too large"};
-    if (set.members.size() > kMaxArbiterMembers) return Error{"the in-sync set is too large"};
-    if (std::adjacent_find(set.members.begin(), set.members.end(), std::greater_equal<>()) !=
-        set.members.end())
+    if (set.voter_ids.size() > kMaxArbiterVoters) return Error{"the in-sync set is too large"};
+    if (std::adjacent_find(set.voter_ids.begin(), set.voter_ids.end(), std::greater_equal<>()) !=
+        set.voter_ids.end())
         return Error{"the in-sync set is not sorted"};
-    if (set.epoch && set.members.empty()) return Error{"the in-sync set is empty"};
+    if (set.epoch && set.voter_ids.empty()) return Error{"the in-sync set is empty"};
     return {};
 }
 
@@ -112,23 +112,25 @@ Error malformed_arbiter_message(std::string_view reason) {
 
 }  // namespace
 
-void fill(const Member& from, pb::Member* to) {
+void fill(const VoterId& from, pb::VoterId* to) {
     to->set_node(from.node.value);
     to->set_ledger(from.ledger.value);
 }
 
-Member member_of(const pb::Member& from) { return {NodeId(from.node()), LedgerId(from.ledger())}; }
+VoterId voter_id_of(const pb::VoterId& from) {
+    return {NodeId(from.node()), LedgerId(from.ledger())};
+}
 
 void fill(const InSyncSet& from, pb::InSyncSet* to) {
     to->set_epoch(from.epoch.value);
     to->set_generation(from.generation);
-    for (const Member& m : from.members) fill(m, to->add_members());
+    for (const VoterId& m : from.voter_ids) fill(m, to->add_voter_ids());
     to->set_digest(from.digest);
     if (from.end) fill_epoch_end(*from.end, to->mutable_end());
 }
 
 InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
-    return {Epoch(from.epoch()), from.generation(), members_of(from.members()), from.digest(),
+    return {Epoch(from.epoch()), from.generation(), voter_ids_of(from.voter_ids()), from.digest(),
             from.has_end() ? std::optional(epoch_end_of(from.end())) : std::nullopt};
 }
 
@@ -147,12 +149,12 @@ std::string encode(const ArbiterRequestFrame& frame) {
             fill_node_summary(*frame.summary, encoded.mutable_report()->mutable_summary());
     } else if (const auto* bid = std::get_if<ArbiterBid>(&frame.request)) {
         pb::ArbiterBid* encoded_bid = encoded.mutable_bid();
-        for (const Member& member : bid->members) fill(member, encoded_bid->add_members());
+        for (const VoterId& voter_id : bid->voter_ids) fill(voter_id, encoded_bid->add_voter_ids());
     } else if (const auto* vote = std::get_if<ArbiterVoteRequest>(&frame.request)) {
         pb::ArbiterVoteRequest* v = encoded.mutable_vote();
         v->set_epoch(vote->epoch.value);
         fill(vote->candidate, v->mutable_candidate());
-        for (const Member& m : vote->voters) fill(m, v->add_voters());
+        for (const VoterId& m : vote->voters) fill(m, v->add_voters());
         v->set_last_epoch(vote->last_epoch.value);
         v->set_last_index(vote->last_index.value);
     } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
@@ -219,11 +221,11 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
                        int64_t(std::min<uint64_t>(encoded.startup_wait_us(), INT64_MAX))};
     if (encoded.has_vote()) {
         const pb::ArbiterVoteRequest& v = encoded.vote();
-        if (size_t(v.voters_size()) > kMaxArbiterMembers)
+        if (size_t(v.voters_size()) > kMaxArbiterVoters)
             return malformed_arbiter_message("the list of voters is too long");
-        frame.request =
-            ArbiterVoteRequest{Epoch(v.epoch()), member_of(v.candidate()), members_of(v.voters()),
-                               Epoch(v.last_epoch()), Index(v.last_index())};
+        frame.request = ArbiterVoteRequest{Epoch(v.epoch()), voter_id_of(v.candidate()),
+                                           voter_ids_of(v.voters()), Epoch(v.last_epoch()),
+                                           Index(v.last_index())};
     } else if (encoded.has_in_sync()) {
         InSyncSet set = in_sync_set_of(encoded.in_sync());
         if (!set.epoch) return malformed_arbiter_message("the in-sync set has epoch 0");
@@ -231,9 +233,9 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
             return malformed_arbiter_message(valid.error());
         frame.request = std::move(set);
     } else if (encoded.has_bid()) {
-        if (size_t(encoded.bid().members_size()) > kMaxArbiterMembers)
-            return malformed_arbiter_message("the bid has too many members");
-        frame.request = ArbiterBid{members_of(encoded.bid().members())};
+        if (size_t(encoded.bid().voter_ids_size()) > kMaxArbiterVoters)
+            return malformed_arbiter_message("the bid has too many voters");
+        frame.request = ArbiterBid{voter_ids_of(encoded.bid().voter_ids())};
     } else if (encoded.has_retirement()) {
         frame.request = ArbiterRetirement{entry_id_of(encoded.retirement())};
     } else if (encoded.has_report()) {
@@ -256,7 +258,7 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
         return malformed_arbiter_message("the reason for the refusal is too long");
     ArbiterResponseFrame frame{encoded.id(),
                                encoded.granted(),
-                               {Epoch(encoded.ballot()), member_of(encoded.voted_for()),
+                               {Epoch(encoded.ballot()), voter_id_of(encoded.voted_for()),
                                 in_sync_set_of(encoded.in_sync()),
                                 entry_id_of(encoded.confirmed())},
                                encoded.refused()};
@@ -270,7 +272,7 @@ Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
         return malformed_arbiter_message("the list of retired groups is too long");
     for (const pb::ArbiterResponseFrame::Group& group : encoded.retired())
         frame.retired.push_back({group.cluster_high(), group.cluster_low()});
-    if (size_t(encoded.running_nodes_size()) > kMaxArbiterMembers)
+    if (size_t(encoded.running_nodes_size()) > kMaxArbiterVoters)
         return malformed_arbiter_message("the list of running nodes is too long");
     frame.running_nodes.assign(encoded.running_nodes().begin(), encoded.running_nodes().end());
     if (encoded.has_notice()) {

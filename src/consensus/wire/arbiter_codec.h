@@ -13,7 +13,7 @@
 
 namespace assent::pb {
 class InSyncSet;
-class Member;
+class VoterId;
 }  // namespace assent::pb
 
 namespace assent::wire {
@@ -22,7 +22,7 @@ namespace assent::wire {
 constexpr uint32_t kMinArbiterVersion = 5;
 constexpr uint32_t kArbiterVersion = 5;
 constexpr size_t kMaxArbiterAddressBytes = 255;
-constexpr size_t kMaxArbiterMembers = 64;
+constexpr size_t kMaxArbiterVoters = 64;
 constexpr size_t kMaxReportedGroups = 64;
 constexpr size_t kMaxArbiterFrameBytes = 8u << 10;
 
@@ -83,9 +83,9 @@ struct ArbiterResponseFrame {
     std::vector<uint32_t> running_nodes{};
 };
 
-void fill(const Member& from, pb::Member* to);
+void fill(const VoterId& from, pb::VoterId* to);
 void fill(const InSyncSet& from, pb::InSyncSet* to);
-Member member_of(const pb::Member& from);
+VoterId voter_id_of(const pb::VoterId& from);
 InSyncSet in_sync_set_of(const pb::InSyncSet& from);
 
 std::string encode(const ArbiterRequestFrame& frame);

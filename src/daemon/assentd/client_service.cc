@@ -397,7 +397,7 @@ std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionIn
                                                             const pb::Request& request) {
     pb::Reply reply;
     const std::string& quorum_group = keeper_.config().quorum_group;
-    if (request.has_members() && request.group().empty()) {
+    if (request.has_participants() && request.group().empty()) {
         if (permissions_.highest_permission_of(session) < Permission::status)
             return refuse_permission(session, Permission::status, quorum_group);
         pb::Hosts hosts = hooks_.list_hosts();

@@ -326,7 +326,7 @@ void Daemon::announce_settings_to_groups() {
     for (Node& node : cluster.nodes) {
         const pb::NodeIntent* intent =
             settings::find_intent(keeper_.settings().document, node.id.value);
-        if (intent && intent->state() != pb::NodeIntent::MEMBER) node.votes = 0;
+        if (intent && intent->state() != pb::NodeIntent::ACTIVE) node.votes = 0;
         if (node.id == cluster.local) continue;
         std::vector<std::string> addresses{node.name};
         for (const auto& [link, address] : node.configured) addresses.push_back(address);

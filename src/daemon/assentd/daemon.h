@@ -71,7 +71,7 @@ class Daemon {
     Loop loop_;
     SettingsKeeper keeper_;
     std::unique_ptr<Corosync> corosync_;
-    // The nodelist. It is set, and the members below `clients_` exist, once the groups are opened.
+    // The nodelist. It is set, and the fields below `clients_` exist, once the groups are opened.
     std::optional<Cluster> cluster_;
     SharedRing ring_;
     GroupSet groups_;

@@ -336,7 +336,7 @@ void LocalGroup::stop(Corosync& corosync) {
 void LocalGroup::join_cpg_group(Corosync& corosync) {
     CpgCallbacks cpg;
     cpg.on_view = [this](const CpgView& view) {
-        group_->on_event(event::View{view.ring, view.members, view.ring_nodes});
+        group_->on_event(event::View{view.ring, view.online_nodes, view.ring_nodes});
     };
     cpg.on_process_left = [this](NodeId node) { group_->on_event(event::ProcessLeft{node}); };
     cpg.on_message = [this](NodeId from, std::string_view bytes) {

@@ -27,7 +27,7 @@ const char* permission_name(Permission permission) {
 Permission required_permission(const pb::Request& request) {
     switch (request.what_case()) {
         case pb::Request::kStatus:
-        case pb::Request::kMembers:
+        case pb::Request::kParticipants:
         case pb::Request::kIdentity: return Permission::status;
         case pb::Request::kRead:
         case pb::Request::kClaimWait:

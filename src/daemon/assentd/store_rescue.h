@@ -88,7 +88,7 @@ class StoreRescue {
     std::condition_variable inbox_changed_;
     // Guarded by mutex_.
     Inbox inbox_;
-    // This member is last, because its destructor waits for the thread.
+    // This field is last, because its destructor waits for the thread.
     ReaderThread thread_;
 };
 

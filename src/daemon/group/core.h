@@ -30,7 +30,7 @@ class Core {
     virtual DelegatedLease delegated_lease() const { return {}; }
     virtual bool is_in_ring(NodeId) const { return true; }
     // Returns the nodes in the current view, in ascending order.
-    virtual const std::vector<NodeId>& members() const = 0;
+    virtual const std::vector<NodeId>& online_nodes() const = 0;
     // Returns the newest recorded voter configuration.
     virtual const Config& config() const = 0;
     // Returns the known CONFIG entries, oldest first.

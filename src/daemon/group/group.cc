@@ -28,16 +28,15 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
                                          ports.ledger,   ports.clock,    ports.application,
                                          ports.arbiters, ports.processes},
       checker_(checker), transport_(transport),
-      participant_({options.name, options.node, options.retirement,
-                    [this] { return list_holders(); }},
-                   *replica_, ports_),
-      restore_coordinator_(participant_, *this, ports_, options.incarnation),
+      cohort_({options.name, options.node, options.retirement, [this] { return list_holders(); }},
+              *replica_, ports_),
+      restore_coordinator_(cohort_, *this, ports_, options.incarnation),
       cache_(replica_->delivered()),
       peer_snapshots_(options.name, options.incarnation, ports_, *this),
-      driver_(make_driver(options_, participant_, cache_, ports_, *this, *this)),
+      driver_(make_driver(options_, cohort_, cache_, ports_, *this, *this)),
       requests_({options_.node, options_.incarnation, name(), options_.request_timeout_us,
                  [this](const pb::Reply& reply) { handle_own_reply(reply); },
-                 options_.max_write_bytes, [this] { return participant_.explain_stopped_writes(); },
+                 options_.max_write_bytes, [this] { return cohort_.explain_stopped_writes(); },
                  [this] { return comparisons_.agrees_with_master(); }},
                 *this, *driver_, ports_),
       watches_({options.one_way_hash, [this] { request_history_end(); }}, *driver_, cache_, ports_,
@@ -45,7 +44,7 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
       comparisons_(options.name, options.node, options.digest_every, *driver_, ports_, *this),
       members_(member_options(), replica_->delivered_members(), cache_, *driver_, *this, ports_),
       reporter_({options_, ports_, *replica_, *this, transport_, *driver_, requests_, comparisons_,
-                 peer_snapshots_, members_.backlogs(), participant_}),
+                 peer_snapshots_, members_.backlogs(), cohort_}),
       role_{{}, replica_->view().state.ballot} {
     // A node becomes a voter only after it has caught up (rule R9).
     if (replica_->view().observer) {
@@ -93,9 +92,7 @@ void Group::step(Event&& event) {
     const Now now = ports_.clock.now();
     last_step_time_us_ = now.raw_us;
     const auto* received = std::get_if<event::MessageReceived>(&event);
-    if (received &&
-        (participant_.is_retiring() || participant_.is_retired(received->header.cluster)))
-        return;
+    if (received && (cohort_.is_retiring() || cohort_.is_retired(received->header.cluster))) return;
     if (restore_coordinator_.intercept_event(event)) return;
     if (role_.is_master || (received && received->header.from == role_.master))
         reporter_.record_master_contact(now.raw_us);
@@ -157,12 +154,12 @@ void Group::execute_update(Update&& update) {
 }
 
 void Group::track_writes(const Persist& request) {
-    if (request.resets_ledger) participant_.record_write(request.compaction_point->position.index);
+    if (request.resets_ledger) cohort_.record_write(request.compaction_point->position.index);
     const auto last =
         std::find_if(request.append.rbegin(), request.append.rend(), [this](const EntryPtr& entry) {
             return entry->kind == EntryKind::write && !driver_->is_renewal(entry->data);
         });
-    if (last != request.append.rend()) participant_.record_write((*last)->index);
+    if (last != request.append.rend()) cohort_.record_write((*last)->index);
 }
 
 // A master has every confirmed entry, so the last index of any master suffices. The lowest one is
@@ -201,7 +198,7 @@ void Group::track_master_change(Epoch ballot) {
     if (role_.master && role_.master != previous.master)
         reporter_.record_election(role_.master, last_step_time_us_);
     if (previous.is_master && !role_.is_master) reporter_.timings().clear_acks();
-    if (role_.is_master) participant_.record_mastership(ballot);
+    if (role_.is_master) cohort_.record_mastership(ballot);
     driver_->set_role(role_.is_master, ballot);
     members_.handle_master_change();
     requests_.retry_unrouted();
@@ -282,11 +279,11 @@ void Group::end_batch() {
         watches_.flush();
         if (needs_flush_) ports_.clock.wake_now();
     }
-    if (!participant_.is_retiring()) {
+    if (!cohort_.is_retiring()) {
         members_.flush(next(replica_->last().index));
         if (needs_flush_) ports_.clock.wake_now();
     }
-    if (participant_.is_retiring() && !is_stopped_) advance_retirement();
+    if (cohort_.is_retiring() && !is_stopped_) advance_retirement();
     arm_timer();
 }
 
@@ -296,7 +293,7 @@ void Group::arm_timer() {
     const int64_t next_us =
         std::min({deadline_us_, transport_.deadline_us(), next_requests_tick_us_,
                   next_periodic_tick_us_, peer_snapshots_.due_us(), driver_->deadline_us(),
-                  participant_.is_retiring() ? kNever : members_.deadline_us()});
+                  cohort_.is_retiring() ? kNever : members_.deadline_us()});
     if (next_us != scheduled_wakeup_us_) ports_.clock.wake_at(scheduled_wakeup_us_ = next_us);
 }
 
@@ -335,8 +332,8 @@ void Group::on_timer() {
         driver_->tick_requests();
         members_.tick();
         driver_->note_subscribers(members_.has_subscribers());
-        participant_.announce_successor(connections_);
-        participant_.grant_device_votes(connections_);
+        cohort_.announce_successor(connections_);
+        cohort_.grant_device_votes(connections_);
         restore_coordinator_.tick();
     }
     peer_snapshots_.send_due_acks();
@@ -346,20 +343,20 @@ void Group::on_timer() {
 
 static void log_view_change(const std::vector<NodeId>& previous, const event::View& view) {
     for (const NodeId node : previous) {
-        if (std::ranges::count(view.members, node)) continue;
+        if (std::ranges::count(view.online_nodes, node)) continue;
         ASSENT_NOTICE("node {} is offline: {}", node,
                       std::ranges::count(view.ring_nodes, node)
                           ? "its assentd has stopped"
                           : "corosync has lost contact with it");
     }
-    for (const NodeId node : view.members)
+    for (const NodeId node : view.online_nodes)
         if (!std::ranges::count(previous, node)) ASSENT_NOTICE("node {} is online", node);
 }
 
 void Group::on_event(Event&& event) {
     std::optional<event::View> view;
     if (const auto* received = std::get_if<event::View>(&event)) view = *received;
-    if (view && options_.logs_view_changes) log_view_change(members(), *view);
+    if (view && options_.logs_view_changes) log_view_change(online_nodes(), *view);
     if (std::holds_alternative<event::CpgLost>(event)) view.emplace();
     run(std::move(event));
     if (view) members_.handle_view(*view);
@@ -402,8 +399,8 @@ void Group::on_message(wire::Envelope&& envelope, bool via_cpg) {
 
 void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (!forwarded.restore().empty()) return on_restore_message(from, forwarded.restore());
-    if (participant_.is_retiring() ||
-        participant_.is_retired({forwarded.cluster_high(), forwarded.cluster_low()}))
+    if (cohort_.is_retiring() ||
+        cohort_.is_retired({forwarded.cluster_high(), forwarded.cluster_low()}))
         return;
     if (!peers_.is_from_own_cluster(forwarded)) return;
     needs_flush_ = true;
@@ -422,7 +419,7 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
 void Group::on_request(uint64_t session, pb::Request&& request) {
     needs_flush_ = true;
     if (request.has_awaited_acks() && members_.refuse_unknown_node(session, request)) return;
-    if ((request.has_write() || request.has_read()) && !participant_.is_retiring()) {
+    if ((request.has_write() || request.has_read()) && !cohort_.is_retiring()) {
         driver_->note_request();
         return submit_client_request(session, std::move(request));
     }
@@ -461,9 +458,9 @@ void Group::handle_own_reply(const pb::Reply& reply) {
 bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) {
     pb::Reply reply;
     reply.set_id(request.id());
-    if (request.has_status() || request.has_members()) {
-        reply.set_json(reporter_.status_json(request.has_members()));
-        const WriteAvailability now = participant_.apply_stopped_writes(availability());
+    if (request.has_status() || request.has_participants()) {
+        reply.set_json(reporter_.status_json(request.has_participants()));
+        const WriteAvailability now = cohort_.apply_stopped_writes(availability());
         if (!now.can_write) {
             reply.set_write_availability(master() || now.blocked ? pb::NO_MAJORITY : pb::NO_MASTER);
             reply.set_cause(to_cause(now.reason));
@@ -473,7 +470,7 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         const ClientId id = create_client_id();
         reply.mutable_client()->set_creation_index(id.creation_index.value);
         reply.mutable_client()->set_random(id.random);
-    } else if (participant_.is_retiring()) {
+    } else if (cohort_.is_retiring()) {
         reply.set_code(pb::BUSY);
         reply.set_cause(ASSENT_CAUSE_RESTORE_IN_PROGRESS);
         reply.set_reason("a restore is setting this node's data aside");
@@ -547,7 +544,7 @@ void Group::on_attach(const AttachingProcess& process, const pb::Attach& attach,
 }
 
 void Group::on_applied(Index upto, const std::vector<AppliedResult>& results) {
-    participant_.handle_applied();
+    cohort_.handle_applied();
     requests_.on_applied(upto, results);
     needs_flush_ = true;
 }
@@ -577,7 +574,7 @@ MemberService::Options Group::member_options() {
     };
     result.members.explain_outage = [this] {
         if (can_accept_renewals()) return std::string();
-        const WriteAvailability now = participant_.apply_stopped_writes(availability());
+        const WriteAvailability now = cohort_.apply_stopped_writes(availability());
         return now.reason ? describe(now.reason) : "the group cannot write";
     };
     result.waits.incarnation = options_.incarnation;
@@ -589,7 +586,7 @@ MemberService::Options Group::member_options() {
 // ---- Bootstraps and restores
 
 void Group::request_bootstrap_from_peers() {
-    if (cluster() || participant_.record().is_pending()) return;
+    if (cluster() || cohort_.record().is_pending()) return;
     pb::Forwarded forwarded;
     forwarded.set_group(name());
     forwarded.set_bootstrap(true);
@@ -603,7 +600,7 @@ void Group::on_restore_message(NodeId from, const std::string& bytes) {
     if (message.has_report()) {
         restore_coordinator_.handle_report(from, message.report());
     } else {
-        participant_.handle_message(from, message);
+        cohort_.handle_message(from, message);
     }
 }
 
@@ -622,7 +619,7 @@ std::optional<pb::LeaseHolders> Group::list_holders() const {
 void Group::advance_retirement() {
     driver_->request_apply(cache_.last());
     driver_->flush();
-    is_stopped_ = participant_.try_finish_retirement();
+    is_stopped_ = cohort_.try_finish_retirement();
 }
 
 // ---- Functions for the daemon

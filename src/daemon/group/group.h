@@ -115,9 +115,9 @@ class Group : private ReplicaCore, private DriverCallbacks {
     // Returns the secret for the arbiters, which survives a restore. It is empty before a
     // bootstrap.
     const std::string& arbiter_key() const {
-        return config().cluster ? config().arbiter_key : participant_.record().arbiter_key();
+        return config().cluster ? config().arbiter_key : cohort_.record().arbiter_key();
     }
-    restore::Involvement restore_involvement() const { return participant_.involvement(); }
+    restore::Involvement restore_involvement() const { return cohort_.involvement(); }
     using ReplicaCore::cluster;
 
   private:
@@ -131,7 +131,7 @@ class Group : private ReplicaCore, private DriverCallbacks {
     }
     void post_read(Token token) override { select_request_batch().reads.push_back({token}); }
     bool can_accept_renewals() const override {
-        return replica_->can_accept_renewals() && !participant_.are_writes_stopped();
+        return replica_->can_accept_renewals() && !cohort_.are_writes_stopped();
     }
     // ---- DriverCallbacks
     void on_applied(Index upto, const std::vector<AppliedResult>& results) override;
@@ -186,7 +186,7 @@ class Group : private ReplicaCore, private DriverCallbacks {
     const Ports ports_;
     StepChecker* const checker_;
     Transport transport_;
-    restore::Participant participant_;
+    restore::Cohort cohort_;
     restore::Coordinator restore_coordinator_;
     DecidedEntryCache cache_;
     PeerSnapshots peer_snapshots_;

@@ -83,11 +83,11 @@ group_sources = \
 	src/daemon/group/requests/requests.h \
 	src/daemon/group/restore/assessment.cc \
 	src/daemon/group/restore/assessment.h \
+	src/daemon/group/restore/cohort.cc \
+	src/daemon/group/restore/cohort.h \
 	src/daemon/group/restore/coordinator.cc \
 	src/daemon/group/restore/coordinator.h \
 	src/daemon/group/restore/messages.h \
-	src/daemon/group/restore/participant.cc \
-	src/daemon/group/restore/participant.h \
 	src/daemon/group/status/group_reporter.cc \
 	src/daemon/group/status/group_reporter.h \
 	src/daemon/group/status/latencies.cc \

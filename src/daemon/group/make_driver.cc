@@ -9,7 +9,7 @@ namespace assent {
 namespace {
 
 attached::AttachedOptions make_attached_options(const GroupOptions& options,
-                                                const restore::Participant& participant) {
+                                                const restore::Cohort& cohort) {
     attached::AttachedOptions result;
     result.group = options.name;
     result.node = options.node;
@@ -19,19 +19,18 @@ attached::AttachedOptions make_attached_options(const GroupOptions& options,
     result.results_digest_span = options.digest_every;
     result.divergence = options.divergence;
     result.invalid_from = options.invalid_from;
-    result.is_retired = std::bind_front(&restore::Participant::is_retired, &participant);
+    result.is_retired = std::bind_front(&restore::Cohort::is_retired, &cohort);
     return result;
 }
 
 }  // namespace
 
 std::unique_ptr<ApplicationDriver> make_driver(const GroupOptions& options,
-                                               const restore::Participant& participant,
+                                               const restore::Cohort& cohort,
                                                const DecidedEntryCache& cache, const Ports& ports,
                                                Core& core, DriverCallbacks& callbacks) {
     if (!ports.application)
-        return std::make_unique<attached::AttachedDriver>(make_attached_options(options,
-                                                                                participant),
+        return std::make_unique<attached::AttachedDriver>(make_attached_options(options, cohort),
                                                           cache, ports, core, callbacks);
     const BuiltInOptions built_in{options.name, options.node, options.hang_timeout_us,
                                   options.divergence};

@@ -26,7 +26,7 @@ class ReplicaCore : public Core {
     Index applied() const override { return replica_->applied(); }
     DelegatedLease delegated_lease() const override { return replica_->delegated_lease(); }
     bool is_in_ring(NodeId node) const override { return replica_->is_in_ring(node); }
-    const std::vector<NodeId>& members() const override { return replica_->members(); }
+    const std::vector<NodeId>& online_nodes() const override { return replica_->online_nodes(); }
     const Config& config() const override { return replica_->config(); }
     const std::vector<EntryPtr>& configs() const override { return replica_->configs(); }
     const std::vector<EntryPtr>& directives() const override { return replica_->directives(); }

@@ -73,9 +73,9 @@ void Fencer::confirm_mastership() {
         }
         get_daemon_view(replica_, [this](const std::optional<DaemonView>& view) {
             if (!view || view->master != replica_.state().node || !is_responsible()) return watch();
-            // Do not fence a node that is still an in-sync member, because it is running and only
+            // Do not fence a node that is still an in-sync voter, because it is running and only
             // the probes are being dropped.
-            if (view->in_sync.contains(config_.node) && view->members.contains(config_.node))
+            if (view->in_sync.contains(config_.node) && view->online_nodes.contains(config_.node))
                 return watch();
             start_fencing();
         });

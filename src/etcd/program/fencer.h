@@ -59,7 +59,7 @@ class Fencer {
     // The node's leases at the time when the fencing began.
     std::vector<pb::Lease> leases_;
     EventFd interrupt_;
-    // This member is last, because its jobs use the others.
+    // This field is last, because its jobs use the others.
     Worker worker_;
 };
 

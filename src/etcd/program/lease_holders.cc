@@ -20,7 +20,7 @@ std::optional<DaemonView> parse_daemon_view(const std::string& text) {
     if (!status || !status->node) return std::nullopt;
     return DaemonView{status->master,
                       {status->in_sync.begin(), status->in_sync.end()},
-                      {status->view.members.begin(), status->view.members.end()}};
+                      {status->view.online_nodes.begin(), status->view.online_nodes.end()}};
 }
 
 struct ExpiryJob {
@@ -184,7 +184,8 @@ void AbandonedLeases::watch_membership() {
     loop_.timer_once(kMembershipIntervalUs, [this] {
         if (seen_users_.empty()) return watch_membership();
         get_daemon_view(replica_, [this](const std::optional<DaemonView>& view) {
-            if (!view || view->members.contains(replica_.state().node)) return watch_membership();
+            if (!view || view->online_nodes.contains(replica_.state().node))
+                return watch_membership();
             expire("this host has left corosync", [this] { watch_membership(); });
         });
     });

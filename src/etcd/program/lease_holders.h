@@ -21,7 +21,7 @@ struct DaemonView {
     uint32_t master = 0;
     std::set<uint32_t> in_sync;
     // The members of corosync.
-    std::set<uint32_t> members;
+    std::set<uint32_t> online_nodes;
 };
 
 // Passes nullopt to `done` if assentd does not answer.

@@ -191,7 +191,7 @@ std::string_view find_saved_store(DumpFile& file, const std::string& group) {
     std::vector<std::string_view> snapshots{contents};
     if (contents.starts_with(kBackupStart)) {
         snapshots.clear();
-        for (const auto& [name, member] : list_tar_members(file.fd())) {
+        for (const auto& [name, member] : list_tar_entries(file.fd())) {
             const bool is_wanted =
                 name.ends_with(group.empty() ? ".snapshot" : "/" + group + ".snapshot");
             if (is_wanted && name.starts_with("groups/") && member.offset <= contents.size())

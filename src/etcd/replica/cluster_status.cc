@@ -21,11 +21,11 @@ ClusterStatus parse_cluster_status(std::string_view json) {
     out.node = source.node;
     out.name = source.names.cluster;
     out.master = source.master;
-    out.is_in_corosync = status::has_node(source.view.members, source.node);
+    out.is_in_corosync = status::has_node(source.view.online_nodes, source.node);
     out.is_out_of_space = source.cause == ASSENT_CAUSE_DISKS_FULL;
     out.confirmed_index = source.index.confirmed;
     out.fencing_number = source.fencing_number;
-    for (const status::Member& member : list_members(source)) {
+    for (const status::Participant& member : list_participants(source)) {
         if (member.node) out.members.push_back({member.node, member.name, member.address});
     }
     for (const status::Link& link : source.links) {

@@ -39,7 +39,7 @@ class Maintenance {
     DispatchedHandle& stamped_handle_;
 
     size_t expiries_in_flight_ = 0;
-    // These two members describe the previous call of run_due_tasks().
+    // These two fields describe the previous call of run_due_tasks().
     bool had_alarm_ = false;
     bool could_change_settings_ = false;
     bool is_setting_in_flight_ = false;

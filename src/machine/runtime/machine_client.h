@@ -90,7 +90,7 @@ class MachineClient {
     const OwnedHandle handle_;
     const lib::BorrowedReactor borrowed_ = lib::borrow_reactor(handle_.get());
 
-    // Protects the members below.
+    // Protects the fields below.
     std::mutex mutex_;
     CallBatcher batcher_;
     ClientWatches watches_;

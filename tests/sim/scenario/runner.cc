@@ -308,7 +308,7 @@ class Scenario {
             "{}, ballot {}, master {}, last {}, durable {}, accepted {}, stored {}, confirmed {}, "
             "applied {}, view of {}{}",
             kRoles[int(v.role)], v.state.ballot, v.master, to_string(v.last), v.durable,
-            v.accepted_index, v.stored, v.confirmed, v.applied, v.members.size(),
+            v.accepted_index, v.stored, v.confirmed, v.applied, v.online_nodes.size(),
             v.quorate ? ", quorate" : ", not quorate");
         output_.push_back(line + (availability.reason ? ": " + describe(availability.reason) : ""));
     }

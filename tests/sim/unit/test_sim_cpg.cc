@@ -85,7 +85,7 @@ TEST(SimCpg, AllNodesReceiveSameOrderWithoutFaults) {
     EXPECT_EQ(g.received[1].size(), 200u);
     EXPECT_EQ(g.received[1], g.received[2]);
     EXPECT_EQ(g.received[1], g.received[3]);
-    EXPECT_EQ(g.views[1].back().members.size(), 3u);
+    EXPECT_EQ(g.views[1].back().online_nodes.size(), 3u);
 }
 
 TEST(SimCpg, PartitionKeepsOrderButSenderMayDeliverAlone) {
@@ -144,7 +144,7 @@ TEST(SimCpg, ExitedProcessLosesOnlySuffixOfItsMessages) {
         g.run(1'000'000);
         for (size_t i = 0; i < g.received[2].size(); ++i)
             EXPECT_EQ(g.received[2][i].second, i + 1) << seed;
-        EXPECT_EQ(g.views[2].back().members, (std::vector{NodeId(2), NodeId(3)})) << seed;
+        EXPECT_EQ(g.views[2].back().online_nodes, (std::vector{NodeId(2), NodeId(3)})) << seed;
     }
 }
 
@@ -152,10 +152,10 @@ TEST(SimCpg, GhostStaysMemberUntilRemoved) {
     Group g(5);
     g.cpg.leave(NodeId(3), true);
     g.run(1'000'000);
-    EXPECT_EQ(g.views[1].back().members.size(), 3u);
+    EXPECT_EQ(g.views[1].back().online_nodes.size(), 3u);
     g.cpg.remove_ghost(NodeId(3));
     g.run(1'000'000);
-    EXPECT_EQ(g.views[1].back().members.size(), 2u);
+    EXPECT_EQ(g.views[1].back().online_nodes.size(), 2u);
 }
 
 TEST(SimCpg, FragmentedMessageMayBeLost) {

@@ -13,7 +13,7 @@ namespace assent::admin {
 using Names = std::vector<std::string>;
 using Intent = pb::NodeIntent;
 
-inline Intent make_node(uint32_t id, Intent::State state = Intent::MEMBER) {
+inline Intent make_node(uint32_t id, Intent::State state = Intent::ACTIVE) {
     Intent node;
     node.set_id(id);
     node.set_name(fmt::format("n{}", id));
@@ -43,7 +43,7 @@ inline ClusterFacts make_cluster(uint32_t nodes, const Section& values = {}) {
         if (id > 1) settings::put_intent(facts.document, make_node(id));
         facts.hosts[id].set_run(id);
         facts.hosts[id].mutable_inspection();
-        status::Member& voter = group.voters.emplace_back();
+        status::Participant& voter = group.voters.emplace_back();
         voter.node = id;
         voter.is_present = true;
         voter.health = status::Health::healthy;

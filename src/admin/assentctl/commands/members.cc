@@ -229,7 +229,7 @@ struct ListMembers : Command {
                                                     escape_text(context.session.group))
                                       : format_table(rows);
         pb::Request request;
-        request.mutable_members();
+        request.mutable_participants();
         if (const pb::Reply status = context.send(std::move(request)); status.write_availability())
             output.notes = fmt::format("assentctl: warning: the list may be outdated: {}\n",
                                        escape_text(status.reason()));

@@ -110,7 +110,7 @@ struct ReportCoverage {
 ReportCoverage add_statuses(const admin::Session& session, ReportFiles& files) {
     pb::Request request;
     // A `members` request that names no group returns the host reports.
-    request.mutable_members();
+    request.mutable_participants();
     const pb::Reply reply = session.call("", request, session.deadline());
     pb::Hosts hosts;
     if (reply.code() != pb::DONE || !hosts.ParseFromString(reply.result())) return {};

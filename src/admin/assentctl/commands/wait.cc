@@ -31,10 +31,10 @@ std::string check_voter(const status::Status& status, const std::string&) {
 }
 
 std::string check_healthy(const status::Status& status, const std::string&) {
-    for (const status::ListedMember& member : status::list_members(status)) {
-        if (member.health != status::Health::healthy)
-            return fmt::format("the state of node {} is '{}'", status.names.name(member.node),
-                               to_string(member.health));
+    for (const status::ListedParticipant& participant : status::list_participants(status)) {
+        if (participant.health != status::Health::healthy)
+            return fmt::format("the state of node {} is '{}'", status.names.name(participant.node),
+                               to_string(participant.health));
     }
     for (const auto& [node, change, waits_for] : status.voter_changes)
         return fmt::format("the voters are changing ({}): {}", change, waits_for);
@@ -45,9 +45,9 @@ std::string check_healthy(const status::Status& status, const std::string&) {
 std::string check_gone(const status::Status& status, const std::string& name) {
     uint32_t node = 0;
     if (!Arguments::parse_number(name, node)) node = status.names.find(name);
-    for (const status::Member& member : status::list_members(status)) {
-        if (node ? member.node == node : member.name.empty() || member.name == name)
-            return fmt::format("node {} is still a member", status.names.name(member.node));
+    for (const status::Participant& participant : status::list_participants(status)) {
+        if (node ? participant.node == node : participant.name.empty() || participant.name == name)
+            return fmt::format("node {} is still a member", status.names.name(participant.node));
     }
     return "";
 }

@@ -31,49 +31,52 @@ std::string format_node_list(const status::Status& status, const status::Nodes& 
     return text;
 }
 
-std::string format_snapshot_progress(const status::Member& member) {
-    std::string text = fmt::format("receiving a snapshot: {}", member.loading->bytes >> 20);
-    if (member.loading->estimated_bytes)
-        text += fmt::format(" of about {}", member.loading->estimated_bytes >> 20);
+std::string format_snapshot_progress(const status::Participant& participant) {
+    std::string text = fmt::format("receiving a snapshot: {}", participant.loading->bytes >> 20);
+    if (participant.loading->estimated_bytes)
+        text += fmt::format(" of about {}", participant.loading->estimated_bytes >> 20);
     text += " MiB";
-    if (member.bytes_per_second > 0u)
-        text += fmt::format(", {} MiB/s", *member.bytes_per_second >> 20);
-    if (member.seconds_left > 0u) text += fmt::format(", about {} s left", *member.seconds_left);
+    if (participant.bytes_per_second > 0u)
+        text += fmt::format(", {} MiB/s", *participant.bytes_per_second >> 20);
+    if (participant.seconds_left > 0u)
+        text += fmt::format(", about {} s left", *participant.seconds_left);
     return text;
 }
 
-std::string format_member_remark(const status::Status& status, const status::Member& member) {
+std::string format_participant_remark(const status::Status& status,
+                                      const status::Participant& participant) {
     using status::DiskState;
-    std::string remark = status.master && member.node == status.master ? "master" : "";
+    std::string remark = status.master && participant.node == status.master ? "master" : "";
     const auto add = [&remark](const std::string& item) { append_item(remark, ", ", item); };
-    if (member.node == status.node) add("this node");
-    if (!member.version.empty() && member.version != status.version)
-        add("assentd " + escape_text(member.version));
-    if (member.application_version)
-        add(fmt::format("application version {}", member.application_version));
-    if (member.disk == DiskState::nearly_full) add("disk nearly full");
-    if (member.disk == DiskState::slow)
-        add(fmt::format("disk slow ({} ms per sync)", member.sync_us / 1000));
-    if (member.loading)
-        add(format_snapshot_progress(member));
-    else if (member.seconds_left > 0u)
+    if (participant.node == status.node) add("this node");
+    if (!participant.version.empty() && participant.version != status.version)
+        add("assentd " + escape_text(participant.version));
+    if (participant.application_version)
+        add(fmt::format("application version {}", participant.application_version));
+    if (participant.disk == DiskState::nearly_full) add("disk nearly full");
+    if (participant.disk == DiskState::slow)
+        add(fmt::format("disk slow ({} ms per sync)", participant.sync_us / 1000));
+    if (participant.loading)
+        add(format_snapshot_progress(participant));
+    else if (participant.seconds_left > 0u)
         add(fmt::format("catching up: {} entries/s, about {} s left",
-                        format_cell(member.entries_per_second), *member.seconds_left));
+                        format_cell(participant.entries_per_second), *participant.seconds_left));
     return remark;
 }
 
 // Returns the tables of the voters and the observers.
-std::string format_member_tables(const status::Status& status) {
+std::string format_participant_tables(const status::Status& status) {
     std::string text;
     for (const bool is_voter : {true, false}) {
         std::vector<TableRow> rows{{"node", "id", "votes", "present", "durable", "accepted", "lag",
                                     "application", "ledger id", ""}};
-        for (const status::Member& member : is_voter ? status.voters : status.observers)
-            rows.push_back({status.names.name(member.node), format_cell(member.node),
-                            format_cell(member.votes), member.is_present ? "yes" : "no",
-                            format_cell(member.durable), format_cell(member.accepted),
-                            format_cell(member.lag), to_string(member.health),
-                            format_cell(member.ledger_id), format_member_remark(status, member)});
+        for (const status::Participant& participant : is_voter ? status.voters : status.observers)
+            rows.push_back({status.names.name(participant.node), format_cell(participant.node),
+                            format_cell(participant.votes), participant.is_present ? "yes" : "no",
+                            format_cell(participant.durable), format_cell(participant.accepted),
+                            format_cell(participant.lag), to_string(participant.health),
+                            format_cell(participant.ledger_id),
+                            format_participant_remark(status, participant)});
         if (rows.size() > 1)
             text += (is_voter ? "\nvoters:\n" : "\nobservers:\n") + format_table(rows);
     }
@@ -92,7 +95,7 @@ std::string format_latency(const std::optional<status::Percentiles>& percentiles
 // minute.
 std::string format_latency_section(const status::Status& status) {
     std::vector<TableRow> rows{{"node", "disk", "application", "ack to the master"}};
-    for (const status::Member& voter : status.voters) {
+    for (const status::Participant& voter : status.voters) {
         if (voter.disk_latency || voter.application_latency || voter.ack_latency)
             rows.push_back({status.names.name(voter.node), format_latency(voter.disk_latency),
                             format_latency(voter.application_latency),
@@ -224,8 +227,9 @@ std::string format_status(const status::Status& status, bool use_color) {
                         format_cell(status.group),
                         status.version.empty() ? "" : ", assentd " + escape_text(status.version));
     text += fmt::format("view:        {}{}, ring {}\n",
-                        status.view.members.empty() ? "no nodes" : "nodes ",
-                        status.names.join(status.view.members, " "), format_cell(status.view.ring));
+                        status.view.online_nodes.empty() ? "no nodes" : "nodes ",
+                        status.names.join(status.view.online_nodes, " "),
+                        format_cell(status.view.ring));
     const status::Status::Indexes& index = status.index;
     text += fmt::format(
         "indexes:     confirmed {}, applied {}, stored {}, durable {}, last {}, first {}\n",
@@ -243,7 +247,7 @@ std::string format_status(const status::Status& status, bool use_color) {
     const bool has_advice = !status.reason.empty() || !status.application.reason.empty();
     if (const std::string hint = format_group_hint(status.group); has_advice && !hint.empty())
         text += "note:        " + hint + "\n";
-    return text + format_member_tables(status) + format_latency_section(status) +
+    return text + format_participant_tables(status) + format_latency_section(status) +
            format_membership_changes(status);
 }
 

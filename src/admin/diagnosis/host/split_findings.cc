@@ -207,7 +207,7 @@ std::optional<GroupState> read_group_state(const status::Status& status,
     if (status.group.empty() || status.voters.empty()) return std::nullopt;
     GroupState group{status.group, configured, status.names};
     group.rules.voters.clear();
-    for (const status::Member& voter : status.voters)
+    for (const status::Participant& voter : status.voters)
         group.rules.voters[NodeId(voter.node)] = voter.votes;
     // Only the master reports the in-sync set. The set is empty until the arbiters' votes take
     // effect.

@@ -78,7 +78,7 @@ bool ArbiterClient::is_consistent_with_ledger(const InSyncSet& set) const {
 }
 
 bool ArbiterClient::is_vote_expected(const ArbiterRecord& record,
-                                     const std::vector<Member>& supporters) const {
+                                     const std::vector<VoterId>& supporters) const {
     const ArbiterVoteRequest request{next(election_.highest_known_epoch()), hard_state_.self(),
                                      supporters, log_.last().epoch, log_.last_index()};
     return would_grant_vote(record, request) && is_consistent_with_ledger(record.in_sync);
@@ -91,7 +91,7 @@ Reason ArbiterClient::describe_newest_set() const {
         if (session.record.in_sync.version() > newest.version()) newest = session.record.in_sync;
     }
     if (!newest.epoch) return {};
-    return {.code = ReasonCode::in_sync_nodes_missing, .nodes = node_ids_of(newest.members)};
+    return {.code = ReasonCode::in_sync_nodes_missing, .nodes = node_ids_of(newest.voter_ids)};
 }
 
 void ArbiterClient::set_configured(const event::ArbitersConfigured& configured) {
@@ -154,7 +154,7 @@ void ArbiterClient::refresh_records(int64_t max_age_us) {
     send_request(ArbiterQuery{}, [&](ArbiterId id) { return !has_recent_record(id, max_age_us); });
 }
 
-void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch last_epoch,
+void ArbiterClient::request_votes(const std::vector<VoterId>& electors, Epoch last_epoch,
                                   const std::map<ArbiterId, ArbiterRecord>& received_votes) {
     ASSENT_PRECONDITION(election_.role() != Role::follower);
     const Index last_index =
@@ -164,9 +164,9 @@ void ArbiterClient::request_votes(const std::vector<Member>& electors, Epoch las
                  [&received_votes](ArbiterId id) { return !received_votes.contains(id); });
 }
 
-bool ArbiterClient::poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter) {
+bool ArbiterClient::poll_bid(const std::vector<VoterId>& voter_ids, const ArbiterFilter& filter) {
     ASSENT_PRECONDITION(log_.has_arbiters());
-    const ArbiterBid bid{members};
+    const ArbiterBid bid{voter_ids};
     if (bids_.renew(bid, context_.now_us())) sessions_.forget_bids();
     send_request(bid, filter);
     const auto is_connected = [this](ArbiterId id) { return find_connected(id) != nullptr; };
@@ -206,9 +206,9 @@ void ArbiterClient::stop_bidding() {
     bids_.reset_delay();
 }
 
-bool ArbiterClient::poll_election_support(const std::vector<Member>& supporters, bool is_due) {
+bool ArbiterClient::poll_election_support(const std::vector<VoterId>& supporters, bool is_due) {
     constexpr int64_t kMaxRecordAgeUs = 1'000'000;
-    if (!log_.has_arbiters() || !can_reach_quorum(log_.config(), is_member_of(supporters)))
+    if (!log_.has_arbiters() || !can_reach_quorum(log_.config(), is_one_of(supporters)))
         return false;
     // Refresh the records well before they become too old to use. A bid refreshes them too.
     if (!is_due) refresh_records(kArbiterRetryUs);
@@ -370,8 +370,8 @@ void ArbiterClient::handle_vote_response(ArbiterId id, const event::ArbiterRespo
         update_.log(
             "arbiter {} denied its vote in epoch {}: it is at epoch {}, and its in-sync set is {}",
             response.address, hard_state_.ballot(), record.ballot,
-            record.in_sync.members.empty() ? "empty"
-                                           : describe(node_ids_of(record.in_sync.members)));
+            record.in_sync.voter_ids.empty() ? "empty"
+                                             : describe(node_ids_of(record.in_sync.voter_ids)));
         return;
     }
     update_.log_debug("arbiter {} voted for this node in epoch {}", response.address,

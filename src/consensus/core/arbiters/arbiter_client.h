@@ -60,8 +60,9 @@ class ArbiterClient {
     bool is_consistent_with_ledger(const InSyncSet& set) const;
     // Returns whether an arbiter with `record` would vote for this node in the next epoch, assuming
     // that `supporters` vote for it too.
-    bool is_vote_expected(const ArbiterRecord& record, const std::vector<Member>& supporters) const;
-    // Returns a reason that lists the members of the newest in-sync set reported by any arbiter.
+    bool is_vote_expected(const ArbiterRecord& record,
+                          const std::vector<VoterId>& supporters) const;
+    // Returns a reason that lists the voters of the newest in-sync set reported by any arbiter.
     // The reason is empty if there is no such set or too few arbiters are connected. Requires
     // log_.has_arbiters().
     Reason describe_newest_set() const;
@@ -81,10 +82,10 @@ class ArbiterClient {
     // `is_overdue` exempts the request from rule R21.
     void send_request(const ArbiterRequest& request, const ArbiterFilter& filter,
                       bool is_overdue = false);
-    // Bids for `members` at the arbiters that `filter` selects. Returns true once
+    // Bids for `voter_ids` at the arbiters that `filter` selects. Returns true once
     // a majority has approved the bid, which also proves that this node has received their messages
     // since it began to bid (rule R21). Call it repeatedly.
-    bool poll_bid(const std::vector<Member>& members, const ArbiterFilter& filter);
+    bool poll_bid(const std::vector<VoterId>& voter_ids, const ArbiterFilter& filter);
     // Has the packet loss measured if a node has just become silent, so that the result is known by
     // the time of a bid (rule R26).
     void maybe_measure_loss();
@@ -97,12 +98,12 @@ class ArbiterClient {
     // Requests a vote in the current epoch from each arbiter that is not in `received_votes`.
     // `electors` are the voters that have voted for this node, and `last_epoch` is the epoch of
     // this node's last entry when they did so.
-    void request_votes(const std::vector<Member>& electors, Epoch last_epoch,
+    void request_votes(const std::vector<VoterId>& electors, Epoch last_epoch,
                        const std::map<ArbiterId, ArbiterRecord>& received_votes);
     // Refreshes the arbiters' records, and returns whether recent records show that `supporters`
     // and the arbiters together would elect this node.
     // If the election `is_due`, the arbiters must also have approved a bid.
-    bool poll_election_support(const std::vector<Member>& supporters, bool is_due);
+    bool poll_election_support(const std::vector<VoterId>& supporters, bool is_due);
     // After a forced recovery, asks the arbiters to stop supporting the old cluster permanently.
     // Otherwise a single surviving node could use their votes to keep that cluster running
     // (rule R9).
@@ -149,7 +150,7 @@ class ArbiterClient {
     MasterState& master_state_;
     StaleFlags& stale_;
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     ArbiterSessions sessions_;
     BidTracker bids_;
     event::ArbitersConfigured configured_;

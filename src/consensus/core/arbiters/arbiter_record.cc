@@ -38,8 +38,8 @@ bool would_grant_vote(const ArbiterRecord& record, const ArbiterVoteRequest& req
     if (request.epoch > kAbandonedEpoch) return false;
     if (request.epoch == record.ballot && record.voted_for != request.candidate) return false;
     const InSyncSet& set = record.in_sync;
-    const auto is_in_sync = [&set](const Member& m) {
-        return std::find(set.members.begin(), set.members.end(), m) != set.members.end();
+    const auto is_in_sync = [&set](const VoterId& m) {
+        return std::find(set.voter_ids.begin(), set.voter_ids.end(), m) != set.voter_ids.end();
     };
     // A ledger that reaches the end of a closed epoch has every stored entry (rule R26).
     if (set.end && request.last_epoch == set.epoch && request.last_index >= set.end->last_index)

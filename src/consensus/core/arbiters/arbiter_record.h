@@ -41,7 +41,7 @@ struct InSyncSet {
     // The epoch of the master that created the set, or 0 if there is no set yet.
     Epoch epoch;
     uint64_t generation = 0;
-    std::vector<Member> members;  // sorted
+    std::vector<VoterId> voter_ids;  // sorted
     // The digest of that master's EPOCH entry, which distinguishes histories that reuse an epoch
     // (rule R16).
     uint64_t digest = 0;
@@ -61,14 +61,14 @@ constexpr Epoch kAbandonedEpoch{uint64_t(1) << 62};
 struct ArbiterRecord {
     Epoch ballot;
     // The candidate that received the arbiter's vote in epoch `ballot`.
-    Member voted_for;
+    VoterId voted_for;
     InSyncSet in_sync;
     // The last confirmed entry that the nodes have reported (rule R24). It can disqualify a node,
     // but never qualifies one, so it need not be durable before the arbiter responds.
     EntryId confirmed{};
     // Returns the lowest epoch in which the arbiter may vote. Epochs below that of the in-sync set
-    // are excluded, because a vote that a member cast before it joined the set proves nothing about
-    // the entries that it has now.
+    // are excluded, because a vote that an in-sync voter cast before it joined the set proves
+    // nothing about the entries that it has now.
     Epoch min_vote_epoch() const { return std::max(ballot, in_sync.epoch); }
     // Returns whether a forced recovery or a restore has replaced the cluster (rules R9 and R22).
     bool is_retired() const { return min_vote_epoch() >= kAbandonedEpoch; }
@@ -84,9 +84,9 @@ struct ArbiterQuery {
 // which in-sync set the arbiter recorded for an earlier master.
 struct ArbiterVoteRequest {
     Epoch epoch;
-    Member candidate;
+    VoterId candidate;
     // The voters that voted for the candidate, including the candidate itself.
-    std::vector<Member> voters;
+    std::vector<VoterId> voters;
     // The epoch of the candidate's last entry at the start of the election.
     Epoch last_epoch;
     // The index of that entry.
@@ -94,10 +94,10 @@ struct ArbiterVoteRequest {
     bool operator==(const ArbiterVoteRequest&) const = default;
 };
 
-// Asks whether `members` may continue without the other voters (rule R21). Like a query, a bid
+// Asks whether `voter_ids` may continue without the other voters (rule R21). Like a query, a bid
 // returns the record without changing it.
 struct ArbiterBid {
-    std::vector<Member> members;
+    std::vector<VoterId> voter_ids;
     bool operator==(const ArbiterBid&) const = default;
 };
 

@@ -37,7 +37,7 @@ InSyncTracker::InSyncTracker(const Components& components)
       progress_(components.progress), mastership_(components.mastership),
       arbiters_(components.arbiters) {}
 
-QuorumRule InSyncTracker::quorum() const { return {log_.config(), required_members_}; }
+QuorumRule InSyncTracker::quorum() const { return {log_.config(), required_voters_}; }
 
 int64_t InSyncTracker::next_deadline_us() const {
     return next_silence_us_ > context_.now_us() ? next_silence_us_ : kNever;
@@ -46,8 +46,8 @@ int64_t InSyncTracker::next_deadline_us() const {
 void InSyncTracker::review() {
     ASSENT_PRECONDITION(master_state_.is_master());
     if (!log_.has_arbiters()) {
-        required_members_.clear();
-        joining_members_.clear();
+        required_voters_.clear();
+        joining_voters_.clear();
         return;
     }
     // While this node is disconnected from corosync, it cannot propose anything and all other nodes
@@ -73,7 +73,7 @@ void InSyncTracker::review() {
     }
     const bool is_bidding = maybe_propose_set();
     if (!is_bidding) arbiters_.end_bid();
-    update_required_members();
+    update_required_voters();
     send_newest_set();
     // If the quorum has been silent, check whether the arbiters have elected another master. The
     // responses to a bid show that too.
@@ -82,7 +82,7 @@ void InSyncTracker::review() {
     // A minority that decides alone learns of a forced restore only from the arbiters (rule R22).
     constexpr int64_t kRetirementCheckUs = 1'000'000;
     const bool is_minority =
-        !required_members_.empty() && 2 * required_members_.size() <= log_.config().voters.size();
+        !required_voters_.empty() && 2 * required_voters_.size() <= log_.config().voters.size();
     if (!is_quorum_silent && !is_minority) return;
     arbiters_.send_request(ArbiterQuery{}, [&](ArbiterId id) {
         return !needs_newest_set(id) &&
@@ -102,52 +102,52 @@ bool InSyncTracker::can_propose_sets() const {
 
 bool InSyncTracker::maybe_propose_set() {
     ASSENT_PRECONDITION(log_.has_arbiters() && can_propose_sets());
-    // Propose one set at a time, and only while it can be recorded, because all members of an
+    // Propose one set at a time, and only while it can be recorded, because all voters of an
     // unrecorded set are required in addition to those of the current one.
     if (!proposed_sets_.empty() &&
         !(is_recorded(proposed_sets_.back()) && arbiters_.is_majority_connected())) {
-        joining_members_.clear();  // these nodes may have failed in the meantime
+        joining_voters_.clear();  // these nodes may have failed in the meantime
         maybe_withdraw_exclusion();
         return false;
     }
-    std::vector<Member> members = choose_members();
-    if (members.empty()) return false;
-    if (is_exclusion(members)) {
+    std::vector<VoterId> voter_ids = choose_voters();
+    if (voter_ids.empty()) return false;
+    if (is_exclusion(voter_ids)) {
         // An excluded node cannot take over, so this master must first ensure that the fault is not
         // its own, and that the other groups do not need that node (rule R21).
         const auto is_up_to_date = [this](ArbiterId id) { return !needs_newest_set(id); };
-        if (!arbiters_.poll_bid(members, is_up_to_date)) return true;
-        if (!joining_members_.empty()) return true;
+        if (!arbiters_.poll_bid(voter_ids, is_up_to_date)) return true;
+        if (!joining_voters_.empty()) return true;
     } else {
         arbiters_.stop_bidding();
     }
     const bool is_unchanged =
-        !proposed_sets_.empty() && members == proposed_sets_.back().set.members;
-    if (!is_unchanged && joining_members_.empty()) propose_set(std::move(members));
+        !proposed_sets_.empty() && voter_ids == proposed_sets_.back().set.voter_ids;
+    if (!is_unchanged && joining_voters_.empty()) propose_set(std::move(voter_ids));
     return false;
 }
 
 // A set can remain unrecorded for long, and must not exclude a node for a fault that has ended.
-// Replacing it requires no additional node, because the previous members are still required.
+// Replacing it requires no additional node, because the previous voters are still required.
 void InSyncTracker::maybe_withdraw_exclusion() {
     ASSENT_PRECONDITION(!proposed_sets_.empty());
     if (proposed_sets_.size() > 2 || is_recorded(proposed_sets_.back()) ||
         !arbiters_.is_majority_connected())
         return;
-    const std::vector<Member>& pending = proposed_sets_.back().set.members;
-    std::vector<Member> recovered = select_voters(log_.config(), [this](const Voter& voter) {
-        const bool was_member =
-            proposed_sets_.size() == 1 || is_member_of(proposed_sets_.front().set.members)(voter);
-        return was_member && !is_delaying_writes(voter) && is_caught_up(voter);
+    const std::vector<VoterId>& pending = proposed_sets_.back().set.voter_ids;
+    std::vector<VoterId> recovered = select_voters(log_.config(), [this](const Voter& voter) {
+        const bool was_included =
+            proposed_sets_.size() == 1 || is_one_of(proposed_sets_.front().set.voter_ids)(voter);
+        return was_included && !is_delaying_writes(voter) && is_caught_up(voter);
     });
     if (recovered != pending && std::ranges::includes(recovered, pending))
         propose_set(std::move(recovered));
 }
 
-bool InSyncTracker::is_exclusion(const std::vector<Member>& members) const {
+bool InSyncTracker::is_exclusion(const std::vector<VoterId>& voter_ids) const {
     return !holds_for_all_voters(log_.config(), [&](const Voter& voter) {
-        return is_member_of(members)(voter) ||
-               (!proposed_sets_.empty() && !is_member_of(proposed_sets_.back().set.members)(voter));
+        return is_one_of(voter_ids)(voter) ||
+               (!proposed_sets_.empty() && !is_one_of(proposed_sets_.back().set.voter_ids)(voter));
     });
 }
 
@@ -169,58 +169,58 @@ void InSyncTracker::send_newest_set() {
     arbiters_.send_request(newest.set, needs_set, is_overdue);
 }
 
-void InSyncTracker::propose_set(std::vector<Member> members) {
-    ASSENT_PRECONDITION(!members.empty());
-    update_.log_debug("proposing the in-sync set: {}", describe(node_ids_of(members)));
+void InSyncTracker::propose_set(std::vector<VoterId> voter_ids) {
+    ASSENT_PRECONDITION(!voter_ids.empty());
+    update_.log_debug("proposing the in-sync set: {}", describe(node_ids_of(voter_ids)));
     const uint64_t generation =
         proposed_sets_.empty() ? 1 : proposed_sets_.back().set.generation + 1;
     const uint64_t epoch_digest = log_.position_at(master_state_.epoch_entry_index()).digest;
-    proposed_sets_.push_back({{hard_state_.ballot(), generation, std::move(members), epoch_digest},
-                              {},
-                              context_.now_us()});
+    proposed_sets_.push_back(
+        {{hard_state_.ballot(), generation, std::move(voter_ids), epoch_digest},
+         {},
+         context_.now_us()});
 }
 
-std::vector<Member> InSyncTracker::choose_members() {
+std::vector<VoterId> InSyncTracker::choose_voters() {
     const Config& config = log_.config();
-    const std::vector<Member> current =
-        proposed_sets_.empty() ? std::vector<Member>() : proposed_sets_.back().set.members;
-    std::set<Member> chosen;
-    std::set<Member> catching_up;
+    const std::vector<VoterId> current =
+        proposed_sets_.empty() ? std::vector<VoterId>() : proposed_sets_.back().set.voter_ids;
+    std::set<VoterId> chosen;
+    std::set<VoterId> catching_up;
     for (const auto* voters : {&config.voters, &config.outgoing}) {
         for (const Voter& voter : *voters) {
-            // Before the first set of an epoch, every voter is treated as a member.
-            const bool is_member = current.empty() || is_member_of(current)(voter);
+            // Before the first set of an epoch, every voter is treated as in sync.
+            const bool is_included = current.empty() || is_one_of(current)(voter);
             if (is_delaying_writes(voter)) {
-                if (is_member || is_member_of(joining_members_)(voter))
-                    record_exclusion(voter.node);
-            } else if (is_member || should_admit(voter)) {
+                if (is_included || is_one_of(joining_voters_)(voter)) record_exclusion(voter.node);
+            } else if (is_included || should_admit(voter)) {
                 chosen.insert({voter.node, voter.ledger});
                 if (!is_caught_up(voter)) catching_up.insert({voter.node, voter.ledger});
             }
         }
     }
-    std::vector<Member> members(chosen.begin(), chosen.end());
+    std::vector<VoterId> voter_ids(chosen.begin(), chosen.end());
 
     // Under a steady stream of writes, a node that is slightly behind would never be fully caught
     // up. If the set is to change, decisions therefore wait for such nodes until the next review.
-    joining_members_.clear();
+    joining_voters_.clear();
     if (!catching_up.empty()) {
-        if (members != current) joining_members_.assign(catching_up.begin(), catching_up.end());
-        return is_large_enough(members) ? members : std::vector<Member>();
+        if (voter_ids != current) joining_voters_.assign(catching_up.begin(), catching_up.end());
+        return is_large_enough(voter_ids) ? voter_ids : std::vector<VoterId>();
     }
-    if (!members.empty() && is_large_enough(members)) return members;
+    if (!voter_ids.empty() && is_large_enough(voter_ids)) return voter_ids;
 
     // Too few voters respond quickly, so also include the slow ones that have caught up.
-    members = select_voters(config, [&](const Voter& voter) {
+    voter_ids = select_voters(config, [&](const Voter& voter) {
         return chosen.contains({voter.node, voter.ledger}) ||
                (is_alive(voter) && is_caught_up(voter));
     });
-    return is_large_enough(members) ? members : std::vector<Member>();
+    return is_large_enough(voter_ids) ? voter_ids : std::vector<VoterId>();
 }
 
-// The arbiters elect any candidate for which a member has voted, so a member's ledger must contain
-// everything that has been stored, and its application must have accepted everything that has been
-// confirmed (rule R14).
+// The arbiters elect any candidate for which an in-sync voter has voted, so such a voter's
+// ledger must contain everything that has been stored, and its application must have accepted
+// everything that has been confirmed (rule R14).
 bool InSyncTracker::is_caught_up(const Voter& voter) const {
     const FollowerProgress* follower = progress_.find(voter);
     if (!follower) return false;
@@ -266,7 +266,7 @@ bool InSyncTracker::is_delaying_writes(const Voter& voter) const {
         // The voter has not responded in this epoch. Wait for it briefly, but only if it took part
         // in the election.
         const bool was_active =
-            election_.find_report(voter.node) || is_member_of(master_state_.electors())(voter);
+            election_.find_report(voter.node) || is_one_of(master_state_.electors())(voter);
         return !peers_.is_present(voter) || !was_active ||
                master_state_.tenure_us() >= max_delay_us;
     }
@@ -287,8 +287,8 @@ bool InSyncTracker::should_admit(const Voter& voter) const {
     return context_.elapsed_us(timing->second.excluded_at_us) >= timing->second.backoff_us;
 }
 
-bool InSyncTracker::is_large_enough(const std::vector<Member>& members) const {
-    const QuorumRule candidate{log_.config(), members};
+bool InSyncTracker::is_large_enough(const std::vector<VoterId>& voter_ids) const {
+    const QuorumRule candidate{log_.config(), voter_ids};
     return holds_for_all_voter_sets(log_.config(), [&candidate](const VoterSet& voter_set) {
         return !voter_set.arbitration || candidate.can_use_in_sync_set(voter_set);
     });
@@ -330,24 +330,24 @@ bool InSyncTracker::is_recorded(const ProposedSet& proposed) const {
     });
 }
 
-void InSyncTracker::update_required_members() {
+void InSyncTracker::update_required_voters() {
     while (proposed_sets_.size() > 1 && is_recorded(proposed_sets_.back()))
         proposed_sets_.pop_front();
     // Until a new set is acknowledged, an arbiter may hold either the old or the new set, and the
-    // vote of any member is enough for it to elect a candidate. The members of both sets are
+    // vote of any in-sync voter is enough for it to elect a candidate. The voters of both sets are
     // therefore required. Until the first set of the epoch is acknowledged, the arbiters may hold
     // an unknown set, so only majorities count (rule R14).
-    std::set<Member> required;
+    std::set<VoterId> required;
     if (!proposed_sets_.empty() && is_recorded(proposed_sets_.front())) {
         for (const ProposedSet& proposed : proposed_sets_) {
-            required.insert(proposed.set.members.begin(), proposed.set.members.end());
+            required.insert(proposed.set.voter_ids.begin(), proposed.set.voter_ids.end());
         }
     }
-    required_members_.assign(required.begin(), required.end());
+    required_voters_.assign(required.begin(), required.end());
 }
 
 void InSyncTracker::handle_config_changed() {
-    update_required_members();
+    update_required_voters();
     schedule_review();
 }
 
@@ -366,7 +366,7 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
                 response.address);
         }
     }
-    update_required_members();
+    update_required_voters();
 
     if (!response.granted || response.record.is_retired()) {
         // The arbiters may have voted in a higher epoch, or hold a newer set that this node
@@ -391,9 +391,9 @@ void InSyncTracker::handle_arbiter_response(ArbiterId id, const ArbiterRequest& 
         proposed.recorded_by.insert(id);
         if (!was_recorded && is_recorded(proposed))
             update_.log("arbiters recorded the in-sync set: {}",
-                        describe(node_ids_of(acknowledged->members)));
+                        describe(node_ids_of(acknowledged->voter_ids)));
     }
-    update_required_members();
+    update_required_voters();
 }
 
 bool InSyncTracker::does_arbiter_accept_sets(ArbiterId id) const {
@@ -405,22 +405,22 @@ bool InSyncTracker::does_arbiter_accept_sets(ArbiterId id) const {
     return recorded == newest || recorded.version() < newest.version();
 }
 
-bool InSyncTracker::has_other_member_in_view() const {
-    const auto is_other_in_view = [this](const Member& member) {
-        return member != hard_state_.self() && view_.contains(member.node);
+bool InSyncTracker::has_other_voter_in_view() const {
+    const auto is_other_in_view = [this](const VoterId& voter_id) {
+        return voter_id != hard_state_.self() && view_.contains(voter_id.node);
     };
     return std::all_of(proposed_sets_.begin(), proposed_sets_.end(),
                        [&](const ProposedSet& proposed) {
-                           return std::any_of(proposed.set.members.begin(),
-                                              proposed.set.members.end(), is_other_in_view);
+                           return std::any_of(proposed.set.voter_ids.begin(),
+                                              proposed.set.voter_ids.end(), is_other_in_view);
                        });
 }
 
 void InSyncTracker::end_mastership() {
     arbiters_.end_bid();
     proposed_sets_.clear();
-    required_members_.clear();
-    joining_members_.clear();
+    required_voters_.clear();
+    joining_voters_.clear();
     timings_.clear();
     last_review_us_ = next_review_us_ = next_silence_us_ = 0;
 }

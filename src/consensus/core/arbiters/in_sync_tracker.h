@@ -1,10 +1,10 @@
 // Maintains the in-sync set on the master of a group with arbiters (rule R14).
 //
 // The in-sync set consists of voters that have every confirmed entry. Once the arbiters have
-// recorded it, its members together form a quorum even if they are not a majority. That is safe
-// because the arbiters then vote only for a candidate that has the vote of a member or a ledger
-// from a later epoch (rule R13). A member that delays writes for half the master timeout is
-// removed.
+// recorded it, its voters together form a quorum even if they are not a majority. That is safe
+// because the arbiters then vote only for a candidate that has the vote of an in-sync voter or a
+// ledger from a later epoch (rule R13). An in-sync voter that delays writes for half the master
+// timeout is removed.
 //
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once
@@ -34,27 +34,27 @@ class InSyncTracker {
 
     explicit InSyncTracker(const Components& components);
 
-    // Returns the rule for decisions: a majority of the voters, or all of required_members(). The
+    // Returns the rule for decisions: a majority of the voters, or all of required_voters(). The
     // result is valid until the configuration or the set changes.
     QuorumRule quorum() const;
     // Returns the nodes that together form a quorum, sorted. The list is empty if no in-sync set is
     // in effect.
-    const std::vector<Member>& required_members() const { return required_members_; }
+    const std::vector<VoterId>& required_voters() const { return required_voters_; }
     // Returns the nodes that are about to join the in-sync set. All decisions wait for these nodes
     // so that they can catch up.
-    const std::vector<Member>& joining_members() const { return joining_members_; }
+    const std::vector<VoterId>& joining_voters() const { return joining_voters_; }
     // Returns the last set that the arbiters have recorded, followed by any newer set that is still
     // pending. Until the first set of the epoch is recorded, the result contains only that first
     // set.
     const std::deque<ProposedSet>& proposed_sets() const { return proposed_sets_; }
-    // Returns whether each proposed set has a member in the view other than this node, so that the
-    // arbiters could elect a successor without this node's vote.
-    bool has_other_member_in_view() const;
+    // Returns whether each proposed set has an in-sync voter in the view other than this node, so
+    // that the arbiters could elect a successor without this node's vote.
+    bool has_other_voter_in_view() const;
     // Returns when a follower will count as silent unless it responds, or kNever. The master must
     // call review() at that time, because after a cut link, the follower bids only 100 ms later.
     int64_t next_deadline_us() const;
 
-    // Reviews the membership of the set, and sends a changed set to the arbiters. Call only on the
+    // Reviews the set, and sends a changed set to the arbiters. Call only on the
     // master. The review runs four times per heartbeat interval at most, and at next_deadline_us().
     void review();
     // Makes the next call of review() run regardless of the interval.
@@ -87,13 +87,13 @@ class InSyncTracker {
     // Returns whether the arbiter `id` has yet to record the newest set, or waits for that set
     // after a start (rule R23). Any other request to such an arbiter would displace the set.
     bool needs_newest_set(ArbiterId id) const;
-    // Returns whether `members` omits a voter that the newest set contains. Before the first set of
-    // an epoch, every voter is treated as a member.
-    bool is_exclusion(const std::vector<Member>& members) const;
+    // Returns whether `voter_ids` omits a voter that the newest set contains. Before the first set
+    // of an epoch, every voter is treated as in sync.
+    bool is_exclusion(const std::vector<VoterId>& voter_ids) const;
     // Returns whether this master may replace the set that the arbiters recorded for its
     // predecessor.
     bool can_propose_sets() const;
-    // Returns whether `voter` has stored and accepted all entries that a member must have.
+    // Returns whether `voter` has stored and accepted all entries that an in-sync voter must have.
     bool is_caught_up(const Voter& voter) const;
     // Returns whether `voter` is responding and does not need a snapshot. The speed of its
     // application is not considered.
@@ -102,10 +102,11 @@ class InSyncTracker {
     int64_t find_next_silence_us() const;
     // Returns whether `voter` is silent or has delayed a write for half the master timeout.
     bool is_delaying_writes(const Voter& voter) const;
-    // Returns whether `voter`, which is not a member yet, responds quickly enough to join the set.
+    // Returns whether `voter`, which is not in the set yet, responds quickly enough to join the
+    // set.
     bool should_admit(const Voter& voter) const;
-    // Returns whether `members` and the arbiters together have a majority of the votes.
-    bool is_large_enough(const std::vector<Member>& members) const;
+    // Returns whether `voter_ids` and the arbiters together have a majority of the votes.
+    bool is_large_enough(const std::vector<VoterId>& voter_ids) const;
     // Returns whether the arbiter `id`, judging by its record, still accepts sets from this master.
     bool does_arbiter_accept_sets(ArbiterId id) const;
 
@@ -113,20 +114,20 @@ class InSyncTracker {
     void update_targets();
     // Records the exclusion of `node`, and lengthens its backoff if it was excluded recently.
     void record_exclusion(NodeId node);
-    // Returns the members of the next set, or none if no set can be proposed now. Also records
-    // exclusions and updates `joining_members_`, which must catch up before the set is proposed.
-    std::vector<Member> choose_members();
-    // Adds a new set to `proposed_sets_` if the membership should change. Returns true if that set
+    // Returns the voters of the next set, or none if no set can be proposed now. Also records
+    // exclusions and updates `joining_voters_`, which must catch up before the set is proposed.
+    std::vector<VoterId> choose_voters();
+    // Adds a new set to `proposed_sets_` if the voters should change. Returns true if that set
     // has to wait for the arbiters to approve a bid.
     bool maybe_propose_set();
-    // Restores the previous members if a pending set excludes nodes that have since recovered.
+    // Restores the previous voters if a pending set excludes nodes that have since recovered.
     void maybe_withdraw_exclusion();
-    // Adds a set with these members to `proposed_sets_`.
-    void propose_set(std::vector<Member> members);
+    // Adds a set with these voters to `proposed_sets_`.
+    void propose_set(std::vector<VoterId> voter_ids);
     // Sends the newest set to the arbiters that have not recorded it.
     void send_newest_set();
-    // Discards superseded sets and recomputes `required_members_`.
-    void update_required_members();
+    // Discards superseded sets and recomputes `required_voters_`.
+    void update_required_voters();
 
     // Components that this class reads but does not modify.
     const Options& options_;
@@ -148,10 +149,10 @@ class InSyncTracker {
     Mastership& mastership_;
     ArbiterClient& arbiters_;
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     std::deque<ProposedSet> proposed_sets_;
-    std::vector<Member> required_members_;
-    std::vector<Member> joining_members_;
+    std::vector<VoterId> required_voters_;
+    std::vector<VoterId> joining_voters_;
     // The timing data of each node in this epoch.
     std::map<NodeId, NodeTiming> timings_;
     // When the last review ran, and when the next one is due.

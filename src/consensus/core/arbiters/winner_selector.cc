@@ -18,7 +18,8 @@ bool can_serve_group(NodeId node, const GroupReadiness& group, const ArbiterReco
     // An arbiter without a set votes for any candidate (rule R13).
     if (!record || !record->in_sync.epoch) return true;
     const InSyncSet& set = record->in_sync;
-    return std::binary_search(set.members.begin(), set.members.end(), Member{node, group.ledger});
+    return std::binary_search(set.voter_ids.begin(), set.voter_ids.end(),
+                              VoterId{node, group.ledger});
 }
 
 }  // namespace
@@ -35,11 +36,11 @@ bool WinnerSelector::admit_request(const ClusterId& group, const ArbiterRequest&
     if (!bid && (!set || set->epoch == kAbandonedEpoch)) return true;
     if (bid && is_awaiting_reports(find_record(group), now_us)) return false;
 
-    const std::vector<Member>& members = bid ? bid->members : set->members;
+    const std::vector<VoterId>& voter_ids = bid ? bid->voter_ids : set->voter_ids;
     std::vector<NodeId> kept;
     std::vector<NodeId> excluded;
     for (const NodeId node : find_best_nodes(group, find_record, now_us))
-        (core::find_by_node(members, node) ? kept : excluded).push_back(node);
+        (core::find_by_node(voter_ids, node) ? kept : excluded).push_back(node);
     if (kept.empty()) return excluded.empty();
     return !bid || admit_bid(group, kept, excluded, now_us);
 }
@@ -84,11 +85,11 @@ bool WinnerSelector::is_awaiting_reports(const ArbiterRecord* record, int64_t no
     const auto has_several_groups = [](const auto& node_and_report) {
         return node_and_report.second.groups.size() > 1;
     };
-    const auto has_reported = [this](const Member& member) {
-        return reports_.contains(member.node);
+    const auto has_reported = [this](const VoterId& voter_id) {
+        return reports_.contains(voter_id.node);
     };
     return std::ranges::any_of(reports_, has_several_groups) &&
-           !std::ranges::all_of(record->in_sync.members, has_reported);
+           !std::ranges::all_of(record->in_sync.voter_ids, has_reported);
 }
 
 bool WinnerSelector::is_preferred_by_other_group(const std::vector<NodeId>& nodes,

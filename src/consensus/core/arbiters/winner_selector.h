@@ -52,7 +52,7 @@ class WinnerSelector {
                                         int64_t now_us) const;
     // Removes the nodes that lose clearly more packets than another one of `nodes` (rule R26).
     void remove_lossy_nodes(std::vector<NodeId>& nodes) const;
-    // Returns whether a member of the group's set may not have had the time to report yet.
+    // Returns whether a voter of the group's set may not have had the time to report yet.
     bool is_awaiting_reports(const ArbiterRecord* record, int64_t now_us) const;
     // Returns whether a group other than `group` prefers one of `nodes`, which must have reported.
     bool is_preferred_by_other_group(const std::vector<NodeId>& nodes,

@@ -73,7 +73,7 @@ void Departure::advance() {
 void Departure::close_epoch() {
     ASSENT_PRECONDITION(master_state_.is_master() && log_.has_arbiters());
     // A master that has sent no set has decided only with majorities, so the arbiters' record is
-    // still valid. Otherwise the members stay the same, because they are the evidence of which
+    // still valid. Otherwise the voters stay the same, because they are the evidence of which
     // applications have accepted the confirmed writes (rule R7).
     if (!in_sync_.proposed_sets().empty()) {
         closing_set_ = in_sync_.proposed_sets().back().set;

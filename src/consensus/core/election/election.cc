@@ -193,10 +193,11 @@ const Election::Report* Election::find_report(NodeId node) const {
     return found == reports_.end() ? nullptr : &found->second;
 }
 
-bool Election::has_reports_from_all_members() const {
-    return std::all_of(view_.members().begin(), view_.members().end(), [this](NodeId node) {
-        return node == options_.node || reports_.contains(node);
-    });
+bool Election::has_reports_from_all_online_nodes() const {
+    return std::all_of(view_.online_nodes().begin(), view_.online_nodes().end(),
+                       [this](NodeId node) {
+                           return node == options_.node || reports_.contains(node);
+                       });
 }
 
 void Election::record_report(const Header& header, const Status& status) {
@@ -225,7 +226,7 @@ void Election::restart_round() {
 }
 
 void Election::yield_to_higher_ballot(const Header& header, const Status& status) {
-    if (status.ballot <= hard_state_.ballot() || !view_.is_group_member(header)) return;
+    if (status.ballot <= hard_state_.ballot() || !view_.is_online_peer(header)) return;
     if (master_state_.is_master()) {
         // The sender ignores all messages from this epoch (rule R1), so it can rejoin only in a
         // higher epoch. Stepping down clears the reports, so the sender's report is recorded again;
@@ -286,7 +287,7 @@ void Election::schedule_election() {
         arbiters_.stop_bidding();
     } else {
         if (!minority_since_us_) minority_since_us_ = context_.now_us();
-        const std::vector<Member> supporters = select_voters(config, is_supporter);
+        const std::vector<VoterId> supporters = select_voters(config, is_supporter);
         earliest_us = std::max(earliest_us, arbiter_election_time_us(supporters));
         if (voter_health_.is_alone_without_snapshot(supporters) ||
             !arbiters_.poll_election_support(supporters, earliest_us <= context_.now_us())) {
@@ -378,11 +379,11 @@ size_t Election::compute_rank() const {
 
 // In a partition, both sides may reach the arbiters, and the side that asks first wins. The delays
 // favor the larger side and the side with the preferred node (rule R12).
-int64_t Election::arbiter_election_time_us(const std::vector<Member>& supporters) const {
+int64_t Election::arbiter_election_time_us(const std::vector<VoterId>& supporters) const {
     constexpr int64_t kReportWaitUs = 100'000;
     const bool has_half_of_votes =
         holds_for_all_voter_sets(log_.config(), [&](const VoterSet& voter_set) {
-            return 2 * voter_set.count_votes(is_member_of(supporters)) >=
+            return 2 * voter_set.count_votes(is_one_of(supporters)) >=
                    voter_set.count_votes([](const Voter&) { return true; });
         });
     const auto& statuses = peers_.latest_statuses();
@@ -393,7 +394,7 @@ int64_t Election::arbiter_election_time_us(const std::vector<Member>& supporters
         });
     int64_t time_us = minority_since_us_;
     if (!has_half_of_votes) time_us += options_.master_timeout_us;
-    if (!has_reports_from_all_members()) time_us += kReportWaitUs;
+    if (!has_reports_from_all_online_nodes()) time_us += kReportWaitUs;
     if (is_preferred_node_missing) time_us += options_.master_timeout_us / 2;
     return time_us;
 }
@@ -537,7 +538,7 @@ void Election::handle_refusal(const Header& header, const Vote& vote) {
     ASSENT_PRECONDITION(campaign_ && vote.epoch == hard_state_.ballot());
     update_.log("node {} denied its vote: it is at epoch {}, and its last entry is {}", header.from,
                 vote.ballot, vote.last);
-    if (!view_.is_group_member(header)) return;
+    if (!view_.is_online_peer(header)) return;
     Report& report = update_report(header, vote.ballot, vote.last);
     report.status.rolled_back = vote.rolled_back;
     campaign_->tally.add_refusal({header.from, header.ledger});
@@ -664,7 +665,7 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
         update_.log(
             "vote for node {} denied: its last entry {} is older than the local last entry {}",
             candidate, request.last, log_.last());
-        if (campaign_ && view_.is_group_member(header)) {
+        if (campaign_ && view_.is_online_peer(header)) {
             // The other candidate has a higher epoch, so this node must campaign again in an even
             // higher one.
             update_report(header, request.epoch, request.last);

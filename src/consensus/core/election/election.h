@@ -43,7 +43,7 @@ class Election {
     // Returns the report of `node`, or null if it has sent none in the current round.
     const Report* find_report(NodeId node) const;
     // Returns whether every other node in the view has sent a report in the current round.
-    bool has_reports_from_all_members() const;
+    bool has_reports_from_all_online_nodes() const;
     // Returns the highest epoch that this node, a reporting node or an arbiter has entered.
     Epoch highest_known_epoch() const;
     // Returns an estimate of how long it takes to obtain a vote, based on this node's disk. The
@@ -61,7 +61,7 @@ class Election {
     void expire_reports(int64_t max_age_us);
     // Discards all reports.
     void clear_reports() { reports_.clear(); }
-    // Steps down or abandons the campaign if `status` shows that a member has a higher ballot.
+    // Steps down or abandons the campaign if `status` shows that a peer has a higher ballot.
     void yield_to_higher_ballot(const Header& header, const Status& status);
 
     // Decides whether this node starts an election now, later or not at all. Call it whenever one
@@ -119,7 +119,7 @@ class Election {
   private:
     // The state of this node's attempt to become master of the ballot's epoch.
     struct Campaign {
-        explicit Campaign(const Member& candidate) : tally(candidate) {}
+        explicit Campaign(const VoterId& candidate) : tally(candidate) {}
 
         VoteTally tally;
         // When the campaign is abandoned.
@@ -164,7 +164,7 @@ class Election {
     // Returns how many nodes should start an election before this node does.
     size_t compute_rank() const;
     // Returns the earliest time at which to campaign with only `supporters` and the arbiters.
-    int64_t arbiter_election_time_us(const std::vector<Member>& supporters) const;
+    int64_t arbiter_election_time_us(const std::vector<VoterId>& supporters) const;
 
     // Enters a new epoch as a candidate, and votes for this node.
     void start_election(bool is_handover, const LogText& cause);

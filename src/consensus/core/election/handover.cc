@@ -221,7 +221,7 @@ void Handover::maybe_hand_over_for_local_problem() {
     if (!successor) return;
     // With a stalled disk this node cannot vote, so hand over only if a successor can be elected
     // without it.
-    if (is_disk_stalled && !in_sync_.has_other_member_in_view()) return;
+    if (is_disk_stalled && !in_sync_.has_other_voter_in_view()) return;
     const FollowerProgress& follower = *progress_.find_node(successor);
     const Status& status = *peers_.latest_status(successor);
 

@@ -49,7 +49,7 @@ DecidedIndexes MasterState::announced_indexes() const {
 
 void MasterState::record_master_contact() { last_master_contact_us_ = context_.now_us(); }
 
-void MasterState::begin_mastership(std::vector<Member> electors,
+void MasterState::begin_mastership(std::vector<VoterId> electors,
                                    std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
     ASSENT_PRECONDITION(!is_master_ && master_ == options_.node);
     is_master_ = true;

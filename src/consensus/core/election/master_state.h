@@ -44,7 +44,7 @@ class MasterState {
     // Returns how long this node has been master.
     int64_t tenure_us() const;
     // Returns the voters that elected this master, sorted.
-    const std::vector<Member>& electors() const { return electors_; }
+    const std::vector<VoterId>& electors() const { return electors_; }
     // Returns the configuration under which this master was elected.
     const Config& election_config() const { return election_config_; }
     // Returns the record that each arbiter returned when it voted for this master (rule R13).
@@ -58,7 +58,7 @@ class MasterState {
     // Records that a message from the master has just arrived.
     void record_master_contact();
     // Records that this node has become master. Its EPOCH entry must be the next entry.
-    void begin_mastership(std::vector<Member> electors,
+    void begin_mastership(std::vector<VoterId> electors,
                           std::map<ArbiterId, ArbiterRecord> arbiter_votes);
     void end_mastership() { is_master_ = false; }
     // Records an arbiter's vote that arrived after the election.
@@ -75,12 +75,12 @@ class MasterState {
     const OutcomeTracker& outcomes_;
     const ClusterView& view_;
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     NodeId master_;
     int64_t last_master_contact_us_ = 0;
     bool is_master_ = false;
     Index epoch_entry_index_;
-    std::vector<Member> electors_;
+    std::vector<VoterId> electors_;
     Config election_config_;
     std::map<ArbiterId, ArbiterRecord> arbiter_votes_;
     std::set<ArbiterId> unverified_votes_;

@@ -41,7 +41,7 @@ Mastership::Mastership(const Components& components)
       in_sync_(components.in_sync), master_state_(components.master_state),
       storage_(components.storage) {}
 
-void Mastership::begin(std::vector<Member> electors,
+void Mastership::begin(std::vector<VoterId> electors,
                        std::map<ArbiterId, ArbiterRecord> arbiter_votes) {
     ASSENT_PRECONDITION(hard_state_.voted_for() == options_.node && hard_state_.is_durable());
     update_.log("became master of epoch {} at {}", hard_state_.ballot(), log_.last());

@@ -20,7 +20,7 @@ class Mastership {
     explicit Mastership(const Components& components);
 
     // Makes this node master, proposes the EPOCH entry, and sends the first heartbeat.
-    void begin(std::vector<Member> electors, std::map<ArbiterId, ArbiterRecord> arbiter_votes);
+    void begin(std::vector<VoterId> electors, std::map<ArbiterId, ArbiterRecord> arbiter_votes);
     // Ends the mastership without notifying other nodes, and logs `cause`. Queued writes and reads
     // are refused. Clients whose writes were already proposed continue to wait for the outcome,
     // which the next master decides.

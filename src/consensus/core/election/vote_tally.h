@@ -16,12 +16,12 @@ class VoteTally {
   public:
     // `candidate` is this node. Its own vote always counts, so the caller must not act on the
     // result until that vote is durable.
-    explicit VoteTally(const Member& candidate) : votes_{candidate} {}
+    explicit VoteTally(const VoterId& candidate) : votes_{candidate} {}
 
-    // Records a vote from `member`.
-    void add_vote(const Member& member) { votes_.insert(member); }
-    // Records that `member` has refused to vote for the candidate.
-    void add_refusal(const Member& member) { refusals_.insert(member); }
+    // Records a vote from `voter_id`.
+    void add_vote(const VoterId& voter_id) { votes_.insert(voter_id); }
+    // Records that `voter_id` has refused to vote for the candidate.
+    void add_refusal(const VoterId& voter_id) { refusals_.insert(voter_id); }
     // Records a vote from the arbiter `id`, with the record that the arbiter returned.
     void add_arbiter_vote(ArbiterId id, const ArbiterRecord& record) {
         arbiter_votes_[id] = record;
@@ -53,9 +53,9 @@ class VoteTally {
 
   private:
     // The nodes that have voted for the candidate, including the candidate.
-    std::set<Member> votes_;
+    std::set<VoterId> votes_;
     // The nodes that have refused to vote for the candidate.
-    std::set<Member> refusals_;
+    std::set<VoterId> refusals_;
     // See arbiter_votes().
     std::map<ArbiterId, ArbiterRecord> arbiter_votes_;
 };

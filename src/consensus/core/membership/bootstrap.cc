@@ -76,7 +76,7 @@ bool Bootstrap::are_all_nodes_ready() const {
         std::all_of(nodelist.begin(), nodelist.end(), [this](const ListedNode& listed) {
             return find_problem(listed.node) == ProblemKind::none;
         });
-    return all_ready && election_.has_reports_from_all_members() && !find_initialized_node();
+    return all_ready && election_.has_reports_from_all_online_nodes() && !find_initialized_node();
 }
 
 bool Bootstrap::can_bootstrap() const {
@@ -96,7 +96,7 @@ ProblemKind Bootstrap::find_problem(NodeId node) const {
 }
 
 NodeId Bootstrap::find_initialized_node() const {
-    for (NodeId node : view_.members()) {
+    for (NodeId node : view_.online_nodes()) {
         const Election::Report* report = election_.find_report(node);
         if (report && is_initialized(*report)) return node;
     }
@@ -342,7 +342,7 @@ void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
 
 Reason Bootstrap::explain_recovery_refusal() const {
     if (!hard_state_.cluster() || !log_.config_index()) return {ReasonCode::no_ledger};
-    if (view_.members().empty()) return {ReasonCode::no_view};
+    if (view_.online_nodes().empty()) return {ReasonCode::no_view};
     if (voter_health_.is_master_blocked_by_other_history()) return find_surviving_voter();
     const bool has_master = master_state_.has_live_master();
     if (!has_master) {
@@ -354,7 +354,7 @@ Reason Bootstrap::explain_recovery_refusal() const {
         const bool waits_forever =
             trust_.startup_wait_us() == kNever && availability_.explain_startup_wait();
         // A node that lacks confirmed entries cannot win, but still refuses older ledgers.
-        const bool is_obstructed = std::ranges::any_of(view_.members(), [this](NodeId node) {
+        const bool is_obstructed = std::ranges::any_of(view_.online_nodes(), [this](NodeId node) {
             const Status* status = peers_.latest_status(node);
             return status && status->last > log_.last() && lacks_local_writes(*status);
         });

@@ -30,7 +30,7 @@ bool ClusterView::has_quorum() const {
     return is_restored && 2 * log_.config().voters.size() <= nodelist_.size();
 }
 
-bool ClusterView::is_group_member(const Header& header) const {
+bool ClusterView::is_online_peer(const Header& header) const {
     return find_voter(log_.config(), header.from, header.ledger) ||
            find_by_node(nodelist_, header.from);
 }
@@ -41,16 +41,16 @@ void ClusterView::set_view(const event::View& view) {
     if (ring_ != view.ring) ring_change_times_us_.push_back(context_.now_us());
     if (ring_change_times_us_.size() > kMaxRememberedRingChanges) ring_change_times_us_.pop_front();
     ring_ = view.ring;
-    members_ = view.members;
+    online_nodes_ = view.online_nodes;
     ring_nodes_ = view.ring_nodes;
     update_.log_debug("view {}.{}: members {}", ring_.representative.value, ring_.sequence,
-                      join_node_names(members_, " "));
+                      join_node_names(online_nodes_, " "));
     stale_.invalidate_availability();
 }
 
-void ClusterView::clear_members() {
-    if (!members_.empty()) update_.log("lost the CPG connection: no membership view");
-    members_.clear();
+void ClusterView::clear_online_nodes() {
+    if (!online_nodes_.empty()) update_.log("lost the CPG connection: no membership view");
+    online_nodes_.clear();
     stale_.invalidate_availability();
 }
 
@@ -85,7 +85,7 @@ void ClusterView::set_connections(std::vector<NodeId> connections) {
 void ClusterView::set_transport(const event::TransportReport& transport) {
     if (transport.cpg_stalled && !transport_.cpg_stalled)
         update_.log_debug("CPG is stalled: sending messages over the peer connections instead");
-    if (!transport.cpg_stalled && transport_.cpg_stalled && !members_.empty())
+    if (!transport.cpg_stalled && transport_.cpg_stalled && !online_nodes_.empty())
         update_.log_debug("CPG is delivering messages again");
     transport_ = transport;
 }

@@ -22,10 +22,10 @@ class ClusterView {
     RingId ring() const { return ring_; }
     // Returns the nodes whose daemons are in the CPG group, sorted. The list is empty while there
     // is no connection to corosync.
-    const std::vector<NodeId>& members() const { return members_; }
-    // Returns whether `node` is one of members().
+    const std::vector<NodeId>& online_nodes() const { return online_nodes_; }
+    // Returns whether `node` is one of online_nodes().
     bool contains(NodeId node) const {
-        return std::binary_search(members_.begin(), members_.end(), node);
+        return std::binary_search(online_nodes_.begin(), online_nodes_.end(), node);
     }
     // Returns whether corosync is running on `node`, even if assentd is not.
     bool is_in_ring(NodeId node) const {
@@ -51,7 +51,7 @@ class ClusterView {
     // last list that included it.
     bool is_removed_from_nodelist() const { return is_removed_from_nodelist_; }
     // Returns whether the sender of a message is a voter or in the nodelist.
-    bool is_group_member(const Header& header) const;
+    bool is_online_peer(const Header& header) const;
 
     // Returns the nodes to which this node has a peer connection, sorted.
     const std::vector<NodeId>& connections() const { return connections_; }
@@ -65,7 +65,7 @@ class ClusterView {
     // Records and logs a new view.
     void set_view(const event::View& view);
     // Empties the view, because the connection to corosync has been lost.
-    void clear_members();
+    void clear_online_nodes();
     // Records whether corosync reports a quorum, and logs a change.
     void set_quorate(bool is_quorate);
     // Records corosync's nodelist.
@@ -83,9 +83,9 @@ class ClusterView {
     UpdateBuilder& update_;
     StaleFlags& stale_;
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     RingId ring_;
-    std::vector<NodeId> members_;
+    std::vector<NodeId> online_nodes_;
     int64_t changed_at_us_ = 0;
     bool is_quorate_ = false;
     std::vector<ListedNode> nodelist_;

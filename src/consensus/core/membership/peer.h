@@ -79,7 +79,7 @@ class Peer {
         ReportedProgress progress;
     };
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     LedgerId ledger_id_;
     Incarnation incarnation_;
     int64_t first_heard_us_ = 0;

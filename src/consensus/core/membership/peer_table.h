@@ -120,7 +120,7 @@ class PeerTable {
 
     // The record of each node that has been seen.
     std::map<NodeId, Peer> peers_by_node_;
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     std::map<NodeId, Status> latest_statuses_;
     Index highest_compacted_index_;
     uint64_t dropped_messages_ = 0;

@@ -194,7 +194,7 @@ bool Reconfiguration::are_new_arbiters_ready() const {
     const auto& sets = in_sync_.proposed_sets();
     const auto includes_new_voter = [&config](const InSyncTracker::ProposedSet& proposed) {
         return std::any_of(config.voters.begin(), config.voters.end(),
-                           is_member_of(proposed.set.members));
+                           is_one_of(proposed.set.voter_ids));
     };
     if (!std::all_of(sets.begin(), sets.end(), includes_new_voter)) return false;
     if (config.arbitration.arbiters == config.outgoing_arbitration.arbiters) return true;

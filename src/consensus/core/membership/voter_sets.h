@@ -20,8 +20,8 @@ template <typename Item> const Item* find_by_node(const std::vector<Item>& items
 // Returns the voters of `config`, including outgoing ones, that satisfy `predicate`. The result is
 // sorted and has no duplicates.
 template <typename Predicate>
-std::vector<Member> select_voters(const Config& config, const Predicate& predicate) {
-    std::set<Member> selected;
+std::vector<VoterId> select_voters(const Config& config, const Predicate& predicate) {
+    std::set<VoterId> selected;
     for (const auto* voters : {&config.voters, &config.outgoing}) {
         for (const Voter& voter : *voters) {
             if (predicate(voter)) selected.insert({voter.node, voter.ledger});
@@ -39,11 +39,11 @@ bool is_arbiter_majority(const Config& config, const Predicate& predicate) {
     });
 }
 
-// Returns the node IDs of `members`.
-inline std::vector<NodeId> node_ids_of(const std::vector<Member>& members) {
+// Returns the node IDs of `voter_ids`.
+inline std::vector<NodeId> node_ids_of(const std::vector<VoterId>& voter_ids) {
     std::vector<NodeId> nodes;
-    nodes.reserve(members.size());
-    for (const Member& member : members) nodes.push_back(member.node);
+    nodes.reserve(voter_ids.size());
+    for (const VoterId& voter_id : voter_ids) nodes.push_back(voter_id.node);
     return nodes;
 }
 

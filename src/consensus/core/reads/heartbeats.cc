@@ -84,7 +84,7 @@ void Heartbeats::send() {
     heartbeat.accepted = storage_.matched_accepted_index();
     heartbeat.ring_acknowledged = is_established_in_ring();
     heartbeat.epoch_entry = log_.position_at(master_state_.epoch_entry_index());
-    for (NodeId node : view_.members()) {
+    for (NodeId node : view_.online_nodes()) {
         if (node != options_.node) outbox_.send(node, heartbeat);
     }
 

@@ -150,8 +150,8 @@ bool Canceller::may_have_forgotten_acceptances(const Voter& voter) const {
     return !follower || follower->may_have_forgotten;
 }
 
-// An in-sync set confirms an entry only if all of its members accept it. A later set admits only
-// members that have accepted everything that may have been confirmed (rule R14). It is therefore
+// An in-sync set confirms an entry only if all of its voters accept it. A later set admits only
+// voters that have accepted everything that may have been confirmed (rule R14). It is therefore
 // enough to examine one set, provided that a majority of the arbiters held no newer set when they
 // voted for this master.
 bool Canceller::can_rule_out_in_sync_confirmation(Index index, LostAcceptances lost) const {
@@ -160,8 +160,8 @@ bool Canceller::can_rule_out_in_sync_confirmation(Index index, LostAcceptances l
         const InSyncSet& set = id_and_record.second.in_sync;
         const bool predates_entry = set.epoch < *log_.epoch_at(index);
         const bool has_non_acceptor =
-            std::any_of(set.members.begin(), set.members.end(), [&](const Member& member) {
-                return !is_possible_acceptor(Voter{member.node, member.ledger}, index, lost);
+            std::any_of(set.voter_ids.begin(), set.voter_ids.end(), [&](const VoterId& voter_id) {
+                return !is_possible_acceptor(Voter{voter_id.node, voter_id.ledger}, index, lost);
             });
         const auto has_no_newer_set = [&](ArbiterId id) {
             const auto record = records.find(id);

@@ -79,7 +79,7 @@ class Follower {
     };
     // The state that is valid only for the current master.
     struct EpochState {
-        // These members are documented at their accessors.
+        // These fields are documented at their accessors.
         Index matched_index;
         Index first_announced_stored_index;
         Index master_last_index;

@@ -97,7 +97,7 @@ class LocalApplication {
     OutcomeTracker& outcomes_;
     StaleFlags& stale_;
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     AppState state_ = AppState::healthy;
     LoadProgress snapshot_progress_;
     bool has_waiting_readers_ = false;

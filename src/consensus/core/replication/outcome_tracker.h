@@ -145,7 +145,7 @@ class OutcomeTracker {
     // Components that this class modifies.
     UpdateBuilder& update_;
 
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     Index confirm_index_;
     Index stored_index_;
     Index delivered_index_;

@@ -88,8 +88,8 @@ Index ProgressTracker::quorum_index(Index Progress::*field, Index own_index) con
     };
     Index index = highest_quorum_value<Index>(in_sync_.quorum(), index_of);
     // Also wait for the nodes that are about to join the in-sync set, so that they can catch up.
-    for (const Member& member : in_sync_.joining_members()) {
-        index = std::min(index, index_of(Voter{member.node, member.ledger}));
+    for (const VoterId& voter_id : in_sync_.joining_voters()) {
+        index = std::min(index, index_of(Voter{voter_id.node, voter_id.ledger}));
     }
     return index;
 }

@@ -53,7 +53,7 @@ WriteAvailability transient_outage(Reason reason) {
 }
 
 // Returns a predicate that tests whether a voter is in `voters`, which must outlive the predicate.
-// The number of votes is not compared, because the members of an in-sync set do not record it.
+// The number of votes is not compared, because the voters of an in-sync set do not record it.
 auto is_one_of(const std::vector<Voter>& voters) {
     return [&voters](const Voter& voter) {
         return std::any_of(voters.begin(), voters.end(), [&voter](const Voter& other) {
@@ -189,8 +189,8 @@ int64_t AvailabilityMonitor::next_deadline_us() const {
 
 WriteAvailability AvailabilityMonitor::evaluate() const {
     WriteAvailability availability = evaluate_requests();
-    if (!in_sync_.required_members().empty())
-        availability.in_sync = node_ids_of(in_sync_.proposed_sets().front().set.members);
+    if (!in_sync_.required_voters().empty())
+        availability.in_sync = node_ids_of(in_sync_.proposed_sets().front().set.voter_ids);
     // A follower normally gets the change in progress from the master. Without a master it reports
     // the change itself, because that may be the cause of the outage.
     if (master_state_.is_master() || (availability.blocked && !master_state_.has_live_master())) {
@@ -201,7 +201,7 @@ WriteAvailability AvailabilityMonitor::evaluate() const {
 }
 
 WriteAvailability AvailabilityMonitor::evaluate_requests() const {
-    if (view_.members().empty()) return lasting_outage({ReasonCode::no_view});
+    if (view_.online_nodes().empty()) return lasting_outage({ReasonCode::no_view});
     if (!hard_state_.cluster()) {
         // A voter of the first configuration can be needed for an election before it has joined.
         const Reason wait = trust_.startup_wait_us() == kNever ? trust_.explain_wait() : Reason();
@@ -338,7 +338,7 @@ WriteAvailability AvailabilityMonitor::evaluate_as_master() const {
 // A node that is merely outdated waits for an election, or for the nodes that are in sync.
 bool AvailabilityMonitor::lacks_confirmed_entries() const {
     if (master_state_.has_live_master() || !trust_.missing()) return false;
-    const bool is_holder_present = std::ranges::any_of(view_.members(), [this](NodeId node) {
+    const bool is_holder_present = std::ranges::any_of(view_.online_nodes(), [this](NodeId node) {
         const Status* status = peers_.latest_status(node);
         return status && status->outline.contains(trust_.missing());
     });
@@ -419,13 +419,13 @@ bool AvailabilityMonitor::has_working_arbiters(NodeId node) const {
 
 Reason AvailabilityMonitor::explain_unusable_arbiters(const std::vector<Voter>& healthy) const {
     if (!log_.has_arbiters()) return {};
-    const std::vector<Member> without_arbiters =
+    const std::vector<VoterId> without_arbiters =
         select_voters(log_.config(), [&](const Voter& voter) {
             return is_one_of(healthy)(voter) && !has_working_arbiters(voter.node);
         });
     if (!without_arbiters.empty())
         return {.code = ReasonCode::arbiters_not_usable, .nodes = node_ids_of(without_arbiters)};
-    if (in_sync_.required_members().empty()) return {ReasonCode::in_sync_set_not_recorded};
+    if (in_sync_.required_voters().empty()) return {ReasonCode::in_sync_set_not_recorded};
     return {};
 }
 
@@ -449,7 +449,7 @@ void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& heal
     };
     availability.tolerance_reason = explain_unusable_arbiters(healthy);
     const bool arbiters_count =
-        arbiters_.is_majority_working() && !in_sync_.required_members().empty();
+        arbiters_.is_majority_working() && !in_sync_.required_voters().empty();
     const auto add_voter_set = [&](const std::vector<Voter>& voters, int64_t arbiter_votes) {
         const int64_t extra_votes = arbiters_count ? -arbiter_votes : arbiter_votes;
         add_margin(voters, is_healthy, extra_votes);
@@ -466,30 +466,30 @@ void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& heal
         };
         add_margin(view_.nodelist(), is_in_view, view_.withheld_device_votes());
     } else if (arbiters_count) {
-        // The arbiters vote for a candidate only if a member of the recorded in-sync set does. One
-        // member must therefore survive, unless the other voters are a majority by themselves
-        // (rule R13). That member must also reach the arbiters.
-        const auto is_in_set = is_member_of(in_sync_.proposed_sets().front().set.members);
-        const auto is_member = [&](const Voter& voter) {
+        // The arbiters vote for a candidate only if a voter of the recorded in-sync set does. One
+        // of them must therefore survive, unless the other voters are a majority by themselves
+        // (rule R13). That in-sync voter must also reach the arbiters.
+        const auto is_in_set = is_one_of(in_sync_.proposed_sets().front().set.voter_ids);
+        const auto is_included = [&](const Voter& voter) {
             return is_in_set(voter) && has_working_arbiters(voter.node);
         };
-        const auto is_healthy_non_member = [&](const Voter& voter) {
-            return is_healthy(voter) && !is_member(voter);
+        const auto is_healthy_outsider = [&](const Voter& voter) {
+            return is_healthy(voter) && !is_included(voter);
         };
-        // Collect the healthy members, stopping after the first voter set that has no majority
-        // without them.
-        std::set<NodeId> healthy_members;
-        const bool has_majority_without_members =
+        // Collect the healthy in-sync voters, stopping after the first voter set that has no
+        // majority without them.
+        std::set<NodeId> healthy_in_sync;
+        const bool has_majority_without_in_sync =
             holds_for_all_voter_sets(config, [&](const VoterSet& voter_set) {
                 for (const Voter& voter : voter_set.voters) {
-                    if (is_healthy(voter) && is_member(voter)) healthy_members.insert(voter.node);
+                    if (is_healthy(voter) && is_included(voter)) healthy_in_sync.insert(voter.node);
                 }
-                return is_majority(voter_set, is_healthy_non_member);
+                return is_majority(voter_set, is_healthy_outsider);
             });
-        if (!has_majority_without_members)
-            margins.push_back(uint32_t(std::max<size_t>(healthy_members.size(), 1) - 1));
-        if (margins.back() == 0 && healthy_members.size() == 1)
-            critical.push_back(*healthy_members.begin());
+        if (!has_majority_without_in_sync)
+            margins.push_back(uint32_t(std::max<size_t>(healthy_in_sync.size(), 1) - 1));
+        if (margins.back() == 0 && healthy_in_sync.size() == 1)
+            critical.push_back(*healthy_in_sync.begin());
     }
 
     availability.tolerated_failures =

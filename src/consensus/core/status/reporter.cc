@@ -53,7 +53,7 @@ ReplicaView Reporter::make_view() const {
     view.observer = !find_voter(log_.config(), options_.node, hard_state_.ledger_id());
     view.quorate = view_.is_quorate();
     view.ring = view_.ring();
-    view.members = view_.members();
+    view.online_nodes = view_.online_nodes();
 
     view.last = log_.last();
     view.first_in_memory = log_.first_in_memory();
@@ -91,7 +91,7 @@ void Reporter::fill_status(status::Status& out) const {
     out.is_quorate = view_.is_quorate();
     // The ring's ID is formatted in the same way as by corosync.
     out.view = {fmt::format("{:x}.{:x}", view_.ring().representative.value, view_.ring().sequence),
-                to_numbers(view_.members()), view_.recent_ring_changes()};
+                to_numbers(view_.online_nodes()), view_.recent_ring_changes()};
     out.dead_paths = find_dead_paths();
     out.foreign_node = peers_.find_foreign_node().value;
     out.index.last = log_.last_index().value;
@@ -106,13 +106,13 @@ void Reporter::fill_status(status::Status& out) const {
     for (const Loss& loss : log_.list_unacknowledged_losses())
         out.losses.push_back({loss.last.position.epoch.value, loss.last.position.index.value,
                               loss.holder.value, uint64_t(loss.time_ms)});
-    for (const Progress& progress : list_nodes()) add_member(progress, out);
+    for (const Progress& progress : list_nodes()) add_participant(progress, out);
     fill_arbiters(out);
 }
 
 status::NodeState Reporter::get_node_state() const {
     using enum status::NodeState;
-    if (!hard_state_.cluster() || view_.members().empty()) return waiting;
+    if (!hard_state_.cluster() || view_.online_nodes().empty()) return waiting;
     if (election_.role() == Role::master) return master;
     if (!find_voter(log_.config(), options_.node, hard_state_.ledger_id())) return observer;
     return election_.role() == Role::candidate ? candidate : follower;
@@ -185,37 +185,37 @@ std::vector<Progress> Reporter::list_nodes() const {
     return rows;
 }
 
-void Reporter::add_member(const Progress& progress, status::Status& out) const {
+void Reporter::add_participant(const Progress& progress, status::Status& out) const {
     const NodeId node = progress.node;
     const bool is_self = node == options_.node;
     const Voter* recorded = find_voter(log_.config(), node, progress.ledger);
     if (!recorded && !hard_state_.cluster()) return;
     const Voter voter = recorded ? *recorded : Voter{node, progress.ledger, 0};
-    status::Member& member = (recorded ? out.voters : out.observers).emplace_back();
-    member.node = node.value;
-    member.ledger_id = fmt::format("{:016x}", progress.ledger.value);
-    member.votes = voter.votes;
-    member.is_present = peers_.is_present(voter);
+    status::Participant& participant = (recorded ? out.voters : out.observers).emplace_back();
+    participant.node = node.value;
+    participant.ledger_id = fmt::format("{:016x}", progress.ledger.value);
+    participant.votes = voter.votes;
+    participant.is_present = peers_.is_present(voter);
     // A follower knows only its own progress, and only while there is a master.
     if (master_state_.is_master() || (is_self && master_state_.master())) {
         Index end = std::max(log_.last_index(), progress.accepted);
         if (!master_state_.is_master()) end = std::max(end, follower_.master_last_index());
-        member.durable = progress.durable.value;
-        member.accepted = progress.accepted.value;
-        member.lag = end.value - progress.accepted.value;
+        participant.durable = progress.durable.value;
+        participant.accepted = progress.accepted.value;
+        participant.lag = end.value - progress.accepted.value;
     }
     LoadProgress loading = is_self ? application_.snapshot_progress() : LoadProgress();
     if (const Status* latest = peers_.latest_status(node)) loading = latest->loading;
-    if (member.is_present && loading != LoadProgress())
-        member.loading = {loading.bytes, loading.estimated_total_bytes};
-    member.health = assess_health(voter);
-    member.application_version = peers_.application_version(node);
-    member.disk = !voter_health_.has_space(node)     ? status::DiskState::nearly_full
-                  : suitability_.has_slow_disk(node) ? status::DiskState::slow
-                                                     : status::DiskState::healthy;
-    member.sync_us = uint64_t(suitability_.sync_us(node));
+    if (participant.is_present && loading != LoadProgress())
+        participant.loading = {loading.bytes, loading.estimated_total_bytes};
+    participant.health = assess_health(voter);
+    participant.application_version = peers_.application_version(node);
+    participant.disk = !voter_health_.has_space(node)     ? status::DiskState::nearly_full
+                       : suitability_.has_slow_disk(node) ? status::DiskState::slow
+                                                          : status::DiskState::healthy;
+    participant.sync_us = uint64_t(suitability_.sync_us(node));
     if (suitability_.is_losing_packets(node))
-        member.packet_loss_percent = suitability_.loss_percent(node);
+        participant.packet_loss_percent = suitability_.loss_percent(node);
 }
 
 status::Health Reporter::assess_health(const Voter& voter) const {
@@ -239,7 +239,7 @@ void Reporter::fill_arbiters(status::Status& out) const {
     // A follower does not poll the arbiters while it has a master, so its records may be outdated.
     const bool is_set_current = master_state_.is_master() || !master_state_.has_live_master();
     if (log_.has_arbiters() && is_set_current)
-        out.in_sync = to_numbers(node_ids_of(newest.members));
+        out.in_sync = to_numbers(node_ids_of(newest.voter_ids));
 
     const Config& config = log_.config();
     for (const auto& [address, session] : sessions) {

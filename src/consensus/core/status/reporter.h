@@ -28,7 +28,7 @@ class Reporter {
     status::NodeState get_node_state() const;
     // Returns the voters and the other known nodes in the view, sorted by node ID.
     std::vector<Progress> list_nodes() const;
-    void add_member(const Progress& progress, status::Status& out) const;
+    void add_participant(const Progress& progress, status::Status& out) const;
     status::Health assess_health(const Voter& voter) const;
     // Fills in the in-sync set and the state of each arbiter.
     void fill_arbiters(status::Status& out) const;

@@ -98,18 +98,18 @@ bool VoterHealth::can_form_quorum(const VoterFilter& filter) const {
     if (is_majority(log_.config(), filter)) return true;
 
     // The remaining possibility is an election with the arbiters' votes.
-    const std::vector<Member> members = select_voters(log_.config(), filter);
+    const std::vector<VoterId> voter_ids = select_voters(log_.config(), filter);
     if (!is_master) {
-        if (is_alone_without_snapshot(members)) return false;
+        if (is_alone_without_snapshot(voter_ids)) return false;
         // A rolled-back node does not campaign until it has heard from all other voters.
-        if (hard_state_.is_rolled_back() && members == std::vector{hard_state_.self()})
+        if (hard_state_.is_rolled_back() && voter_ids == std::vector{hard_state_.self()})
             return false;
     }
     return is_election_quorum(log_.config(), filter, [&](ArbiterId id) {
         // An arbiter that has not responded yet is given the benefit of the doubt.
         const ArbiterSession* session = arbiters_.find_connected(id);
         return session && (!session->record_received_us ||
-                           arbiters_.is_vote_expected(session->record, members));
+                           arbiters_.is_vote_expected(session->record, voter_ids));
     });
 }
 
@@ -148,8 +148,8 @@ bool VoterHealth::is_master_blocked_by_other_history() const {
            });
 }
 
-bool VoterHealth::is_alone_without_snapshot(const std::vector<Member>& members) const {
-    return application_.needs_snapshot() && members == std::vector{hard_state_.self()};
+bool VoterHealth::is_alone_without_snapshot(const std::vector<VoterId>& voter_ids) const {
+    return application_.needs_snapshot() && voter_ids == std::vector{hard_state_.self()};
 }
 
 bool VoterHealth::can_vote(const Voter& voter) const {

@@ -39,9 +39,9 @@ class VoterHealth {
     // Returns whether this node is a master whose every quorum needs a voter with another history.
     // That voter has elected it because a compaction had hidden their difference (rule R16).
     bool is_master_blocked_by_other_history() const;
-    // Returns whether this node is the only one in `members` and needs a snapshot. Such a node must
-    // not become master on its own, because no other voter could provide the snapshot.
-    bool is_alone_without_snapshot(const std::vector<Member>& members) const;
+    // Returns whether this node is the only one in `voter_ids` and needs a snapshot. Such a node
+    // must not become master on its own, because no other voter could provide the snapshot.
+    bool is_alone_without_snapshot(const std::vector<VoterId>& voter_ids) const;
     // Returns the nodes that have votes in the nodelist but are not voters, and that prevent a
     // rolled-back node from voting. A node does so if it is absent or has a more recent ledger than
     // all voters.

@@ -65,7 +65,7 @@ class Durability {
 
     // The incomplete persist requests, oldest first.
     std::deque<PendingPersist> pending_persists_;
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     Index durable_index_;
     Index accepted_index_;
     PersistSeq last_completed_;

@@ -31,7 +31,7 @@ class HardState {
     // Returns the random ID that the ledger received when it was formatted.
     LedgerId ledger_id() const { return state_.ledger; }
     // Returns the node ID and ledger ID that identify this node as a voter.
-    Member self() const { return {state_.node, state_.ledger}; }
+    VoterId self() const { return {state_.node, state_.ledger}; }
     // Returns whether the ledger has been rolled back and has not caught up yet (rule R15).
     bool is_rolled_back() const { return state_.rolled_back; }
     // Returns whether the disk may have changed since this node last caught up (rule R23).
@@ -55,7 +55,7 @@ class HardState {
         state_.voted_for = voted_for;
         is_dirty_ = true;
     }
-    // Makes this node a member of `cluster`.
+    // Makes this node a part of `cluster`.
     void set_cluster(const ClusterId& cluster) {
         state_.cluster = cluster;
         is_dirty_ = true;

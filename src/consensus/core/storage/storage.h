@@ -100,7 +100,7 @@ class Storage {
     bool was_ledger_reset_ = false;
     // The accepted index that was included in the most recent persist request.
     Index saved_accepted_index_;
-    // These members are documented at their accessors.
+    // These fields are documented at their accessors.
     Epoch highest_truncated_epoch_;
     DiskSpace disk_space_ = DiskSpace::sufficient;
     StampClock stamp_clock_;

@@ -335,7 +335,7 @@ bool LedgerTrust::shares_history_with_master(const Voter& voter) const {
 // Comparing with voters
 
 bool LedgerTrust::verify_voter_history(const Header& header, const Position& confirmed) {
-    const Member voter{header.from, header.ledger};
+    const VoterId voter{header.from, header.ledger};
     if (log_.contains(confirmed)) {
         unmatched_confirmed_positions_.erase(voter);
         return true;
@@ -350,13 +350,13 @@ bool LedgerTrust::verify_voter_history(const Header& header, const Position& con
     return false;
 }
 
-bool LedgerTrust::is_missing_entries_of(const Member& member) const {
-    const auto unmatched = unmatched_confirmed_positions_.find(member);
+bool LedgerTrust::is_missing_entries_of(const VoterId& voter_id) const {
+    const auto unmatched = unmatched_confirmed_positions_.find(voter_id);
     if (unmatched == unmatched_confirmed_positions_.end()) return false;
     // The recorded mismatch is obsolete if the node now has a different ledger, or if this ledger
     // has caught up.
-    const Peer* peer = peers_.find(member.node);
-    return peer && peer->ledger_id() == member.ledger && !log_.contains(unmatched->second);
+    const Peer* peer = peers_.find(voter_id.node);
+    return peer && peer->ledger_id() == voter_id.ledger && !log_.contains(unmatched->second);
 }
 
 bool LedgerTrust::has_different_history(const Voter& voter) const {
@@ -369,8 +369,8 @@ bool LedgerTrust::has_different_history(const Voter& voter) const {
 
 std::vector<NodeId> LedgerTrust::list_diverged_nodes() const {
     std::vector<NodeId> nodes;
-    for (const auto& [member, confirmed] : unmatched_confirmed_positions_) {
-        if (is_missing_entries_of(member)) nodes.push_back(member.node);
+    for (const auto& [voter_id, confirmed] : unmatched_confirmed_positions_) {
+        if (is_missing_entries_of(voter_id)) nodes.push_back(voter_id.node);
     }
     if (comparison_.has_diverged) nodes.push_back(master_state_.master());
     return nodes;

@@ -95,9 +95,9 @@ class LedgerTrust {
 
     // Returns whether the current master's ledger contradicts entries that are confirmed here.
     bool has_diverged_from_master() const { return comparison_.has_diverged; }
-    // Returns whether the vote of `member` has named a confirmed entry that this ledger still
+    // Returns whether the vote of `voter_id` has named a confirmed entry that this ledger still
     // lacks.
-    bool is_missing_entries_of(const Member& member) const;
+    bool is_missing_entries_of(const VoterId& voter_id) const;
     // Returns whether this node or `voter` has found that their confirmed entries differ.
     bool has_different_history(const Voter& voter) const;
     // Returns the nodes whose confirmed entries this node has found to differ from its own.
@@ -113,7 +113,7 @@ class LedgerTrust {
     Verdict handle_arbiter_record(const std::string& address, const ArbiterRecord& record,
                                   bool is_in_config);
     // Starts waiting for the nodes that join the view. Call it before the view is updated.
-    void handle_view(const std::vector<NodeId>& members);
+    void handle_view(const std::vector<NodeId>& online_nodes);
     // Records the position of the master's EPOCH entry, which each heartbeat includes.
     void set_master_epoch_entry(const Position& position) { comparison_.epoch_entry = position; }
     // Verifies that this master has the entry that `follower` has acknowledged.
@@ -276,7 +276,7 @@ class LedgerTrust {
     const Index accepted_index_at_start_;
 
     std::map<NodeId, Witness> witnesses_;
-    // When this node first was a member of the view. No voter can report before that.
+    // When this node first was in the view. No voter can report before that.
     std::optional<int64_t> joined_us_;
     // The deadlines for the peers' rollback checks and for the arbiters' records.
     int64_t peer_deadline_us_ = 0;
@@ -301,7 +301,7 @@ class LedgerTrust {
     // them alone.
     Position last_shared_;
     // The last confirmed entry of each voter, if that entry was missing from this ledger.
-    std::map<Member, Position> unmatched_confirmed_positions_;
+    std::map<VoterId, Position> unmatched_confirmed_positions_;
 
     // At most one element per epoch of each history.
     std::vector<Evidence> evidence_;

@@ -33,8 +33,8 @@ uint32_t start_count_of(Incarnation incarnation) { return uint32_t(incarnation.v
 
 // Waiting for checks
 
-void LedgerTrust::handle_view(const std::vector<NodeId>& members) {
-    for (NodeId node : members) {
+void LedgerTrust::handle_view(const std::vector<NodeId>& online_nodes) {
+    for (NodeId node : online_nodes) {
         if (node == options_.node && !joined_us_) joined_us_ = context_.now_us();
         if (!view_.contains(node) && !is_checked_by(node))
             peer_deadline_us_ = context_.now_us() + kResponseTimeoutUs;
@@ -55,7 +55,7 @@ int64_t LedgerTrust::check_deadline_us() const {
     // This runs in every step, so return early in the common case.
     if (context_.now_us() >= std::max(peer_deadline_us_, arbiter_deadline_us_)) return 0;
     const bool peers_have_checked =
-        std::all_of(view_.members().begin(), view_.members().end(),
+        std::all_of(view_.online_nodes().begin(), view_.online_nodes().end(),
                     [this](NodeId node) { return is_checked_by(node); });
     const bool arbiters_have_responded = is_arbiter_majority(log_.config(), [this](ArbiterId id) {
         const ArbiterSession* session = arbiters_.find_connected(id);
@@ -303,16 +303,16 @@ Verdict LedgerTrust::handle_arbiter_record(const std::string& address, const Arb
                                            bool is_in_config) {
     add_evidence({.entry = record.confirmed, .outranks_this_node = !is_in_config});
     if (caught_up_epoch_) return {};
-    // A member of an in-sync set had the EPOCH entry of that set's epoch (rule R14). This check
+    // A voter of an in-sync set had the EPOCH entry of that set's epoch (rule R14). This check
     // works even if all peers have restarted and forgotten what this node reported.
     const InSyncSet& set = record.in_sync;
-    const bool is_member =
-        std::binary_search(set.members.begin(), set.members.end(), hard_state_.self());
+    const bool is_included =
+        std::binary_search(set.voter_ids.begin(), set.voter_ids.end(), hard_state_.self());
     const Epoch highest_seen =
         std::max({ballot_at_start_, storage_.highest_truncated_epoch(), log_.last().epoch});
     const bool has_seen_epoch =
         set.epoch <= highest_seen && arbiters_.is_consistent_with_ledger(set);
-    if (!is_member || has_seen_epoch) return {};
+    if (!is_included || has_seen_epoch) return {};
     return mark_rolled_back(
         {"arbiter {} recorded this node as in sync in epoch {}", address, set.epoch});
 }

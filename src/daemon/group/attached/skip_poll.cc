@@ -120,7 +120,7 @@ void SkipPoll::start(uint64_t session, pb::Request&& request) {
     poll_ = Poll{session, std::move(request), ports_.clock.raw_us() + int64_t(poll_ms) * 1000};
     ++poll_count_;
     poll_->replicas[options_.node];
-    for (NodeId node : core_.members()) poll_->replicas[node];
+    for (NodeId node : core_.online_nodes()) poll_->replicas[node];
     for (const Voter& voter : core_.config().voters) poll_->replicas[voter.node];
     for (const Voter& voter : core_.config().outgoing) poll_->replicas[voter.node];
     request_progress();

@@ -172,12 +172,12 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
 }
 
 // An application keeps only its most recent results, and may have lost them in a restart. The node
-// that received the request from the client therefore asks each member once for the result.
+// that received the request from the client therefore asks each online node once for the result.
 void Requests::request_result_from_next_node(PendingRequest& pending) {
-    std::vector<NodeId> members;
-    if (pending.origin.kind == Origin::Kind::client) members = core_.members();
-    std::sort(members.begin(), members.end());
-    for (NodeId node : members) {
+    std::vector<NodeId> nodes;
+    if (pending.origin.kind == Origin::Kind::client) nodes = core_.online_nodes();
+    std::sort(nodes.begin(), nodes.end());
+    for (NodeId node : nodes) {
         if (node <= pending.result_node) continue;
         pending.result_node = node;
         if (node == options_.self) {
@@ -198,10 +198,10 @@ void Requests::request_result_from_next_node(PendingRequest& pending) {
 // Returns the current node's share of the remaining time, so that a slow node cannot use up the
 // time of the nodes that are asked after it.
 int64_t Requests::allocate_result_timeout(PendingRequest& pending, int64_t remaining_us) const {
-    const std::vector<NodeId>& members = core_.members();
-    const auto remaining_nodes =
-        std::count_if(members.begin(), members.end(),
-                      [&pending](NodeId n) { return n >= pending.result_node; });
+    const std::vector<NodeId>& nodes = core_.online_nodes();
+    const auto remaining_nodes = std::count_if(nodes.begin(), nodes.end(), [&pending](NodeId n) {
+        return n >= pending.result_node;
+    });
     remaining_us /= std::max<int64_t>(1, remaining_nodes);
     pending.result_deadline_us = ports_.clock.raw_us() + remaining_us + kReplyMarginUs;
     return remaining_us;

@@ -51,7 +51,7 @@ bool wins_final_election(const Survey& survey, const Config& config, const Ledge
     for (const auto& [node, ledger] : ledgers) {
         if (!ledger->rolled_back()) request.voters.push_back({node, LedgerId(ledger->ledger())});
     }
-    return is_election_quorum(config, is_member_of(request.voters), [&](ArbiterId arbiter) {
+    return is_election_quorum(config, is_one_of(request.voters), [&](ArbiterId arbiter) {
         const auto found = survey.arbiter_records.find({config.cluster, arbiter});
         if (found == survey.arbiter_records.end()) return false;
         const ArbiterRecord& record = found->second;

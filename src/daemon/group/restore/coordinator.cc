@@ -35,9 +35,8 @@ bool can_win_with_arbiters(Survey survey) {
 
 }  // namespace
 
-Coordinator::Coordinator(Participant& participant, Core& core, const Ports& ports,
-                         Incarnation incarnation)
-    : participant_(participant), core_(core), ports_(ports),
+Coordinator::Coordinator(Cohort& cohort, Core& core, const Ports& ports, Incarnation incarnation)
+    : cohort_(cohort), core_(core), ports_(ports),
       last_question_id_(incarnation.value ^ uint64_t(1) << 63) {}
 
 pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
@@ -56,7 +55,7 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
         return make_reply(pb::DONE);
     }
     if (core_.config().cluster == successor) return make_reply(pb::BUSY, "creating the new ledger");
-    if (core_.members().empty() || nodelist_.empty())
+    if (core_.online_nodes().empty() || nodelist_.empty())
         return make_reply(pb::BUSY, "waiting for corosync on this node");
 
     const int64_t now_us = ports_.clock.raw_us();
@@ -73,9 +72,8 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
         return make_reply(pb::BUSY, fmt::format("waiting for node {}", node));
     Assessment assessment = assess_restore(attempt_->survey);
     assessment.summary.set_keeps_device_vote(
-        std::ranges::all_of(attempt_->survey.reports, [this](const auto& item) {
-            return participant_.is_in_ring(item.first);
-        }));
+        std::ranges::all_of(attempt_->survey.reports,
+                            [this](const auto& item) { return cohort_.is_in_ring(item.first); }));
     pb::Reply reply = advance(request, assessment);
     if (reply.code() != pb::BUSY && request.phase() != pb::RestoreRequest::STOP_WRITES)
         attempt_.reset();
@@ -106,7 +104,7 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
     }
     if (!survey.have_all_retired()) return retire_next_node(request, assessment);
     if (!(assessment.summary.risks() & pb::RISK_ABSENT_NODES)) {
-        participant_.record_final_election();
+        cohort_.record_final_election();
     } else if (!(request.accepted_risks() & pb::RISK_ABSENT_NODES) &&
                !can_win_with_arbiters(survey)) {
         // Retiring the arbiters would only stop a master that continues behind a partition.
@@ -151,13 +149,13 @@ NodeId Coordinator::survey_nodes(const std::vector<NodeId>& connections) {
     survey.nodelist = nodelist_;
     survey.non_voters = non_voters_;
     std::set<NodeId> running(connections.begin(), connections.end());
-    running.insert(core_.members().begin(), core_.members().end());
-    running.erase(participant_.node());
+    running.insert(core_.online_nodes().begin(), core_.online_nodes().end());
+    running.erase(cohort_.node());
     pb::RestoreMessage message;
     *message.mutable_survey() = to_key(survey.successor);
     message.set_stops_writes(attempt_->stopped_since_us.has_value());
-    if (message.stops_writes()) participant_.stop_writes(participant_.node());
-    for (NodeId node : running) participant_.send(node, message);
+    if (message.stops_writes()) cohort_.stop_writes(cohort_.node());
+    for (NodeId node : running) cohort_.send(node, message);
 
     const int64_t now_us = ports_.clock.raw_us();
     std::erase_if(running, [&](NodeId node) {
@@ -167,7 +165,7 @@ NodeId Coordinator::survey_nodes(const std::vector<NodeId>& connections) {
     std::erase_if(survey.reports, [&](const auto& item) {
         return !running.contains(item.first) && !survey.has_retired(item.second);
     });
-    survey.reports[participant_.node()] = participant_.make_report();
+    survey.reports[cohort_.node()] = cohort_.make_report();
     for (NodeId node : running) {
         if (!survey.reports.contains(node)) return node;
     }
@@ -192,7 +190,7 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
     attempt_->retired_since_us.reset();
     const auto rank = [&](const auto& item) {
         return std::tuple(survey.has_retired(item.second), item.second.is_master(),
-                          item.first == participant_.node());
+                          item.first == cohort_.node());
     };
     const auto& [node, report] =
         *std::min_element(survey.reports.begin(), survey.reports.end(),
@@ -207,10 +205,10 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
     *succession.add_saved() = make_saved_state(survey.successor, request.snapshot().index());
     succession.set_arbiter_key(assessment.arbiter_key.empty() ? request.arbiter_key()
                                                               : assessment.arbiter_key);
-    if (node == participant_.node()) {
-        participant_.handle_message(node, message);
+    if (node == cohort_.node()) {
+        cohort_.handle_message(node, message);
     } else {
-        participant_.send(node, message);
+        cohort_.send(node, message);
     }
     return make_reply(pb::BUSY, fmt::format("setting the data of node {} aside", node));
 }
@@ -261,7 +259,7 @@ void Coordinator::ask_arbiter(const std::string& address, const ClusterId& clust
     if (arbiter == arbiters_.end()) return;
     // The arbiter grants this vote whatever its in-sync set is, and accepts no set afterwards. The
     // assessment then applies rule R13 to the final set.
-    const Member candidate{participant_.node(), LedgerId(1)};
+    const VoterId candidate{cohort_.node(), LedgerId(1)};
     ArbiterRequest request = ArbiterQuery{};
     if (should_retire)
         request = ArbiterVoteRequest{kAbandonedEpoch, candidate, {candidate}, kAbandonedEpoch};
@@ -295,11 +293,11 @@ bool Coordinator::intercept_event(const Event& event) {
 }
 
 void Coordinator::tick() {
-    participant_.tick(nodelist_.size() - non_voters_.size());
-    if (!participant_.has_joined_successor() || ports_.clock.raw_us() < next_tick_us_) return;
+    cohort_.tick(nodelist_.size() - non_voters_.size());
+    if (!cohort_.has_joined_successor() || ports_.clock.raw_us() < next_tick_us_) return;
     next_tick_us_ = ports_.clock.raw_us() + kArbiterTimeoutUs;
-    const ClusterId previous = to_id(participant_.record().last_ledger().cluster());
-    if (!participant_.is_retired(previous)) return;
+    const ClusterId previous = to_id(cohort_.record().last_ledger().cluster());
+    if (!cohort_.is_retired(previous)) return;
     for (const auto& [address, arbiter] : arbiters_) {
         if (retired_at_arbiter_[arbiter] != previous) ask_arbiter(address, previous, true);
     }

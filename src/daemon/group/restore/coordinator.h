@@ -17,14 +17,14 @@
 
 #include "daemon/group/core.h"
 #include "daemon/group/restore/assessment.h"
-#include "daemon/group/restore/participant.h"
+#include "daemon/group/restore/cohort.h"
 
 namespace assent::restore {
 
 class Coordinator {
   public:
-    // `participant`, `core` and the objects to which `ports` refers must outlive the coordinator.
-    Coordinator(Participant& participant, Core& core, const Ports& ports, Incarnation incarnation);
+    // `cohort`, `core` and the objects to which `ports` refers must outlive the coordinator.
+    Coordinator(Cohort& cohort, Core& core, const Ports& ports, Incarnation incarnation);
 
     // Advances the restore, and returns the reply without its ID. See RestoreRequest in
     // client.proto. `connections` lists the connected nodes.
@@ -63,7 +63,7 @@ class Coordinator {
     pb::Reply retire_next_node(const pb::RestoreRequest& request, const Assessment& assessment);
     void bootstrap(const pb::RestoreRequest& request, const Assessment& assessment);
 
-    Participant& participant_;
+    Cohort& cohort_;
     Core& core_;
     const Ports ports_;
     std::optional<Attempt> attempt_;

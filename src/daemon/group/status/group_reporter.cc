@@ -37,7 +37,7 @@ bool GroupReporter::is_own_application_bottleneck(int64_t now_us) const {
 
 void GroupReporter::end_batch() {
     status_json_.clear();
-    members_json_.clear();
+    participants_json_.clear();
 }
 
 status::Status GroupReporter::report_core_status() const {
@@ -49,10 +49,10 @@ status::Status GroupReporter::report_core_status() const {
 status::Status GroupReporter::status() const {
     const int64_t now_us = group_.ports.clock.raw_us();
     status::Status out = report_core_status();
-    fill_availability(out, group_.participant.apply_stopped_writes(
-                               group_.replica.evaluate_availability()));
+    fill_availability(out,
+                      group_.cohort.apply_stopped_writes(group_.replica.evaluate_availability()));
     out.names = status::LocalNames::get();
-    fill_members(out, nodelist_, reports_);
+    fill_participants(out, nodelist_, reports_);
     catch_up_meter_.fill_status(out);
     out.replication = group_.transport.report_replication(group_.core.master(), now_us);
     out.links = group_.ports.peers.connections();
@@ -79,7 +79,7 @@ status::Status GroupReporter::status() const {
     fill_ledger(out, group_.ports.ledger.stats(), group_.core.first(), ledger_held_for_);
     out.history_id = format_cluster_id(find_current_history_id(group_.core));
     out.fencing_number = group_.core.last_fencing_number();
-    out.is_restoring = group_.participant.record().is_pending();
+    out.is_restoring = group_.cohort.record().is_pending();
     out.reads = group_.requests.counters().reads;
     out.writes.unknown = group_.requests.counters().unknown;
     out.latency = {group_.requests.write_latencies().report(now_us),
@@ -88,10 +88,10 @@ status::Status GroupReporter::status() const {
     return out;
 }
 
-const std::string& GroupReporter::status_json(bool members_only) {
-    std::string& json = members_only ? members_json_ : status_json_;
+const std::string& GroupReporter::status_json(bool participants_only) {
+    std::string& json = participants_only ? participants_json_ : status_json_;
     if (json.empty())
-        json = members_only ? to_json(status::Membership(status())) : to_json(status());
+        json = participants_only ? to_json(status::Participants(status())) : to_json(status());
     return json;
 }
 

@@ -8,7 +8,7 @@
 #include "daemon/group/members/backlogs.h"
 #include "daemon/group/options.h"
 #include "daemon/group/requests/requests.h"
-#include "daemon/group/restore/participant.h"
+#include "daemon/group/restore/cohort.h"
 #include "daemon/group/status/status.h"
 
 namespace assent {
@@ -26,7 +26,7 @@ class GroupReporter {
         const Comparisons& comparisons;
         const PeerSnapshots& peer_snapshots;
         const Backlogs& backlogs;
-        const restore::Participant& participant;
+        const restore::Cohort& cohort;
     };
 
     // The sources must outlive the reporter.
@@ -54,7 +54,7 @@ class GroupReporter {
     // ---- Functions for the group
 
     // Returns the status as JSON, or only its nodes. The text is valid until end_batch().
-    const std::string& status_json(bool members_only);
+    const std::string& status_json(bool participants_only);
     void end_batch();
     // See DriverCallbacks::is_own_application_bottleneck().
     bool is_own_application_bottleneck(int64_t now_us) const;
@@ -92,7 +92,7 @@ class GroupReporter {
     CatchUpMeter catch_up_meter_;
     // Cached status documents. Each is generated at most once per batch.
     std::string status_json_;
-    std::string members_json_;
+    std::string participants_json_;
 };
 
 }  // namespace assent

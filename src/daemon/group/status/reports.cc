@@ -64,11 +64,13 @@ std::string describe_starvation(const NodeTimes& times) {
                        format_milliseconds(times.stall_us));
 }
 
-bool has_stopped_application(const status::Membership& members, NodeId node) {
-    return std::ranges::any_of(list_members(members), [node](const status::Member& member) {
-        return member.node == node.value &&
-               (member.health == status::Health::absent || member.health == status::Health::hung);
-    });
+bool has_stopped_application(const status::Participants& participants, NodeId node) {
+    return std::ranges::any_of(list_participants(participants),
+                               [node](const status::Participant& participant) {
+                                   return participant.node == node.value &&
+                                          (participant.health == status::Health::absent ||
+                                           participant.health == status::Health::hung);
+                               });
 }
 
 // The node's own measurements cover a whole minute, so a recent slowdown shows up only in their

@@ -32,7 +32,7 @@ NodeId find_starved_node(const Reports& reports, NodeId master, const std::vecto
 std::string describe_starvation(const NodeTimes& times);
 // Returns whether the application of `node` is absent or hung. Such a node is not a bottleneck: it
 // accepts no writes at all, and its latencies date from before the failure.
-bool has_stopped_application(const status::Membership& members, NodeId node);
+bool has_stopped_application(const status::Participants& participants, NodeId node);
 // Describes the bottleneck and its likely cause. `times` holds the latencies of the slow node.
 std::string describe_bottleneck(const Bottleneck& bottleneck, const NodeTimes& times);
 

@@ -12,9 +12,9 @@ namespace assent {
 namespace {
 
 // Calls `visit` for the voters and for the observers.
-void for_each_member(auto& membership, const auto& visit) {
-    std::ranges::for_each(membership.voters, visit);
-    std::ranges::for_each(membership.observers, visit);
+void for_each_participant(auto& lists, const auto& visit) {
+    std::ranges::for_each(lists.voters, visit);
+    std::ranges::for_each(lists.observers, visit);
 }
 
 std::string describe_loading(const SnapshotProgress& loading, int64_t now_us) {
@@ -61,12 +61,13 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
         ledger.retain_bytes >> 20);
     const char* separator = "; currently needed by node ";
     std::multimap<uint32_t, bool> presence;
-    for_each_member(status, [&](const status::Member& member) {
+    for_each_participant(status, [&](const status::Participant& participant) {
         // For an offline node, use the last progress that it reported.
-        const bool is_known = member.durable && (member.is_present || *member.durable);
-        if (is_known && *member.durable + 1 >= status.index.first &&
-            *member.durable < ledger.compaction_point.value)
-            presence.emplace(member.node, member.is_present);
+        const bool is_known =
+            participant.durable && (participant.is_present || *participant.durable);
+        if (is_known && *participant.durable + 1 >= status.index.first &&
+            *participant.durable < ledger.compaction_point.value)
+            presence.emplace(participant.node, participant.is_present);
     });
     for (const auto& [node, is_present] : presence)
         text += fmt::format("{}{}{}", std::exchange(separator, ", node "), NodeId(node),
@@ -101,7 +102,7 @@ void fill_application_report(status::Application& out, const pb::ApplicationRepo
 
 }  // namespace
 
-CatchUpMeter::Rate CatchUpMeter::snapshot_rate(const status::Member::SnapshotTransfer& loading,
+CatchUpMeter::Rate CatchUpMeter::snapshot_rate(const status::Participant::SnapshotTransfer& loading,
                                                const Sample& previous, int64_t now_us) {
     Rate rate;
     // No rate is available if the transfer has just started or restarted.
@@ -113,31 +114,33 @@ CatchUpMeter::Rate CatchUpMeter::snapshot_rate(const status::Member::SnapshotTra
     return rate;
 }
 
-void CatchUpMeter::sample(int64_t now_us, const status::Membership& members) {
+void CatchUpMeter::sample(int64_t now_us, const status::Participants& participants) {
     const int64_t elapsed_us = now_us - std::exchange(last_sample_us_, now_us);
     const std::map<uint32_t, Rate> previous_rates = std::exchange(rates_, {});
     const std::map<uint32_t, Sample> before = std::exchange(samples_, {});
     const auto per_second = [elapsed_us](uint64_t entries) {
         return entries * 1'000'000 / uint64_t(elapsed_us);
     };
-    for (const status::Member& member : list_members(members)) {
-        // Skip absent members, because a lost ledger has the same node ID as its replacement.
-        if (!member.is_present || !member.accepted) continue;
-        Sample& now = samples_[member.node] = {*member.accepted, *member.lag,
-                                               member.loading ? member.loading->bytes : 0, now_us};
-        const auto previous = before.find(member.node);
+    for (const status::Participant& participant : list_participants(participants)) {
+        // Skip absent participants, because a lost ledger has the same node ID as its replacement.
+        if (!participant.is_present || !participant.accepted) continue;
+        Sample& now =
+            samples_[participant.node] = {*participant.accepted, *participant.lag,
+                                          participant.loading ? participant.loading->bytes : 0,
+                                          now_us};
+        const auto previous = before.find(participant.node);
         if (previous == before.end() || previous->second.accepted > now.accepted) continue;
-        Rate& rate = rates_[member.node];
-        if (member.loading) {
-            // The member reports once per second on its own schedule, so a sample may show no
+        Rate& rate = rates_[participant.node];
+        if (participant.loading) {
+            // The participant reports once per second on its own schedule, so a sample may show no
             // progress.
             const bool is_unchanged = now.loaded_bytes == previous->second.loaded_bytes;
             if (is_unchanged) now.last_progress_us = previous->second.last_progress_us;
             if (!is_unchanged)
-                rate = snapshot_rate(*member.loading, previous->second, now_us);
+                rate = snapshot_rate(*participant.loading, previous->second, now_us);
             else if (now_us - now.last_progress_us < kStallTimeoutUs &&
-                     previous_rates.contains(member.node))
-                rate = previous_rates.at(member.node);
+                     previous_rates.contains(participant.node))
+                rate = previous_rates.at(participant.node);
             continue;
         }
         rate.per_second = per_second(now.accepted - previous->second.accepted);
@@ -150,13 +153,13 @@ void CatchUpMeter::sample(int64_t now_us, const status::Membership& members) {
     }
 }
 
-void CatchUpMeter::fill_status(status::Membership& out) const {
-    for_each_member(out, [this](status::Member& member) {
-        const auto rate = rates_.find(member.node);
+void CatchUpMeter::fill_status(status::Participants& out) const {
+    for_each_participant(out, [this](status::Participant& participant) {
+        const auto rate = rates_.find(participant.node);
         if (rate == rates_.end()) return;
-        member.entries_per_second = rate->second.per_second;
-        member.seconds_left = rate->second.seconds_left;
-        member.bytes_per_second = rate->second.bytes_per_second;
+        participant.entries_per_second = rate->second.per_second;
+        participant.seconds_left = rate->second.seconds_left;
+        participant.bytes_per_second = rate->second.bytes_per_second;
     });
 }
 
@@ -165,7 +168,7 @@ void fill_availability(status::Status& out, const WriteAvailability& availabilit
     out.can_read = availability.can_read;
     Reason reason = availability.reason;
     const auto has_lost_ledger = [&out](NodeId node) {
-        const auto voter = std::ranges::find(out.voters, node.value, &status::Member::node);
+        const auto voter = std::ranges::find(out.voters, node.value, &status::Participant::node);
         return voter != out.voters.end() && voter->health == status::Health::different_ledger;
     };
     if (reason.code == ReasonCode::in_sync_nodes_missing)
@@ -182,19 +185,20 @@ void fill_availability(status::Status& out, const WriteAvailability& availabilit
             {step.node.value, describe(step.description), describe(step.waits_for)});
 }
 
-void fill_members(status::Status& out, const std::vector<Node>& nodelist, const Reports& reports) {
-    for_each_member(out, [&](status::Member& member) {
-        const NodeId id(member.node);
+void fill_participants(status::Status& out, const std::vector<Node>& nodelist,
+                       const Reports& reports) {
+    for_each_participant(out, [&](status::Participant& participant) {
+        const NodeId id(participant.node);
         if (const auto node = std::ranges::find(nodelist, id, &Node::id); node != nodelist.end()) {
-            member.name = node->name;
-            if (!node->configured.empty()) member.address = node->configured.begin()->second;
+            participant.name = node->name;
+            if (!node->configured.empty()) participant.address = node->configured.begin()->second;
         }
-        if (reports.versions.contains(id)) member.version = reports.versions.at(id);
-        if (!member.is_present || !reports.times.contains(id)) return;
+        if (reports.versions.contains(id)) participant.version = reports.versions.at(id);
+        if (!participant.is_present || !reports.times.contains(id)) return;
         const NodeTimes& times = reports.times.at(id);
-        if (times.disk) member.disk_latency = times.disk;
-        if (times.application) member.application_latency = times.application;
-        if (times.ack) member.ack_latency = times.ack;
+        if (times.disk) participant.disk_latency = times.disk;
+        if (times.application) participant.application_latency = times.application;
+        if (times.ack) participant.ack_latency = times.ack;
     });
     if (const NodeId self(out.node); reports.versions.contains(self))
         out.version = reports.versions.at(self);
@@ -215,7 +219,9 @@ void fill_application(status::Status& out, const ApplicationStatus& local,
     if (local.report) fill_application_report(application, *local.report);
     // The built-in application's version is a store format, which "application.format" reports.
     if (application.kind != status::ApplicationKind::attached)
-        for_each_member(out, [](status::Member& member) { member.application_version = 0; });
+        for_each_participant(out, [](status::Participant& participant) {
+            participant.application_version = 0;
+        });
 }
 
 // An application that is part of a mismatch still accepts writes, but is not shown as healthy.
@@ -225,10 +231,10 @@ void fill_mismatch(status::Status& out, const Mismatch& mismatch) {
         out.application.state = status::Health::inconsistent;
         out.application.reason = "its contents differ from another node's";
     }
-    for_each_member(out, [&out](status::Member& member) {
-        if (member.health == status::Health::healthy &&
-            status::has_node(out.mismatch->nodes, member.node))
-            member.health = status::Health::inconsistent;
+    for_each_participant(out, [&out](status::Participant& participant) {
+        if (participant.health == status::Health::healthy &&
+            status::has_node(out.mismatch->nodes, participant.node))
+            participant.health = status::Health::inconsistent;
     });
 }
 
@@ -289,7 +295,7 @@ StatusKeys make_status_keys(const status::Status& status) {
     put("replication.acks.tcp", status.replication.acks.tcp);
     put("application.state", to_string(status.application.state));
     put("application.reason", status.application.reason);
-    for (const status::Member& voter : status.voters) {
+    for (const status::Participant& voter : status.voters) {
         const std::string prefix = fmt::format("voter.{}.", voter.node);
         put(prefix + "present", uint8_t(voter.is_present));
         if (voter.accepted) put(prefix + "accepted", *voter.accepted);

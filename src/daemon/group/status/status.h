@@ -17,25 +17,25 @@
 
 namespace assent {
 
-// Measures how fast each member catches up with the master's ledger. The master measures all
-// members, and any other node measures only itself.
+// Measures how fast each participant catches up with the master's ledger. The master measures all
+// participants, and any other node measures only itself.
 class CatchUpMeter {
   public:
     bool is_due(int64_t now_us) const { return now_us - last_sample_us_ >= kSampleIntervalUs; }
     // Takes a sample and computes the rates since the previous sample.
-    void sample(int64_t now_us, const status::Membership& members);
-    void fill_status(status::Membership& out) const;
+    void sample(int64_t now_us, const status::Participants& participants);
+    void fill_status(status::Participants& out) const;
 
   private:
     static constexpr int64_t kSampleIntervalUs = 1'000'000;
     static constexpr int64_t kStallTimeoutUs = 5'000'000;
     struct Rate {
-        // The number of entries that the member accepts per second.
+        // The number of entries that the participant accepts per second.
         uint64_t per_second = 0;
-        // The estimated time to catch up, or 0 if the member has caught up or its lag is not
+        // The estimated time to catch up, or 0 if the participant has caught up or its lag is not
         // shrinking.
         uint64_t seconds_left = 0;
-        // The transfer rate of the snapshot that the member is receiving.
+        // The transfer rate of the snapshot that the participant is receiving.
         uint64_t bytes_per_second = 0;
     };
     struct Sample {
@@ -45,7 +45,7 @@ class CatchUpMeter {
         // The last time at which loaded_bytes increased.
         int64_t last_progress_us;
     };
-    static Rate snapshot_rate(const status::Member::SnapshotTransfer& loading,
+    static Rate snapshot_rate(const status::Participant::SnapshotTransfer& loading,
                               const Sample& previous, int64_t now_us);
     int64_t last_sample_us_ = 0;
     std::map<uint32_t, Sample> samples_;
@@ -53,8 +53,10 @@ class CatchUpMeter {
 };
 
 void fill_availability(status::Status& out, const WriteAvailability& availability);
-// Adds the members' names, versions and latencies, and warns of a member of another cluster.
-void fill_members(status::Status& out, const std::vector<Node>& nodelist, const Reports& reports);
+// Adds the participants' names, versions and latencies, and warns of a participant of another
+// cluster.
+void fill_participants(status::Status& out, const std::vector<Node>& nodelist,
+                       const Reports& reports);
 // `loading` is the snapshot that the application is receiving. Expects the application's kind.
 void fill_application(status::Status& out, const ApplicationStatus& local,
                       const SnapshotProgress& loading, int64_t now_us);

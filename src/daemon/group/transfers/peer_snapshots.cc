@@ -208,7 +208,7 @@ void PeerSnapshots::handle_application_ack(const pb::ServerFrame& frame) {
 }
 
 bool PeerSnapshots::is_in_view(NodeId node) const {
-    return std::binary_search(core_.members().begin(), core_.members().end(), node);
+    return std::binary_search(core_.online_nodes().begin(), core_.online_nodes().end(), node);
 }
 
 // Requests a snapshot from the next connected node in round-robin order. The master is tried last.

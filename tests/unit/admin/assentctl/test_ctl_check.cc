@@ -33,7 +33,7 @@ TEST_F(HealthCommands, StatusFitsOnOneScreen) {
     TestFacts observed = healthy_cluster(2);
     observed.status.names.nodes = {{1, "alpha"}, {2, "beta"}};
     observed.status.master = 1;
-    observed.status.view.members = {1};
+    observed.status.view.online_nodes = {1};
     observed.status.voters[0].health = status::Health::healthy;
     observed.status.voters[1].is_present = false;
     observed.reports.mutable_hosts()->RemoveLast();

@@ -121,10 +121,10 @@ TEST_F(SnapshotFile, IsFoundInArchiveOfGnuTar) {
                              "--directory=" + directory_, "kv.snapshot", "groups"},
                             std::chrono::seconds(60)));
     const auto list = [&archive] {
-        return list_tar_members(Fd(::open(archive.c_str(), O_RDONLY | O_CLOEXEC)).get());
+        return list_tar_entries(Fd(::open(archive.c_str(), O_RDONLY | O_CLOEXEC)).get());
     };
     EXPECT_EQ(list().size(), 2u);
-    const TarMember found = list().at(member);
+    const TarEntry found = list().at(member);
     EXPECT_EQ(found.size, contents().size());
     EXPECT_TRUE(SnapshotReader().open(archive, found.offset));
     std::filesystem::resize_file(archive, found.offset + 1);

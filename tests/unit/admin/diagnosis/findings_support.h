@@ -68,7 +68,7 @@ inline TestFacts healthy_cluster(uint32_t nodes = 3) {
     observed.node = observed.status.node = 1;
     observed.status.can_write = observed.status.is_quorate = true;
     for (uint32_t i = 1; i <= nodes; i++) {
-        status::Member& voter = observed.status.voters.emplace_back();
+        status::Participant& voter = observed.status.voters.emplace_back();
         voter.node = i;
         voter.votes = 1;
         voter.is_present = true;

@@ -147,7 +147,7 @@ TEST(Findings, ReportsGroupThatNoNodeHasSavedForAWeek) {
     TestFacts observed = healthy_cluster();
     observed.now_ms = kNowMs;
     observed.status.group = "kv";
-    for (status::Member& voter : observed.status.voters) voter.votes = 1;
+    for (status::Participant& voter : observed.status.voters) voter.votes = 1;
     EXPECT_EQ(finding_ids(observed), Ids()) << "the group is not bootstrapped";
     observed.status.cluster_id = "12ab";
     observed.status.last_backup_ms = kNowMs - 8 * kDayMs;

@@ -97,7 +97,7 @@ TEST(Findings, ReportsQuorumThatPacemakerLacksAndFailedDevice) {
 
 TEST(Findings, DoesNotBlameTheFirewallForAHungDaemon) {
     TestFacts observed = healthy_cluster();
-    observed.status.view.members = {1, 2, 3};
+    observed.status.view.online_nodes = {1, 2, 3};
     observed.status.links = {make_link(3, false)};
     observed.status.voters[2].health = status::Health::silent;
     EXPECT_EQ(finding_ids(observed), Ids{"voter-missing"});
@@ -137,7 +137,7 @@ TEST(Findings, BlamesTheNodeThatAllDeadLinksShare) {
 
 TEST(Findings, ReportsMissingConnectionToCorosyncMember) {
     TestFacts observed = healthy_cluster();
-    observed.status.view.members = {1, 2, 3};
+    observed.status.view.online_nodes = {1, 2, 3};
     observed.status.links = {make_link(2, true), make_link(3, false), make_link(4, false)};
     EXPECT_EQ(finding_ids(observed), Ids{"no-link"});
     EXPECT_EQ(find_problems(observed)[0].cause,
@@ -174,7 +174,8 @@ TEST(Findings, NamesTheAbsentApplicationThatCostsTheRedundancy) {
     TestFacts observed = healthy_cluster();
     observed.status.tolerated_failures = 0;
     observed.status.critical_nodes = {1, 3};
-    for (status::Member& voter : observed.status.voters) voter.health = status::Health::healthy;
+    for (status::Participant& voter : observed.status.voters)
+        voter.health = status::Health::healthy;
     observed.status.voters[1].health = status::Health::absent;
     ASSERT_EQ(finding_ids(observed), Ids{"member-unhealthy"});
     EXPECT_TRUE(find_problems(observed)[0].remedy.starts_with("Start the application"));

@@ -27,7 +27,7 @@ TEST(Nodelist, ChangingNodeHasNoVoteAndDoesNotAffectTheQuorumDevice) {
         EXPECT_EQ(keys["quorum.expected_votes"], "3");
         EXPECT_EQ(keys["quorum.device.votes"], "1");
         EXPECT_EQ(edit(conf, Intent::JOINING), conf);
-        EXPECT_EQ(edit(conf, Intent::MEMBER), three);
+        EXPECT_EQ(edit(conf, Intent::ACTIVE), three);
         EXPECT_EQ(edit(conf, Intent::REMOVED), two);
     }
 }
@@ -111,7 +111,7 @@ TEST(Intents, ExpireUnlessTheyAreRenewed) {
     EXPECT_EQ(count_changes(121, nodes), 1u);
     EXPECT_EQ(document.nodes(0).state(), Intent::REMOVED);
     EXPECT_EQ(count_changes(141, nodes), 1u);
-    EXPECT_EQ(document.nodes(1).state(), Intent::MEMBER);
+    EXPECT_EQ(document.nodes(1).state(), Intent::ACTIVE);
     EXPECT_EQ(count_changes(999, {}), 0u) << "an empty file is no evidence of a removal";
     EXPECT_EQ(count_changes(999, make_cluster(3).nodes), 1u);
     EXPECT_EQ(document.nodes_size(), 2);

@@ -24,11 +24,11 @@ pb::ArbiterStatus status() {
     pb::ArbiterGroup* kv = result.mutable_clusters(0)->add_groups();
     kv->set_name("kv\x1b[2J");
     kv->mutable_in_sync()->set_epoch(7);
-    for (uint32_t node : {1, 2}) kv->mutable_in_sync()->add_members()->set_node(node);
+    for (uint32_t node : {1, 2}) kv->mutable_in_sync()->add_voter_ids()->set_node(node);
     pb::ArbiterGroup* lone = result.mutable_clusters(1)->add_groups();
     lone->set_name("jobs");
     lone->mutable_in_sync()->set_epoch(9);
-    lone->mutable_in_sync()->add_members()->set_node(5);
+    lone->mutable_in_sync()->add_voter_ids()->set_node(5);
     pb::Site& site = *result.add_sites();
     site.set_name("depot");
     site.set_state(pb::Site::DARK);

@@ -9,7 +9,7 @@
 namespace assent::arbiter {
 
 constexpr ClusterId kGroup{1, 2};
-constexpr Member kMember1{NodeId(1), LedgerId(11)}, kMember2{NodeId(2), LedgerId(22)};
+constexpr VoterId kVoter1{NodeId(1), LedgerId(11)}, kVoter2{NodeId(2), LedgerId(22)};
 
 inline net::TlsKey key(char digit) {
     return {std::string(32, digit), std::string(32, char(digit + 1))};

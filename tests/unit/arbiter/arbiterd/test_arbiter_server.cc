@@ -24,7 +24,7 @@ using net::ArbiterClient;
 using test::closed_by_peer;
 using test::connect_to;
 
-wire::ArbiterRequestFrame vote(uint64_t id, uint64_t epoch, const Member& candidate,
+wire::ArbiterRequestFrame vote(uint64_t id, uint64_t epoch, const VoterId& candidate,
                                ClusterId group = kGroup) {
     return {id, group, "kv", ArbiterVoteRequest{Epoch(epoch), candidate, {candidate}, Epoch()}};
 }
@@ -103,11 +103,11 @@ class ArbiterServer : public testing::Test {
 
 TEST_F(ArbiterServer, GrantsOneVotePerEpoch) {
     Connection one(loop_, port_, key('a'), 1), two(loop_, port_, key('a'), 2);
-    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kMember1)).granted);
-    const wire::ArbiterResponseFrame denied = send_and_wait(two, vote(2, 4, kMember2));
+    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kVoter1)).granted);
+    const wire::ArbiterResponseFrame denied = send_and_wait(two, vote(2, 4, kVoter2));
     EXPECT_FALSE(denied.granted);
     EXPECT_EQ(denied.record.ballot, Epoch(4));
-    EXPECT_EQ(denied.record.voted_for, kMember1);
+    EXPECT_EQ(denied.record.voted_for, kVoter1);
     EXPECT_EQ(one.arbiter, store_->find(key('a').identity)->id);
     EXPECT_EQ(store_->find(key('a').identity)->name, "shop");
     EXPECT_EQ(server_->nodes(*store_->find(key('a').identity)).size(), 2u);
@@ -116,11 +116,11 @@ TEST_F(ArbiterServer, GrantsOneVotePerEpoch) {
 
 TEST_F(ArbiterServer, ClusterCannotAccessRecordsOfAnotherKey) {
     Connection one(loop_, port_, key('a'), 1), foreign(loop_, port_, key('b'), 1);
-    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kMember1)).granted);
+    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kVoter1)).granted);
     const wire::ArbiterResponseFrame response =
         send_and_wait(foreign, {2, kGroup, "kv", ArbiterQuery{}});
     EXPECT_EQ(response.record, ArbiterRecord());
-    EXPECT_TRUE(send_and_wait(foreign, vote(3, 9, kMember2)).granted);
+    EXPECT_TRUE(send_and_wait(foreign, vote(3, 9, kVoter2)).granted);
     EXPECT_EQ(send_and_wait(one, {4, kGroup, "kv", ArbiterQuery{}}).record.ballot, Epoch(4));
 }
 
@@ -129,8 +129,8 @@ TEST_F(ArbiterServer, ClusterCannotAccessRecordsOfAnotherKey) {
 TEST_F(ArbiterServer, ServesClustersOfDifferentVersions) {
     Connection one(loop_, port_, key('a'), 1),
         newer(loop_, port_, key('b'), 1, {.version = wire::kArbiterVersion + 7});
-    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kMember1)).granted);
-    EXPECT_TRUE(send_and_wait(newer, vote(1, 4, kMember2)).granted);
+    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kVoter1)).granted);
+    EXPECT_TRUE(send_and_wait(newer, vote(1, 4, kVoter2)).granted);
     Connection none(loop_, port_, key('a'), 2, {.version = 0});
     EXPECT_TRUE(until([&] { return none.failures > 0; }));
     EXPECT_TRUE(one.connection.is_up() && newer.connection.is_up());
@@ -150,7 +150,7 @@ TEST_F(ArbiterServer, RejectsUnknownOrIncorrectKey) {
     EXPECT_TRUE(until([&] { return unknown.failures > 0 && impostor.failures > 0; }));
     EXPECT_NE(unknown.last_error.find("assent-arbiterctl"), std::string::npos)
         << unknown.last_error;
-    EXPECT_FALSE(unknown.connection.send_request(vote(1, 4, kMember1)));
+    EXPECT_FALSE(unknown.connection.send_request(vote(1, 4, kVoter1)));
     // Once the key is added, the client connects without further action.
     ASSERT_TRUE(store_->add(key('c')));
     EXPECT_TRUE(until([&] { return unknown.connection.is_up(); }));
@@ -163,7 +163,7 @@ TEST_F(ArbiterServer, CrashBeforeResponseNeverGrantsTwoVotes) {
     const ArbiterId id = one.arbiter;
     std::promise<void> resume_disk;
     env_.on_operation([resumed = resume_disk.get_future().share()](auto&&...) { resumed.wait(); });
-    EXPECT_TRUE(one.connection.send_request(vote(1, 4, kMember1)));
+    EXPECT_TRUE(one.connection.send_request(vote(1, 4, kVoter1)));
     // A query for another group needs no write. Its response shows that the vote was processed.
     send_and_wait(one, {9, {9, 9}, "other", ArbiterQuery{}});
     EXPECT_FALSE(one.responses.contains(1)) << "the vote is not durable yet";
@@ -176,9 +176,9 @@ TEST_F(ArbiterServer, CrashBeforeResponseNeverGrantsTwoVotes) {
     }));
     EXPECT_EQ(one.arbiter, id);
     const bool was_acknowledged = one.responses.contains(1);
-    const bool second = send_and_wait(two, vote(2, 4, kMember2)).granted;
+    const bool second = send_and_wait(two, vote(2, 4, kVoter2)).granted;
     EXPECT_FALSE(was_acknowledged && second);
-    EXPECT_NE(send_and_wait(one, vote(3, 4, kMember1)).granted, second);
+    EXPECT_NE(send_and_wait(one, vote(3, 4, kVoter1)).granted, second);
 }
 
 // While its disk is full, the arbiter does not respond to requests that change a record.
@@ -191,18 +191,18 @@ TEST_F(ArbiterServer, ClientDetectsUnresponsiveArbiter) {
     uint64_t epoch = 1;
     // Change the record until the file has to be rewritten.
     while (store_->last_error().empty()) {
-        (void)store_->handle_request(*store_->find(key('a').identity), vote(1, epoch++, kMember1));
+        (void)store_->handle_request(*store_->find(key('a').identity), vote(1, epoch++, kVoter1));
         store_->flush();
         store_->poll_writer();
     }
-    EXPECT_TRUE(one.connection.send_request(vote(7, epoch, kMember1)));
+    EXPECT_TRUE(one.connection.send_request(vote(7, epoch, kVoter1)));
     EXPECT_TRUE(until([&] { return one.failures > 0; }));
     EXPECT_NE(one.last_error.find("is not responding"), std::string::npos) << one.last_error;
     EXPECT_TRUE(until([&] { return server_->deferred_response_count() == 0; }))
         << "deferred responses must not accumulate across reconnects";
     env_.set_free_bytes(UINT64_MAX);
     EXPECT_TRUE(until([&] { return store_->last_error().empty() && one.connection.is_up(); }));
-    EXPECT_TRUE(send_and_wait(one, vote(8, epoch, kMember1)).granted);
+    EXPECT_TRUE(send_and_wait(one, vote(8, epoch, kVoter1)).granted);
 }
 
 TEST_F(ArbiterServer, LimitsNumberOfUnauthenticatedConnections) {
@@ -267,7 +267,7 @@ TEST_F(ArbiterServer, ReplacesUnresponsiveConnectionEvenAtConnectionLimit) {
     Connection two(loop_, port_, key('a'), 2);
     ASSERT_TRUE(until([&] { return two.connection.is_up(); }));
     Connection restarted(loop_, port_, key('a'), 1);
-    EXPECT_TRUE(send_and_wait(restarted, vote(1, 4, kMember1)).granted);
+    EXPECT_TRUE(send_and_wait(restarted, vote(1, 4, kVoter1)).granted);
     EXPECT_EQ(restarted.failures + two.failures, 0u);
     EXPECT_EQ(server_->connections(), 2u);
     EXPECT_EQ(two.connection.refused_clones(), "");
@@ -302,7 +302,7 @@ TEST_F(ArbiterServer, KeepsRespondingOriginalAndReportsCopyToBoth) {
         EXPECT_TRUE(until([&] { return one.connection.refused_clones().empty(); }));
         EXPECT_TRUE(server_->refused_clone_addresses(cluster).empty());
     }
-    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kMember1)).granted);
+    EXPECT_TRUE(send_and_wait(one, vote(1, 4, kVoter1)).granted);
     EXPECT_EQ(one.failures + two.failures, 0u);
 }
 
@@ -317,7 +317,7 @@ TEST_F(ArbiterServer, RefusesKnownCopyWhileOriginalNodeIsDownAndAfterArbiterRest
         return !server_->refused_clone_addresses(*store_->find(key('a').identity)).empty();
     }));
     one.emplace(loop_, port_, key('a'), 1);
-    EXPECT_TRUE(send_and_wait(*one, vote(1, 4, kMember1)).granted);
+    EXPECT_TRUE(send_and_wait(*one, vote(1, 4, kVoter1)).granted);
     EXPECT_FALSE(copy.connection.is_up());
 }
 
@@ -413,8 +413,8 @@ TEST_F(ArbiterServer, LimitsPendingRequests) {
     Connection one(loop_, port_, key('a'), 1, many);
     EXPECT_TRUE(until([&] { return one.connection.is_up(); }));
     for (uint64_t i = 1; i <= 100; ++i)
-        EXPECT_TRUE(one.connection.send_request(vote(i, i, kMember1)));
-    EXPECT_FALSE(one.connection.send_request(vote(101, 101, kMember1)));
+        EXPECT_TRUE(one.connection.send_request(vote(i, i, kVoter1)));
+    EXPECT_FALSE(one.connection.send_request(vote(101, 101, kVoter1)));
     EXPECT_TRUE(until([&] { return one.responses.size() == 100; }));
     EXPECT_EQ(one.failures, 0u);
     // Each sync covers at most four requests.
@@ -507,7 +507,7 @@ TEST_F(ArbiterControlTest, AddsAndRemovesClusterWithoutRestart) {
     control_.reset();
     start();
     control_ = std::make_unique<ControlServer>(loop_, *store_, *server_, directory_ + "/sock");
-    EXPECT_TRUE(send_and_wait(node, vote(1, 4, kMember1)).granted);
+    EXPECT_TRUE(send_and_wait(node, vote(1, 4, kVoter1)).granted);
 
     pb::ArbiterControl status;
     status.set_status(true);

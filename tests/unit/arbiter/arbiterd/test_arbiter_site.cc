@@ -13,8 +13,8 @@ class ArbiterSite : public testing::Test {
   protected:
     ArbiterSite() {
         cluster_.last_contact_ms = 1;
-        cluster_.groups[kGroup] = {"kv", {{}, {}, {Epoch(1), 1, {kMember1, kMember2}}}};
-        for (const Member& member : {kMember1, kMember2})
+        cluster_.groups[kGroup] = {"kv", {{}, {}, {Epoch(1), 1, {kVoter1, kVoter2}}}};
+        for (const VoterId& member : {kVoter1, kVoter2})
             nodes_.push_back({member.node.value, "", "1.0", "",
                               NodeReport{{kGroup, member.ledger, true}},
                               wire::NodeSummary{{{1, "alpha"}, {2, "beta"}}, {}}});
@@ -30,7 +30,7 @@ class ArbiterSite : public testing::Test {
 };
 
 TEST_F(ArbiterSite, IgnoresObserversAndRecordsOfRemovedOrRestoredGroups) {
-    cluster_.groups[{7, 7}] = {"removed", {{}, {}, {Epoch(1), 1, {kMember1}}}};
+    cluster_.groups[{7, 7}] = {"removed", {{}, {}, {Epoch(1), 1, {kVoter1}}}};
     cluster_.groups[{8, 8}] = {"kv", {kAbandonedEpoch, {}, {}}};
     nodes_.push_back({3, "", "", "", NodeReport{{kGroup, LedgerId(33)}}});
     EXPECT_EQ(judge(), "healthy: ");

@@ -19,10 +19,11 @@ using ledger::FaultEnv;
 wire::ArbiterRequestFrame make_request(ArbiterRequest request, ClusterId group = kGroup) {
     return {7, group, "kv", std::move(request)};
 }
-wire::ArbiterRequestFrame vote(uint64_t epoch, const Member& candidate, ClusterId group = kGroup) {
+wire::ArbiterRequestFrame vote(uint64_t epoch, const VoterId& candidate, ClusterId group = kGroup) {
     return make_request(ArbiterVoteRequest{Epoch(epoch), candidate, {candidate}, Epoch()}, group);
 }
-wire::ArbiterRequestFrame record(uint64_t epoch, uint64_t generation, std::vector<Member> members) {
+wire::ArbiterRequestFrame record(uint64_t epoch, uint64_t generation,
+                                 std::vector<VoterId> members) {
     return make_request(InSyncSet{Epoch(epoch), generation, std::move(members)});
 }
 
@@ -82,26 +83,26 @@ class ArbiterStore : public testing::Test {
 TEST_F(ArbiterStore, AcknowledgedChangesSurvivePowerFailure) {
     ClusterRecord& cluster = add('a');
     const ArbiterId id = cluster.id;
-    EXPECT_TRUE(is_granted(cluster, record(3, 1, {kMember1, kMember2})));
-    EXPECT_TRUE(is_granted(cluster, vote(4, kMember1)));
+    EXPECT_TRUE(is_granted(cluster, record(3, 1, {kVoter1, kVoter2})));
+    EXPECT_TRUE(is_granted(cluster, vote(4, kVoter1)));
     crash(FaultEnv::Loss::everything);
     EXPECT_EQ(get('a').id, id);
-    EXPECT_FALSE(is_granted(get('a'), vote(4, kMember2)));
-    EXPECT_TRUE(is_granted(get('a'), vote(4, kMember1)));
+    EXPECT_FALSE(is_granted(get('a'), vote(4, kVoter2)));
+    EXPECT_TRUE(is_granted(get('a'), vote(4, kVoter1)));
     // This in-sync set comes from an earlier master.
-    EXPECT_FALSE(is_granted(get('a'), record(3, 2, {kMember2})));
-    EXPECT_TRUE(is_granted(get('a'), record(4, 1, {kMember1})));
-    // Member 2 is no longer in the in-sync set.
-    EXPECT_FALSE(is_granted(get('a'), vote(5, kMember2)));
+    EXPECT_FALSE(is_granted(get('a'), record(3, 2, {kVoter2})));
+    EXPECT_TRUE(is_granted(get('a'), record(4, 1, {kVoter1})));
+    // VoterId 2 is no longer in the in-sync set.
+    EXPECT_FALSE(is_granted(get('a'), vote(5, kVoter2)));
 }
 
 TEST_F(ArbiterStore, ResponsesWaitUntilRecordIsDurable) {
     ClusterRecord& cluster = add('a');
     const uint64_t before = store_->durable_batch();
-    const RecordStore::RequestResult result = store_->handle_request(cluster, vote(4, kMember1));
+    const RecordStore::RequestResult result = store_->handle_request(cluster, vote(4, kVoter1));
     EXPECT_GT(result.batch, before);
     // A denied vote and a query must wait too, because they reveal the changed record.
-    EXPECT_EQ(store_->handle_request(cluster, vote(4, kMember2)).batch, result.batch);
+    EXPECT_EQ(store_->handle_request(cluster, vote(4, kVoter2)).batch, result.batch);
     EXPECT_EQ(store_->handle_request(cluster, make_request(ArbiterQuery{})).batch, result.batch);
     EXPECT_EQ(store_->handle_request(cluster, make_request(ArbiterQuery{}, {9, 9})).batch, 0u);
     EXPECT_TRUE(wait(result.batch));
@@ -112,7 +113,7 @@ TEST_F(ArbiterStore, OneSyncCoversAllPendingChanges) {
     const uint64_t before = store_->syncs();
     uint64_t last = 0;
     for (uint64_t i = 1; i <= 60; ++i)
-        last = store_->handle_request(cluster, vote(4, kMember1, {i, i})).batch;
+        last = store_->handle_request(cluster, vote(4, kVoter1, {i, i})).batch;
     EXPECT_TRUE(wait(last));
     EXPECT_EQ(store_->syncs(), before + 1);
 }
@@ -121,17 +122,17 @@ TEST_F(ArbiterStore, IsolatesClusters) {
     ClusterRecord& one = add('a');
     ClusterRecord& other = add('b');
     EXPECT_NE(one.id, other.id);
-    EXPECT_TRUE(is_granted(one, record(3, 1, {kMember1})));
+    EXPECT_TRUE(is_granted(one, record(3, 1, {kVoter1})));
     // The other cluster uses the same cluster_id.
-    EXPECT_TRUE(is_granted(other, vote(9, kMember2)));
-    EXPECT_FALSE(is_granted(one, vote(9, kMember2)));
+    EXPECT_TRUE(is_granted(other, vote(9, kVoter2)));
+    EXPECT_FALSE(is_granted(one, vote(9, kVoter2)));
     EXPECT_EQ(one.groups.at(kGroup).record.ballot, Epoch());
 }
 
 // The arbiter has lost the cluster's records, so it must not keep its previous ID.
 TEST_F(ArbiterStore, ReaddedClusterGetsNewArbiterId) {
     const ArbiterId id = add('a').id;
-    EXPECT_TRUE(is_granted(get('a'), vote(4, kMember1)));
+    EXPECT_TRUE(is_granted(get('a'), vote(4, kVoter1)));
     store_->remove(get('a'));
     // The removal and the addition share one batch.
     EXPECT_NE(add('a').id, id);
@@ -161,23 +162,23 @@ TEST_F(ArbiterStore, EnforcesClusterAndGroupLimits) {
     add('a');
     add('b');
     EXPECT_FALSE(store_->add(key('c')));
-    for (uint64_t i = 1; i <= 3; ++i) EXPECT_TRUE(is_granted(get('a'), vote(1, kMember1, {i, i})));
+    for (uint64_t i = 1; i <= 3; ++i) EXPECT_TRUE(is_granted(get('a'), vote(1, kVoter1, {i, i})));
     const RecordStore::RequestResult over_limit =
-        store_->handle_request(get('a'), vote(1, kMember1, {4, 4}));
+        store_->handle_request(get('a'), vote(1, kVoter1, {4, 4}));
     EXPECT_FALSE(over_limit.response.granted);
     EXPECT_NE(over_limit.response.refused, "");
     // A query creates no record, so the limit does not apply.
     EXPECT_TRUE(
         store_->handle_request(get('a'), make_request(ArbiterQuery{}, {4, 4})).response.granted);
-    EXPECT_TRUE(is_granted(get('a'), vote(2, kMember1, {3, 3})));
-    EXPECT_TRUE(is_granted(get('b'), vote(1, kMember1, {1, 1})));
-    EXPECT_NE(store_->handle_request(get('b'), vote(1, kMember1, {2, 2})).response.refused, "");
+    EXPECT_TRUE(is_granted(get('a'), vote(2, kVoter1, {3, 3})));
+    EXPECT_TRUE(is_granted(get('b'), vote(1, kVoter1, {1, 1})));
+    EXPECT_NE(store_->handle_request(get('b'), vote(1, kVoter1, {2, 2})).response.refused, "");
     store_->remove(get('a'));
-    EXPECT_TRUE(is_granted(get('b'), vote(1, kMember1, {2, 2})));
+    EXPECT_TRUE(is_granted(get('b'), vote(1, kVoter1, {2, 2})));
 }
 
 TEST_F(ArbiterStore, EndOfEpochSurvivesEncodingAndPowerFailure) {
-    InSyncSet set{Epoch(5), 2, {kMember1}, 77, EpochEnd{Index(40), {{Epoch(5), 1234, "99"}}}};
+    InSyncSet set{Epoch(5), 2, {kVoter1}, 77, EpochEnd{Index(40), {{Epoch(5), 1234, "99"}}}};
     const auto decoded = wire::decode_arbiter_request(wire::encode(make_request(set)));
     ASSERT_TRUE(decoded);
     ASSERT_TRUE(is_granted(add('a'), *decoded));
@@ -190,7 +191,7 @@ TEST_F(ArbiterStore, EndOfEpochSurvivesEncodingAndPowerFailure) {
 TEST_F(ArbiterStore, FileSizeStaysBounded) {
     add('a');
     for (uint64_t epoch = 1; epoch < 3000; ++epoch)
-        ASSERT_TRUE(is_granted(get('a'), vote(epoch, kMember1)));
+        ASSERT_TRUE(is_granted(get('a'), vote(epoch, kVoter1)));
     EXPECT_LT(env_.contents("/arbiter/records").size(), 1u << 20);
     crash(FaultEnv::Loss::some);
     EXPECT_EQ(get('a').groups.at(kGroup).record.ballot, Epoch(2999));
@@ -204,7 +205,7 @@ TEST_F(ArbiterStore, RetriesWriteUntilDiskHasSpace) {
     // Change the record until the file has to be rewritten. Each change waits for the writer,
     // because the store merges pending changes, and the file would not grow with a slow writer.
     while (store_->last_error().empty() && epoch < 100'000) {
-        batch = store_->handle_request(get('a'), vote(epoch++, kMember1)).batch;
+        batch = store_->handle_request(get('a'), vote(epoch++, kVoter1)).batch;
         ASSERT_TRUE(wait_durable_or_failed(batch));
     }
     ASSERT_NE(store_->last_error(), "");
@@ -218,7 +219,7 @@ TEST_F(ArbiterStore, RetriesWriteUntilDiskHasSpace) {
 TEST_F(ArbiterStore, FailedSyncIsFatal) {
     add('a');
     env_.fail(FaultEnv::Op::sync);
-    const uint64_t batch = store_->handle_request(get('a'), vote(4, kMember1)).batch;
+    const uint64_t batch = store_->handle_request(get('a'), vote(4, kVoter1)).batch;
     store_->flush();
     while (!failed_) std::this_thread::yield();
     store_->poll_writer();
@@ -264,13 +265,13 @@ TEST_F(IdleArbiterStore, ReportsFullDiskUntilItHasSpace) {
     env_.set_free_bytes(0);
     EXPECT_TRUE(
         becomes_true([this] { return store_->describe_disk_problem() == "its disk is full"; }));
-    EXPECT_TRUE(is_granted(get('a'), vote(4, kMember1))) << "the file still has room";
+    EXPECT_TRUE(is_granted(get('a'), vote(4, kVoter1))) << "the file still has room";
     env_.set_free_bytes(UINT64_MAX);
     EXPECT_TRUE(becomes_true([this] { return store_->describe_disk_problem().empty(); }));
 }
 
 TEST_F(IdleArbiterStore, DiskTestsDoNotChangeFile) {
-    ASSERT_TRUE(is_granted(get('a'), vote(4, kMember1)));
+    ASSERT_TRUE(is_granted(get('a'), vote(4, kVoter1)));
     const std::string before = env_.contents("/arbiter/records");
     const uint64_t syncs = env_.operations(FaultEnv::Op::sync);
     ASSERT_TRUE(becomes_true([&] { return env_.operations(FaultEnv::Op::sync) > syncs + 5; }));
@@ -284,7 +285,7 @@ TEST_F(ArbiterStore, RepairsLatentDamageWhileWriting) {
     env_.damage("/arbiter/records", 0, "????????", /*visible=*/false);
     // The writer alternates between batches and tests that are due.
     for (uint64_t epoch = 1; epoch <= 3; ++epoch)
-        ASSERT_TRUE(is_granted(get('a'), vote(epoch, kMember1)));
+        ASSERT_TRUE(is_granted(get('a'), vote(epoch, kVoter1)));
     store_.reset();
     EXPECT_EQ(env_.durable().at("/arbiter/records").substr(0, 8), header);
 }

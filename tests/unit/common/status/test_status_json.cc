@@ -18,7 +18,7 @@ TEST(StatusJson, ParsesWhatItWrites) {
     status.dead_paths = {{1, 2}};
     status.latency.disk.buckets = {{64, 7}};
     status.application.is_upgrade_held = false;
-    Member& voter = status.voters.emplace_back();
+    Participant& voter = status.voters.emplace_back();
     voter.health = Health::no_link;
     voter.disk = DiskState::nearly_full;
     voter.lag = 0;

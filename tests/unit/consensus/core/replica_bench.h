@@ -52,8 +52,8 @@ inline std::string reason_of(const Response& response) {
 }
 
 // Nodes 1 to 3 with the ledger IDs that the bench assigns to them.
-constexpr Member kMember1{NodeId(1), LedgerId(101)}, kMember2{NodeId(2), LedgerId(102)},
-    kMember3{NodeId(3), LedgerId(103)};
+constexpr VoterId kVoter1{NodeId(1), LedgerId(101)}, kVoter2{NodeId(2), LedgerId(102)},
+    kVoter3{NodeId(3), LedgerId(103)};
 
 // A message that the replica sent, and the route that the transport chose for it.
 struct RoutedMessage : OutgoingMessage {
@@ -102,7 +102,7 @@ class Bench {
         return options;
     }
     // Returns the persistent state of a member of the cluster in bootstrapped_ledger().
-    static NodeState member_state(uint64_t ballot = 0) {
+    static NodeState voter_state(uint64_t ballot = 0) {
         NodeState state = empty_state();
         state.cluster = ClusterId{7, 7};
         state.ballot = Epoch(ballot);
@@ -275,7 +275,7 @@ class Bench {
         event::View v;
         event::Connections connections;
         v.ring = RingId{NodeId(1), 4};
-        for (uint32_t n = 1; n <= nodes_; ++n) v.members.push_back(NodeId(n));
+        for (uint32_t n = 1; n <= nodes_; ++n) v.online_nodes.push_back(NodeId(n));
         for (uint32_t n = 2; n <= nodes_; ++n) connections.peers.push_back(NodeId(n));
         deliver(v);
         deliver(connections);

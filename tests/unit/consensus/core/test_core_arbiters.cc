@@ -11,7 +11,7 @@
 namespace assent {
 namespace {
 
-Member member(uint32_t node) { return {NodeId(node), LedgerId(100 + node)}; }
+VoterId member(uint32_t node) { return {NodeId(node), LedgerId(100 + node)}; }
 
 Config two_node_config(uint32_t votes = 1) {
     Config config;
@@ -42,7 +42,7 @@ TEST(ArbiterQuorum, MajorityIsCountedOverAllConfiguredArbiters) {
 
 TEST(ArbiterQuorum, DecisionRequiresEveryMemberOfInSyncSet) {
     const Config config = two_node_config();
-    const std::vector<Member> alone{member(1)}, both{member(1), member(2)}, non_voter{member(3)};
+    const std::vector<VoterId> alone{member(1)}, both{member(1), member(2)}, non_voter{member(3)};
     EXPECT_TRUE(is_quorum({config, alone}, is_one_of({1})));
     EXPECT_FALSE(is_quorum({config, alone}, is_one_of({2})));
     EXPECT_FALSE(is_quorum({config, both}, is_one_of({1})));
@@ -63,7 +63,7 @@ ArbiterVoteRequest vote_request(uint64_t epoch, uint32_t candidate, std::vector<
 
 InSyncSet in_sync_set(uint64_t epoch, uint64_t generation, std::vector<uint32_t> nodes) {
     InSyncSet result{Epoch(epoch), generation, {}};
-    for (uint32_t n : nodes) result.members.push_back(member(n));
+    for (uint32_t n : nodes) result.voter_ids.push_back(member(n));
     return result;
 }
 
@@ -88,7 +88,7 @@ TEST(Arbiter, VotesOnlyForCandidateWithLatestConfirmedWrites) {
     // The ledger of node 2 ends in a later epoch than that of the set.
     EXPECT_TRUE(apply_arbiter_request(record, vote_request(7, 2, {2}, 6)));
     ArbiterRecord wiped = record;
-    wiped.in_sync.members[0].ledger = LedgerId(1);
+    wiped.in_sync.voter_ids[0].ledger = LedgerId(1);
     // A node with a different ledger ID is a different member.
     EXPECT_FALSE(apply_arbiter_request(wiped, vote_request(8, 1, {1}, 5)));
 }
@@ -113,7 +113,7 @@ struct TwoNodesWithArbiterTest : testing::Test {
     static void connect(Bench& bench, std::vector<uint32_t> present) {
         event::View view;
         view.ring = RingId{NodeId(1), 4};
-        for (uint32_t n : present) view.members.push_back(NodeId(n));
+        for (uint32_t n : present) view.online_nodes.push_back(NodeId(n));
         bench.deliver(view);
         bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     }
@@ -121,17 +121,17 @@ struct TwoNodesWithArbiterTest : testing::Test {
 };
 
 TEST_F(TwoNodesWithArbiterTest, InSyncNodeContinuesAloneWithArbiter) {
-    Bench bench{2, Bench::member_state(1), ledger(), Bench::default_options()};
+    Bench bench{2, Bench::voter_state(1), ledger(), Bench::default_options()};
     record.in_sync = in_sync_set(1, 1, {1, 2});
     connect(bench, {1});
     bench.run_with_arbiters(1'000'000, record);
     EXPECT_EQ(bench.view().role, Role::master);
     EXPECT_EQ(bench.view().confirmed, bench.view().last.index);
-    EXPECT_EQ(record.in_sync.members, std::vector<Member>{member(1)});
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector<VoterId>{member(1)});
 }
 
 TEST_F(TwoNodesWithArbiterTest, NodeOutsideInSyncSetWaitsForPeer) {
-    Bench bench{2, Bench::member_state(1), ledger(), Bench::default_options()};
+    Bench bench{2, Bench::voter_state(1), ledger(), Bench::default_options()};
     record.in_sync = in_sync_set(1, 2, {2});
     connect(bench, {1});
     bench.run_with_arbiters(5'000'000, record);
@@ -144,7 +144,7 @@ TEST_F(TwoNodesWithArbiterTest, NodeOutsideInSyncSetWaitsForPeer) {
 
 // The node's disk was rolled back, which only the arbiter's record reveals.
 TEST_F(TwoNodesWithArbiterTest, RolledBackNodeStaysFollower) {
-    Bench bench{2, Bench::member_state(1), ledger(), Bench::default_options()};
+    Bench bench{2, Bench::voter_state(1), ledger(), Bench::default_options()};
     record.in_sync = in_sync_set(4, 1, {1});
     connect(bench, {1});
     bench.run_with_arbiters(5'000'000, record);
@@ -154,7 +154,7 @@ TEST_F(TwoNodesWithArbiterTest, RolledBackNodeStaysFollower) {
 // Node 2 may have confirmed the write alone, so it must not be cancelled. The master therefore
 // confirms it with the acceptance of node 2 and leaves the in-sync set.
 TEST_F(TwoNodesWithArbiterTest, MasterLeavesInSyncSetWhenItRejectsPossiblyConfirmedWrite) {
-    Bench bench{2, Bench::member_state(1), ledger(), Bench::options_with_application(), Index(2)};
+    Bench bench{2, Bench::voter_state(1), ledger(), Bench::options_with_application(), Index(2)};
     record.in_sync = in_sync_set(1, 2, {2});
     connect(bench, {1, 2});
     bench.deliver(event::Connections{{NodeId(2)}});
@@ -173,7 +173,7 @@ TEST_F(TwoNodesWithArbiterTest, MasterLeavesInSyncSetWhenItRejectsPossiblyConfir
         bench.run_with_arbiters(10'000, record);
     }
     EXPECT_EQ(bench.view().role, Role::master);
-    EXPECT_EQ(record.in_sync.members, std::vector<Member>{member(2)});
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector<VoterId>{member(2)});
     EXPECT_EQ(bench.view().confirmed, bench.view().last.index);
     EXPECT_EQ(bench.status().writes.cancelled, 0u);
 }

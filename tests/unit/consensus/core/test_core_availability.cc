@@ -35,7 +35,7 @@ class AvailabilityTest : public testing::Test {
         EXPECT_EQ(bench_.view().last.index > last, responses.empty());
         return responses.empty() ? ResponseKind::confirmed : responses[0].kind;
     }
-    status::Member get_voter(uint32_t node) { return bench_.status().voters.at(node - 1); }
+    status::Participant get_voter(uint32_t node) { return bench_.status().voters.at(node - 1); }
 
     Bench bench_{3};
     uint64_t sequence_ = 0;
@@ -115,7 +115,7 @@ TEST(AvailabilityReason, NamesInheritedWriteThatCannotBeDecided) {
     ledger.push_back(entry_at(2, 1));
     Options options = Bench::default_options();
     options.auto_accept = false;
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, ledger, options);
     const Epoch epoch = bench.start_election();
     bench.receive(2, Vote{epoch, true, epoch, {Epoch(1), Index(2)}});
@@ -206,7 +206,7 @@ class FollowerAvailability : public testing::Test {
         status.availability = std::move(availability);
         return status;
     }
-    Bench bench_{3, Bench::member_state(), Bench::bootstrapped_ledger(3)};
+    Bench bench_{3, Bench::voter_state(), Bench::bootstrapped_ledger(3)};
 };
 
 TEST_F(FollowerAvailability, MirrorsReportOfMaster) {
@@ -279,7 +279,7 @@ TEST_F(AvailabilityTest, MasterReportsProgressOfAllVoters) {
 }
 
 TEST(CoreStatus, FollowerKnowsOnlyItsOwnProgressAndOnlyWithMaster) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     EXPECT_EQ(bench.status().state, status::NodeState::waiting) << "there is no view yet";
     bench.connect_all_nodes();
     EXPECT_EQ(bench.status().state, status::NodeState::follower);
@@ -303,7 +303,7 @@ TEST(CoreStatus, NamesTheStatesOfOtherNodes) {
     empty.start_election();
     EXPECT_EQ(empty.status().state, status::NodeState::candidate);
 
-    NodeState wiped = Bench::member_state();
+    NodeState wiped = Bench::voter_state();
     wiped.ledger = LedgerId(999);
     Bench observer(3, wiped, Bench::bootstrapped_ledger(3));
     observer.connect_all_nodes();
@@ -311,7 +311,7 @@ TEST(CoreStatus, NamesTheStatesOfOtherNodes) {
 }
 
 TEST(AvailabilityReason, NamesFullDisksWhenThereIsNoMaster) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.deliver(event::DiskSpaceChanged{DiskSpace::exhausted});
     Status full = bench.peer_status();
@@ -326,7 +326,7 @@ TEST(AvailabilityReason, NamesFullDisksWhenThereIsNoMaster) {
 // The longest ledger belongs to a node whose application hangs, and the other two nodes can elect a
 // master without it.
 TEST(HungApplication, DoesNotDelayElectionOfOtherNode) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     Status hung = bench.peer_status();
     hung.last = {Epoch(1), Index(9)};
@@ -350,7 +350,7 @@ TEST(AvailabilityReason, NamesAbsentOutgoingVotersOfJointConfig) {
     joint->config =
         std::make_shared<Config>(Config{ledger[0]->config->cluster, {voters[0]}, voters});
     ledger.push_back(joint);
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, ledger);
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     bench.deliver(event::Quorum{true});

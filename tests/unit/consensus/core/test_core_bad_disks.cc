@@ -12,14 +12,14 @@ constexpr int64_t kOneSecondUs = 1'000'000;
 // Node 1 is the only one of two nodes that runs, and the arbiter lists both as in sync.
 struct BootedNodeTest : testing::Test {
     void boot(int64_t startup_wait_us) {
-        NodeState state = Bench::member_state(1);
+        NodeState state = Bench::voter_state(1);
         state.unverified = true;
         Options options = Bench::default_options();
         options.startup_wait_us = startup_wait_us;
         bench.emplace(2, state, Bench::ledger_with_arbiter(2, 1), options);
         bench->deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
         bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
-        record.in_sync = {Epoch(1), 1, {kMember1, kMember2}};
+        record.in_sync = {Epoch(1), 1, {kVoter1, kVoter2}};
     }
     Role run(int64_t us) {
         bench->deliver(event::Tick{});
@@ -99,7 +99,7 @@ TEST_F(BootedNodeTest, NamesPeerThatHasReportedLaterEntriesAndFailed) {
 }
 
 TEST_F(BootedNodeTest, EmptyLedgerReportsItsWait) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     state.unverified = true;
     bench.emplace(3, state);
     bench->connect_all_nodes();
@@ -143,7 +143,7 @@ TEST_F(BootedNodeTest, WaitsForOperatorIfArbiterKnowsLaterConfirmedWrite) {
 
 TEST_F(BootedNodeTest, OutdatedNodeReportsNoLossWhilePeerHasNotReported) {
     boot(kOneSecondUs);
-    record.in_sync.members = {kMember2};
+    record.in_sync.voter_ids = {kVoter2};
     record.confirmed = {{Epoch(1), Index(9)}, 0};
     bench->deliver(event::View{RingId{NodeId(1), 8}, {NodeId(1), NodeId(2)}});
     run(3 * kOneSecondUs);
@@ -199,12 +199,12 @@ TEST_F(BootedNodeTest, ReportsNewestMissingEntry) {
 // Node 1 has a new disk, on which it has received all entries, and node 2 was then reverted.
 struct NewDiskTest : BootedNodeTest {
     NewDiskTest() {
-        NodeState state = Bench::member_state(1);
+        NodeState state = Bench::voter_state(1);
         state.ledger = LedgerId(1'101);
         bench.emplace(2, state, Bench::ledger_with_arbiter(2, 1));
         bench->connect_all_nodes();
         bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
-        record.in_sync = {Epoch(1), 1, {kMember2}};
+        record.in_sync = {Epoch(1), 1, {kVoter2}};
         status = make_peer_status(Epoch(1), {Epoch(1), Index(2)});
         status.observations[0].ledger = state.ledger;
     }
@@ -245,7 +245,7 @@ std::vector<EntryPtr> make_ledger_with_voter_change(uint32_t nodes, std::vector<
 // Without the arbiter, the old voters have no quorum, and no master could verify its record.
 TEST_F(BootedNodeTest, VerifiesArbiterWhileNodeWithNewDiskBecomesVoter) {
     for (const uint32_t replaced : {1, 2}) {
-        NodeState state = Bench::member_state(1);
+        NodeState state = Bench::voter_state(1);
         std::vector<Voter> voters{{NodeId(1), LedgerId(101), 1}, {NodeId(2), LedgerId(102), 1}};
         voters[replaced - 1].ledger = LedgerId(1'100 + replaced);
         state.ledger = voters[0].ledger;
@@ -270,7 +270,7 @@ TEST_F(BootedNodeTest, VerifiesArbiterWhileNodeWithNewDiskBecomesVoter) {
 }
 
 TEST_F(BootedNodeTest, NodeThatCannotCampaignKeepsPollingWaitingArbiter) {
-    bench.emplace(4, Bench::member_state(1), Bench::ledger_with_arbiter(4, 1));
+    bench.emplace(4, Bench::voter_state(1), Bench::ledger_with_arbiter(4, 1));
     bench->deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     int last_polled_second = 0;
@@ -296,7 +296,7 @@ TEST_F(BootedNodeTest, RemovedVoterWithMostRecentLedgerMayAcceptLoss) {
     ledger.push_back(entry);
     Options options = Bench::default_options();
     options.startup_wait_us = kNever;
-    bench.emplace(2, Bench::member_state(1), ledger, options);
+    bench.emplace(2, Bench::voter_state(1), ledger, options);
     bench->connect_all_nodes();
     Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
     status.rolled_back = true;
@@ -307,7 +307,7 @@ TEST_F(BootedNodeTest, RemovedVoterWithMostRecentLedgerMayAcceptLoss) {
 }
 
 TEST_F(BootedNodeTest, RolledBackEmptyLedgerVotesOnceAllListedNodesHaveReported) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     state.rolled_back = true;
     bench.emplace(3, state);
     bench->connect_all_nodes();
@@ -321,7 +321,7 @@ TEST_F(BootedNodeTest, RolledBackEmptyLedgerVotesOnceAllListedNodesHaveReported)
 }
 
 TEST_F(BootedNodeTest, RolledBackNodeVotesForNewDiskOnlyIfThatHasBecomeVoter) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     state.rolled_back = true;
     bench.emplace(2, state, Bench::bootstrapped_ledger(2));
     bench->replace_disk(2);
@@ -336,7 +336,7 @@ TEST_F(BootedNodeTest, RolledBackNodeVotesForNewDiskOnlyIfThatHasBecomeVoter) {
 }
 
 TEST_F(BootedNodeTest, AdvisesRecoveryIfMostRecentLedgerCannotBeElected) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     state.unverified = true;
     bench.emplace(5, state, Bench::bootstrapped_ledger(5));
     bench->replace_disk(5);
@@ -350,7 +350,7 @@ TEST_F(BootedNodeTest, AdvisesRecoveryIfMostRecentLedgerCannotBeElected) {
 
 // Three of four nodes are present, but the rolled-back one cannot vote without the fourth voter.
 TEST_F(BootedNodeTest, NamesWaitingArbiterThatMustReplaceRolledBackVoter) {
-    bench.emplace(4, Bench::member_state(1), Bench::ledger_with_arbiter(4, 1));
+    bench.emplace(4, Bench::voter_state(1), Bench::ledger_with_arbiter(4, 1));
     bench->replace_disk(4);
     bench->connect_all_nodes();
     Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
@@ -371,7 +371,7 @@ struct InheritedWriteTest : testing::Test {
         ledger.push_back(entry_at(2, 1));
         Options options = Bench::options_with_application();
         options.startup_wait_us = 5 * kOneSecondUs;
-        bench.emplace(3, Bench::member_state(1), ledger, options, /*accepted=*/Index(1));
+        bench.emplace(3, Bench::voter_state(1), ledger, options, /*accepted=*/Index(1));
         epoch = bench->start_election();
         bench->receive(2, Vote{epoch, true, epoch, {Epoch(1), Index(2)}});
         bench->sync();
@@ -449,7 +449,7 @@ TEST(ForkedEpochTest, LedgerIsQuarantinedOnlyAfterMasterHasRecordedHiddenLoss) {
     const auto write = entry_at(3, 1);
     write->digest = 31;
     ledger.push_back(write);
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     state.known_confirmed = {write->position(), 0};
     auto successor = entry_at(4, 1);
     successor->announced = {Index(3), Index(3)};
@@ -500,8 +500,8 @@ TEST(LedgerOutlineTest, HigherEpochDoesNotImplyThatEntryIsPresent) {
 
 TEST(ArbiterRulesTest, ConfirmedEntryDisqualifiesButNeverQualifies) {
     ArbiterRecord record;
-    record.in_sync = {Epoch(3), 1, {kMember2}, 33};
-    const ArbiterVoteRequest vote{Epoch(4), kMember1, {kMember1}, Epoch(3)};
+    record.in_sync = {Epoch(3), 1, {kVoter2}, 33};
+    const ArbiterVoteRequest vote{Epoch(4), kVoter1, {kVoter1}, Epoch(3)};
     const ArbiterRequester requester{make_sample_outline()};
     ASSERT_TRUE(advance_confirmed_entry(record, {{Epoch(3), Index(7)}, 33}, 33));
     EXPECT_FALSE(is_disqualified(record, vote, requester, false));
@@ -510,11 +510,11 @@ TEST(ArbiterRulesTest, ConfirmedEntryDisqualifiesButNeverQualifies) {
     EXPECT_FALSE(advance_confirmed_entry(record, {{Epoch(4), Index(9)}, 44}, 44));
     ASSERT_TRUE(advance_confirmed_entry(record, {{Epoch(3), Index(8)}, 33}, 33));
     EXPECT_TRUE(is_disqualified(record, vote, requester, false));
-    EXPECT_TRUE(is_disqualified(record, InSyncSet{Epoch(4), 1, {kMember1}}, requester, false));
+    EXPECT_TRUE(is_disqualified(record, InSyncSet{Epoch(4), 1, {kVoter1}}, requester, false));
 }
 
 TEST(ArbiterRulesTest, WaitingArbiterTrustsOnlyMasterWithProvedQuorum) {
-    const InSyncSet set{Epoch(3), 1, {kMember1, kMember2}};
+    const InSyncSet set{Epoch(3), 1, {kVoter1, kVoter2}};
     EXPECT_TRUE(is_disqualified({}, set, {.outline = {}, .has_proved_quorum = false}, true));
     EXPECT_FALSE(is_disqualified({}, set, {.outline = {}, .has_proved_quorum = true}, true));
     EXPECT_FALSE(is_disqualified({}, ArbiterQuery{}, {}, true));

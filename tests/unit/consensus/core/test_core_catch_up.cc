@@ -11,7 +11,7 @@ constexpr int64_t kFetchDurationUs = 10'000;
 
 class CatchUpTest : public testing::Test {
   protected:
-    Bench bench_{3, Bench::member_state(), Bench::bootstrapped_ledger(3)};
+    Bench bench_{3, Bench::voter_state(), Bench::bootstrapped_ledger(3)};
     uint64_t confirmed_ = 10'000;
     uint64_t heartbeat_id_ = 0;
 

@@ -17,7 +17,7 @@ TEST(Compaction, ReplicaCreatesCompactionPointAndRestartsFromIt) {
     options.compaction_point_bytes = 250;
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     for (uint64_t i = 2; i <= 5; ++i) ledger.push_back(steady_state_write(i));
-    RecoveredLedger recovered(options, Bench::member_state(1), Index(5));
+    RecoveredLedger recovered(options, Bench::voter_state(1), Index(5));
     for (const EntryPtr& e : ledger) recovered.add(e);
     Replica replica(options, std::move(recovered));
     const Update started = replica.step({1, 0}, event::Start{});
@@ -26,7 +26,7 @@ TEST(Compaction, ReplicaCreatesCompactionPointAndRestartsFromIt) {
     EXPECT_EQ(compaction_point->position, (Position{Epoch(1), Index(4)}));
     EXPECT_FALSE(started.persist->resets_ledger);
 
-    RecoveredLedger reopened(options, Bench::member_state(1), Index(5), compaction_point);
+    RecoveredLedger reopened(options, Bench::voter_state(1), Index(5), compaction_point);
     reopened.add(steady_state_write(5));
     EXPECT_EQ(reopened.clients.digest(), replica.clients().digest());
     EXPECT_EQ(reopened.decided().confirm, Index(4));
@@ -42,7 +42,7 @@ TEST(Compaction, PeerThatNeedsDroppedEntriesReceivesCompactionPoint) {
     options.compaction_point_bytes = 1;
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     for (uint64_t i = 2; i <= 9; ++i) ledger.push_back(steady_state_write(i));
-    Bench bench(3, Bench::member_state(1), ledger, options);
+    Bench bench(3, Bench::voter_state(1), ledger, options);
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     bench.become_master_of_three();
     const Epoch epoch = bench.view().state.ballot;
@@ -69,7 +69,7 @@ class LedgerResetTest : public ::testing::Test {
         for (uint64_t i = 2; i <= 6; ++i) ledger.push_back(steady_state_write(i));
         return ledger;
     }
-    LedgerResetTest() : bench_(3, Bench::member_state(3), initial_ledger()) {
+    LedgerResetTest() : bench_(3, Bench::voter_state(3), initial_ledger()) {
         bench_.connect_all_nodes();
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
         bench_.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(110)}, {}, {}, {}});
@@ -135,10 +135,10 @@ TEST_F(LedgerResetTest, FollowerAcceptsNothingUntilApplicationHasSnapshot) {
 // The master treats "durable but not accepted" as proof that a node never accepted an entry, but a
 // rolled-back node may have forgotten an acceptance (seed 90012689).
 TEST_F(LedgerResetTest, AckIsNoProofUntilRollbackCheckCompletes) {
-    Bench unchecked(3, Bench::member_state(3), initial_ledger());
+    Bench unchecked(3, Bench::voter_state(3), initial_ledger());
     event::View view;
     view.ring = RingId{NodeId(1), 4};
-    view.members = {NodeId(1), NodeId(2), NodeId(3)};
+    view.online_nodes = {NodeId(1), NodeId(2), NodeId(3)};
     unchecked.deliver(std::move(view));
     unchecked.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     unchecked.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(110)}, {}, {}, {}}, 0, false);

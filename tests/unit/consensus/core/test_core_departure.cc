@@ -101,7 +101,7 @@ TEST_F(HandoverTest, MasterWithPacketLossHandsOverToNodeWithout) {
 // Node 1 is the only one of two nodes that runs. Its ledger ends with a write of epoch 1.
 struct LoneNode {
     explicit LoneNode(std::vector<EntryPtr> ledger)
-        : bench(2, Bench::member_state(1), std::move(ledger)) {
+        : bench(2, Bench::voter_state(1), std::move(ledger)) {
         bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
         bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     }
@@ -122,17 +122,17 @@ struct LoneNode {
 
 struct OrderlyStopTest : testing::Test {
     void SetUp() override {
-        record.in_sync = {Epoch(1), 1, {kMember1, kMember2}};
+        record.in_sync = {Epoch(1), 1, {kVoter1, kVoter2}};
         last.bench.run_with_arbiters(1'500'000, record);
-        ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
+        ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
     }
     // Stops the master, and returns the record as it would be if that had been node 2.
     ArbiterRecord stop_last_node() {
         last.bench.deliver(event::Leave{});
         last.bench.run_with_arbiters(20'000, record);
         ArbiterRecord mirrored = record;
-        mirrored.voted_for = kMember2;
-        mirrored.in_sync.members = {kMember2};
+        mirrored.voted_for = kVoter2;
+        mirrored.in_sync.voter_ids = {kVoter2};
         return mirrored;
     }
 
@@ -150,7 +150,7 @@ TEST_F(OrderlyStopTest, MasterStepsDownBeforeItClosesEpoch) {
     EXPECT_EQ(last.bench.view().role, Role::follower);
     ASSERT_TRUE(record.in_sync.end);
     EXPECT_EQ(record.in_sync.end->last_index, Index(5));
-    EXPECT_EQ(record.in_sync.members, std::vector{kMember1});
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
 }
 
 TEST_F(OrderlyStopTest, WaitForArbiterIsBounded) {
@@ -199,9 +199,9 @@ TEST_F(OrderlyStopTest, NodeWithDifferentWriteWaits) {
 
 TEST(ClosedEpoch, QualifiesOnlyLedgerThatReachesItsEnd) {
     ArbiterRecord record;
-    record.in_sync = {Epoch(5), 3, {kMember1}, 0, EpochEnd{Index(40), {}}};
+    record.in_sync = {Epoch(5), 3, {kVoter1}, 0, EpochEnd{Index(40), {}}};
     const auto would_vote = [&record](uint64_t epoch, uint64_t index) {
-        ArbiterVoteRequest request{Epoch(6), kMember2, {kMember2}, Epoch(epoch)};
+        ArbiterVoteRequest request{Epoch(6), kVoter2, {kVoter2}, Epoch(epoch)};
         request.last_index = Index(index);
         return would_grant_vote(record, request);
     };

@@ -33,7 +33,7 @@ class GrantedLease : public testing::Test {
     void report_process_left() { bench_.deliver(event::ProcessLeft{NodeId(2)}); }
     void report_connection_closed() { bench_.deliver(event::ConnectionClosed{NodeId(2)}); }
 
-    Bench bench_{3, Bench::member_state(), Bench::bootstrapped_ledger(3)};
+    Bench bench_{3, Bench::voter_state(), Bench::bootstrapped_ledger(3)};
     uint64_t heartbeat_id_ = 0;
     uint64_t epoch_ = 4;
 };
@@ -99,7 +99,7 @@ TEST_F(GrantedLease, BlocksVoteForRestartedMasterIfDelegated) {
 }
 
 TEST(MasterReadLease, IsDelegatedOnlyWithGrantsThatEchoTheRequest) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.deliver(event::LeaseDelegation{true});
     // Node 2 grants only an ordinary lease.
@@ -114,7 +114,7 @@ TEST(MasterReadLease, IsDelegatedOnlyWithGrantsThatEchoTheRequest) {
 }
 
 TEST(MasterReadLease, GrantFromBrokenConnectionDoesNotCount) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.run_as_master(200'000, {2});
     EXPECT_TRUE(bench.view().has_read_lease);

@@ -149,14 +149,14 @@ TEST(VoteTallyTest, CountsOnlyVotesFromRecordedLedgers) {
     const Config config{{1, 1},
                         {{kNode1, LedgerId(1)}, {kNode2, LedgerId(2)}, {NodeId(3), LedgerId(3)}},
                         {}};
-    VoteTally tally(Member{kNode1, LedgerId(1)});
+    VoteTally tally(VoterId{kNode1, LedgerId(1)});
     EXPECT_FALSE(tally.has_won(config));
     tally.add_vote({kNode2, LedgerId(9)});
     EXPECT_FALSE(tally.has_won(config));
     tally.add_vote({kNode2, LedgerId(2)});
     EXPECT_TRUE(tally.has_won(config));
 
-    VoteTally with_replaced_disk(Member{kNode1, LedgerId(8)});
+    VoteTally with_replaced_disk(VoterId{kNode1, LedgerId(8)});
     with_replaced_disk.add_vote({kNode2, LedgerId(2)});
     EXPECT_FALSE(with_replaced_disk.has_won(config)) << "the candidate's own vote must not count";
 }
@@ -164,7 +164,7 @@ TEST(VoteTallyTest, CountsOnlyVotesFromRecordedLedgers) {
 TEST(VoteTallyTest, ArbitersBreakTie) {
     Config config{{1, 1}, {{kNode1, LedgerId(1)}, {kNode2, LedgerId(2)}}, {}};
     config.arbitration = {1, {{"a", ArbiterId(5)}}};
-    VoteTally tally(Member{kNode1, LedgerId(1)});
+    VoteTally tally(VoterId{kNode1, LedgerId(1)});
     EXPECT_FALSE(tally.has_won(config));
     EXPECT_TRUE(tally.can_win_with_arbiters(config));
     tally.add_arbiter_vote(ArbiterId(5), {});

@@ -45,9 +45,9 @@ TEST(Preference, MasterDoesNotHandOverToUnhealthyNode) {
 // Returns the time from the loss of node 2, whose preference is `weight`, until this node starts an
 // election.
 int64_t election_delay_us(uint32_t weight) {
-    Bench bench(2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1));
+    Bench bench(2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1));
     ArbiterRecord record;
-    record.in_sync = {Epoch(1), 1, {kMember1, kMember2}};
+    record.in_sync = {Epoch(1), 1, {kVoter1, kVoter2}};
     bench.deliver(event::ArbitersConfigured{{"a"}});
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     bench.connect_all_nodes();
@@ -71,7 +71,7 @@ TEST(Preference, ElectionIsDelayedSoThatPreferredNodeReachesArbitersFirst) {
 TEST(ApplicationVersion, NewFormatNeedsAReportFromEveryVoter) {
     Options options = Bench::default_options();
     options.application_version = 3;
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3), options);
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3), options);
     bench.connect_all_nodes();
     Status other = bench.peer_status();
     other.application_version = 3;

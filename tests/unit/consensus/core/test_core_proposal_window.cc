@@ -80,7 +80,7 @@ class ProposalWindowTest : public testing::Test {
     int64_t max_heartbeat_delay_us_ = 0;
 
   private:
-    Bench bench_{3,  Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
+    Bench bench_{3,  Bench::voter_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
                  {}, Bench::tcp_mode()};
     int64_t now_us_ = 0;
     int64_t link_free_us_ = 0;

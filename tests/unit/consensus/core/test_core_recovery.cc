@@ -17,7 +17,7 @@ std::vector<EntryPtr> ledger_with_three_writes() {
 }
 
 NodeState voter_state() {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     return state;
 }
 

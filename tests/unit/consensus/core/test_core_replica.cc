@@ -303,7 +303,7 @@ TEST(Replica, RestartedMasterNeedsNewElection) {
 // undecided, it could be truncated and yet remain in the application's store.
 TEST(RecoveredLedger, AppliedEntriesCountAsDecided) {
     Options options;
-    RecoveredLedger recovered(options, Bench::member_state(1), Index(5));
+    RecoveredLedger recovered(options, Bench::voter_state(1), Index(5));
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     for (uint64_t i = 2; i <= 4; ++i) ledger.push_back(entry_at(i, 1));
     auto cancel = entry_at(5, 1, EntryKind::cancel);
@@ -351,7 +351,7 @@ TEST(RecoveredLedger, SplitsLedgerAtAnnouncedConfirmedIndex) {
 }
 
 TEST(Proposals, BusyMasterCollectsTheWritesOfAllClientsIntoOneRun) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     bench.run_as_master(100'000, {2, 3});
@@ -374,7 +374,7 @@ TEST(Proposals, BusyMasterCollectsTheWritesOfAllClientsIntoOneRun) {
 // The normal number of proposals in flight suffices for a short round trip. On a slow link, the
 // master sends further proposals at fixed intervals without waiting for acknowledgements.
 TEST(Proposals, AreSentAtIntervalsWhenInFlightLimitIsReached) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
                 {}, Bench::tcp_mode());
     bench.become_master_of_three();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});

@@ -10,7 +10,7 @@ namespace {
 
 // Node 1 is the master of three nodes, and its application has version 5.
 struct StampTest : testing::Test {
-    Bench bench{3, Bench::member_state(), Bench::bootstrapped_ledger(3),
+    Bench bench{3, Bench::voter_state(), Bench::bootstrapped_ledger(3),
                 Bench::options_with_application()};
 
     void SetUp() override {

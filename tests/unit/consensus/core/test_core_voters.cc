@@ -288,7 +288,7 @@ TEST(Voters, VoteCountsOnlyForLedgerThatCastIt) {
     config->voters[2].ledger = LedgerId(1'103);
     joint->config = config;
     ledger.push_back(joint);
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, ledger);
     bench.replace_disk(3);
     const Epoch epoch = bench.start_election();

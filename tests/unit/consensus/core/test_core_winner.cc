@@ -11,14 +11,14 @@ struct WinnerSelectorTest : testing::Test {
     static constexpr ClusterId kKv{1, 1}, kEtcd{2, 2}, kOld{3, 3};
 
     WinnerSelectorTest() {
-        set_in_sync(kKv, {kMember1, kMember2});
-        set_in_sync(kEtcd, {kMember1, kMember2});
+        set_in_sync(kKv, {kVoter1, kVoter2});
+        set_in_sync(kEtcd, {kVoter1, kVoter2});
         advance(10'000'000);
     }
-    void set_in_sync(const ClusterId& group, std::vector<Member> members) {
+    void set_in_sync(const ClusterId& group, std::vector<VoterId> members) {
         records[group].in_sync = {Epoch(1), 1, std::move(members)};
     }
-    void report(const Member& member, const std::vector<ClusterId>& ready_groups) {
+    void report(const VoterId& member, const std::vector<ClusterId>& ready_groups) {
         NodeReport groups;
         for (const ClusterId& group : ready_groups)
             groups.push_back({group, member.ledger, true, group == kEtcd && member == preferred});
@@ -27,8 +27,8 @@ struct WinnerSelectorTest : testing::Test {
     // Advances the time while both nodes keep reporting both groups.
     void advance(int64_t us) {
         now_us += us;
-        report(kMember1, {kKv, kEtcd});
-        report(kMember2, {kKv, kEtcd});
+        report(kVoter1, {kKv, kEtcd});
+        report(kVoter2, {kKv, kEtcd});
     }
     bool admit(const ClusterId& group, const ArbiterRequest& request) {
         const auto find = [this](const ClusterId& id) {
@@ -36,113 +36,113 @@ struct WinnerSelectorTest : testing::Test {
         };
         return selector.admit_request(group, request, find, now_us);
     }
-    bool bid(const ClusterId& group, const Member& member) {
+    bool bid(const ClusterId& group, const VoterId& member) {
         return admit(group, ArbiterBid{{member}});
     }
 
     WinnerSelector selector;
     std::map<ClusterId, ArbiterRecord> records;
     // The node that the application of kEtcd prefers.
-    Member preferred;
+    VoterId preferred;
     int64_t now_us = 0;
 };
 
 TEST_F(WinnerSelectorTest, FirstBidReservesAllGroups) {
-    EXPECT_TRUE(bid(kKv, kMember1));
-    EXPECT_FALSE(bid(kEtcd, kMember2));
-    EXPECT_TRUE(bid(kEtcd, kMember1));
+    EXPECT_TRUE(bid(kKv, kVoter1));
+    EXPECT_FALSE(bid(kEtcd, kVoter2));
+    EXPECT_TRUE(bid(kEtcd, kVoter1));
     advance(2'000'000);
-    EXPECT_TRUE(bid(kEtcd, kMember2)) << "an unused reservation expires";
+    EXPECT_TRUE(bid(kEtcd, kVoter2)) << "an unused reservation expires";
 }
 
 TEST_F(WinnerSelectorTest, LowerNodeIdResolvesLastingTie) {
     for (int second = 0; second < 6; ++second) {
-        EXPECT_EQ(bid(kEtcd, kMember2), second <= 2) << second;
-        EXPECT_EQ(bid(kKv, kMember1), second >= 2) << second;
+        EXPECT_EQ(bid(kEtcd, kVoter2), second <= 2) << second;
+        EXPECT_EQ(bid(kKv, kVoter1), second >= 2) << second;
         advance(1'000'000);
     }
 }
 
 TEST_F(WinnerSelectorTest, LateSetCannotExcludeOnlyNodeWithAllGroups) {
-    set_in_sync(kKv, {kMember1});
-    EXPECT_FALSE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kMember2}}));
-    EXPECT_TRUE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kMember1}}));
+    set_in_sync(kKv, {kVoter1});
+    EXPECT_FALSE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kVoter2}}));
+    EXPECT_TRUE(admit(kEtcd, InSyncSet{Epoch(1), 2, {kVoter1}}));
 }
 
 TEST_F(WinnerSelectorTest, NodeWithClearlyWorsePathCannotExcludeTheOther) {
-    const auto report_loss = [this](const Member& member, uint32_t percent) {
+    const auto report_loss = [this](const VoterId& member, uint32_t percent) {
         selector.record_report(member.node, {{kKv, member.ledger, true}}, now_us, percent);
     };
-    report_loss(kMember1, 6);
-    report_loss(kMember2, 0);
-    EXPECT_FALSE(bid(kKv, kMember1));
-    EXPECT_FALSE(admit(kKv, InSyncSet{Epoch(1), 2, {kMember1}}));
-    EXPECT_TRUE(admit(kKv, InSyncSet{Epoch(1), 2, {kMember2}}));
-    report_loss(kMember1, 50);
-    report_loss(kMember2, 31);
-    EXPECT_TRUE(bid(kKv, kMember1)) << "the loss is probably on the side of the arbiter";
-    report_loss(kMember2, 0);
-    set_in_sync(kKv, {kMember1});
-    EXPECT_TRUE(bid(kKv, kMember1)) << "node 2 cannot take over";
+    report_loss(kVoter1, 6);
+    report_loss(kVoter2, 0);
+    EXPECT_FALSE(bid(kKv, kVoter1));
+    EXPECT_FALSE(admit(kKv, InSyncSet{Epoch(1), 2, {kVoter1}}));
+    EXPECT_TRUE(admit(kKv, InSyncSet{Epoch(1), 2, {kVoter2}}));
+    report_loss(kVoter1, 50);
+    report_loss(kVoter2, 31);
+    EXPECT_TRUE(bid(kKv, kVoter1)) << "the loss is probably on the side of the arbiter";
+    report_loss(kVoter2, 0);
+    set_in_sync(kKv, {kVoter1});
+    EXPECT_TRUE(bid(kKv, kVoter1)) << "node 2 cannot take over";
 }
 
 TEST_F(WinnerSelectorTest, RetirementIsAlwaysAdmitted) {
-    set_in_sync(kKv, {kMember1});
-    EXPECT_TRUE(admit(kEtcd, InSyncSet{kAbandonedEpoch, 1, {kMember2}}));
-    EXPECT_TRUE(admit(kEtcd, ArbiterVoteRequest{kAbandonedEpoch, kMember2, {}, kAbandonedEpoch}));
+    set_in_sync(kKv, {kVoter1});
+    EXPECT_TRUE(admit(kEtcd, InSyncSet{kAbandonedEpoch, 1, {kVoter2}}));
+    EXPECT_TRUE(admit(kEtcd, ArbiterVoteRequest{kAbandonedEpoch, kVoter2, {}, kAbandonedEpoch}));
 }
 
 TEST_F(WinnerSelectorTest, SilentOrDisconnectedNodeDoesNotBlockSurvivor) {
-    set_in_sync(kKv, {kMember1});
-    EXPECT_FALSE(bid(kEtcd, kMember2));
+    set_in_sync(kKv, {kVoter1});
+    EXPECT_FALSE(bid(kEtcd, kVoter2));
     now_us += kNodeReportLifetimeUs;
-    report(kMember2, {kKv, kEtcd});
-    EXPECT_TRUE(bid(kEtcd, kMember2));
+    report(kVoter2, {kKv, kEtcd});
+    EXPECT_TRUE(bid(kEtcd, kVoter2));
     advance(0);
-    EXPECT_FALSE(bid(kEtcd, kMember2));
-    selector.forget_node(kMember1.node);
-    EXPECT_TRUE(bid(kEtcd, kMember2));
+    EXPECT_FALSE(bid(kEtcd, kVoter2));
+    selector.forget_node(kVoter1.node);
+    EXPECT_TRUE(bid(kEtcd, kVoter2));
 }
 
 TEST_F(WinnerSelectorTest, RemovedAndRetiredGroupsDoNotCount) {
-    set_in_sync(kOld, {kMember1});
-    EXPECT_TRUE(bid(kKv, kMember2)) << "no node reports the removed group";
-    report(kMember1, {kKv, kEtcd, kOld});
-    EXPECT_FALSE(bid(kKv, kMember2));
+    set_in_sync(kOld, {kVoter1});
+    EXPECT_TRUE(bid(kKv, kVoter2)) << "no node reports the removed group";
+    report(kVoter1, {kKv, kEtcd, kOld});
+    EXPECT_FALSE(bid(kKv, kVoter2));
     records[kOld].ballot = kAbandonedEpoch;
-    EXPECT_TRUE(bid(kKv, kMember2));
+    EXPECT_TRUE(bid(kKv, kVoter2));
 }
 
 TEST_F(WinnerSelectorTest, NodeWithNewLedgerIsNotInSync) {
-    set_in_sync(kKv, {kMember1});
-    report({kMember1.node, LedgerId(999)}, {kKv, kEtcd});
-    EXPECT_TRUE(bid(kEtcd, kMember2));
+    set_in_sync(kKv, {kVoter1});
+    report({kVoter1.node, LedgerId(999)}, {kKv, kEtcd});
+    EXPECT_TRUE(bid(kEtcd, kVoter2));
 }
 
 TEST_F(WinnerSelectorTest, StoppedApplicationIsExcludedDespiteReservation) {
-    EXPECT_TRUE(bid(kKv, kMember1));
-    report(kMember1, {kKv});
-    EXPECT_TRUE(bid(kEtcd, kMember2));
+    EXPECT_TRUE(bid(kKv, kVoter1));
+    report(kVoter1, {kKv});
+    EXPECT_TRUE(bid(kEtcd, kVoter2));
 }
 
 TEST_F(WinnerSelectorTest, RestartedArbiterWaitsBrieflyForOtherNode) {
     selector = WinnerSelector(now_us);
-    report(kMember2, {kKv, kEtcd});
-    EXPECT_FALSE(bid(kKv, kMember2));
+    report(kVoter2, {kKv, kEtcd});
+    EXPECT_FALSE(bid(kKv, kVoter2));
     now_us += kNodeReportLifetimeUs;
-    report(kMember2, {kKv, kEtcd});
-    EXPECT_TRUE(bid(kKv, kMember2));
+    report(kVoter2, {kKv, kEtcd});
+    EXPECT_TRUE(bid(kKv, kVoter2));
 }
 
 TEST_F(WinnerSelectorTest, PreferredNodeHasLimitedHeadStart) {
-    preferred = kMember2;
+    preferred = kVoter2;
     advance(0);
-    EXPECT_FALSE(bid(kKv, kMember1));
-    EXPECT_TRUE(bid(kEtcd, kMember2));
+    EXPECT_FALSE(bid(kKv, kVoter1));
+    EXPECT_TRUE(bid(kEtcd, kVoter2));
     advance(10'000'000);
-    EXPECT_FALSE(bid(kKv, kMember1));
+    EXPECT_FALSE(bid(kKv, kVoter1));
     advance(1'000'000);
-    EXPECT_TRUE(bid(kKv, kMember1));
+    EXPECT_TRUE(bid(kKv, kVoter1));
 }
 
 // Node 1 is the master of two nodes, which are both in sync.
@@ -155,7 +155,7 @@ struct BiddingMasterTest : testing::Test {
         const Epoch epoch = bench.view().state.ballot;
         bench.receive(2, Vote{epoch, true, epoch, bench.view().last});
         run_for(600'000, {2});
-        ASSERT_EQ(record.in_sync.members, both);
+        ASSERT_EQ(record.in_sync.voter_ids, both);
     }
     void receive_status(bool reaches_arbiters) {
         Status status = bench.peer_status();
@@ -176,7 +176,7 @@ struct BiddingMasterTest : testing::Test {
     }
     static bool is_exclusion(const ArbiterRequest& request) {
         const auto* set = std::get_if<InSyncSet>(&request);
-        return set && set->members.size() == 1;
+        return set && set->voter_ids.size() == 1;
     }
     void favor_node_2() {
         admits = [](const ArbiterRequest& request) {
@@ -184,8 +184,8 @@ struct BiddingMasterTest : testing::Test {
         };
     }
 
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1)};
-    const std::vector<Member> both{kMember1, kMember2};
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1)};
+    const std::vector<VoterId> both{kVoter1, kVoter2};
     ArbiterRecord record;
     std::function<bool(const ArbiterRequest&)> admits = [](const ArbiterRequest&) { return true; };
     bool is_deaf = false;
@@ -194,7 +194,7 @@ struct BiddingMasterTest : testing::Test {
 TEST_F(BiddingMasterTest, DeafMasterExcludesNoNode) {
     is_deaf = true;
     run_for(20'000'000, {});
-    EXPECT_EQ(record.in_sync.members, both);
+    EXPECT_EQ(record.in_sync.voter_ids, both);
 }
 
 // Regression test: the master noticed the silence only at its next heartbeat, by which time the
@@ -221,15 +221,15 @@ TEST_F(BiddingMasterTest, ResponseToEarlierBidDoesNotCount) {
     run_for(700'000, {});
     bench.deliver(event::ArbiterResponse{"a", earlier.id, true, record});
     run_for(500'000, {});
-    EXPECT_EQ(record.in_sync.members, both);
+    EXPECT_EQ(record.in_sync.voter_ids, both);
 }
 
 TEST_F(BiddingMasterTest, ContinuesIfFavoredNodeNeverTakesOver) {
     favor_node_2();
     run_for(9'000'000, {});
-    EXPECT_EQ(record.in_sync.members, both);
+    EXPECT_EQ(record.in_sync.voter_ids, both);
     run_for(3'000'000, {});
-    EXPECT_EQ(record.in_sync.members, std::vector{kMember1});
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
 }
 
 TEST_F(BiddingMasterTest, RefusalsDuringSeparateFaultsDoNotAddUp) {
@@ -249,7 +249,7 @@ TEST_F(BiddingMasterTest, UnrecordedExclusionIsWithdrawnWhenNodeRecovers) {
     ASSERT_EQ(bench.status().in_sync, status::Nodes{1});
     run_for(500'000, {2});
     EXPECT_EQ(record.in_sync.generation, generation + 2);
-    EXPECT_EQ(record.in_sync.members, both);
+    EXPECT_EQ(record.in_sync.voter_ids, both);
 }
 
 TEST_F(BiddingMasterTest, SurvivesNoFailureWhileArbiterCannotStore) {

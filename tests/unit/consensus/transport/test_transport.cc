@@ -63,7 +63,7 @@ class TransportTest : public testing::Test {
     SharedRing ring_;
     Transport transport_{options_, ring_};
     Config config_;
-    std::vector<Member> in_sync_;
+    std::vector<VoterId> in_sync_;
     int64_t now_us_ = 1'000'000;
     OutgoingMessage last_;
     event::TransportReport reported_;
@@ -463,7 +463,7 @@ TEST(LeavingCpg, MasterResendsUnstoredEntries) {
 
 TEST(LeavingCpg, FollowerRepeatsItsAckWhicheverNodeNoticesTheStall) {
     for (const bool is_master_first : {false, true}) {
-        Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+        Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
         bench.connect_all_nodes();
         bench.set_multicast_loss(true);
         const Propose proposal{Epoch(2), bench.view().last, {}, bench.view().last.index, {}};

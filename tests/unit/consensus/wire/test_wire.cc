@@ -516,7 +516,7 @@ TEST(ArbiterCodec, PreservesAndBoundsBidsAndReports) {
     const auto round_trip = [&frame] { return wire::decode_arbiter_request(wire::encode(frame)); };
     EXPECT_EQ(round_trip()->request, frame.request);
     EXPECT_TRUE(round_trip()->is_overdue);
-    frame.request = ArbiterBid{std::vector<Member>(wire::kMaxArbiterMembers + 1)};
+    frame.request = ArbiterBid{std::vector<VoterId>(wire::kMaxArbiterVoters + 1)};
     EXPECT_FALSE(round_trip());
 
     frame.report =

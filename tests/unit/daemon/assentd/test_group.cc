@@ -217,7 +217,7 @@ TEST_F(LocalGroupTest, DigestNamesItsComparisonAndTheVersionOfTheApplication) {
 TEST_F(LocalGroupTest, RepliesImmediatelyToRequestsThatNeedOnlyLocalState) {
     pb::Request status, members, identity;
     status.mutable_status();
-    members.mutable_members();
+    members.mutable_participants();
     identity.mutable_identity();
     for (pb::Request* r : {&status, &members, &identity}) group_->on_request(7, std::move(*r));
     ASSERT_EQ(replies_.size(), 3u);

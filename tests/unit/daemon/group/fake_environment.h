@@ -97,7 +97,7 @@ class FakeEnvironment : public Core,
     WriteAvailability availability_now;
     bool healthy = true;
     Index applied_index;
-    std::vector<NodeId> member_nodes;
+    std::vector<NodeId> view_nodes;
     Config voters{{1, 2}, {}, {}, {}};
     std::vector<EntryPtr> all_configs;
     std::vector<EntryPtr> all_directives;
@@ -124,7 +124,7 @@ class FakeEnvironment : public Core,
     const WriteAvailability& availability() const override { return availability_now; }
     bool is_application_healthy() const override { return healthy; }
     Index applied() const override { return applied_index; }
-    const std::vector<NodeId>& members() const override { return member_nodes; }
+    const std::vector<NodeId>& online_nodes() const override { return view_nodes; }
     const Config& config() const override { return voters; }
     const std::vector<EntryPtr>& configs() const override { return all_configs; }
     ClusterId cluster() const override { return cluster_id; }

@@ -14,7 +14,7 @@ namespace assent::test {
 class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, public NullDriver {
   protected:
     IncomingSnapshotFixture() {
-        member_nodes = {NodeId(1), NodeId(2)};
+        view_nodes = {NodeId(1), NodeId(2)};
         peers_.set_driver(*this);
         peers_.on_connections({NodeId(2)});
         peers_.tick(now_us);

@@ -42,7 +42,7 @@ class RequestsTest : public testing::Test, public FakeEnvironment, public NullDr
     bool is_master() const override { return master_ == kSelf; }
     NodeId master() const override { return master_; }
     const WriteAvailability& availability() const override { return availability_; }
-    const std::vector<NodeId>& members() const override { return members_; }
+    const std::vector<NodeId>& online_nodes() const override { return members_; }
     bool is_application_healthy() const override { return is_application_responsive_; }
     Index applied() const override { return applied_; }
     int64_t raw_us() const override { return now_; }

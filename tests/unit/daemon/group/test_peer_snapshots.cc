@@ -70,7 +70,7 @@ TEST_F(PeerSnapshotsTest, ResumesAfterLongDisconnection) {
     EXPECT_EQ(peers_.progress().received.bytes, 3u);
     receive_and_consume("two", 0);
     EXPECT_EQ(peers_.progress().received.bytes, 6u);
-    member_nodes = {NodeId(1)};
+    view_nodes = {NodeId(1)};
     pass(6'000'000);
     EXPECT_FALSE(peers_.progress().from && peers_.progress().received.bytes)
         << "no sender is available to resume";
@@ -96,7 +96,7 @@ TEST_F(PeerSnapshotsTest, PrefersFollowerAsSender) {
     busy.mutable_reply()->set_code(pb::BUSY);
     receive_frame(5, busy);
     PeerSnapshots peers("kv", Incarnation(8), ports(), *this);
-    member_nodes = {NodeId(1), NodeId(2), NodeId(3)};
+    view_nodes = {NodeId(1), NodeId(2), NodeId(3)};
     master_node = NodeId(2);
     peers.set_driver(*this);
     peers.on_connections({NodeId(2), NodeId(3)});

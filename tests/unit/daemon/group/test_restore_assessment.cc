@@ -12,7 +12,7 @@ class RestoreAssessment : public testing::Test {
     static constexpr ClusterId kOld{1, 1}, kNew{2, 2};
     static constexpr ArbiterId kArbiter{9};
 
-    static Member make_member(uint32_t node) { return {NodeId(node), LedgerId(100 + node)}; }
+    static VoterId make_member(uint32_t node) { return {NodeId(node), LedgerId(100 + node)}; }
 
     // Two nodes get an arbiter.
     void create_cluster(uint32_t size) {
@@ -61,7 +61,7 @@ TEST_F(RestoreAssessment, ArbiterCountsOnlyWithItsFinalVoteForAPresentNode) {
 }
 
 TEST_F(RestoreAssessment, ArbiterGrantsNothingAfterItsFinalVote) {
-    const Member member = make_member(2);
+    const VoterId member = make_member(2);
     ArbiterRecord record{kAbandonedEpoch, make_member(1), {Epoch(5), 1, {member}}};
     for (const Epoch epoch : {Epoch(6), kAbandonedEpoch, next(kAbandonedEpoch)})
         EXPECT_FALSE(would_grant_vote(record, {epoch, member, {member}, Epoch(5)}));

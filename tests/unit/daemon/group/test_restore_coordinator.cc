@@ -12,7 +12,7 @@ class RestoreCoordinator : public testing::Test {
     static constexpr uint64_t kOrigin = 5;
 
     RestoreCoordinator() {
-        environment.member_nodes = {NodeId(1), NodeId(2)};
+        environment.view_nodes = {NodeId(1), NodeId(2)};
         event::NodeList list;
         list.nodes = {{NodeId(1)}, {NodeId(2)}};
         coordinator.intercept_event(list);
@@ -28,8 +28,8 @@ class RestoreCoordinator : public testing::Test {
     test::FakeEnvironment environment;
     const Ports ports = environment.ports();
     Replica replica{{}, RecoveredLedger({}, {}, Index())};
-    Participant participant{{"kv", NodeId(1), {}, {}}, replica, ports};
-    Coordinator coordinator{participant, environment, ports, Incarnation(1)};
+    Cohort cohort{{"kv", NodeId(1), {}, {}}, replica, ports};
+    Coordinator coordinator{cohort, environment, ports, Incarnation(1)};
 };
 
 TEST_F(RestoreCoordinator, RefusesInvalidHeader) {

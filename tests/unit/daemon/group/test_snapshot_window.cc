@@ -15,7 +15,7 @@ class TransferNode : public FakeEnvironment, public NullDriver {
   public:
     explicit TransferNode(uint32_t id) {
         self = NodeId(id);
-        member_nodes = {NodeId(1), NodeId(2)};
+        view_nodes = {NodeId(1), NodeId(2)};
         transfers.set_driver(*this);
         transfers.on_connections({NodeId(3 - id)});
     }

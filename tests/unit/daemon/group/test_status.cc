@@ -12,18 +12,18 @@ namespace {
 
 using Json = nlohmann::json;
 
-status::Member make_member(uint32_t node, uint64_t accepted, uint64_t lag) {
-    status::Member member;
-    member.node = node;
-    member.ledger_id = "000000000000ab0" + std::to_string(node);
-    member.votes = 1;
-    member.is_present = true;
-    member.health = status::Health::healthy;
-    member.disk = status::DiskState::healthy;
-    member.durable = accepted + 1;
-    member.accepted = accepted;
-    member.lag = lag;
-    return member;
+status::Participant make_participant(uint32_t node, uint64_t accepted, uint64_t lag) {
+    status::Participant participant;
+    participant.node = node;
+    participant.ledger_id = "000000000000ab0" + std::to_string(node);
+    participant.votes = 1;
+    participant.is_present = true;
+    participant.health = status::Health::healthy;
+    participant.disk = status::DiskState::healthy;
+    participant.durable = accepted + 1;
+    participant.accepted = accepted;
+    participant.lag = lag;
+    return participant;
 }
 
 // Node 1 is the master, nodes 1 to 3 are voters, and node 4 is an observer.
@@ -44,12 +44,13 @@ status::Status sample() {
                {3, false, false, "", "10.0.0.3:5407: no PONG", {}, 0, 0, 0, {}}};
     s.latency.write.last_minute = {100, 200};
     s.ledger.fsync_p99_us = 300;
-    s.voters = {make_member(1, 50, 0), make_member(2, 40, 10), make_member(3, 60, 0)};
+    s.voters = {make_participant(1, 50, 0), make_participant(2, 40, 10),
+                make_participant(3, 60, 0)};
     s.voters[1].health = status::Health::hung;
     s.voters[1].disk = status::DiskState::nearly_full;
     s.voters[2].is_present = false;
     s.voters[2].health = status::Health::offline;
-    s.observers = {make_member(4, 10, 40)};
+    s.observers = {make_participant(4, 10, 40)};
     s.observers[0].health = status::Health::no_link;
     s.application.kind = status::ApplicationKind::kv;
     s.application.applied = 46;
@@ -57,7 +58,7 @@ status::Status sample() {
     availability.can_write = availability.can_read = true;
     availability.critical_nodes = {NodeId(1), NodeId(2)};
     fill_availability(s, availability);
-    fill_members(s, {{NodeId(1), "alpha", {}, 1}, {NodeId(2), "", {}, 1}}, {});
+    fill_participants(s, {{NodeId(1), "alpha", {}, 1}, {NodeId(2), "", {}, 1}}, {});
     fill_application(s, {}, {}, 0);
     s.replication = {status::ReplicationMode::automatic,
                      {1, 2},
@@ -80,11 +81,11 @@ TEST(Status, ShowsOnlyReportedVersions) {
     EXPECT_FALSE(Json::parse(to_json(s)).contains("version"));
     Reports reports;
     reports.versions = {{NodeId(1), "1.2"}, {NodeId(2), "1.3"}};
-    fill_members(s, {}, reports);
+    fill_participants(s, {}, reports);
     EXPECT_EQ(Json::parse(to_json(s))["version"], "1.2");
-    const Json members = Json::parse(to_json(status::Membership(s)));
-    EXPECT_EQ(members["voters"][1]["version"], "1.3");
-    EXPECT_FALSE(members["voters"][2].contains("version"));
+    const Json participants = Json::parse(to_json(status::Participants(s)));
+    EXPECT_EQ(participants["voters"][1]["version"], "1.3");
+    EXPECT_FALSE(participants["voters"][2].contains("version"));
 }
 
 TEST(Status, SuggestsRecoveryOnlyIfNoAbsentNodeCanHelp) {
@@ -224,27 +225,28 @@ TEST(Status, ReportsReplicationModeAndPaths) {
         {"too_large":5,"silent":6,"backlogged":7,"over_budget":8,"follows_master":9}})"));
 }
 
-// Samples the only member, and returns that member as JSON.
-Json measure(CatchUpMeter& meter, int64_t now_us, const status::Member& member) {
-    status::Membership members;
-    members.voters = {member};
-    meter.sample(now_us, members);
-    meter.fill_status(members);
-    return Json::parse(to_json(members))["voters"][0];
+// Samples the only participant, and returns that participant as JSON.
+Json measure(CatchUpMeter& meter, int64_t now_us, const status::Participant& participant) {
+    status::Participants participants;
+    participants.voters = {participant};
+    meter.sample(now_us, participants);
+    meter.fill_status(participants);
+    return Json::parse(to_json(participants))["voters"][0];
 }
 
 TEST(Status, EstimatesCatchUpTime) {
     CatchUpMeter meter;
-    EXPECT_TRUE(measure(meter, 10'000'000, make_member(2, 1'000, 9'000))["per_second"].is_null());
+    EXPECT_TRUE(
+        measure(meter, 10'000'000, make_participant(2, 1'000, 9'000))["per_second"].is_null());
     EXPECT_FALSE(meter.is_due(10'900'000)) << "the sampling interval has not elapsed yet";
     EXPECT_TRUE(meter.is_due(12'000'000));
-    Json row = measure(meter, 12'000'000, make_member(2, 5'000, 6'000));
+    Json row = measure(meter, 12'000'000, make_participant(2, 5'000, 6'000));
     EXPECT_EQ(row["per_second"], 2'000);
     EXPECT_EQ(row["seconds_left"], 4) << "the lag is 6,000 and shrinks by 1,500 per second";
-    row = measure(meter, 14'000'000, make_member(2, 17'000, 5'000));
+    row = measure(meter, 14'000'000, make_participant(2, 17'000, 5'000));
     EXPECT_EQ(row["per_second"], 6'000);
     EXPECT_EQ(row["seconds_left"], 0) << "the lag consists of writes in flight";
-    status::Member unknown = make_member(2, 18'000, 0);
+    status::Participant unknown = make_participant(2, 18'000, 0);
     unknown.accepted.reset();
     EXPECT_TRUE(measure(meter, 16'000'000, unknown)["per_second"].is_null());
 }
@@ -253,9 +255,9 @@ TEST(Status, EstimatesSnapshotTransferTime) {
     CatchUpMeter meter;
     Json row;
     const auto speed = [&](int64_t now_us, uint64_t mib) {
-        status::Member member = make_member(2, 0, 50);
-        member.loading = {mib << 20, 500 << 20};
-        row = measure(meter, now_us, member);
+        status::Participant participant = make_participant(2, 0, 50);
+        participant.loading = {mib << 20, 500 << 20};
+        row = measure(meter, now_us, participant);
         return row["bytes_per_second"].is_null() ? 0 : uint64_t(row["bytes_per_second"]) >> 20;
     };
     speed(10'000'000, 100);
@@ -320,11 +322,11 @@ TEST(Status, ToleratesInvalidUtf8) {
     s.voters[0].name = "m\xfcnchen";
     s.reason = "\xff";
     EXPECT_EQ(Json::parse(to_json(s))["voters"][0]["name"], "m\xEF\xBF\xBDnchen");
-    EXPECT_EQ(Json::parse(to_json(status::Membership(s)))["voters"].size(), 3u);
+    EXPECT_EQ(Json::parse(to_json(status::Participants(s)))["voters"].size(), 3u);
 }
 
 TEST(Status, MembersJsonHasOnlyMembership) {
-    Json j = Json::parse(to_json(status::Membership(sample())));
+    Json j = Json::parse(to_json(status::Participants(sample())));
     EXPECT_EQ(keys_of(j),
               (std::vector<std::string>{"arbiters", "bottleneck", "cluster_id", "cluster_name",
                                         "group", "in_sync", "nodelist", "observers", "reason",

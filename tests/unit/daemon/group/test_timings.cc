@@ -127,9 +127,9 @@ TEST(Reports, DescribesLikelyCauseOfBottleneck) {
 
 TEST(Reports, RecognizesStoppedApplication) {
     using enum status::Health;
-    status::Membership peers;
+    status::Participants peers;
     for (const status::Health health : {healthy, absent, hung, slow}) {
-        status::Member& peer = peers.voters.emplace_back();
+        status::Participant& peer = peers.voters.emplace_back();
         peer.node = uint32_t(peers.voters.size());
         peer.health = health;
     }

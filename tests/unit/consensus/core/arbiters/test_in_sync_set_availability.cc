@@ -14,7 +14,7 @@ namespace {
 
 struct TwoNodeInSyncSetTest : testing::Test {
     explicit TwoNodeInSyncSetTest(bool attached = false)
-        : bench(2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1),
+        : bench(2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1),
                 attached ? Bench::options_with_application() : Bench::default_options(),
                 Index(attached ? 2 : 3)) {}
 
@@ -29,7 +29,7 @@ struct TwoNodeInSyncSetTest : testing::Test {
         bench.deliver(event::PrepareResults{{Index(3)}, {}});
         run_for(2'000'000, {2});
         ASSERT_TRUE(bench.replica().is_master());
-        ASSERT_EQ(record.in_sync.members, (std::vector{kMember1, kMember2}));
+        ASSERT_EQ(record.in_sync.voter_ids, (std::vector{kVoter1, kVoter2}));
     }
     void connect_both_nodes(Epoch ballot) {
         bench.connect_all_nodes();
@@ -89,10 +89,10 @@ struct AttachedInSyncSetTest : TwoNodeInSyncSetTest {
 TEST_F(TwoNodeInSyncSetTest, SlightlyLaggingNodeRejoinsSet) {
     lose_node_2();
     run_for(500'000, {});
-    ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
     connect_both_nodes(bench.view().state.ballot);
     measure_write_latency_ms(30);
-    EXPECT_EQ(record.in_sync.members, (std::vector{kMember1, kMember2}));
+    EXPECT_EQ(record.in_sync.voter_ids, (std::vector{kVoter1, kVoter2}));
 }
 
 // The master decides nothing without a node that it is adding to the set, so it must not try to add
@@ -126,7 +126,7 @@ struct ThreeNodeInSyncSetTest : testing::Test {
         bench.receive(node, Ack{epoch, acknowledged, acknowledged, {}});
     }
 
-    Bench bench{3, Bench::member_state(1), Bench::ledger_with_arbiter(3, 0)};
+    Bench bench{3, Bench::voter_state(1), Bench::ledger_with_arbiter(3, 0)};
     ArbiterRecord record;
     Epoch epoch;
     uint64_t heartbeat_id = 0;
@@ -148,10 +148,10 @@ TEST_F(ThreeNodeInSyncSetTest, WritesContinueWhenRejoiningNodeIsLost) {
         }
     };
     run_for(1'000'000, true, Index(1'000'000));
-    ASSERT_EQ(record.in_sync.members.size(), 3u);
+    ASSERT_EQ(record.in_sync.voter_ids.size(), 3u);
     bench.deliver(event::View{RingId{NodeId(1), 8}, {NodeId(1), NodeId(2)}});
     run_for(1'000'000, true, {});
-    ASSERT_EQ(record.in_sync.members.size(), 2u);
+    ASSERT_EQ(record.in_sync.voter_ids.size(), 2u);
     const Index node_3_last = bench.view().last.index;
     bench.connect_all_nodes();
     run_for(20'000, true, node_3_last);
@@ -169,7 +169,7 @@ TEST_F(ThreeNodeInSyncSetTest, WritesContinueWhenRejoiningNodeIsLost) {
 TEST_F(TwoNodeInSyncSetTest, MasterWithoutCorosyncDoesNotShrinkSet) {
     bench.deliver(event::CpgLost{});
     run_for(3'000'000, {});
-    EXPECT_EQ(record.in_sync.members, (std::vector{kMember1, kMember2}));
+    EXPECT_EQ(record.in_sync.voter_ids, (std::vector{kVoter1, kVoter2}));
     EXPECT_FALSE(bench.replica().is_master());
 }
 
@@ -177,13 +177,13 @@ TEST_F(AttachedInSyncSetTest, MasterOutsideSetContinuesWhenOtherNodeIsLost) {
     write(1);
     // Only the master's own application does not respond.
     run_for(1'200'000, {2});
-    ASSERT_EQ(record.in_sync.members, std::vector{kMember2});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter2});
     lose_node_2();
     run_for(1'500'000, {});
     bench.deliver(event::Applied{bench.view().confirmed});
     bench.run_with_arbiters(10'000'000, record);
     EXPECT_TRUE(bench.replica().is_master());
-    EXPECT_EQ(record.in_sync.members, std::vector{kMember1});
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
 }
 
 // Both applications are still preparing a write when node 2 is lost, and the master's application
@@ -206,9 +206,9 @@ TEST_F(AttachedInSyncSetTest, RejectedWriteIsCancelledAfterOtherNodeIsLost) {
 // A lone master must also cancel a rejected write if its syncs take longer than the time for which
 // it waits for any member of the set.
 TEST(InSyncSetRegression, LoneMasterWithSlowDiskCancelsRejectedWrite) {
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1),
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1),
                 Bench::options_with_application(), Index(2)};
-    ArbiterRecord record{Epoch(1), {}, {Epoch(1), 1, {kMember1, kMember2}}};
+    ArbiterRecord record{Epoch(1), {}, {Epoch(1), 1, {kVoter1, kVoter2}}};
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     bench.deliver(event::ApplicationAttached{Index(0)});
@@ -229,7 +229,7 @@ TEST_F(TwoNodeInSyncSetTest, MasterWithHungDiskRecordsSuccessorBeforeHandover) {
     lose_node_2();
     write(1);
     run_for(1'000'000, {});
-    ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
     connect_both_nodes(bench.view().state.ballot);
     const auto run_with_acks = [&](int64_t us, bool has_caught_up) {
         for (; us > 0 && bench.replica().is_master(); us -= 50'000) {
@@ -243,7 +243,7 @@ TEST_F(TwoNodeInSyncSetTest, MasterWithHungDiskRecordsSuccessorBeforeHandover) {
     write(2);
     run_with_acks(2'500'000, false);
     run_with_acks(3'000'000, true);
-    EXPECT_EQ(record.in_sync.members, std::vector{kMember2})
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector{kVoter2})
         << "node 2 has caught up, and only the master can record that";
 }
 
@@ -297,13 +297,13 @@ TEST_F(ThreeNodeInSyncSetTest, NodeWithVaryingLagRarelyDelaysWrites) {
 // If the only in-sync node were removed first, the arbiters would require the vote of a node that
 // is no longer a voter.
 TEST(InSyncSetRegression, OnlyInSyncNodeStaysVoterUntilNewSetIsRecorded) {
-    Bench bench{3, Bench::member_state(1), Bench::ledger_with_arbiter(3, 2)};
+    Bench bench{3, Bench::voter_state(1), Bench::ledger_with_arbiter(3, 2)};
     ArbiterRecord record;
     bench.deliver(event::ArbitersConfigured{{"a"}, true});
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     bench.run_with_arbiters(3'000'000, record);
-    ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
     bench.connect_all_nodes();
     bench.set_nodelist({{NodeId(2), 1}, {NodeId(3), 1}});
     Status other = bench.peer_status();
@@ -320,12 +320,13 @@ TEST(InSyncSetRegression, OnlyInSyncNodeStaysVoterUntilNewSetIsRecorded) {
         bench.run_as_master(50'000, {2, 3});
     }
     EXPECT_TRUE(bench.view().config.outgoing.empty());
-    EXPECT_FALSE(record.in_sync.members.empty() || record.in_sync.members == std::vector{kMember1});
+    EXPECT_FALSE(record.in_sync.voter_ids.empty() ||
+                 record.in_sync.voter_ids == std::vector{kVoter1});
 }
 
 TEST_F(TwoNodeInSyncSetTest, StatusListsOnlyInSyncNodeAsCritical) {
     measure_write_latency_ms(1'000);
-    ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
     EXPECT_EQ(bench.availability().tolerated_failures, 0u);
     EXPECT_EQ(bench.availability().critical_nodes, std::vector{NodeId(1)});
 }
@@ -336,7 +337,7 @@ TEST_F(TwoNodeInSyncSetTest, SetIsRecordedAgainAfterArbiterRollback) {
     const ArbiterRecord old = record;
     lose_node_2();
     run_for(3'000'000, {});
-    ASSERT_EQ(record.in_sync.members, std::vector{kMember1});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
     const InSyncSet newest = record.in_sync;
     record = old;
     bench.deliver(event::ArbiterConnection{"a", ArbiterId()});
@@ -394,12 +395,12 @@ TEST(InSyncSetRegression, SetWithDifferentEpochDigestDoesNotElectNode) {
         auto epoch = std::make_shared<Entry>(*ledger[1]);
         epoch->digest = 77;
         ledger[1] = epoch;
-        Bench bench(2, Bench::member_state(1), ledger);
+        Bench bench(2, Bench::voter_state(1), ledger);
         bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
         bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
         ArbiterRecord record{Epoch(1),
-                             kMember1,
-                             {Epoch(1), 1, {kMember1, kMember2}, is_same ? 77u : 78u}};
+                             kVoter1,
+                             {Epoch(1), 1, {kVoter1, kVoter2}, is_same ? 77u : 78u}};
         bench.run_with_arbiters(6'000'000, record);
         EXPECT_EQ(bench.replica().is_master(), is_same);
     }

@@ -9,9 +9,9 @@ namespace assent {
 namespace {
 
 TEST(InSyncSetRegression, MasterRejoinsAfterCatchingUp) {
-    const Member first{NodeId(1), LedgerId(101)};
-    const Member second{NodeId(2), LedgerId(102)};
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1),
+    const VoterId first{NodeId(1), LedgerId(101)};
+    const VoterId second{NodeId(2), LedgerId(102)};
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1),
                 Bench::options_with_application(), Index(3)};
     ArbiterRecord record;
     bench.connect_all_nodes();
@@ -39,16 +39,16 @@ TEST(InSyncSetRegression, MasterRejoinsAfterCatchingUp) {
     bench.receive(2, other);
     ASSERT_TRUE(win_election())
         << "the second election, after which the node knows the confirmed index, failed";
-    ASSERT_EQ(record.in_sync.members, (std::vector{first, second}));
+    ASSERT_EQ(record.in_sync.voter_ids, (std::vector{first, second}));
 
     bench.deliver(event::Submit{Token(1), ClientId{Index(0), 11}, 1, 1, "x"});
     bench.deliver(event::Flush{});
     // Only the master's own application does not respond.
     run_both_nodes(1'200'000);
-    ASSERT_EQ(record.in_sync.members, std::vector{second});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{second});
     bench.deliver(event::Applied{bench.view().confirmed});
     run_both_nodes(3'000'000);
-    EXPECT_EQ(record.in_sync.members, (std::vector{first, second}));
+    EXPECT_EQ(record.in_sync.voter_ids, (std::vector{first, second}));
 }
 
 }  // namespace

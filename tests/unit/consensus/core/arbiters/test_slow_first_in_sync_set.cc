@@ -16,7 +16,7 @@ struct SlowFirstInSyncSetTest : testing::Test {
     SlowFirstInSyncSetTest() {
         event::View view;
         view.ring = RingId{NodeId(1), 4};
-        view.members = {NodeId(1), NodeId(2)};
+        view.online_nodes = {NodeId(1), NodeId(2)};
         bench.deliver(view);
         bench.deliver(event::Connections{{NodeId(2)}});
         bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
@@ -40,7 +40,7 @@ struct SlowFirstInSyncSetTest : testing::Test {
         }
     }
 
-    Bench bench{3, Bench::member_state(1), Bench::ledger_with_arbiter(3, 2),
+    Bench bench{3, Bench::voter_state(1), Bench::ledger_with_arbiter(3, 2),
                 Bench::options_with_application(), Index(2)};
     ArbiterRecord record;
     Epoch epoch;
@@ -57,7 +57,7 @@ TEST_F(SlowFirstInSyncSetTest, MasterStaysWhileElectionQuorumResponds) {
     EXPECT_EQ(bench.view().state.ballot, epoch);
     bench.deliver(event::PrepareResults{{Index(3)}, {}});
     run_for(1'000'000, true);
-    EXPECT_EQ(record.in_sync.members, std::vector<Member>{(Member{NodeId(1), LedgerId(101)})});
+    EXPECT_EQ(record.in_sync.voter_ids, std::vector<VoterId>{(VoterId{NodeId(1), LedgerId(101)})});
     EXPECT_EQ(bench.view().confirmed, bench.view().last.index);
 }
 

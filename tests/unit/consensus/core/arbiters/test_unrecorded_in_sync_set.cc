@@ -10,7 +10,7 @@ namespace assent {
 namespace {
 
 TEST(InSyncSetRegression, ReturningNodeIsNotRequiredWhileArbiterIsUnreachable) {
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1)};
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1)};
     ArbiterRecord record{Epoch(1),
                          {},
                          {Epoch(1), 1, {{NodeId(1), LedgerId(101)}, {NodeId(2), LedgerId(102)}}}};
@@ -19,7 +19,7 @@ TEST(InSyncSetRegression, ReturningNodeIsNotRequiredWhileArbiterIsUnreachable) {
     bench.deliver(event::ArbitersConfigured{{"a"}, false});
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     bench.run_with_arbiters(1'000'000, record);
-    ASSERT_EQ(record.in_sync.members.size(), 1u);
+    ASSERT_EQ(record.in_sync.voter_ids.size(), 1u);
     bench.deliver(event::ArbiterConnection{"a", {}});
     bench.run_as_master(2'000'000, {});
     ASSERT_TRUE(bench.replica().is_master());
@@ -41,7 +41,7 @@ TEST(InSyncSetRegression, ReturningNodeIsNotRequiredWhileArbiterIsUnreachable) {
         bench.run_as_master(50'000, {2});
         bench.run_with_arbiters(10'000, record);
     }
-    EXPECT_EQ(record.in_sync.members.size(), 2u)
+    EXPECT_EQ(record.in_sync.voter_ids.size(), 2u)
         << "node 2 joins the set once the arbiter is reachable";
 }
 

@@ -11,12 +11,12 @@ namespace assent {
 namespace {
 
 TEST(ArbiterVoteRegression, VoteCastBeforeVoterJoinedInSyncSetDoesNotCount) {
-    ArbiterRecord record{Epoch(2), kMember2, {Epoch(2), 3, {kMember2}}};
-    const ArbiterVoteRequest early{Epoch(4), kMember1, {kMember1, kMember3}, Epoch(2)};
+    ArbiterRecord record{Epoch(2), kVoter2, {Epoch(2), 3, {kVoter2}}};
+    const ArbiterVoteRequest early{Epoch(4), kVoter1, {kVoter1, kVoter3}, Epoch(2)};
     EXPECT_FALSE(apply_arbiter_request(record, early)) << "neither node 1 nor node 3 is in sync";
-    ASSERT_TRUE(apply_arbiter_request(record, InSyncSet{Epoch(5), 1, {kMember2, kMember3}}));
+    ASSERT_TRUE(apply_arbiter_request(record, InSyncSet{Epoch(5), 1, {kVoter2, kVoter3}}));
     EXPECT_FALSE(apply_arbiter_request(record, early));
-    const ArbiterVoteRequest later{Epoch(6), kMember1, {kMember1, kMember3}, Epoch(2)};
+    const ArbiterVoteRequest later{Epoch(6), kVoter1, {kVoter1, kVoter3}, Epoch(2)};
     EXPECT_TRUE(apply_arbiter_request(record, later))
         << "node 3 cast this vote after it had caught up";
 }

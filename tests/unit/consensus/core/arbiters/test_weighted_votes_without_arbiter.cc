@@ -16,20 +16,20 @@ TEST(WeightedVotes, OnlyInSyncNodeAcceptsWritesAfterLosingArbiter) {
     config_entry->config = config;
     ledger.front() = config_entry;
 
-    Bench bench{2, Bench::member_state(1), ledger, Bench::default_options()};
+    Bench bench{2, Bench::voter_state(1), ledger, Bench::default_options()};
     event::NodeList nodelist;
     nodelist.nodes = {{NodeId(1), 2}, {NodeId(2), 2}};
     bench.deliver(nodelist);
     event::View view;
     view.ring = RingId{NodeId(1), 4};
-    view.members = {NodeId(1)};
+    view.online_nodes = {NodeId(1)};
     bench.deliver(view);
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     ArbiterRecord record;
-    record.in_sync = InSyncSet{Epoch(1), 1, {kMember1, kMember2}};
+    record.in_sync = InSyncSet{Epoch(1), 1, {kVoter1, kVoter2}};
     bench.run_with_arbiters(1'000'000, record);
     ASSERT_EQ(bench.view().role, Role::master);
-    ASSERT_EQ(record.in_sync.members, std::vector<Member>{kMember1});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector<VoterId>{kVoter1});
 
     bench.deliver(event::ArbiterConnection{"a", ArbiterId()});
     bench.run_as_master(3'000'000, {});

@@ -11,11 +11,11 @@ namespace {
 // Returns whether node 1 starts an election although it lacks the application state. `present`
 // contains node 1 and optionally node 2, whose ledger is shorter.
 bool starts_election_without_state(uint32_t nodes, const std::vector<NodeId>& present) {
-    Bench bench(nodes, Bench::member_state(1), Bench::ledger_with_arbiter(nodes, 1));
+    Bench bench(nodes, Bench::voter_state(1), Bench::ledger_with_arbiter(nodes, 1));
     bench.deliver(event::ApplicationAttached{Index(), Index(4)});
     bench.deliver(event::View{RingId{NodeId(1), 8}, present});
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
-    ArbiterRecord record{Epoch(1), kMember3, {Epoch(1), 1, {kMember1, kMember2}}};
+    ArbiterRecord record{Epoch(1), kVoter3, {Epoch(1), 1, {kVoter1, kVoter2}}};
     Status other = bench.peer_status();
     other.ballot = Epoch(1);
     other.last = {Epoch(1), Index(2)};

@@ -8,7 +8,7 @@ namespace {
 // This node has a fast disk. One of the five nodes is down and two have slow disks, so every
 // candidate needs the vote of a slow node.
 TEST(ElectionBackoffRegression, VoterWaitsLongerAfterEachFailedElection) {
-    Bench bench(5, Bench::member_state(1), Bench::bootstrapped_ledger(5));
+    Bench bench(5, Bench::voter_state(1), Bench::bootstrapped_ledger(5));
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1), NodeId(2), NodeId(3), NodeId(4)}});
     bench.deliver(event::Connections{{NodeId(2), NodeId(3), NodeId(4)}});
     bench.deliver(event::Quorum{true});
@@ -36,7 +36,7 @@ TEST(ElectionBackoffRegression, VoterWaitsLongerAfterEachFailedElection) {
 TEST(ElectionBackoffRegression, CandidateRefusedByAllRetriesLessOften) {
     auto ledger = Bench::bootstrapped_ledger(3);
     ledger.push_back(entry_at(2, 1, EntryKind::epoch));
-    Bench bench(3, Bench::member_state(1), ledger);
+    Bench bench(3, Bench::voter_state(1), ledger);
     bench.connect_all_nodes();
     Status rolled_back_status = bench.peer_status();
     rolled_back_status.last = {Epoch(0), Index(1)};
@@ -61,7 +61,7 @@ TEST(ElectionBackoffRegression, CandidateRefusedByAllRetriesLessOften) {
 // Node 5 fails just after node 1 requested votes. Node 2 is a candidate in the same epoch, and node
 // 3 has voted for node 1. Node 4 is still syncing its vote, so it has sent nothing in the new view.
 TEST(ElectionBackoffRegression, VotesInFlightCountAfterViewChange) {
-    Bench bench(5, Bench::member_state(1), Bench::bootstrapped_ledger(5));
+    Bench bench(5, Bench::voter_state(1), Bench::bootstrapped_ledger(5));
     bench.connect_all_nodes();
     Status other = bench.peer_status();
     other.last = {Epoch(0), Index(1)};

@@ -7,7 +7,7 @@ namespace assent {
 namespace {
 
 TEST(ElectionDelay, IsNotRestartedByStatusRounds) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(3, VoteRequest{Epoch(1), {Epoch(0), Index(1)}, false, nullptr});
     bench.sleep(700'000);

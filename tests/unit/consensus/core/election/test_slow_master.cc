@@ -77,7 +77,7 @@ TEST_F(SlowMaster, StatusMarksNodeWithSlowDisk) {
     set_peer_sync_time(3, kFastSyncUs);
     write_for(1'000'000, kFastSyncUs);
     std::vector<bool> slow;
-    for (const status::Member& voter : bench_.status().voters)
+    for (const status::Participant& voter : bench_.status().voters)
         slow.push_back(voter.disk == status::DiskState::slow);
     EXPECT_EQ(slow, (std::vector{false, true, false}));
 }

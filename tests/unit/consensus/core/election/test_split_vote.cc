@@ -30,7 +30,7 @@ uint64_t next_election_epoch(Bench& bench, int64_t us, const Status& peer_status
 }
 
 TEST(SplitVote, NodeWithLongestLedgerRetriesPromptly) {
-    Bench bench(3, Bench::member_state(1), ledger_with_one_write());
+    Bench bench(3, Bench::voter_state(1), ledger_with_one_write());
     bench.connect_all_nodes();
     const Position shorter_end{Epoch(0), Index(1)};
     Status others = bench.peer_status();
@@ -50,7 +50,7 @@ TEST(SplitVote, NodeWithLongestLedgerRetriesPromptly) {
 
 // One of three nodes hangs, and the other two became candidates at the same time.
 TEST(SplitVote, CandidateDoesNotWaitForSilentNode) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     Status other = bench.peer_status();
     other.last = {Epoch(0), Index(1)};
@@ -62,7 +62,7 @@ TEST(SplitVote, CandidateDoesNotWaitForSilentNode) {
 
 // Both nodes became candidates at the same time, and a required arbiter voted for the other one.
 TEST(SplitVote, CandidateRetriesPromptlyWhenArbiterVotedForRival) {
-    Bench bench(2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1));
+    Bench bench(2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1));
     bench.deliver(event::View{RingId{NodeId(1), 8}, {NodeId(1)}});
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     ArbiterRecord record;
@@ -78,7 +78,7 @@ TEST(SplitVote, CandidateRetriesPromptlyWhenArbiterVotedForRival) {
 }
 
 TEST(SplitVote, NodeWithShorterLedgerStartsNoElection) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     Status others = bench.peer_status();
     others.last = {Epoch(1), Index(3)};

@@ -9,7 +9,7 @@ namespace assent {
 namespace {
 
 TEST(PendingVote, IsDiscardedWhenBallotRises) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     // Wait until the rollback check (R15) has timed out.
     bench.sleep(1'000'000);

@@ -31,7 +31,7 @@ TEST(VoteRecipient, VoteForOtherCandidateIsNotCounted) {
 }
 
 TEST(VoteRecipient, VoteSentOverCpgNamesCandidate) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     // Wait until the rollback check (R15) has timed out.
@@ -50,7 +50,7 @@ TEST(VoteRecipient, VoteSentOverCpgNamesCandidate) {
 TEST(RepeatedVoteRequest, IsRefusedAfterCandidateReplacedItsDisk) {
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     ledger.push_back(steady_state_write(2));
-    Bench bench(3, Bench::member_state(1), ledger);
+    Bench bench(3, Bench::voter_state(1), ledger);
     bench.connect_all_nodes();
     for (uint32_t n : {2, 3}) bench.receive(n, bench.peer_status());
     bench.sleep(500'000);

@@ -25,7 +25,7 @@ TEST(RecoveryAfterCompaction, NewConfigAnnouncesStoredIndexThatCoversCancel) {
         compaction_point_at({Epoch(1), Index(3)}, Bench::bootstrapped_ledger(3));
     // The CANCEL at index 5 cancelled the write at index 3.
     compaction_point->last_cancel = {Epoch(1), Index(5)};
-    RecoveredLedger recovered(options, Bench::member_state(1), Index(5), compaction_point);
+    RecoveredLedger recovered(options, Bench::voter_state(1), Index(5), compaction_point);
     recovered.add(steady_state_write(4));
     recovered.add(cancel(5, 3));
     Replica replica(options, std::move(recovered));

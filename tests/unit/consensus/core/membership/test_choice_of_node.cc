@@ -36,7 +36,7 @@ void move_node_2_to_other_cluster(Bench& bench) {
 // Node 2 has a longer ledger but no application state, and nodes 3 to 5, which could supply the
 // state, are lost.
 TEST(RecoveryPlan, DoesNotRecommendPeerWithoutApplicationState) {
-    Bench bench(5, Bench::member_state(1), ledger_with_writes(5, 6));
+    Bench bench(5, Bench::voter_state(1), ledger_with_writes(5, 6));
     set_quorate_view(bench, {NodeId(1), NodeId(2)});
     Status status = bench.peer_status();
     status.last = {Epoch(1), Index(9)};
@@ -48,7 +48,7 @@ TEST(RecoveryPlan, DoesNotRecommendPeerWithoutApplicationState) {
 
 // Recovery used to be allowed on such a node without any mention of the missing state.
 TEST(RecoveryPlan, ReportsMissingLocalApplicationState) {
-    Bench bench(5, Bench::member_state(3), ledger_with_writes(5, 6));
+    Bench bench(5, Bench::voter_state(3), ledger_with_writes(5, 6));
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     bench.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(101)}, {}, {}, {}});
@@ -71,7 +71,7 @@ TEST(RecoveryPlan, ReportsMissingLocalApplicationState) {
 
 // The cluster has already been recovered on node 2.
 TEST(RecoveryPlan, ReportsPeerThatBelongsToAnotherCluster) {
-    Bench bench(5, Bench::member_state(1), ledger_with_writes(5, 6));
+    Bench bench(5, Bench::voter_state(1), ledger_with_writes(5, 6));
     set_quorate_view(bench, {NodeId(1), NodeId(2)});
     move_node_2_to_other_cluster(bench);
     const Response plan = request_recovery_plan(bench);
@@ -80,7 +80,7 @@ TEST(RecoveryPlan, ReportsPeerThatBelongsToAnotherCluster) {
 
 // Nodes 1 and 2 would be a majority of three, but node 2 has already been recovered.
 TEST(RecoveryPlan, DoesNotCountPeerOfAnotherClusterTowardsMajority) {
-    Bench bench(3, Bench::member_state(1), ledger_with_writes(3, 6));
+    Bench bench(3, Bench::voter_state(1), ledger_with_writes(3, 6));
     set_quorate_view(bench, {NodeId(1), NodeId(2)});
     move_node_2_to_other_cluster(bench);
     const Response plan = request_recovery_plan(bench);
@@ -91,7 +91,7 @@ TEST(RecoveryPlan, DoesNotCountPeerOfAnotherClusterTowardsMajority) {
 // With remove_voter_after, this node was removed from the voters while it was down, and does not
 // know that. Node 2 knows, and the only other voter is lost. The recovery must run on node 2.
 TEST(RecoveryPlan, DirectsRemovedVoterToPeerWithNewerLedger) {
-    Bench bench(3, Bench::member_state(1), ledger_with_writes(3, 6));
+    Bench bench(3, Bench::voter_state(1), ledger_with_writes(3, 6));
     set_quorate_view(bench, {NodeId(1), NodeId(2)});
     Status status = bench.peer_status();
     // Entries 8 and 9 removed this node from the voters.

@@ -22,7 +22,7 @@ EntryPtr config_at(uint64_t index, uint64_t epoch, const std::vector<uint32_t>& 
 }
 
 TEST(InheritedJointConfig, IsNotRevertedToOldVoters) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, {config_at(1, 0, {1}, {}), config_at(2, 1, {1, 2, 3}, {1})});
     const Epoch epoch = bench.start_election();
     bench.receive(2, Vote{epoch, true, epoch, Position()});

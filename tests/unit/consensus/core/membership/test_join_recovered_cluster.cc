@@ -73,7 +73,7 @@ TEST(JoinRecoveredCluster, SecondRecoveryKeepsBothClustersInLineage) {
 // majority of the voters was present.
 // Fix: that check applies only to the cluster that the node belongs to.
 TEST(JoinRecoveredCluster, RecoveryCanBeRepeatedAfterCrashBetweenConfigEntries) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     state.cluster = kRecovered;
     const EntryPtr first = Bench::bootstrapped_ledger(3)[0];
     auto config = std::make_shared<Config>();

@@ -9,7 +9,7 @@ namespace assent {
 namespace {
 
 TEST(RecoveryWithArbiters, ArbiterStopsVotingForOldCluster) {
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1)};
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1)};
     const ClusterId old_cluster = bench.cluster();
     bench.set_nodelist({{NodeId(1), 1}});
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
@@ -23,8 +23,8 @@ TEST(RecoveryWithArbiters, ArbiterStopsVotingForOldCluster) {
 
     // The arbiter becomes reachable only now, and still lists node 2 as in sync.
     ArbiterRecord& old_record = bench.arbiter_record_of(old_cluster);
-    old_record = {Epoch(5), kMember2, {Epoch(5), 2, {kMember2}}};
-    const ArbiterVoteRequest vote_request{Epoch(6), kMember2, {kMember2}, Epoch(5)};
+    old_record = {Epoch(5), kVoter2, {Epoch(5), 2, {kVoter2}}};
+    const ArbiterVoteRequest vote_request{Epoch(6), kVoter2, {kVoter2}, Epoch(5)};
     ASSERT_TRUE(would_grant_vote(old_record, vote_request));
     bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
     bench.run_with_arbiters(1'000'000, new_record);

@@ -10,7 +10,7 @@ namespace {
 TEST(RecoveryPrecondition, IsRefusedWhileAbsentVoterIsInRing) {
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     ledger.push_back(steady_state_write(2));
-    Bench bench(3, Bench::member_state(1), ledger);
+    Bench bench(3, Bench::voter_state(1), ledger);
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}, {NodeId(1), NodeId(3)}});
     bench.deliver(event::Quorum{true});
     for (const bool force : {false, true}) {

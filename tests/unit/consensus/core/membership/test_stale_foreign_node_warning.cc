@@ -17,14 +17,14 @@ Header header_from_node_2(uint64_t incarnation, ClusterId cluster, uint64_t sequ
 }
 
 TEST(ForeignNodeWarning, IsClearedWhenNodeJoins) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.deliver(
         event::MessageReceived{header_from_node_2(502, {9, 9}, 1), bench.peer_status(), true});
     EXPECT_EQ(bench.status().foreign_node, 2u);
     EXPECT_NE(describe(bench.availability().reason).find("node 2 has an unrelated history"),
               std::string::npos);
-    bench.deliver(event::MessageReceived{header_from_node_2(503, Bench::member_state().cluster, 1),
+    bench.deliver(event::MessageReceived{header_from_node_2(503, Bench::voter_state().cluster, 1),
                                          bench.peer_status(), true});
     EXPECT_EQ(bench.status().foreign_node, 0u);
     EXPECT_EQ(describe(bench.availability().reason).find("unrelated history"), std::string::npos)

@@ -26,8 +26,8 @@ struct UnelectableSurvivorTest : testing::Test {
 };
 
 TEST_F(UnelectableSurvivorTest, RolledBackNodeCanBeRecovered) {
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1)};
-    ArbiterRecord record{Epoch(4), kMember1, {Epoch(4), 1, {kMember1}}};
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1)};
+    ArbiterRecord record{Epoch(4), kVoter1, {Epoch(4), 1, {kVoter1}}};
     make_sole_survivor(bench);
     bench.run_with_arbiters(5'000'000, record);
     ASSERT_FALSE(bench.replica().is_master());
@@ -45,7 +45,7 @@ TEST_F(UnelectableSurvivorTest, RolledBackNodeCanBeRecovered) {
 }
 
 TEST_F(UnelectableSurvivorTest, NodeWithoutApplicationStateCanBeRecovered) {
-    Bench bench{2, Bench::member_state(3), Bench::ledger_with_arbiter(2, 1)};
+    Bench bench{2, Bench::voter_state(3), Bench::ledger_with_arbiter(2, 1)};
     bench.connect_all_nodes();
     bench.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(101)}, {}, {}, {}});
     bench.sync();
@@ -59,7 +59,7 @@ TEST_F(UnelectableSurvivorTest, NodeWithoutApplicationStateCanBeRecovered) {
     bench.sync();
     bench.deliver(event::ApplicationStateChanged{AppState::loading});
     make_sole_survivor(bench);
-    ArbiterRecord record{Epoch(3), kMember2, {Epoch(3), 2, {kMember1, kMember2}}};
+    ArbiterRecord record{Epoch(3), kVoter2, {Epoch(3), 2, {kVoter1, kVoter2}}};
     bench.run_with_arbiters(5'000'000, record);
     const Response plan = recover(bench, false);
     EXPECT_EQ(plan.kind, ResponseKind::needs_force) << reason_of(plan);

@@ -14,7 +14,7 @@ class LongestLeaseTest : public testing::Test {
         bench_.connect_all_nodes();
     }
     static NodeState state() {
-        NodeState initial = Bench::member_state();
+        NodeState initial = Bench::voter_state();
         initial.longest_lease_us = 20'000'000;
         return initial;
     }

@@ -17,7 +17,7 @@ EntryPtr large_write_at(uint64_t index) {
 TEST(ApplyBacklog, IsClearedWhenApplicationLoadsSnapshot) {
     Options options = Bench::default_options();
     options.max_unapplied_bytes = 100;
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), options);
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), options);
     bench.connect_all_nodes();
     bench.receive(2, Propose{Epoch(4), {Epoch(0), Index(1)}, {large_write_at(2)}, Index(2), {}});
     bench.sync();

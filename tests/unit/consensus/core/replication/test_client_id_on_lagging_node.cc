@@ -10,7 +10,7 @@ namespace assent {
 namespace {
 
 TEST(LaggingFollower, KnowsConfirmedIndexAnnouncedByMaster) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(
         2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(100)}, {Index(90), Index(95)}, {}, {}});

@@ -29,7 +29,7 @@ struct FollowerAwaitingSnapshotTest : testing::Test {
         return {epoch, last, Index(3), {}, true, compaction_indexes};
     }
 
-    Bench bench{5, Bench::member_state(1), ledger()};
+    Bench bench{5, Bench::voter_state(1), ledger()};
     Epoch epoch;
 };
 

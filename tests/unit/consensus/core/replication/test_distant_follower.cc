@@ -35,7 +35,7 @@ class DistantFollower : public testing::Test {
         return options;
     }
     static NodeState follower_state() {
-        NodeState state = Bench::member_state();
+        NodeState state = Bench::voter_state();
         state.node = NodeId(3);
         state.ledger = LedgerId(103);
         return state;
@@ -145,9 +145,8 @@ class DistantFollower : public testing::Test {
         }
     }
 
-    Bench master_{
-        3,  Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
-        {}, Bench::tcp_mode()};
+    Bench master_{3,  Bench::voter_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
+                  {}, Bench::tcp_mode()};
     std::optional<Bench> follower_;
     // Bytes per second.
     uint64_t write_rate_ = 9 * kMB;

@@ -14,7 +14,7 @@ TEST(FetchSource, FollowerServesNothingAboveMatchedIndex) {
     ledger.push_back(entry_at(2, 1, EntryKind::epoch));
     // This entry comes from the deposed master. The new master does not have it.
     ledger.push_back(entry_at(3, 1));
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, ledger);
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});

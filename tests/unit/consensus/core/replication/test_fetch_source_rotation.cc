@@ -8,7 +8,7 @@ namespace assent {
 namespace {
 
 TEST(FetchSource, ChangesAfterEmptyResponse) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     auto take_only_fetch = [&bench]() -> RoutedMessage {

@@ -117,7 +117,7 @@ TEST_F(LowDiskSpaceTest, MasterWithLowDiskHandsOverToNodeWithSpace) {
 }
 
 TEST(FullDisk, FollowerAppendsEpochEntryButNoWrites) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.deliver(event::DiskSpaceChanged{DiskSpace::exhausted});
     auto epoch = std::make_shared<Entry>();

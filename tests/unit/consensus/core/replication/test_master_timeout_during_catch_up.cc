@@ -12,7 +12,7 @@ namespace {
 TEST(MasterTimeout, RestartsWhileVoterCatchesUp) {
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     for (uint64_t i = 2; i <= 9; ++i) ledger.push_back(entry_at(i, 1));
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, ledger);
     bench.become_master_of_three();
     ASSERT_TRUE(bench.replica().is_master());

@@ -10,7 +10,7 @@ namespace assent {
 namespace {
 
 TEST(FullDisk, FollowerFetchesOnlyToFindMatchedIndex) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     for (uint64_t i = 2; i <= 6; ++i) ledger.push_back(steady_state_write(i));
     Bench bench(3, state, ledger);

@@ -8,7 +8,7 @@ namespace assent {
 namespace {
 
 TEST(CpgLoss, PendingWriteIsAnsweredWithUnknown) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.run_as_master(200'000, {2, 3});
     bench.deliver(event::Submit{Token(1), ClientId{Index(0), 11}, 1, 1, "x"});

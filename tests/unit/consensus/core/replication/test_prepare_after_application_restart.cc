@@ -16,7 +16,7 @@ EntryPtr entry_of_epoch_1(uint64_t index, EntryKind kind = EntryKind::write) {
 TEST(ApplicationRestart, AcceptedUndecidedWritesArePreparedAgain) {
     Options options = Bench::default_options();
     options.auto_accept = false;
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), options);
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), options);
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     Propose proposal;

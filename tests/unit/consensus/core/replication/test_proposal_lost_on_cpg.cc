@@ -10,7 +10,7 @@ namespace assent {
 namespace {
 
 TEST(LostProposal, DoesNotBlockWriteQueue) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.run_as_master(200'000, {2, 3});
     // Without connections, proposals travel over CPG.

@@ -11,7 +11,7 @@ namespace assent {
 namespace {
 
 TEST(SlowFetch, LateResponseIsAccepted) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     uint64_t heartbeat_id = 0;
@@ -45,7 +45,7 @@ TEST(SlowFetch, LateResponseIsAccepted) {
 TEST(SlowFetch, RepeatedRequestStartsNoSecondLedgerRead) {
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     ledger.push_back(entry_at(2, 1));
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, ledger);
     bench.become_master_of_three();
     const Epoch epoch = bench.view().state.ballot;
@@ -63,7 +63,7 @@ TEST(SlowFetch, RepeatedRequestStartsNoSecondLedgerRead) {
 
 // Counts how often the node becomes master in 30 s during which no peer stores its EPOCH entry.
 TEST(SlowFetch, MasterTimeoutGrowsWhileEpochEntryIsNotStored) {
-    NodeState state = Bench::member_state();
+    NodeState state = Bench::voter_state();
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     uint32_t elections_won = 0;

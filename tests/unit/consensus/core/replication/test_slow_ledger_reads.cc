@@ -24,7 +24,7 @@ void run_with_pending_read(Bench& bench, int64_t us) {
 }
 
 TEST(SlowLedgerRead, AtMostOneReadIsPendingPerNode) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     bench.run_as_master(500'000, {2, 3});
     ASSERT_TRUE(bench.replica().is_master());
@@ -42,7 +42,7 @@ TEST(SlowLedgerRead, AtMostOneReadIsPendingPerNode) {
 // The first fix allowed 5 s per read. A master with slower reads for a required voter stepped down,
 // and so did its successor.
 TEST(SlowLedgerRead, MasterStaysWhileVoterWaitsForRead) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     run_with_pending_read(bench, 20'000'000);
     EXPECT_TRUE(bench.replica().is_master());
@@ -50,7 +50,7 @@ TEST(SlowLedgerRead, MasterStaysWhileVoterWaitsForRead) {
 
 // A master whose read never completes must step down, so that the others can continue without it.
 TEST(SlowLedgerRead, MasterStepsDownIfReadNeverCompletes) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.become_master_of_three();
     run_with_pending_read(bench, 70'000'000);
     EXPECT_FALSE(bench.replica().is_master());

@@ -15,7 +15,7 @@ constexpr uint64_t kUnreadBytes = 100'000;
 class StalledMemberTest : public testing::Test {
   protected:
     StalledMemberTest()
-        : bench_(3, Bench::member_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
+        : bench_(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
                  {},
                  {.node = {},
                   .incarnation = {},

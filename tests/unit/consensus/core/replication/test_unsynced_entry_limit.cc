@@ -23,7 +23,7 @@ constexpr uint64_t kSmallUnsyncedLimit = 600;
 Bench follower_with_small_limit() {
     Options options = Bench::default_options();
     options.max_unsynced_bytes = kSmallUnsyncedLimit;
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), options);
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), options);
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     return bench;

@@ -27,7 +27,7 @@ std::vector<EntryPtr> ledger_with_three_writes(std::vector<EntryPtr> extra_entri
 }
 
 TEST(OutcomeAfterRestore, CancelOfEntryPresentAtStartupIsReported) {
-    Bench bench(3, Bench::member_state(1), ledger_with_three_writes());
+    Bench bench(3, Bench::voter_state(1), ledger_with_three_writes());
     bench.connect_all_nodes();
     bench.receive(2, Propose{Epoch(2),
                              {Epoch(1), Index(4)},
@@ -40,7 +40,7 @@ TEST(OutcomeAfterRestore, CancelOfEntryPresentAtStartupIsReported) {
 }
 
 TEST(OutcomeAfterRestore, TruncatedCancelIsReported) {
-    Bench bench(3, Bench::member_state(1), ledger_with_three_writes({cancel_at(5, 1, 3)}));
+    Bench bench(3, Bench::voter_state(1), ledger_with_three_writes({cancel_at(5, 1, 3)}));
     bench.connect_all_nodes();
     bench.receive(
         2,
@@ -70,7 +70,7 @@ Heartbeat heartbeat_of_epoch_2() {
 }
 
 TEST(OutcomeAfterRestore, CancelOfConfirmedWriteIsDivergence) {
-    Bench bench(3, Bench::member_state(1), ledger_with_three_writes({write_announcing(5, 3, 4)}));
+    Bench bench(3, Bench::voter_state(1), ledger_with_three_writes({write_announcing(5, 3, 4)}));
     ASSERT_EQ(bench.view().delivered, Index(3));
     bench.connect_all_nodes();
     bench.receive(2, heartbeat_of_epoch_2());
@@ -84,7 +84,7 @@ TEST(OutcomeAfterRestore, CancelOfConfirmedWriteIsDivergence) {
 }
 
 TEST(OutcomeAfterRestore, TruncationOfDeliveredCancelIsDivergence) {
-    Bench bench(3, Bench::member_state(1),
+    Bench bench(3, Bench::voter_state(1),
                 ledger_with_three_writes({cancel_at(5, 1, 3), write_announcing(6, 3, 5)}));
     ASSERT_EQ(bench.view().delivered, Index(3));
     bench.connect_all_nodes();

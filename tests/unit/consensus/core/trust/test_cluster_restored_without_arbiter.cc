@@ -36,20 +36,20 @@ struct AllNodesRestoredTest : testing::Test {
         }
     }
 
-    Bench bench{2, Bench::member_state(1), Bench::ledger_with_arbiter(2, 1)};
+    Bench bench{2, Bench::voter_state(1), Bench::ledger_with_arbiter(2, 1)};
     ArbiterRecord record;
     Epoch ballot{1};
 };
 
 TEST_F(AllNodesRestoredTest, MasterIsElectedAboveArbitersEpoch) {
-    record = {Epoch(9), kMember2, {Epoch(9), 1, {kMember1, kMember2}}};
+    record = {Epoch(9), kVoter2, {Epoch(9), 1, {kVoter1, kVoter2}}};
     run_for(5'000'000);
     EXPECT_TRUE(bench.replica().is_master());
     EXPECT_GT(record.in_sync.epoch, Epoch(9));
 }
 
 TEST_F(AllNodesRestoredTest, EpochAlreadyRecordedByArbiterIsSkipped) {
-    record = {Epoch(2), kMember1, {Epoch(2), 2, {kMember2}}};
+    record = {Epoch(2), kVoter1, {Epoch(2), 2, {kVoter2}}};
     run_for(5'000'000);
     ASSERT_TRUE(bench.replica().is_master());
     EXPECT_GT(record.in_sync.epoch, Epoch(2))
@@ -75,8 +75,8 @@ struct MajorityRestoredTest : testing::Test {
         bench.run_with_arbiters(100'000, record);
     }
 
-    Bench bench{3, Bench::member_state(1), Bench::ledger_with_arbiter(3, 0)};
-    ArbiterRecord record{Epoch(9), kMember1, {Epoch(9), 1, {kMember1, {NodeId(3), LedgerId(103)}}}};
+    Bench bench{3, Bench::voter_state(1), Bench::ledger_with_arbiter(3, 0)};
+    ArbiterRecord record{Epoch(9), kVoter1, {Epoch(9), 1, {kVoter1, {NodeId(3), LedgerId(103)}}}};
 };
 
 TEST_F(MajorityRestoredTest, ArbiterRevealsRollbackBeforeNodeVotes) {

@@ -23,7 +23,7 @@ EntryPtr entry_with_digest(uint64_t index, uint64_t digest, uint64_t cancelled_i
 
 class CompactionPointCancelTest : public ::testing::Test {
   protected:
-    CompactionPointCancelTest() : bench_(3, Bench::member_state(), Bench::bootstrapped_ledger(3)) {
+    CompactionPointCancelTest() : bench_(3, Bench::voter_state(), Bench::bootstrapped_ledger(3)) {
         bench_.connect_all_nodes();
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
         Heartbeat heartbeat{Epoch(2), 1, 0, {Epoch(2), Index(20)}, {}};

@@ -36,7 +36,7 @@ Heartbeat heartbeat_for(const std::vector<EntryPtr>& ledger, uint64_t epoch,
 
 struct ConnectedBench : Bench {
     explicit ConnectedBench(const std::vector<EntryPtr>& ledger)
-        : Bench(3, Bench::member_state(1), ledger) {
+        : Bench(3, Bench::voter_state(1), ledger) {
         connect_all_nodes();
     }
     bool quarantines_on(const Heartbeat& heartbeat) {
@@ -155,7 +155,7 @@ TEST(RolledBackMaster, FollowerKeepsFirstEntryAndReportsItsDigest) {
 
 TEST(RolledBackMaster, ExitsWhenAckHasDifferentDigest) {
     for (const bool is_same : {true, false}) {
-        Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+        Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
         bench.become_master_of_three();
         const Position last = bench.view().last;
         Ack ack{last.epoch, last.index, last.index, {}};

@@ -11,7 +11,7 @@ constexpr uint64_t kEarlierIncarnation = 502;
 constexpr uint64_t kLaterIncarnation = 602;
 
 TEST(DroppedIncarnation, IsListedInStatus) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(2, bench.peer_status(), kEarlierIncarnation);
     bench.receive(2, bench.peer_status(), kLaterIncarnation);
@@ -27,7 +27,7 @@ TEST(DroppedIncarnation, IsListedInStatus) {
 
 TEST(DroppedIncarnation, ExitsOnlyWhenListedContinuously) {
     for (const bool is_continuous : {true, false}) {
-        Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+        Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
         bench.connect_all_nodes();
         Status dropping = bench.peer_status();
         dropping.observations.front().incarnation =
@@ -44,11 +44,11 @@ TEST(DroppedIncarnation, ExitsOnlyWhenListedContinuously) {
 
 // The machine may also be rolled back within one incarnation, whose sequence numbers then repeat.
 TEST(DroppedIncarnation, ResumedProcessIsHeardAgainInLaterRing) {
-    Bench bench(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     const auto is_heard = [&](uint64_t ring, uint64_t sequence, uint64_t confirmed) {
         Header header;
         header.from = NodeId(2);
-        header.ledger = kMember2.ledger;
+        header.ledger = kVoter2.ledger;
         header.incarnation = Incarnation(kEarlierIncarnation);
         header.cluster = bench.view().state.cluster;
         header.ring = {NodeId(1), ring};

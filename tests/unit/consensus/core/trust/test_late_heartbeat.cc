@@ -45,7 +45,7 @@ struct LateHeartbeatTest : testing::Test {
             if (observation.ledger == kNode2Ledger) return observation.earlier_progress;
         return {};
     }
-    Bench bench{3, Bench::member_state(), Bench::bootstrapped_ledger(3)};
+    Bench bench{3, Bench::voter_state(), Bench::bootstrapped_ledger(3)};
 };
 
 TEST_F(LateHeartbeatTest, ProgressOfEarlierIncarnationIsReported) {

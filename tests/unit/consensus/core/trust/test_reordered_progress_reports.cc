@@ -37,7 +37,7 @@ class ReorderedIncarnationTest : public testing::Test {
         return observations.empty() ? PeerObservation() : observations.front();
     }
 
-    Bench bench_{3, Bench::member_state(), Bench::bootstrapped_ledger(3)};
+    Bench bench_{3, Bench::voter_state(), Bench::bootstrapped_ledger(3)};
 };
 
 TEST_F(ReorderedIncarnationTest, CurrentProgressIsNotReportedAsEarlierProgress) {

@@ -45,7 +45,7 @@ TEST(RolledBackLedger, DoesNotVoteUntilAllVotersHaveReported) {
                                                {Epoch(3), {Epoch(3), Index(9)}, {}},
                                                {Epoch(3), {Epoch(0), Index(1)}, Index(2)}};
     for (const ReportedProgress& earlier_progress : later_progress) {
-        NodeState state = Bench::member_state(3);
+        NodeState state = Bench::voter_state(3);
         Bench bench(3, state, Bench::bootstrapped_ledger(3));
         bench.connect_all_nodes();
         bench.receive(2, status_reporting(bench, kThisIncarnation, earlier_progress));
@@ -65,7 +65,7 @@ TEST(RolledBackLedger, DoesNotVoteUntilAllVotersHaveReported) {
 
 // A machine that is resumed with its memory still has the reports from before its snapshot.
 TEST(RolledBackLedger, DoesNotVoteOnReportsFromBeforeDetection) {
-    Bench bench(3, Bench::member_state(3), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(3), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(3, status_reporting(bench, kThisIncarnation, {}));
     bench.sleep(5'000'000);
@@ -77,7 +77,7 @@ TEST(RolledBackLedger, DoesNotVoteOnReportsFromBeforeDetection) {
 }
 
 TEST(RolledBackLedger, IsNotAssumedIfLedgerCoversReportedProgress) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(2, status_reporting(bench, kThisIncarnation,
@@ -89,7 +89,7 @@ TEST(RolledBackLedger, IsNotAssumedIfLedgerCoversReportedProgress) {
 }
 
 TEST(RolledBackLedger, DoesNotVoteAfterRestart) {
-    NodeState state = Bench::member_state();
+    NodeState state = Bench::voter_state();
     state.rolled_back = true;
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
@@ -100,7 +100,7 @@ TEST(RolledBackLedger, DoesNotVoteAfterRestart) {
 // The application accepts an entry after a delay. Until then, an ACK must not prove that the entry
 // was never accepted, because the node may have accepted it before the rollback.
 TEST(RolledBackLedger, AckStatesThatAcceptancesMayBeForgotten) {
-    NodeState state = Bench::member_state();
+    NodeState state = Bench::voter_state();
     state.rolled_back = true;
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
@@ -123,7 +123,7 @@ TEST(RolledBackLedger, AckStatesThatAcceptancesMayBeForgotten) {
 }
 
 TEST(RolledBackLedger, FlagIsClearedAfterCatchingUp) {
-    NodeState state = Bench::member_state();
+    NodeState state = Bench::voter_state();
     state.rolled_back = true;
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
@@ -147,7 +147,7 @@ TEST(RolledBackLedger, FlagIsClearedAfterCatchingUp) {
 TEST(RolledBackLedger, AckIsNoProofUntilRollbackCheckCompletes) {
     Options options = Bench::default_options();
     options.auto_accept = false;
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3), options);
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), options);
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     const EntryPtr entry = steady_state_write(2, 4);
     bench.receive(2, Propose{Epoch(4), {Epoch(0), Index(1)}, {entry}, Index(2), {}});
@@ -167,7 +167,7 @@ TEST(RolledBackLedger, AckIsNoProofUntilRollbackCheckCompletes) {
 
 // A peer that knows about a rollback may be slower than the first candidate.
 TEST(RolledBackLedger, VoteWaitsForReportsFromAllPeers) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     EXPECT_EQ(count_votes_granted_to(bench, 2, Epoch(5)), 0u);
     bench.receive(2, status_reporting(bench, kThisIncarnation, {}));
@@ -179,7 +179,7 @@ TEST(RolledBackLedger, VoteWaitsForReportsFromAllPeers) {
 }
 
 TEST(RolledBackLedger, VoteStopsWaitingForSilentPeerAfterTimeout) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(2, status_reporting(bench, kThisIncarnation, {}));
     bench.sleep(1'100'000);
@@ -188,7 +188,7 @@ TEST(RolledBackLedger, VoteStopsWaitingForSilentPeerAfterTimeout) {
 
 // A rollback also lowers the start number, and with it the incarnation number.
 TEST(RolledBackLedger, LowerIncarnationIsAcceptedWhenItNamesReplacedOne) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(2, bench.peer_status(), 1'003);
     const uint64_t dropped = bench.view().messages_dropped;
@@ -209,7 +209,7 @@ TEST(RolledBackLedger, LowerIncarnationIsAcceptedWhenItNamesReplacedOne) {
 // A rolled-back node votes only when all voters are present. If one voter is lost for good, the
 // cluster needs a manual recovery, and the status must show why.
 TEST(RolledBackLedger, DoesNotCountTowardsMajorityWhileVoterIsMissing) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1), NodeId(2)}});
     bench.deliver(event::Quorum{true});
@@ -230,7 +230,7 @@ TEST(RolledBackLedger, DoesNotCountTowardsMajorityWhileVoterIsMissing) {
 // A master elected by rolled-back nodes truncated entries that this node knew as stored. When this
 // node later became master, it treated its own new entry at that index as stored.
 TEST(RolledBackLedger, TruncationLowersStoredIndex) {
-    NodeState state = Bench::member_state(1);
+    NodeState state = Bench::voter_state(1);
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);
     for (uint64_t i = 2; i <= 5; ++i) ledger.push_back(entry_at(i, 1));
     Bench bench(3, state, ledger);
@@ -249,7 +249,7 @@ TEST(RolledBackLedger, TruncationLowersStoredIndex) {
 // The copy was made when this node was the only voter, and restored after voters had been added.
 // The node elected itself, and the others lost the writes that they had confirmed since.
 TEST(RolledBackLedger, FormerSoleVoterDoesNotElectItself) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(1));
     bench.deliver(event::View{RingId{NodeId(1), 4}, {NodeId(1), NodeId(2)}});
     bench.deliver(event::Connections{{NodeId(2)}});
@@ -272,7 +272,7 @@ TEST(RolledBackLedger, FormerSoleVoterDoesNotElectItself) {
 // are present.
 TEST(RolledBackLedger, VoteCountsOnlyWhenAllVotersArePresent) {
     for (const bool are_all_present : {false, true}) {
-        NodeState state = Bench::member_state(1);
+        NodeState state = Bench::voter_state(1);
         Bench bench(3, state, Bench::bootstrapped_ledger(3));
         bench.connect_all_nodes();
         run_until_candidate(bench, are_all_present ? std::vector<uint32_t>{2, 3}
@@ -289,7 +289,7 @@ TEST(RolledBackLedger, VoteCountsOnlyWhenAllVotersArePresent) {
 // The peer used another ledger in between, which used to erase the progress recorded for its first
 // ledger.
 TEST(RolledBackLedger, ProgressIsRememberedWhilePeerUsesAnotherLedger) {
-    Bench bench(3, Bench::member_state(), Bench::bootstrapped_ledger(3));
+    Bench bench(3, Bench::voter_state(), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     const auto receive_status = [&](uint64_t ledger, uint64_t incarnation, Epoch ballot) {
         Status status = bench.peer_status();
@@ -314,7 +314,7 @@ TEST(RolledBackLedger, ProgressIsRememberedWhilePeerUsesAnotherLedger) {
 
 // The node learns of its own higher ballot while a read lease grant is waiting for a sync.
 TEST(RolledBackLedger, PendingLeaseGrantIsDiscardedOnDetection) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.sync();
@@ -327,7 +327,7 @@ TEST(RolledBackLedger, PendingLeaseGrantIsDiscardedOnDetection) {
 
 // When a virtual machine is rolled back with its memory, the process continues without a restart.
 TEST(RolledBackLedger, ProcessExitsWhenPeerReportsHigherBallotOfSameIncarnation) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     Status status = status_reporting(bench, kThisIncarnation, {});
@@ -345,12 +345,12 @@ TEST(RolledBackLedger, MasterExitsWhenFollowerHasMoreEntriesOfItsEpoch) {
         bench.run_as_master(500'000, {2, 3});
         ASSERT_TRUE(bench.replica().is_master());
     };
-    Bench by_ack(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench by_ack(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     make_master(by_ack);
     const ReplicaView view = by_ack.view();
     by_ack.receive(2, Ack{view.state.ballot, next(view.last.index), next(view.last.index), {}});
     EXPECT_EQ(by_ack.exit_kind(), ExitKind::restart);
-    Bench by_status(3, Bench::member_state(1), Bench::bootstrapped_ledger(3));
+    Bench by_status(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     make_master(by_status);
     Status status = by_status.peer_status();
     status.ballot = view.state.ballot;
@@ -364,7 +364,7 @@ TEST(RolledBackLedger, MasterExitsWhenFollowerHasMoreEntriesOfItsEpoch) {
 
 // The node is already a candidate, and gets the vote of a node that missed the later entries.
 TEST(RolledBackLedger, CandidateWithdrawsOnDetection) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     run_until_candidate(bench, {3});
@@ -384,7 +384,7 @@ TEST(RolledBackLedger, CandidateWithdrawsOnDetection) {
 // The node has already been elected. If it kept its EPOCH entry, its ledger would look like the
 // most recent one and it would be elected again.
 TEST(RolledBackLedger, MasterStepsDownAndRemovesEpochEntryOnDetection) {
-    NodeState state = Bench::member_state(3);
+    NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     run_until_candidate(bench, {3});

@@ -1,4 +1,4 @@
-#include "daemon/group/restore/participant.h"
+#include "daemon/group/restore/cohort.h"
 
 #include "common/base/log.h"
 #include "consensus/core/quorum.h"
@@ -8,10 +8,10 @@
 
 namespace assent::restore {
 
-Participant::Participant(Options options, const Replica& replica, const Ports& ports)
+Cohort::Cohort(Options options, const Replica& replica, const Ports& ports)
     : options_(std::move(options)), replica_(replica), ports_(ports), record_(options_.record) {}
 
-bool Participant::is_in_lineage(const ClusterId& cluster) const {
+bool Cohort::is_in_lineage(const ClusterId& cluster) const {
     const std::vector<EntryPtr>& configs = replica_.configs();
     if (!cluster || !replica_.cluster()) return false;
     return cluster == replica_.cluster() ||
@@ -19,11 +19,11 @@ bool Participant::is_in_lineage(const ClusterId& cluster) const {
                        [&](const EntryPtr& entry) { return entry->config->cluster == cluster; });
 }
 
-bool Participant::has_joined_successor() const { return is_in_lineage(to_id(record_.successor())); }
+bool Cohort::has_joined_successor() const { return is_in_lineage(to_id(record_.successor())); }
 
 // ---- Stopped writes
 
-void Participant::stop_writes(NodeId coordinator) {
+void Cohort::stop_writes(NodeId coordinator) {
     constexpr int64_t kDurationUs = 5'000'000;
     // A node that has retired its data has nothing to stop, and must not delay the new cluster.
     if (!replica_.cluster()) return;
@@ -33,13 +33,13 @@ void Participant::stop_writes(NodeId coordinator) {
     stop_ = Stop{coordinator, stop_ ? stop_->start_us : now_us, now_us + kDurationUs};
 }
 
-Reason Participant::explain_stopped_writes() const {
+Reason Cohort::explain_stopped_writes() const {
     if (!are_writes_stopped()) return {};
     return stop_ ? Reason{ReasonCode::awaiting_restore, stop_->coordinator}
                  : Reason{ReasonCode::awaiting_restore, NodeId(), record_.min_voters()};
 }
 
-WriteAvailability Participant::apply_stopped_writes(WriteAvailability availability) const {
+WriteAvailability Cohort::apply_stopped_writes(WriteAvailability availability) const {
     if (availability.can_write && are_writes_stopped()) {
         availability.can_write = false;
         availability.reason = explain_stopped_writes();
@@ -47,7 +47,7 @@ WriteAvailability Participant::apply_stopped_writes(WriteAvailability availabili
     return availability;
 }
 
-void Participant::tick(size_t voting_nodes) {
+void Cohort::tick(size_t voting_nodes) {
     if (stop_ && ports_.clock.raw_us() >= stop_->expiry_us) {
         ASSENT_NOTICE("group {}: resuming writes, because the restore on node {} has ended",
                       options_.group, stop_->coordinator);
@@ -64,7 +64,7 @@ void Participant::tick(size_t voting_nodes) {
 
 // ---- The quorum device
 
-bool Participant::is_only_possible_master() const {
+bool Cohort::is_only_possible_master() const {
     if (!has_won_final_election_ || is_retiring()) return false;
     return !replica_.cluster() ||
            (replica_.cluster() == to_id(record_.successor()) &&
@@ -72,7 +72,7 @@ bool Participant::is_only_possible_master() const {
                                  [this](const Voter& voter) { return voter.node == node(); }));
 }
 
-Involvement Participant::involvement() const {
+Involvement Cohort::involvement() const {
     Involvement result;
     if (retirement_)
         result.coordinator = retirement_->coordinator;
@@ -88,7 +88,7 @@ Involvement Participant::involvement() const {
     return result;
 }
 
-void Participant::grant_device_votes(const std::vector<NodeId>& nodes) {
+void Cohort::grant_device_votes(const std::vector<NodeId>& nodes) {
     has_won_final_election_ =
         is_only_possible_master() && (record_.is_pending() || !replica_.has_established_master());
     if (!has_won_final_election_) return;
@@ -102,14 +102,14 @@ void Participant::grant_device_votes(const std::vector<NodeId>& nodes) {
 
 // Returns the highest index that any master can have confirmed, provided that no other ledger is
 // more recent. Only the master of the last epoch knows that some of its entries are undecided.
-Index Participant::find_max_confirmed_index() const {
+Index Cohort::find_max_confirmed_index() const {
     const std::optional<Position> confirmed = replica_.position_at(replica_.confirmed());
     const bool is_confirm_index_final = last_master_epoch_ == replica_.last().epoch && confirmed &&
                                         confirmed->epoch == last_master_epoch_;
     return is_confirm_index_final ? replica_.confirmed() : replica_.last().index;
 }
 
-pb::LedgerSummary Participant::summarize_ledger() const {
+pb::LedgerSummary Cohort::summarize_ledger() const {
     const NodeState state = replica_.view().state;
     pb::LedgerSummary summary;
     *summary.mutable_cluster() = to_key(state.cluster);
@@ -141,7 +141,7 @@ pb::LedgerSummary Participant::summarize_ledger() const {
     return summary;
 }
 
-pb::RestoreReport Participant::make_report() const {
+pb::RestoreReport Cohort::make_report() const {
     pb::RestoreReport report;
     report.set_ledger(replica_.view().state.ledger.value);
     if (replica_.cluster()) *report.mutable_current() = summarize_ledger();
@@ -155,7 +155,7 @@ pb::RestoreReport Participant::make_report() const {
     return report;
 }
 
-void Participant::handle_applied() {
+void Cohort::handle_applied() {
     if (!record_.is_pending() || is_retiring() || !replica_.applied()) return;
     record_.set_is_pending(false);
     ports_.ledger.record_retirement(record_.SerializeAsString());
@@ -163,14 +163,14 @@ void Participant::handle_applied() {
 
 // ---- Messages
 
-void Participant::send(NodeId to, const pb::RestoreMessage& message) const {
+void Cohort::send(NodeId to, const pb::RestoreMessage& message) const {
     pb::Forwarded forwarded;
     forwarded.set_group(options_.group);
     forwarded.set_restore(message.SerializeAsString());
     ports_.peers.forward(to, forwarded.SerializeAsString());
 }
 
-void Participant::handle_message(NodeId from, const pb::RestoreMessage& message) {
+void Cohort::handle_message(NodeId from, const pb::RestoreMessage& message) {
     if (is_retiring()) return;
     if (message.has_survey()) {
         if (message.stops_writes()) stop_writes(from);
@@ -190,7 +190,7 @@ void Participant::handle_message(NodeId from, const pb::RestoreMessage& message)
     }
 }
 
-void Participant::announce_successor(const std::vector<NodeId>& nodes) {
+void Cohort::announce_successor(const std::vector<NodeId>& nodes) {
     constexpr int64_t kIntervalUs = 1'000'000;
     if (!has_joined_successor() || ports_.clock.raw_us() < next_announcement_us_) return;
     next_announcement_us_ = ports_.clock.raw_us() + kIntervalUs;
@@ -201,7 +201,7 @@ void Participant::announce_successor(const std::vector<NodeId>& nodes) {
     for (NodeId node : nodes) send(node, message);
 }
 
-void Participant::handle_announcement(NodeId from, const pb::Succession& succession) {
+void Cohort::handle_announcement(NodeId from, const pb::Succession& succession) {
     const ClusterId successor = to_id(succession.successor());
     if (contains(succession.retired(), replica_.cluster()))
         return begin_retirement(from, succession);
@@ -216,7 +216,7 @@ void Participant::handle_announcement(NodeId from, const pb::Succession& success
 
 // ---- The retirement
 
-void Participant::begin_retirement(NodeId coordinator, const pb::Succession& succession) {
+void Cohort::begin_retirement(NodeId coordinator, const pb::Succession& succession) {
     constexpr int64_t kMaxApplyWaitUs = 2'000'000;
     const ClusterId successor = to_id(succession.successor());
     if (!successor || is_retired(successor) || contains(succession.retired(), successor)) return;
@@ -225,7 +225,7 @@ void Participant::begin_retirement(NodeId coordinator, const pb::Succession& suc
     retirement_ = Retirement{coordinator, succession, ports_.clock.raw_us() + kMaxApplyWaitUs};
 }
 
-bool Participant::try_finish_retirement() {
+bool Cohort::try_finish_retirement() {
     const bool is_applying =
         replica_.applied() < replica_.confirmed() && replica_.is_application_healthy();
     if (is_applying && ports_.clock.raw_us() < retirement_->deadline_us) return false;

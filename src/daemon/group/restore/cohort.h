@@ -1,4 +1,4 @@
-// Every node's part in a restore (rule R22 in doc/internals/protocol.md). The participant reports
+// Every node's part in a restore (rule R22 in doc/internals/protocol.md). The cohort reports
 // the node's state, stops writes and retires the node's cluster on request, and announces the
 // restore to nodes that were offline. It owns the node's retirement record. Not thread-safe.
 #pragma once
@@ -23,7 +23,7 @@ struct Involvement {
     RingId granted_ring;
 };
 
-class Participant {
+class Cohort {
   public:
     struct Options {
         std::string group;
@@ -35,8 +35,8 @@ class Participant {
         std::function<std::optional<pb::LeaseHolders>()> list_holders;
     };
 
-    // `replica` and the objects to which `ports` refers must outlive the participant.
-    Participant(Options options, const Replica& replica, const Ports& ports);
+    // `replica` and the objects to which `ports` refers must outlive the cohort.
+    Cohort(Options options, const Replica& replica, const Ports& ports);
 
     NodeId node() const { return options_.node; }
     const pb::RetirementRecord& record() const { return record_; }
