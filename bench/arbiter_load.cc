@@ -15,11 +15,11 @@
 
 #include <fmt/format.h>
 
-#include "common/base/clock.h"
-#include "common/base/descriptors.h"
-#include "bench/generator/cpu.h"
 #include "arbiter/connection/arbiter_client.h"
 #include "arbiter/connection/control_client.h"
+#include "bench/generator/cpu.h"
+#include "common/base/clock.h"
+#include "common/base/descriptors.h"
 
 namespace assent {
 namespace {

@@ -7,8 +7,8 @@
 #include <string>
 #include <string_view>
 
-#include "common/base/fd.h"
 #include "bench/generator/target.h"
+#include "common/base/fd.h"
 #include "common/net/address.h"
 #include "tls_client.h"
 

@@ -7,9 +7,9 @@
 #include <array>
 #include <cstring>
 
+#include "common/codec/scan.h"
 #include "connection.h"
 #include "peers.h"
-#include "common/codec/scan.h"
 
 namespace assent::peers {
 namespace {

@@ -22,8 +22,8 @@
 #include "common/rocks/pointer.h"
 #endif
 
-#include "connection.h"
 #include "common/net/tcp.h"
+#include "connection.h"
 #include "peers.h"
 
 namespace assent::peers {

@@ -3,9 +3,9 @@
 
 #include <utility>
 
-#include "common/codec/kv_requests.h"
-#include "client/libassent/client.h"
 #include "client/libassent/addresses.h"
+#include "client/libassent/client.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::bench {
 namespace {

@@ -6,9 +6,9 @@
 #include <memory>
 #include <string>
 
+#include "client/libassent/reactor.h"
 #include "common/base/failure.h"
 #include "options.h"
-#include "client/libassent/reactor.h"
 
 namespace assent::bench {
 

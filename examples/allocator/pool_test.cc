@@ -1,8 +1,8 @@
 // Tests the allocator without a daemon. Each call also checks that the replicas stay equal.
 #include "pool.hpp"
 
-#include <assent/testing.hpp>
 #include <gtest/gtest.h>
+#include <assent/testing.hpp>
 
 using namespace std::chrono_literals;
 

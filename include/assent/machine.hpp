@@ -590,6 +590,7 @@ template <typename T> class Replica {
 }  // namespace assent
 
 #include <assent/detail/methods.hpp>
+// The following parts use the descriptions of the methods.
 #include <assent/detail/client.hpp>
 #include <assent/detail/replica.hpp>
 

@@ -8,8 +8,8 @@
 #include <variant>
 #include <vector>
 
-#include "common/types/ids.h"
 #include "common/settings/syntax.h"
+#include "common/types/ids.h"
 
 namespace assent {
 

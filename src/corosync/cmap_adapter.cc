@@ -12,8 +12,8 @@
 #include <cstring>
 #include <utility>
 
-#include "corosync/addresses.h"
 #include "common/settings/syntax.h"
+#include "corosync/addresses.h"
 #include "corosync/status.h"
 
 namespace assent {

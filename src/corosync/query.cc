@@ -8,10 +8,10 @@
 #include <corosync/corotypes.h>
 #include <corosync/cpg.h>
 
+#include "common/settings/syntax.h"
 #include "corosync/addresses.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
-#include "common/settings/syntax.h"
 #include "corosync/status.h"
 
 namespace assent {

@@ -3,9 +3,9 @@
 // an earlier promise.
 #include "consensus/core/arbiters/winner_selector.h"
 #include "consensus/core/assert.h"
+#include "consensus/wire/arbiter_codec.h"
 #include "heap_bound.h"
 #include "input.h"
-#include "consensus/wire/arbiter_codec.h"
 
 namespace {
 

@@ -6,10 +6,10 @@
 #include <set>
 
 #include "consensus/core/assert.h"
-#include "input.h"
 #include "daemon/group/attached/attached_driver.h"
-#include "tests/unit/daemon/group/fake_environment.h"
+#include "input.h"
 #include "tests/support/application_runs.h"
+#include "tests/unit/daemon/group/fake_environment.h"
 
 namespace {
 

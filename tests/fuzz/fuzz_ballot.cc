@@ -4,10 +4,10 @@
 // is either ignored or stored again unchanged.
 #include "common/base/crc32c.h"
 #include "consensus/core/assert.h"
+#include "consensus/ledger/state_file.h"
 #include "daemon/assentd/quarantine.h"
 #include "input.h"
 #include "tests/support/memory_env.h"
-#include "consensus/ledger/state_file.h"
 
 namespace {
 

@@ -2,15 +2,15 @@
 // and of upgrades. Whatever they produce must be well-formed.
 #include <nlohmann/json.hpp>
 
-#include "machine/calls/json.h"
-#include "machine/calls/times.h"
-#include "consensus/core/assert.h"
-#include "input.h"
-#include "machine/runtime/framing.h"
-#include "machine/runtime/hash.h"
 #include "admin/assentctl/machine/commands.h"
 #include "admin/assentctl/machine/document.h"
+#include "consensus/core/assert.h"
+#include "input.h"
+#include "machine/calls/json.h"
+#include "machine/calls/times.h"
 #include "machine/gateway/openapi.h"
+#include "machine/runtime/framing.h"
+#include "machine/runtime/hash.h"
 #include "machine/schema/evolution.h"
 #include "tests/support/sample_machine.h"
 

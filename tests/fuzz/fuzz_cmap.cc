@@ -2,10 +2,10 @@
 #include <algorithm>
 
 #include "common/base/failure.h"
+#include "common/settings/config.h"
 #include "consensus/core/assert.h"
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
-#include "common/settings/config.h"
 #include "input.h"
 
 namespace {

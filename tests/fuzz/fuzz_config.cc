@@ -3,10 +3,10 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "consensus/core/assert.h"
 #include "common/base/failure.h"
-#include "common/settings/syntax.h"
 #include "common/settings/config.h"
+#include "common/settings/syntax.h"
+#include "consensus/core/assert.h"
 #include "heap_bound.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -3,9 +3,9 @@
 // valid JSON with --output json.
 #include <nlohmann/json.hpp>
 
-#include "consensus/core/assert.h"
-#include "admin/assentctl/program.h"
 #include "admin/assentctl/commands/txn.h"
+#include "admin/assentctl/program.h"
+#include "consensus/core/assert.h"
 #include "input.h"
 
 namespace {

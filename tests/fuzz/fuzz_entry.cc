@@ -1,8 +1,8 @@
 // Fuzzes the decoder of runs. Every decoded run must survive an encoding round trip.
 #include "consensus/core/assert.h"
+#include "consensus/wire/entry_codec.h"
 #include "heap_bound.h"
 #include "same.h"
-#include "consensus/wire/entry_codec.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     using namespace assent;

@@ -2,9 +2,9 @@
 // depend on the split, and memory use must depend on the bytes received, not on declared lengths.
 #include <vector>
 
+#include "common/net/frames.h"
 #include "heap_bound.h"
 #include "input.h"
-#include "common/net/frames.h"
 
 namespace {
 

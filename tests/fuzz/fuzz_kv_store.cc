@@ -7,9 +7,9 @@
 #include <filesystem>
 #include <map>
 
-#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
 #include "consensus/core/assert.h"
+#include "daemon/kv/kv.h"
 #include "input.h"
 #include "proto/kv.pb.h"
 

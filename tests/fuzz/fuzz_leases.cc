@@ -1,8 +1,8 @@
 // Fuzzes the kv state machine with arbitrary lease, claim and transaction requests. Every write
 // that passes validation must be applied, each claim must have one holder, and a copy of the state
 // must produce the same results as the original.
-#include "daemon/kv/machine.h"
 #include "consensus/core/assert.h"
+#include "daemon/kv/machine.h"
 #include "input.h"
 #include "tests/sim/memory_store.h"
 

@@ -7,9 +7,9 @@
 #include <map>
 #include <set>
 
+#include "client/libassent/application_role.h"
 #include "input.h"
 #include "scripted_daemon.h"
-#include "client/libassent/application_role.h"
 
 namespace {
 

@@ -7,10 +7,10 @@
 #include <map>
 #include <set>
 
-#include "input.h"
-#include "scripted_daemon.h"
 #include "client/libassent/client_requests.h"
 #include "client/libassent/subscriptions.h"
+#include "input.h"
+#include "scripted_daemon.h"
 
 namespace {
 

@@ -1,15 +1,15 @@
 // Fuzzes peer connections with arbitrary bytes from another node. That node is either the initiator
 // or the acceptor, and sends the bytes either immediately or after authenticating. As in the
 // daemon, message frames and forwarded requests are passed to their decoders.
-#include <cerrno>
 #include <sys/socket.h>
+#include <cerrno>
 
+#include "consensus/wire/message_codec.h"
+#include "daemon/network/peer_connections.h"
 #include "heap_bound.h"
 #include "input.h"
-#include "daemon/network/peer_connections.h"
 #include "proto/peer.pb.h"
 #include "tests/unit/daemon/network/connection_support.h"
-#include "consensus/wire/message_codec.h"
 
 namespace {
 

@@ -2,9 +2,9 @@
 // accepts must be safe to apply, and any state must survive being saved and loaded.
 #include <cstdlib>
 
+#include "client/libassent/borrowed_reactor.h"
 #include "input.h"
 #include "inventory.h"
-#include "client/libassent/borrowed_reactor.h"
 #include "machine/runtime/arguments.h"
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/protocol.h"

@@ -1,10 +1,10 @@
 // Fuzzes the service for members and acknowledgements with arbitrary requests and updates from
 // clients, and arbitrary reports from other nodes. Every proposed table must be valid, because no
 // node could decode its entry otherwise.
-#include "tests/unit/daemon/group/fake_environment.h"
 #include "consensus/core/assert.h"
-#include "input.h"
 #include "daemon/group/members/member_service.h"
+#include "input.h"
+#include "tests/unit/daemon/group/fake_environment.h"
 
 namespace {
 

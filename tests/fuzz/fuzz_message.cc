@@ -3,11 +3,11 @@
 // the corpus outlives a version change. Every decoded message must survive an encoding round trip.
 #include "common/base/crc32c.h"
 #include "consensus/core/assert.h"
+#include "consensus/wire/message_codec.h"
 #include "heap_bound.h"
 #include "input.h"
-#include "same.h"
 #include "proto/peer.pb.h"
-#include "consensus/wire/message_codec.h"
+#include "same.h"
 
 namespace {
 

@@ -1,9 +1,9 @@
 // Fuzzes recovery with records of arbitrary kind, index, epoch and payload. Checksums and chaining
 // are valid by default, so that the inputs reach the replay logic, but the input can corrupt them.
+#include "consensus/wire/entry_codec.h"
 #include "heap_bound.h"
 #include "input.h"
 #include "ledger_contract.h"
-#include "consensus/wire/entry_codec.h"
 
 namespace {
 

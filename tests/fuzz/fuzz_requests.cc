@@ -6,8 +6,8 @@
 #include <set>
 
 #include "consensus/core/assert.h"
-#include "input.h"
 #include "daemon/group/requests/requests.h"
+#include "input.h"
 #include "tests/unit/daemon/group/fake_environment.h"
 
 namespace {

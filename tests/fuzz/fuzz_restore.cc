@@ -1,8 +1,8 @@
 // Fuzzes the input of a restore: the manifest of a backup, and the reports of other nodes.
-#include "consensus/core/assert.h"
-#include "input.h"
-#include "daemon/group/restore/assessment.h"
 #include "admin/archive/archive.h"
+#include "consensus/core/assert.h"
+#include "daemon/group/restore/assessment.h"
+#include "input.h"
 
 namespace {
 

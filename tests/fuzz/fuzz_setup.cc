@@ -2,10 +2,10 @@
 // The first byte selects the kind of input. Only a Failure may reject it. Accepted settings must
 // produce valid files, and applying them again must change nothing.
 #include "admin/plans/join.h"
-#include "consensus/core/assert.h"
-#include "input.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "consensus/core/assert.h"
+#include "input.h"
 
 namespace {
 

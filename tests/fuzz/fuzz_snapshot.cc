@@ -7,8 +7,8 @@
 #include <cstdlib>
 
 #include "common/base/crc32c.h"
-#include "consensus/core/assert.h"
 #include "common/base/snapshot_file.h"
+#include "consensus/core/assert.h"
 #include "heap_bound.h"
 #include "input.h"
 

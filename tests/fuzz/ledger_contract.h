@@ -5,8 +5,8 @@
 
 #include "consensus/core/assert.h"
 #include "consensus/core/recovered_ledger.h"
-#include "tests/support/memory_env.h"
 #include "consensus/ledger/store.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::fuzz {
 

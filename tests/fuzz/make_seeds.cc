@@ -6,24 +6,24 @@
 #include <fstream>
 #include <map>
 
-#include "common/codec/kv_requests.h"
-#include "proto/members.pb.h"
 #include "common/base/crc32c.h"
-#include "consensus/core/message.h"
 #include "common/base/snapshot_file.h"
-#include "input.h"
-#include "consensus/ledger/format.h"
+#include "common/codec/kv_requests.h"
 #include "common/net/frames.h"
-#include "daemon/network/peer_connections.h"
-#include "proto/agent.pb.h"
-#include "proto/client.pb.h"
-#include "proto/kv.pb.h"
-#include "proto/peer.pb.h"
 #include "common/settings/document.h"
-#include "tests/support/sample_machine.h"
+#include "consensus/core/message.h"
+#include "consensus/ledger/format.h"
 #include "consensus/wire/arbiter_codec.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/wire/message_codec.h"
+#include "daemon/network/peer_connections.h"
+#include "input.h"
+#include "proto/agent.pb.h"
+#include "proto/client.pb.h"
+#include "proto/kv.pb.h"
+#include "proto/members.pb.h"
+#include "proto/peer.pb.h"
+#include "tests/support/sample_machine.h"
 
 namespace {
 

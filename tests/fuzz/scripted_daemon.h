@@ -11,8 +11,8 @@
 #include <string>
 
 #include "common/base/fd.h"
-#include "consensus/core/assert.h"
 #include "common/net/frames.h"
+#include "consensus/core/assert.h"
 #include "proto/client.pb.h"
 
 namespace assent::fuzz {

@@ -1,9 +1,9 @@
 // Targeted fault sequences for `sim --aim=NAME`. Each creates a situation that needs several faults
 // in a specific order, which random faults produce very rarely or never.
+#include "consensus/core/text.h"
 #include "disk_faults.h"
 #include "nemesis.h"
 #include "two_machines.h"
-#include "consensus/core/text.h"
 
 namespace assent::sim {
 

@@ -1,7 +1,7 @@
 #include "backup_restores.h"
 
-#include "consensus/core/text.h"
 #include "common/codec/kv_requests.h"
+#include "consensus/core/text.h"
 #include "proto/restore.pb.h"
 
 namespace assent::sim {

@@ -14,9 +14,9 @@
 #include <poll.h>
 #include <unistd.h>
 
-#include "worker.h"
 #include "common/base/version.h"
 #include "shrink.h"
+#include "worker.h"
 
 namespace assent::sim {
 namespace {

@@ -2,13 +2,13 @@
 
 #include <algorithm>
 
-#include "tests/lincheck/lincheck.h"
-#include "daemon/kv/machine.h"
 #include "common/codec/kv_requests.h"
-#include "consensus/ledger/format.h"
-#include "memory_store.h"
-#include "consensus/wire/entry_codec.h"
 #include "consensus/core/text.h"
+#include "consensus/ledger/format.h"
+#include "consensus/wire/entry_codec.h"
+#include "daemon/kv/machine.h"
+#include "memory_store.h"
+#include "tests/lincheck/lincheck.h"
 
 namespace assent::sim {
 namespace {

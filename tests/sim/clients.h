@@ -10,8 +10,8 @@
 #include <map>
 #include <set>
 
-#include "tests/lincheck/history.h"
 #include "sessions.h"
+#include "tests/lincheck/history.h"
 
 namespace assent::sim {
 

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "consensus/core/invariants.h"
-#include "consensus/ledger/replay.h"
 #include "consensus/core/text.h"
+#include "consensus/ledger/replay.h"
 
 namespace assent::sim {
 namespace {

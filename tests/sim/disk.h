@@ -12,12 +12,12 @@
 
 #include "consensus/core/event.h"
 #include "consensus/core/update.h"
-#include "tests/support/memory_env.h"
 #include "consensus/ledger/store.h"
-#include "random.h"
 #include "consensus/repair/damaged_ledger.h"
 #include "consensus/repair/scrubber.h"
+#include "random.h"
 #include "schedule.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::sim {
 

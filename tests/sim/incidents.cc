@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "consensus/core/text.h"
 #include "common/codec/kv_requests.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

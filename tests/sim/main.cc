@@ -8,10 +8,10 @@
 #include <cstdio>
 #include <exception>
 
-#include "common/base/log.h"
-#include "worker.h"
 #include "campaign.h"
+#include "common/base/log.h"
 #include "planted.h"
+#include "worker.h"
 
 namespace assent::sim {
 namespace {

@@ -4,10 +4,10 @@
 #include <cstdlib>
 #include <string>
 
-#include "planted.h"
+#include "consensus/core/text.h"
 #include "disk_faults.h"
 #include "lossy_host.h"
-#include "consensus/core/text.h"
+#include "planted.h"
 
 namespace assent::sim {
 namespace {

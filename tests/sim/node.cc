@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "common/base/failure.h"
-#include "world.h"
 #include "consensus/core/text.h"
 #include "tests/support/application_runs.h"
+#include "world.h"
 
 namespace assent::sim {
 

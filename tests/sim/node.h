@@ -8,13 +8,13 @@
 #include <optional>
 #include <set>
 
+#include "attached_app.h"
 #include "built_in_app.h"
 #include "checks.h"
 #include "consensus/core/invariants.h"
 #include "cpg.h"
-#include "disk.h"
 #include "daemon/group/group.h"
-#include "attached_app.h"
+#include "disk.h"
 #include "path_counts.h"
 
 namespace assent::sim {

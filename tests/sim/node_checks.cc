@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "consensus/core/quorum.h"
+#include "consensus/core/text.h"
 #include "node.h"
 #include "world.h"
-#include "consensus/core/text.h"
 
 namespace assent::sim {
 

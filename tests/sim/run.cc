@@ -8,8 +8,9 @@
 #include "backup_restores.h"
 #include "claimants.h"
 #include "clients.h"
-#include "delivery_checks.h"
+#include "consensus/core/text.h"
 #include "daemon/group/status/descriptions.h"
+#include "delivery_checks.h"
 #include "forced_recovery.h"
 #include "incidents.h"
 #include "nemesis.h"
@@ -19,7 +20,6 @@
 #include "subscribers.h"
 #include "two_machines.h"
 #include "watchers.h"
-#include "consensus/core/text.h"
 
 namespace assent::sim {
 namespace {

@@ -6,12 +6,12 @@
 #include <string>
 #include <vector>
 
-#include "path_counts.h"
-#include "rare_branches.h"
-#include "recovery_paths.h"
 #include "durability_oracle.h"
 #include "failure_kind.h"
 #include "fault.h"
+#include "path_counts.h"
+#include "rare_branches.h"
+#include "recovery_paths.h"
 
 namespace assent::sim {
 

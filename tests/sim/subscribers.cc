@@ -1,8 +1,8 @@
 #include "subscribers.h"
 
-#include "consensus/core/text.h"
 #include "common/codec/kv_requests.h"
 #include "common/codec/member_table.h"
+#include "consensus/core/text.h"
 
 namespace assent::sim {
 

@@ -5,12 +5,12 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "consensus/core/membership/voter_sets.h"
-#include "consensus/core/digest.h"
 #include "common/codec/kv_write.h"
-#include "daemon/group/status/descriptions.h"
+#include "consensus/core/digest.h"
+#include "consensus/core/membership/voter_sets.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/wire/message_codec.h"
+#include "daemon/group/status/descriptions.h"
 
 namespace assent::sim {
 namespace {

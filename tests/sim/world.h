@@ -15,9 +15,9 @@
 #include "durability_oracle.h"
 #include "failure_kind.h"
 #include "node.h"
+#include "peer_network.h"
 #include "recovery_paths.h"
 #include "rollback_tracker.h"
-#include "peer_network.h"
 
 namespace assent::sim {
 

@@ -6,12 +6,12 @@
 #include <algorithm>
 #include <set>
 
-#include "client/services/local_settings.h"
 #include "admin/host/system.h"
+#include "client/services/local_settings.h"
 #include "common/base/process.h"
-#include "corosync/query.h"
 #include "common/net/token_key.h"
 #include "common/settings/document.h"
+#include "corosync/query.h"
 
 namespace assent::agent {
 using namespace admin;

@@ -10,6 +10,9 @@
 #include <list>
 #include <map>
 
+#include "admin/agent/applier.h"
+#include "admin/agent/monitor.h"
+#include "admin/agent/removal_watch.h"
 #include "admin/connections/connection.h"
 #include "admin/host/inspection.h"
 #include "admin/host/system.h"
@@ -19,9 +22,6 @@
 #include "common/base/version.h"
 #include "common/net/keys.h"
 #include "common/net/listener.h"
-#include "admin/agent/applier.h"
-#include "admin/agent/monitor.h"
-#include "admin/agent/removal_watch.h"
 #include "common/settings/document.h"
 
 namespace assent::agent {

@@ -6,8 +6,8 @@
 #include <optional>
 #include <string>
 
-#include "admin/connections/session.h"
 #include "admin/assentctl/command.h"
+#include "admin/connections/session.h"
 #include "common/status/names.h"
 
 namespace assent::ctl {

@@ -6,8 +6,8 @@
 #include <algorithm>
 #include <cctype>
 
-#include "common/base/version.h"
 #include "admin/assentctl/command.h"
+#include "common/base/version.h"
 
 namespace assent::ctl {
 namespace {

@@ -8,8 +8,8 @@
 #include <cerrno>
 #include <cstring>
 
-#include "common/base/descriptors.h"
 #include "admin/assentctl/table.h"
+#include "common/base/descriptors.h"
 
 namespace assent::ctl {
 namespace {

@@ -4,8 +4,8 @@
 
 #include <future>
 
-#include "admin/diagnosis/host/rules.h"
 #include "admin/connections/session.h"
+#include "admin/diagnosis/host/rules.h"
 #include "common/base/file_watch.h"
 #include "common/settings/syntax.h"
 

@@ -5,9 +5,9 @@
 #include <string>
 #include <string_view>
 
+#include "admin/host/system.h"
 #include "common/base/fd.h"
 #include "common/net/tls.h"
-#include "admin/host/system.h"
 
 namespace assent::admin {
 

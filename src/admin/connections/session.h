@@ -6,9 +6,9 @@
 #include <vector>
 
 #include "admin/host/deadline.h"
+#include "client/libassent/client.h"
 #include "common/base/exit_code.h"
 #include "common/base/failure.h"
-#include "client/libassent/client.h"
 
 namespace assent::admin {
 

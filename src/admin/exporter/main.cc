@@ -10,16 +10,16 @@
 #include <charconv>
 #include <cstdio>
 
-#include "common/base/descriptors.h"
-#include "common/base/failure.h"
-#include "common/base/service_manager.h"
-#include "common/base/version.h"
-#include "common/http/server.h"
 #include "admin/exporter/fleet_site.h"
 #include "admin/exporter/metrics.h"
 #include "admin/exporter/page.h"
 #include "admin/exporter/poller.h"
 #include "client/libassent/addresses.h"
+#include "common/base/descriptors.h"
+#include "common/base/failure.h"
+#include "common/base/service_manager.h"
+#include "common/base/version.h"
+#include "common/http/server.h"
 
 namespace assent::exporter {
 namespace {

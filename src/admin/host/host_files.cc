@@ -12,9 +12,9 @@
 
 #include "common/base/failure.h"
 #include "common/base/files.h"
-#include "common/settings/syntax.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "common/settings/syntax.h"
 
 namespace assent::admin {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "proto/settings.pb.h"
 #include "common/settings/syntax.h"
+#include "proto/settings.pb.h"
 
 namespace assent::admin {
 

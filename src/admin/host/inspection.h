@@ -1,8 +1,8 @@
 // Observes the hazards on this host that assentd cannot see, because it is not root.
 #pragma once
 
-#include "proto/settings.pb.h"
 #include "common/settings/syntax.h"
+#include "proto/settings.pb.h"
 
 namespace assent::admin {
 

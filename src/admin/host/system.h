@@ -7,11 +7,11 @@
 #include <vector>
 
 #include "admin/host/deadline.h"
+#include "admin/host/host_files.h"
+#include "common/base/exit_code.h"
 #include "common/base/failure.h"
 #include "common/base/process.h"
 #include "common/net/address.h"
-#include "common/base/exit_code.h"
-#include "admin/host/host_files.h"
 
 namespace assent::admin {
 

@@ -9,9 +9,9 @@
 
 #include "admin/connections/connection.h"
 #include "admin/host/system.h"
+#include "arbiter/connection/arbiter_client.h"
 #include "common/base/crc32c.h"
 #include "common/base/directory.h"
-#include "arbiter/connection/arbiter_client.h"
 #include "common/net/token_key.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"

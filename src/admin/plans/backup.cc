@@ -14,9 +14,9 @@
 #include "admin/plans/backlog.h"
 #include "common/base/clock.h"
 #include "common/base/directory.h"
+#include "common/net/token_key.h"
 #include "common/settings/config.h"
 #include "common/settings/document.h"
-#include "common/net/token_key.h"
 
 namespace assent::admin {
 

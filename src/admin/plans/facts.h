@@ -7,11 +7,11 @@
 #include <string>
 #include <vector>
 
+#include "admin/connections/session.h"
 #include "admin/plans/nodelist.h"
 #include "admin/plans/plan.h"
-#include "admin/connections/session.h"
-#include "proto/host.pb.h"
 #include "common/status/status.h"
+#include "proto/host.pb.h"
 
 namespace assent::admin {
 

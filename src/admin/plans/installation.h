@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "admin/plans/agents.h"
 #include "admin/host/system.h"
+#include "admin/plans/agents.h"
 #include "common/base/fd.h"
 
 namespace assent::admin {

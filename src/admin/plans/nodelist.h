@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "proto/settings.pb.h"
 #include "common/settings/config.h"
+#include "proto/settings.pb.h"
 
 namespace assent::admin {
 

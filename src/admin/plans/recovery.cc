@@ -2,13 +2,13 @@
 
 #include <fmt/ranges.h>
 
+#include "admin/host/system.h"
 #include "admin/plans/agents.h"
 #include "admin/plans/settings_change.h"
-#include "admin/host/system.h"
 #include "common/base/process.h"
-#include "corosync/query.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "corosync/query.h"
 
 namespace assent::admin {
 namespace {

@@ -8,8 +8,8 @@
 #include <thread>
 
 #include "admin/plans/backlog.h"
-#include "proto/kv.pb.h"
 #include "common/settings/config.h"
+#include "proto/kv.pb.h"
 
 namespace assent::admin {
 

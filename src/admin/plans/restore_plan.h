@@ -5,9 +5,9 @@
 
 #include "admin/plans/plan.h"
 #include "common/base/exit_code.h"
+#include "common/status/status.h"
 #include "proto/client.pb.h"
 #include "proto/restore.pb.h"
-#include "common/status/status.h"
 
 namespace assent::admin {
 

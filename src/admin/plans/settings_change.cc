@@ -2,12 +2,12 @@
 
 #include <fmt/ranges.h>
 
-#include "admin/plans/agents.h"
 #include "admin/host/inspection.h"
+#include "admin/host/system.h"
+#include "admin/plans/agents.h"
 #include "common/base/users.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
-#include "admin/host/system.h"
 
 namespace assent::admin {
 namespace {

@@ -12,9 +12,9 @@
 
 #include "arbiter/connection/site_text.h"
 #include "common/base/hex.h"
-#include "consensus/core/arbiters/arbiter_record.h"
 #include "common/text/encoding.h"
 #include "common/text/table.h"
+#include "consensus/core/arbiters/arbiter_record.h"
 
 namespace assent::arbiterctl {
 

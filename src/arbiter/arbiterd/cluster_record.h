@@ -5,9 +5,9 @@
 #include <map>
 #include <string>
 
+#include "common/net/key_file.h"
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/arbiters/winner_selector.h"
-#include "common/net/key_file.h"
 #include "proto/arbiterd.pb.h"
 
 namespace assent::arbiter {

@@ -6,11 +6,11 @@
 
 #include <algorithm>
 
+#include "arbiter/arbiterd/control_server.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/version.h"
 #include "common/net/tcp.h"
-#include "arbiter/arbiterd/control_server.h"
 #include "proto/arbiter.pb.h"
 
 namespace assent::arbiter {

@@ -11,14 +11,14 @@
 #include <string>
 #include <vector>
 
+#include "client/libassent/application_snapshots.h"
+#include "client/libassent/daemon_session.h"
+#include "client/libassent/events.h"
+#include "client/libassent/lease_reader.h"
+#include "client/libassent/progress_writer.h"
 #include "common/base/clock.h"
 #include "common/base/lease_clock.h"
 #include "common/base/sequence_map.h"
-#include "client/libassent/events.h"
-#include "client/libassent/daemon_session.h"
-#include "client/libassent/application_snapshots.h"
-#include "client/libassent/lease_reader.h"
-#include "client/libassent/progress_writer.h"
 
 namespace assent::lib {
 

@@ -9,8 +9,8 @@
 #include <string>
 
 #include "assent/assent.h"
-#include "common/base/fd.h"
 #include "common/base/failure.h"
+#include "common/base/fd.h"
 #include "proto/client.pb.h"
 
 namespace assent::lib {

@@ -11,9 +11,9 @@
 #include <mutex>
 #include <unordered_map>
 
-#include "common/base/version.h"
-#include "client/libassent/calls.h"
 #include "client/libassent/addresses.h"
+#include "client/libassent/calls.h"
+#include "common/base/version.h"
 #include "common/status/causes.h"
 
 namespace {

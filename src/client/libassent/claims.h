@@ -7,9 +7,9 @@
 #include <memory>
 #include <optional>
 
-#include "common/base/clock.h"
 #include "client/libassent/client_requests.h"
 #include "client/libassent/holder.h"
+#include "common/base/clock.h"
 
 namespace assent::lib {
 

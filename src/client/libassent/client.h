@@ -8,8 +8,8 @@
 #include <string>
 
 #include "client/libassent/claims.h"
-#include "client/libassent/events.h"
 #include "client/libassent/client_requests.h"
+#include "client/libassent/events.h"
 #include "client/libassent/membership.h"
 #include "client/libassent/subscriptions.h"
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "common/status/causes.h"
 #include "common/codec/request_kinds.h"
+#include "common/status/causes.h"
 
 namespace assent::lib {
 

@@ -10,10 +10,10 @@
 #include <utility>
 
 #include "client/libassent/addresses.h"
+#include "common/codec/scan.h"
 #include "common/net/tcp.h"
 #include "common/net/tls.h"
 #include "common/status/causes.h"
-#include "common/codec/scan.h"
 
 namespace assent::lib {
 

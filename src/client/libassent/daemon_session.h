@@ -8,13 +8,13 @@
 #include <string>
 #include <vector>
 
-#include "common/base/fd.h"
-#include "client/libassent/keepalive.h"
 #include "client/libassent/happy_eyeballs.h"
+#include "client/libassent/keepalive.h"
 #include "client/libassent/reactor.h"
-#include "common/net/resolver.h"
-#include "common/net/frames.h"
+#include "common/base/fd.h"
 #include "common/net/channel.h"
+#include "common/net/frames.h"
+#include "common/net/resolver.h"
 #include "proto/client.pb.h"
 
 namespace assent::lib {

@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "common/base/fd.h"
 #include "client/libassent/reactor.h"
+#include "common/base/fd.h"
 #include "common/net/resolver.h"
 
 namespace assent::lib {

@@ -4,8 +4,8 @@
 
 #include <map>
 
-#include "client/libassent/events.h"
 #include "client/libassent/client_requests.h"
+#include "client/libassent/events.h"
 #include "client/libassent/watch_position.h"
 
 namespace assent::lib {

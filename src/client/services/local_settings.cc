@@ -2,8 +2,8 @@
 
 #include <thread>
 
-#include "common/base/service_manager.h"
 #include "client/libassent/client.h"
+#include "common/base/service_manager.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 

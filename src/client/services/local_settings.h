@@ -6,8 +6,8 @@
 #include <string>
 
 #include "common/base/failure.h"
-#include "proto/settings.pb.h"
 #include "common/settings/syntax.h"
+#include "proto/settings.pb.h"
 
 namespace assent::lib {
 

@@ -1,7 +1,6 @@
 #include "common/base/log.h"
 
 #include <fmt/format.h>
-#include <fmt/format.h>
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 #include <sys/stat.h>

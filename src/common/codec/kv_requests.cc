@@ -4,9 +4,9 @@
 
 #include <climits>
 
-#include "proto/kv.pb.h"
 #include "common/codec/field_writer.h"
 #include "common/codec/scan.h"
+#include "proto/kv.pb.h"
 
 namespace assent::kv {
 

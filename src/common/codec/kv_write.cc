@@ -4,8 +4,8 @@
 
 #include <array>
 
-#include "proto/kv.pb.h"
 #include "common/codec/scan.h"
+#include "proto/kv.pb.h"
 
 namespace assent::kv {
 

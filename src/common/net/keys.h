@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
-#include "common/types/ids.h"
 #include "common/net/key_file.h"
+#include "common/types/ids.h"
 
 namespace assent::net {
 

@@ -12,9 +12,9 @@
 #include <string>
 #include <string_view>
 
+#include "common/net/channel.h"
 #include "common/net/gnutls_wrappers.h"
 #include "common/net/key_file.h"
-#include "common/net/channel.h"
 
 namespace assent::net {
 

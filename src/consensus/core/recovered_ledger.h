@@ -6,10 +6,10 @@
 #pragma once
 
 #include "consensus/core/compaction_point.h"
+#include "consensus/core/decided_entry_reader.h"
 #include "consensus/core/options.h"
 #include "consensus/core/storage/recent_epoch_entries.h"
 #include "consensus/core/types.h"
-#include "consensus/core/decided_entry_reader.h"
 
 namespace assent {
 

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
+#include "common/base/older_data.h"
 #include "common/base/quarantine_files.h"
 #include "consensus/core/text.h"
-#include "common/base/older_data.h"
 #include "consensus/ledger/advice.h"
 #include "consensus/ledger/state_file.h"
 #include "consensus/wire/compaction_point_codec.h"

@@ -10,10 +10,10 @@
 #include <optional>
 #include <vector>
 
+#include "common/status/replication.h"
 #include "consensus/core/event.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/update.h"
-#include "common/status/replication.h"
 #include "consensus/transport/shared_ring.h"
 
 namespace assent {

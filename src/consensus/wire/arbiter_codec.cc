@@ -1,10 +1,10 @@
 #include "consensus/wire/arbiter_codec.h"
 
-#include <algorithm>
 #include <fmt/format.h>
+#include <algorithm>
 
-#include "proto/arbiter.pb.h"
 #include "consensus/wire/entry_codec.h"
+#include "proto/arbiter.pb.h"
 
 namespace assent::wire {
 

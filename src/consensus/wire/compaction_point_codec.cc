@@ -2,9 +2,9 @@
 
 #include <fmt/format.h>
 
-#include "proto/peer.pb.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/wire/message_fields.h"
+#include "proto/peer.pb.h"
 
 namespace assent::wire {
 

@@ -4,10 +4,10 @@
 
 #include <algorithm>
 
-#include "proto/entry.pb.h"
 #include "common/codec/field_writer.h"
 #include "common/codec/member_table.h"
 #include "common/codec/scan.h"
+#include "proto/entry.pb.h"
 
 namespace assent::wire {
 

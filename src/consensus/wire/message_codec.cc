@@ -3,10 +3,10 @@
 #include <fmt/format.h>
 
 #include "common/base/crc32c.h"
+#include "common/codec/scan.h"
 #include "consensus/wire/compaction_point_codec.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/wire/message_fields.h"
-#include "common/codec/scan.h"
 
 namespace assent::wire {
 

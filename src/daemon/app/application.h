@@ -10,9 +10,9 @@
 #include <string_view>
 #include <vector>
 
-#include "daemon/app/lease.h"
 #include "common/base/failure.h"
 #include "consensus/core/types.h"
+#include "daemon/app/lease.h"
 
 namespace assent {
 

@@ -10,11 +10,11 @@
 #include <string>
 #include <vector>
 
+#include "arbiter/connection/arbiter_client.h"
 #include "common/base/loop.h"
 #include "consensus/core/arbiters/loss_meter.h"
 #include "consensus/core/event.h"
 #include "daemon/group/ports.h"
-#include "arbiter/connection/arbiter_client.h"
 
 namespace assent {
 

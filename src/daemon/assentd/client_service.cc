@@ -13,13 +13,13 @@
 #include "common/base/version.h"
 #include "common/codec/cpg_name.h"
 #include "common/net/token_key.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
 #include "daemon/assentd/arbiter_connections.h"
 #include "daemon/assentd/memfd_lease_page.h"
 #include "daemon/assentd/memfd_progress_page.h"
 #include "daemon/assentd/processes.h"
 #include "daemon/assentd/sessions.h"
-#include "common/settings/document.h"
-#include "common/settings/keys.h"
 
 namespace assent {
 namespace {

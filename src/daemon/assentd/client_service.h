@@ -10,10 +10,10 @@
 #include <string>
 
 #include "common/base/file_watch.h"
-#include "daemon/network/client_server.h"
 #include "daemon/assentd/group_set.h"
 #include "daemon/assentd/permission_lookup.h"
 #include "daemon/assentd/settings_keeper.h"
+#include "daemon/network/client_server.h"
 
 namespace assent {
 

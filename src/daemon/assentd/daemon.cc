@@ -8,11 +8,11 @@
 #include "common/base/log.h"
 #include "common/base/ticks.h"
 #include "common/base/version.h"
-#include "consensus/ledger/directory.h"
 #include "common/net/address.h"
-#include "proto/peer.pb.h"
 #include "common/settings/document.h"
 #include "consensus/core/text.h"
+#include "consensus/ledger/directory.h"
+#include "proto/peer.pb.h"
 
 namespace assent {
 namespace {

@@ -14,10 +14,10 @@
 #include "daemon/assentd/client_service.h"
 #include "daemon/assentd/device_voter.h"
 #include "daemon/assentd/group_set.h"
-#include "daemon/assentd/watchdog.h"
 #include "daemon/assentd/host_reports.h"
 #include "daemon/assentd/peer_network.h"
 #include "daemon/assentd/settings_keeper.h"
+#include "daemon/assentd/watchdog.h"
 
 namespace assent {
 

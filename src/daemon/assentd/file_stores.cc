@@ -6,8 +6,8 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/quarantine_files.h"
-#include "consensus/ledger/directory.h"
 #include "common/settings/document.h"
+#include "consensus/ledger/directory.h"
 
 namespace assent {
 namespace {

@@ -5,8 +5,8 @@
 #include <memory>
 #include <string>
 
-#include "daemon/app/application.h"
 #include "consensus/ledger/env.h"
+#include "daemon/app/application.h"
 
 namespace assent {
 

@@ -5,11 +5,11 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "common/settings/document.h"
+#include "common/settings/keys.h"
 #include "consensus/ledger/directory.h"
 #include "daemon/assentd/generation.h"
 #include "daemon/assentd/quarantine.h"
-#include "common/settings/document.h"
-#include "common/settings/keys.h"
 
 namespace assent {
 

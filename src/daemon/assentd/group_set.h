@@ -7,8 +7,8 @@
 #include <memory>
 #include <string>
 
-#include "daemon/assentd/local_group.h"
 #include "daemon/assentd/ledger_repairs.h"
+#include "daemon/assentd/local_group.h"
 #include "daemon/assentd/settings_keeper.h"
 
 namespace assent {

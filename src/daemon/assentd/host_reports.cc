@@ -6,9 +6,9 @@
 #include "common/base/crc32c.h"
 #include "common/base/failure.h"
 #include "common/base/version.h"
-#include "corosync/cmap_adapter.h"
 #include "common/settings/agent_report.h"
 #include "common/settings/keys.h"
+#include "corosync/cmap_adapter.h"
 
 namespace assent {
 

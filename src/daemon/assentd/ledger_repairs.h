@@ -7,9 +7,9 @@
 
 #include "common/base/loop.h"
 #include "consensus/ledger/ledger.h"
-#include "proto/peer.pb.h"
 #include "consensus/repair/damaged_ledger.h"
 #include "consensus/repair/scrubber.h"
+#include "proto/peer.pb.h"
 
 namespace assent {
 

@@ -16,18 +16,18 @@
 #ifdef ASSENT_WITH_ROCKSDB
 #include "daemon/kv/kv.h"
 #endif
-#include "daemon/kv/format.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/quarantine_files.h"
 #include "common/base/users.h"
 #include "consensus/core/invariants.h"
-#include "daemon/assentd/arbiter_connections.h"
-#include "daemon/assentd/quarantine.h"
-#include "daemon/assentd/file_stores.h"
+#include "consensus/core/text.h"
 #include "consensus/ledger/advice.h"
 #include "consensus/ledger/watermark.h"
-#include "consensus/core/text.h"
+#include "daemon/assentd/arbiter_connections.h"
+#include "daemon/assentd/file_stores.h"
+#include "daemon/assentd/quarantine.h"
+#include "daemon/kv/format.h"
 
 namespace assent {
 

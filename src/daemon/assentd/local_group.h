@@ -8,18 +8,18 @@
 #include <string>
 #include <unordered_set>
 
-#include "daemon/assentd/reader_thread.h"
-#include "daemon/assentd/runner.h"
 #include "common/base/loop.h"
+#include "common/settings/config.h"
 #include "consensus/core/options.h"
+#include "consensus/ledger/ledger.h"
+#include "consensus/repair/damaged_ledger.h"
 #include "corosync/corosync.h"
 #include "daemon/assentd/processes.h"
+#include "daemon/assentd/reader_thread.h"
+#include "daemon/assentd/runner.h"
 #include "daemon/assentd/store_rescue.h"
 #include "daemon/group/group.h"
 #include "daemon/kv/value_cache.h"
-#include "consensus/ledger/ledger.h"
-#include "consensus/repair/damaged_ledger.h"
-#include "common/settings/config.h"
 
 namespace assent {
 

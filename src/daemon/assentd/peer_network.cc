@@ -3,11 +3,11 @@
 #include <fmt/format.h>
 
 #include "common/base/log.h"
+#include "consensus/core/text.h"
+#include "consensus/wire/message_codec.h"
 #include "corosync/addresses.h"
 #include "daemon/network/handshake.h"
 #include "proto/peer.pb.h"
-#include "consensus/wire/message_codec.h"
-#include "consensus/core/text.h"
 
 namespace assent {
 

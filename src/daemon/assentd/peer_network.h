@@ -5,10 +5,10 @@
 #include <map>
 
 #include "corosync/corosync.h"
-#include "daemon/group/ports.h"
-#include "daemon/network/peer_connections.h"
 #include "daemon/assentd/group_set.h"
 #include "daemon/assentd/host_reports.h"
+#include "daemon/group/ports.h"
+#include "daemon/network/peer_connections.h"
 
 namespace assent {
 

@@ -19,10 +19,10 @@
 #include "common/base/descriptors.h"
 #include "common/base/log.h"
 #include "common/base/version.h"
+#include "common/settings/keys.h"
 #include "corosync/cmap_adapter.h"
 #include "daemon/assentd/daemon.h"
 #include "daemon/assentd/permission_lookup.h"
-#include "common/settings/keys.h"
 
 namespace assent {
 namespace {

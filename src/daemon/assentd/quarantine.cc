@@ -11,13 +11,13 @@
 #include <fstream>
 #include <sstream>
 
-#include "common/base/quarantine_files.h"
 #include "common/base/crc32c.h"
 #include "common/base/failure.h"
 #include "common/base/fd.h"
 #include "common/base/files.h"
 #include "common/base/log.h"
 #include "common/base/older_data.h"
+#include "common/base/quarantine_files.h"
 #include "consensus/ledger/directory.h"
 #include "consensus/ledger/state_file.h"
 

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "daemon/group/ports.h"
 #include "consensus/ledger/env.h"
+#include "daemon/group/ports.h"
 #include "proto/restore.pb.h"
 
 namespace assent {

@@ -19,9 +19,9 @@
 #include <utility>
 #include <variant>
 
-#include "daemon/group/built_in/application_thread.h"
 #include "common/base/event_fd.h"
 #include "common/base/worker.h"
+#include "daemon/group/built_in/application_thread.h"
 
 namespace assent {
 

@@ -5,15 +5,15 @@
 #include "common/base/clock.h"
 #include "common/base/crc32c.h"
 #include "common/base/log.h"
+#include "common/base/quarantine_files.h"
 #include "common/base/scoped_signal_block.h"
-#include "consensus/ledger/directory.h"
 #include "common/net/key_file.h"
 #include "common/net/token_key.h"
-#include "common/base/quarantine_files.h"
-#include "daemon/assentd/file_stores.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 #include "consensus/core/text.h"
+#include "consensus/ledger/directory.h"
+#include "daemon/assentd/file_stores.h"
 
 namespace assent {
 namespace {

@@ -7,11 +7,11 @@
 #include <string>
 
 #include "common/base/loop.h"
+#include "common/settings/config.h"
+#include "consensus/ledger/env.h"
 #include "daemon/assentd/peer_permissions.h"
 #include "daemon/group/group.h"
-#include "consensus/ledger/env.h"
 #include "proto/settings.pb.h"
-#include "common/settings/config.h"
 
 namespace assent {
 

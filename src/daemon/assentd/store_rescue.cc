@@ -9,8 +9,8 @@
 #include "common/base/log.h"
 #include "common/base/quarantine_files.h"
 #include "common/base/snapshot_file.h"
-#include "daemon/group/history.h"
 #include "daemon/assentd/quarantine.h"
+#include "daemon/group/history.h"
 
 namespace assent {
 

@@ -12,9 +12,9 @@
 #include <optional>
 #include <string>
 
+#include "consensus/ledger/offline_ledger.h"
 #include "daemon/assentd/reader_thread.h"
 #include "daemon/group/attached/attached_driver.h"
-#include "consensus/ledger/offline_ledger.h"
 
 namespace assent {
 

@@ -13,8 +13,8 @@
 
 #include "common/base/quarantine_files.h"
 #include "common/base/snapshot_file.h"
-#include "daemon/kv/kv.h"
 #include "consensus/ledger/offline_ledger.h"
+#include "daemon/kv/kv.h"
 
 namespace assent {
 namespace {

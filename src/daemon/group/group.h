@@ -12,8 +12,10 @@
 #include <string>
 
 #include "consensus/core/replica.h"
-#include "corosync/cluster.h"
 #include "consensus/core/run.h"
+#include "consensus/transport/transport.h"
+#include "consensus/wire/message_codec.h"
+#include "corosync/cluster.h"
 #include "daemon/group/cluster_peers.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/driver/comparisons.h"
@@ -23,12 +25,10 @@
 #include "daemon/group/replica_core.h"
 #include "daemon/group/requests/requests.h"
 #include "daemon/group/restore/coordinator.h"
+#include "daemon/group/status/group_reporter.h"
 #include "daemon/group/transfers/ledger_holds.h"
 #include "daemon/group/transfers/peer_snapshots.h"
-#include "daemon/group/status/group_reporter.h"
 #include "daemon/group/watches/watches.h"
-#include "consensus/transport/transport.h"
-#include "consensus/wire/message_codec.h"
 
 namespace assent {
 

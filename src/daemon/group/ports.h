@@ -10,10 +10,10 @@
 #include <string>
 #include <vector>
 
-#include "common/status/status.h"
-#include "daemon/app/lease.h"
 #include "common/base/failure.h"
+#include "common/status/status.h"
 #include "consensus/core/update.h"
+#include "daemon/app/lease.h"
 #include "proto/client.pb.h"
 
 namespace assent::ports {

@@ -9,8 +9,8 @@
 #include <unordered_map>
 #include <vector>
 
-#include "daemon/kv/store.h"
 #include "daemon/app/lease.h"
+#include "daemon/kv/store.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {

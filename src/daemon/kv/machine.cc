@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include "common/base/older_data.h"
+#include "consensus/core/text.h"
 #include "daemon/kv/format.h"
 #include "daemon/kv/prefetch.h"
-#include "consensus/core/text.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {

@@ -6,14 +6,14 @@
 #include <deque>
 #include <mutex>
 
+#include "common/codec/kv_write.h"
 #include "daemon/app/application.h"
-#include "daemon/kv/snapshot.h"
 #include "daemon/kv/format.h"
 #include "daemon/kv/leases.h"
 #include "daemon/kv/scans.h"
+#include "daemon/kv/snapshot.h"
 #include "daemon/kv/store.h"
 #include "daemon/kv/value_sizes.h"
-#include "common/codec/kv_write.h"
 
 namespace assent::kv {
 

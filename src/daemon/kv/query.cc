@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <climits>
 
+#include "common/codec/field_writer.h"
+#include "common/codec/scan.h"
 #include "daemon/kv/format.h"
 #include "daemon/kv/machine.h"
 #include "proto/kv.pb.h"
-#include "common/codec/field_writer.h"
-#include "common/codec/scan.h"
 
 namespace assent::kv {
 

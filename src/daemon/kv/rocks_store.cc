@@ -17,15 +17,15 @@
 #include "common/base/clock.h"
 #include "common/base/directory.h"
 #include "common/base/log.h"
-#include "daemon/kv/background_steps.h"
-#include "daemon/kv/format.h"
-#include "daemon/kv/rocks_loader.h"
 #include "common/rocks/compactor.h"
 #include "common/rocks/errors.h"
 #include "common/rocks/options.h"
 #include "common/rocks/pointer.h"
 #include "common/rocks/retrying_files.h"
 #include "common/rocks/space.h"
+#include "daemon/kv/background_steps.h"
+#include "daemon/kv/format.h"
+#include "daemon/kv/rocks_loader.h"
 
 namespace assent::kv {
 

@@ -26,10 +26,10 @@
 
 #include "common/base/file_system_space.h"
 #include "daemon/kv/empty_range_cache.h"
-#include "daemon/kv/write_buffer.h"
 #include "daemon/kv/store.h"
 #include "daemon/kv/value_cache.h"
 #include "daemon/kv/value_sizes.h"
+#include "daemon/kv/write_buffer.h"
 
 namespace rocksdb {
 class DB;

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <span>
 
+#include "common/base/clock.h"
 #include "common/rocks/retrying_files.h"
 #include "daemon/kv/rocks_store.h"
-#include "common/base/clock.h"
 
 namespace assent::kv {
 

@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "daemon/kv/format.h"
 #include "common/base/crc32c.h"
+#include "daemon/kv/format.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {

@@ -12,9 +12,9 @@
 #include <string_view>
 #include <vector>
 
-#include "daemon/app/application.h"
 #include "common/base/failure.h"
 #include "consensus/core/types.h"
+#include "daemon/app/application.h"
 
 namespace assent::kv {
 

@@ -11,9 +11,9 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/ticks.h"
-#include "daemon/network/client_session.h"
 #include "common/net/tcp.h"
 #include "common/status/causes.h"
+#include "daemon/network/client_session.h"
 
 namespace assent::net {
 

@@ -20,8 +20,8 @@
 #include "common/base/loop.h"
 #include "common/net/key_file.h"
 #include "common/net/listener.h"
-#include "daemon/network/quotas.h"
 #include "common/net/stream.h"
+#include "daemon/network/quotas.h"
 #include "proto/client.pb.h"
 
 namespace assent::net {

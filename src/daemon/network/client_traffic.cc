@@ -5,8 +5,8 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "daemon/network/client_session.h"
 #include "common/codec/scan.h"
+#include "daemon/network/client_session.h"
 
 namespace assent::net {
 

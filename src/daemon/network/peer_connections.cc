@@ -12,9 +12,9 @@
 #include "common/base/log.h"
 #include "common/base/spare_fds.h"
 #include "common/base/ticks.h"
-#include "daemon/network/peer_connections_impl.h"
 #include "common/net/tcp.h"
 #include "consensus/core/text.h"
+#include "daemon/network/peer_connections_impl.h"
 
 namespace assent::net {
 

@@ -18,12 +18,12 @@
 #include <vector>
 
 #include "common/base/loop.h"
-#include "common/status/status.h"
-#include "consensus/core/types.h"
 #include "common/net/address.h"
 #include "common/net/keys.h"
 #include "common/net/listener.h"
 #include "common/net/stream.h"
+#include "common/status/status.h"
+#include "consensus/core/types.h"
 
 namespace assent::net {
 

@@ -7,10 +7,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "consensus/core/message.h"
-#include "daemon/network/peer_connections_impl.h"
 #include "common/net/tcp.h"
+#include "consensus/core/message.h"
 #include "consensus/core/text.h"
+#include "daemon/network/peer_connections_impl.h"
 
 namespace assent::net {
 

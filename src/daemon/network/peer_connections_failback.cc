@@ -8,9 +8,9 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "daemon/network/peer_connections_impl.h"
 #include "common/net/tcp.h"
 #include "consensus/core/text.h"
+#include "daemon/network/peer_connections_impl.h"
 
 namespace assent::net {
 

@@ -6,8 +6,8 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/histogram.h"
-#include "daemon/network/deltas.h"
 #include "common/net/frames.h"
+#include "daemon/network/deltas.h"
 #include "daemon/network/handshake.h"
 #include "daemon/network/peer_connections.h"
 

@@ -25,13 +25,13 @@
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "common/rocks/options.h"
+#include "common/rocks/space.h"
 #include "etcd/disk/abort_scope.h"
 #include "etcd/disk/database_files.h"
 #include "etcd/disk/snapshot.h"
 #include "etcd/store/checksum.h"
 #include "etcd/store/format_check.h"
-#include "common/rocks/options.h"
-#include "common/rocks/space.h"
 
 namespace assent::etcd {
 namespace {

@@ -10,11 +10,11 @@
 #include <filesystem>
 
 #include "common/base/directory.h"
-#include "etcd/disk/abort_scope.h"
 #include "common/rocks/errors.h"
 #include "common/rocks/options.h"
 #include "common/rocks/pointer.h"
 #include "common/rocks/space.h"
+#include "etcd/disk/abort_scope.h"
 
 namespace assent::etcd {
 namespace {

@@ -13,9 +13,9 @@
 
 #include "common/base/failure.h"
 #include "common/base/fd.h"
-#include "etcd/disk/database.h"
 #include "common/rocks/compactor.h"
 #include "common/rocks/retrying_files.h"
+#include "etcd/disk/database.h"
 
 namespace assent::etcd {
 

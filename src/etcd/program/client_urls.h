@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
-#include "etcd/replica/cluster_status.h"
 #include "etcd/program/config.h"
+#include "etcd/replica/cluster_status.h"
 
 namespace assent::etcd {
 

@@ -7,10 +7,10 @@
 #include <utility>
 #include <vector>
 
+#include "common/settings/syntax.h"
+#include "etcd/program/endpoint.h"
 #include "etcd/rpc/network.h"
 #include "etcd/store/validation.h"
-#include "etcd/program/endpoint.h"
-#include "common/settings/syntax.h"
 
 namespace assent::etcd {
 

@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "common/base/event_fd.h"
-#include "etcd/rpc/worker.h"
 #include "etcd/program/config.h"
 #include "etcd/program/lease_holders.h"
+#include "etcd/rpc/worker.h"
 
 namespace assent::etcd {
 

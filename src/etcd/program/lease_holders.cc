@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "common/base/log.h"
-#include "etcd/program/host_checks.h"
 #include "common/status/status.h"
+#include "etcd/program/host_checks.h"
 
 namespace assent::etcd {
 namespace {

@@ -11,11 +11,11 @@
 #include "common/base/service_manager.h"
 #include "common/base/users.h"
 #include "common/base/version.h"
+#include "common/settings/document.h"
 #include "etcd/api/etcd_service.h"
 #include "etcd/http/server.h"
 #include "etcd/program/client_urls.h"
 #include "etcd/program/fencer.h"
-#include "common/settings/document.h"
 
 namespace assent::etcd {
 namespace {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "etcd/replica/entries.h"
 #include "common/codec/scan.h"
+#include "etcd/replica/entries.h"
 
 namespace assent::etcd {
 

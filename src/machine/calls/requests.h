@@ -10,9 +10,9 @@
 #include <variant>
 #include <vector>
 
+#include "machine/schema/schema.h"
 #include "proto/client.pb.h"
 #include "proto/machine.pb.h"
-#include "machine/schema/schema.h"
 
 namespace assent::calls {
 

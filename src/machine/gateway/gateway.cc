@@ -11,9 +11,9 @@
 #include "common/base/files.h"
 #include "common/base/hex.h"
 #include "common/net/token_key.h"
-#include "machine/gateway/responses.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "machine/gateway/responses.h"
 
 namespace assent::gateway {
 namespace {

@@ -6,9 +6,9 @@
 #include <charconv>
 
 #include "machine/calls/json.h"
-#include "machine/runtime/protocol.h"
 #include "machine/gateway/openapi.h"
 #include "machine/gateway/responses.h"
+#include "machine/runtime/protocol.h"
 
 namespace assent::gateway {
 namespace {

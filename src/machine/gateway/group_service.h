@@ -4,9 +4,9 @@
 #include <chrono>
 #include <set>
 
-#include "machine/calls/requests.h"
-#include "common/http/server.h"
 #include "client/libassent/client.h"
+#include "common/http/server.h"
+#include "machine/calls/requests.h"
 
 namespace assent::gateway {
 

@@ -9,13 +9,13 @@
 #include <CLI/CLI.hpp>
 #include <cstdio>
 
+#include "client/libassent/addresses.h"
 #include "common/base/descriptors.h"
 #include "common/base/failure.h"
 #include "common/base/service_manager.h"
 #include "common/base/version.h"
-#include "client/libassent/addresses.h"
-#include "machine/gateway/gateway.h"
 #include "common/settings/keys.h"
+#include "machine/gateway/gateway.h"
 
 namespace assent::gateway {
 namespace {

@@ -2,9 +2,9 @@
 
 #include <fmt/format.h>
 
+#include "common/status/causes.h"
 #include "machine/calls/json.h"
 #include "machine/runtime/protocol.h"
-#include "common/status/causes.h"
 
 namespace assent::gateway {
 namespace {

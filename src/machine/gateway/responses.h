@@ -1,8 +1,8 @@
 // Converts the outcomes of calls to HTTP responses and server-sent events. See assent-gateway(8).
 #pragma once
 
-#include "machine/calls/requests.h"
 #include "common/http/server.h"
+#include "machine/calls/requests.h"
 
 namespace assent::gateway {
 

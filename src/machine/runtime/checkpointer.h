@@ -8,8 +8,8 @@
 #include <optional>
 #include <string>
 
-#include "common/base/failure.h"
 #include "client/libassent/reactor.h"
+#include "common/base/failure.h"
 #include "machine/runtime/checkpoint_file.h"
 #include "machine/runtime/checkpoint_pacer.h"
 #include "machine/runtime/forked_job.h"

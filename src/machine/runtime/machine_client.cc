@@ -2,8 +2,8 @@
 
 #include <poll.h>
 
-#include "machine/runtime/protocol.h"
 #include "common/status/causes.h"
+#include "machine/runtime/protocol.h"
 
 namespace assent::machine {
 

@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "common/status/causes.h"
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/protocol.h"
-#include "common/status/causes.h"
 
 namespace assent::machine {
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "machine/runtime/framing.h"
-#include "machine/runtime/hash.h"
 #include "machine/runtime/handle_helpers.h"
+#include "machine/runtime/hash.h"
 #include "machine/runtime/protocol.h"
 
 namespace assent::machine {

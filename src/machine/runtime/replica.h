@@ -12,12 +12,12 @@
 #include <thread>
 #include <vector>
 
-#include "common/base/event_fd.h"
 #include "client/libassent/borrowed_reactor.h"
+#include "common/base/event_fd.h"
 #include "machine/runtime/checkpointer.h"
 #include "machine/runtime/coordinator.h"
-#include "machine/runtime/logger.h"
 #include "machine/runtime/handle_helpers.h"
+#include "machine/runtime/logger.h"
 #include "machine/runtime/parked_watches.h"
 #include "machine/runtime/result_audit.h"
 #include "machine/runtime/result_cache.h"

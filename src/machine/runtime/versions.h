@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "proto/machine.pb.h"
 #include "machine/schema/evolution.h"
+#include "proto/machine.pb.h"
 
 namespace assent::machine {
 

@@ -43,10 +43,10 @@
 #include <map>
 #include <sstream>
 
-#include "tests/sim/world.h"
 #include "common/codec/kv_requests.h"
-#include "daemon/group/status/descriptions.h"
 #include "consensus/core/text.h"
+#include "daemon/group/status/descriptions.h"
+#include "tests/sim/world.h"
 
 namespace assent::sim {
 namespace {

@@ -1,10 +1,10 @@
 // Tests the simulator's fault schedule, child processes, shrinking and command line.
 #include <gtest/gtest.h>
 
-#include "tests/sim/worker.h"
 #include "tests/sim/options.h"
-#include "tests/sim/shrink.h"
 #include "tests/sim/planted.h"
+#include "tests/sim/shrink.h"
+#include "tests/sim/worker.h"
 
 namespace assent::sim {
 namespace {

@@ -4,9 +4,9 @@
 #include <fmt/ranges.h>
 #include <gtest/gtest.h>
 
-#include "tests/support/expect_failure.h"
 #include "admin/plans/facts.h"
 #include "common/settings/document.h"
+#include "tests/support/expect_failure.h"
 
 namespace assent::admin {
 

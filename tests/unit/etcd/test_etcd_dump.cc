@@ -4,8 +4,8 @@
 #include <gtest/gtest.h>
 
 #include "common/base/failure.h"
-#include "etcd/store/store.h"
 #include "etcd/program/store_dump.h"
+#include "etcd/store/store.h"
 
 namespace assent::etcd {
 namespace {

@@ -8,10 +8,10 @@
 #include <fstream>
 #include <sstream>
 
-#include "tests/support/temporary_directory.h"
 #include "etcd/program/client_urls.h"
 #include "etcd/program/config.h"
 #include "etcd/program/host_checks.h"
+#include "tests/support/temporary_directory.h"
 
 namespace assent::etcd {
 namespace {

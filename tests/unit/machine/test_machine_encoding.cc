@@ -1,6 +1,6 @@
 // Tests the conversion between C++ values and MessagePack in <assent/machine.hpp>.
-#include <assent/machine.hpp>
 #include <gtest/gtest.h>
+#include <assent/machine.hpp>
 
 #include <cmath>
 #include <deque>

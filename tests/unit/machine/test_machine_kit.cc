@@ -1,6 +1,6 @@
 // Tests that <assent/testing.hpp> finds each common mistake, and only mistakes.
-#include <assent/testing.hpp>
 #include <gtest/gtest.h>
+#include <assent/testing.hpp>
 
 #include <map>
 #include <random>

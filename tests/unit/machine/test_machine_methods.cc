@@ -1,7 +1,7 @@
 // Tests methods, errors, timers and events of <assent/machine.hpp> together with the deterministic
 // part of the runtime, its clients and replicas, and the thread that runs a master's task.
-#include <assent/testing.hpp>
 #include <gtest/gtest.h>
+#include <assent/testing.hpp>
 
 #include <filesystem>
 #include <future>

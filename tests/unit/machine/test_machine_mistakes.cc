@@ -1,6 +1,6 @@
 // Tests how the C++ interface refuses or contains the everyday mistakes of an author.
-#include <assent/testing.hpp>
 #include <gtest/gtest.h>
+#include <assent/testing.hpp>
 
 #include <random>
 

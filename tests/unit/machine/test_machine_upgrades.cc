@@ -1,7 +1,7 @@
 // Tests upgrades, watches, principals and idempotency keys of C++ state machines in the test kit,
 // which runs the same code as a real replica.
-#include <assent/testing.hpp>
 #include <gtest/gtest.h>
+#include <assent/testing.hpp>
 
 #include <map>
 

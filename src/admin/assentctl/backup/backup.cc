@@ -2,14 +2,14 @@
 #include <fmt/ranges.h>
 #include <unistd.h>
 
+#include "admin/assentctl/backup/quarantine.h"
+#include "admin/assentctl/table.h"
 #include "admin/plans/corosync_quorum.h"
 #include "admin/plans/restore.h"
 #include "admin/plans/settings_change.h"
-#include "common/base/hex.h"
 #include "client/libassent/addresses.h"
+#include "common/base/hex.h"
 #include "common/net/key_file.h"
-#include "admin/assentctl/backup/quarantine.h"
-#include "admin/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {

@@ -9,13 +9,13 @@
 #include <nlohmann/json.hpp>
 
 #include "admin/host/host_files.h"
+#include "admin/plans/backup.h"
+#include "client/libassent/addresses.h"
 #include "common/base/directory.h"
+#include "common/base/process.h"
 #include "common/base/quarantine_files.h"
 #include "consensus/ledger/offline_ledger.h"
 #include "consensus/ledger/state_file.h"
-#include "client/libassent/addresses.h"
-#include "admin/plans/backup.h"
-#include "common/base/process.h"
 
 namespace assent::ctl::backup {
 

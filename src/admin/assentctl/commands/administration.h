@@ -1,9 +1,9 @@
 // The base of the commands that change a cluster through src/admin/plans.
 #pragma once
 
-#include "admin/connections/connection.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
+#include "admin/connections/connection.h"
 
 namespace assent::ctl {
 

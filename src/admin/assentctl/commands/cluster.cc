@@ -3,12 +3,12 @@
 #include <fmt/format.h>
 #include <poll.h>
 
+#include "admin/assentctl/commands/administration.h"
 #include "admin/plans/corosync_quorum.h"
 #include "admin/plans/join.h"
 #include "admin/plans/recovery.h"
 #include "admin/plans/rekey.h"
 #include "common/base/clock.h"
-#include "admin/assentctl/commands/administration.h"
 #include "common/settings/document.h"
 
 namespace assent::ctl {

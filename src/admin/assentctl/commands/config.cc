@@ -1,16 +1,16 @@
 // Implements the subcommands of `config`, `key`, `group` and `arbiter` that concern the settings.
 #include <fmt/ranges.h>
 
+#include "admin/assentctl/commands/administration.h"
+#include "admin/assentctl/output/status_text.h"
+#include "admin/host/system.h"
+#include "admin/plans/backup.h"
 #include "admin/plans/client_keys.h"
 #include "admin/plans/settings_change.h"
 #include "common/net/token_key.h"
-#include "admin/assentctl/commands/administration.h"
-#include "common/text/table.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
-#include "admin/host/system.h"
-#include "admin/assentctl/output/status_text.h"
-#include "admin/plans/backup.h"
+#include "common/text/table.h"
 
 namespace assent::ctl {
 namespace {

@@ -1,7 +1,7 @@
 // Implements `debug read`, `debug write` and `debug outcome`, which work with any application.
-#include "common/codec/kv_requests.h"
 #include "admin/assentctl/commands/acks.h"
 #include "admin/assentctl/table.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::ctl {
 namespace {

@@ -3,10 +3,10 @@
 
 #include <algorithm>
 
-#include "common/codec/kv_requests.h"
 #include "admin/assentctl/commands/acks.h"
 #include "admin/assentctl/commands/txn.h"
 #include "admin/assentctl/table.h"
+#include "common/codec/kv_requests.h"
 
 namespace assent::ctl {
 namespace {

@@ -6,11 +6,11 @@
 #include <cstring>
 #include <filesystem>
 
-#include "common/base/hex.h"
-#include "consensus/ledger/replay.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
+#include "common/base/hex.h"
 #include "common/settings/config.h"
+#include "consensus/ledger/replay.h"
 
 namespace assent::ctl {
 namespace {

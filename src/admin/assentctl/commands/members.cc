@@ -4,12 +4,12 @@
 #include <span>
 
 #include "admin/assentctl/commands/acks.h"
+#include "admin/assentctl/table.h"
 #include "admin/diagnosis/finding.h"
 #include "admin/diagnosis/number_format.h"
 #include "admin/plans/backlog.h"
-#include "common/text/table.h"
-#include "admin/assentctl/table.h"
 #include "common/codec/member_table.h"
+#include "common/text/table.h"
 
 namespace assent::ctl {
 namespace {

@@ -1,10 +1,10 @@
 // Implements the subcommands of `repair` that consist of requests to assentd.
 #include <fmt/format.h>
 
-#include "admin/plans/facts.h"
-#include "admin/host/system.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
+#include "admin/host/system.h"
+#include "admin/plans/facts.h"
 
 namespace assent::ctl {
 namespace {

@@ -14,15 +14,15 @@
 #include <nlohmann/json.hpp>
 #include <sstream>
 
-#include "common/tar/tar_file.h"
-#include "common/base/clock.h"
-#include "common/base/files.h"
 #include "admin/assentctl/commands/health.h"
 #include "admin/assentctl/context.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/output/status_text.h"
 #include "admin/assentctl/table.h"
+#include "common/base/clock.h"
+#include "common/base/files.h"
 #include "common/base/process.h"
+#include "common/tar/tar_file.h"
 #include "proto/host.pb.h"
 
 namespace assent::ctl {

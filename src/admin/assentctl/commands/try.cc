@@ -1,7 +1,7 @@
 // Implements `assentctl try`, which replaces this process with assent-try.
-#include "common/base/process.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
+#include "common/base/process.h"
 
 namespace assent::ctl {
 namespace {

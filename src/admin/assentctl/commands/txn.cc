@@ -5,10 +5,10 @@
 
 #include <cstring>
 
-#include "common/base/hex.h"
-#include "common/codec/kv_write.h"
 #include "admin/assentctl/commands/acks.h"
 #include "admin/assentctl/table.h"
+#include "common/base/hex.h"
+#include "common/codec/kv_write.h"
 
 namespace assent::ctl {
 namespace {

@@ -5,9 +5,9 @@
 
 #include <algorithm>
 
-#include "common/codec/kv_requests.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
+#include "common/codec/kv_requests.h"
 #include "common/settings/config.h"
 
 namespace assent::ctl {

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "common/codec/kv_write.h"
 #include "admin/assentctl/commands/txn.h"
 #include "admin/assentctl/table.h"
+#include "common/codec/kv_write.h"
 
 namespace assent::ctl {
 namespace {

@@ -15,8 +15,8 @@
 #include "admin/assentctl/lock/command_guard.h"
 #include "admin/assentctl/lock/job_control.h"
 #include "admin/assentctl/lock/once_per.h"
-#include "common/text/table.h"
 #include "admin/assentctl/table.h"
+#include "common/text/table.h"
 
 namespace assent::ctl {
 namespace {

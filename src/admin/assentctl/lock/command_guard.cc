@@ -12,11 +12,11 @@
 #include <cstring>
 #include <filesystem>
 
+#include "admin/assentctl/lock/process_tree.h"
+#include "common/base/argv.h"
 #include "common/base/clock.h"
 #include "common/base/failure.h"
 #include "common/base/hex.h"
-#include "common/base/argv.h"
-#include "admin/assentctl/lock/process_tree.h"
 #include "common/base/process.h"
 
 namespace assent::ctl {

@@ -15,8 +15,8 @@
 #include <string>
 #include <vector>
 
-#include "common/base/fd.h"
 #include "admin/assentctl/lock/guard_protocol.h"
+#include "common/base/fd.h"
 
 namespace assent::ctl {
 

@@ -15,10 +15,10 @@
 #include <cstdio>
 #include <cstring>
 
-#include "common/base/fd.h"
-#include "common/base/argv.h"
 #include "admin/assentctl/lock/guard_protocol.h"
 #include "admin/assentctl/lock/process_tree.h"
+#include "common/base/argv.h"
+#include "common/base/fd.h"
 
 namespace assent::ctl {
 namespace {

@@ -5,8 +5,8 @@
 // another process group therefore renews the claim until assentctl has resumed and taken over.
 #pragma once
 
-#include "admin/connections/session.h"
 #include "admin/assentctl/lock/command_guard.h"
+#include "admin/connections/session.h"
 
 namespace assent::ctl {
 

@@ -5,11 +5,11 @@
 
 #include <algorithm>
 
+#include "admin/assentctl/commands/acks.h"
+#include "admin/assentctl/table.h"
+#include "common/text/table.h"
 #include "machine/calls/json.h"
 #include "machine/runtime/protocol.h"
-#include "admin/assentctl/commands/acks.h"
-#include "common/text/table.h"
-#include "admin/assentctl/table.h"
 
 namespace assent::ctl {
 namespace {

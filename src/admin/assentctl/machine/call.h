@@ -1,8 +1,8 @@
 // Asks a state machine for its methods.
 #pragma once
 
-#include "machine/calls/requests.h"
 #include "admin/assentctl/context.h"
+#include "machine/calls/requests.h"
 
 namespace assent::ctl {
 

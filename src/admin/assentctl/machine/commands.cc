@@ -10,15 +10,15 @@
 #include <fstream>
 
 #include "admin/archive/archive.h"
-#include "admin/connections/backup_transfer.h"
-#include "machine/calls/json.h"
-#include "admin/diagnosis/finding.h"
-#include "machine/runtime/framing.h"
-#include "machine/runtime/protocol.h"
 #include "admin/assentctl/machine/call.h"
 #include "admin/assentctl/machine/document.h"
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
+#include "admin/connections/backup_transfer.h"
+#include "admin/diagnosis/finding.h"
+#include "machine/calls/json.h"
+#include "machine/runtime/framing.h"
+#include "machine/runtime/protocol.h"
 
 namespace assent::ctl::inspection {
 namespace {

@@ -7,8 +7,8 @@
 #include <vector>
 
 #include "admin/assentctl/context.h"
-#include "common/text/encoding.h"
 #include "common/status/status.h"
+#include "common/text/encoding.h"
 
 namespace assent::ctl {
 

@@ -5,8 +5,8 @@
 
 #include <algorithm>
 
-#include "admin/diagnosis/number_format.h"
 #include "admin/diagnosis/finding.h"
+#include "admin/diagnosis/number_format.h"
 #include "common/text/encoding.h"
 #include "common/text/table.h"
 

@@ -5,15 +5,15 @@
 #include <numeric>
 #include <set>
 
-#include "common/base/failure.h"
-#include "corosync/addresses.h"
-#include "corosync/cmap_adapter.h"
-#include "common/settings/syntax.h"
-#include "common/settings/config.h"
-#include "common/settings/keys.h"
 #include "admin/diagnosis/host/problem_finder.h"
 #include "admin/diagnosis/host/section_values.h"
 #include "admin/diagnosis/host/split_findings.h"
+#include "common/base/failure.h"
+#include "common/settings/config.h"
+#include "common/settings/keys.h"
+#include "common/settings/syntax.h"
+#include "corosync/addresses.h"
+#include "corosync/cmap_adapter.h"
 
 namespace assent::diagnosis {
 

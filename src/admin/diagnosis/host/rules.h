@@ -8,13 +8,13 @@
 #include <string>
 #include <vector>
 
-#include "corosync/cluster.h"
-#include "corosync/query.h"
 #include "admin/diagnosis/facts.h"
 #include "admin/diagnosis/finding.h"
+#include "common/status/status.h"
+#include "corosync/cluster.h"
+#include "corosync/query.h"
 #include "proto/host.pb.h"
 #include "proto/settings.pb.h"
-#include "common/status/status.h"
 
 namespace assent::diagnosis {
 

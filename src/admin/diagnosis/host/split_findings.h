@@ -7,9 +7,9 @@
 #include <string_view>
 #include <vector>
 
-#include "corosync/cluster.h"
-#include "common/settings/config.h"
 #include "admin/diagnosis/host/rules.h"
+#include "common/settings/config.h"
+#include "corosync/cluster.h"
 
 namespace assent::diagnosis {
 

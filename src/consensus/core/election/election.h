@@ -16,8 +16,8 @@
 
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/components.h"
-#include "consensus/core/log_line.h"
 #include "consensus/core/election/vote_tally.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/message.h"
 #include "consensus/core/types.h"
 #include "consensus/core/update.h"

@@ -9,8 +9,8 @@
 #include <optional>
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/types.h"
 #include "consensus/core/update.h"
 

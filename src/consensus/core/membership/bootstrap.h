@@ -10,8 +10,8 @@
 #pragma once
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/message.h"
 #include "consensus/core/reason.h"
 #include "consensus/core/types.h"

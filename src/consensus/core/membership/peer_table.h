@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "consensus/core/components.h"
-#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/membership/peer.h"
 #include "consensus/core/message.h"
 #include "consensus/core/options.h"

@@ -10,8 +10,8 @@
 
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/components.h"
-#include "consensus/core/log_line.h"
 #include "consensus/core/event.h"
+#include "consensus/core/log_line.h"
 #include "consensus/core/storage/stamp_clock.h"
 #include "consensus/core/types.h"
 

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "common/codec/member_table.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/text.h"
 #include "daemon/group/history.h"
-#include "common/codec/member_table.h"
 
 namespace assent::attached {
 

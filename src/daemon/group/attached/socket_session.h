@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "daemon/app/application.h"
 #include "common/base/sequence_map.h"
+#include "daemon/app/application.h"
 #include "daemon/group/core.h"
 #include "daemon/group/driver/application_session.h"
 #include "daemon/group/ports.h"

@@ -6,9 +6,9 @@
 #pragma once
 
 #include "daemon/group/built_in/application_thread.h"
-#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/built_in/built_in_snapshots.h"
 #include "daemon/group/built_in/lease_keeper.h"
+#include "daemon/group/driver/application_driver.h"
 
 namespace assent {
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "common/base/log.h"
-#include "daemon/group/restore/messages.h"
 #include "common/status/causes.h"
+#include "daemon/group/restore/messages.h"
 
 namespace assent {
 

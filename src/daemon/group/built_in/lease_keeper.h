@@ -12,8 +12,8 @@
 #include <map>
 #include <set>
 
-#include "daemon/app/application.h"
 #include "common/base/lease_clock.h"
+#include "daemon/app/application.h"
 #include "daemon/group/ports.h"
 #include "proto/restore.pb.h"
 

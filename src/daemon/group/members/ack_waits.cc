@@ -3,8 +3,8 @@
 #include <assent/causes.h>
 #include <fmt/ranges.h>
 
-#include "daemon/group/history.h"
 #include "consensus/core/text.h"
+#include "daemon/group/history.h"
 
 namespace assent {
 

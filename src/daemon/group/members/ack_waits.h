@@ -7,9 +7,9 @@
 #include <set>
 #include <vector>
 
-#include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/members/roster.h"
 #include "daemon/group/ports.h"
+#include "daemon/group/streams/decided_entry_cache.h"
 #include "proto/members.pb.h"
 
 namespace assent {

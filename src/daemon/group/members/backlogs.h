@@ -6,9 +6,9 @@
 #include <tuple>
 #include <vector>
 
-#include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/members/roster.h"
 #include "daemon/group/ports.h"
+#include "daemon/group/streams/decided_entry_cache.h"
 
 namespace assent {
 

@@ -5,9 +5,9 @@
 #include "daemon/group/members/ack_waits.h"
 #include "daemon/group/members/backlog_requests.h"
 #include "daemon/group/members/backlogs.h"
+#include "daemon/group/members/listeners.h"
 #include "daemon/group/members/local_members.h"
 #include "daemon/group/members/member_keeper.h"
-#include "daemon/group/members/listeners.h"
 #include "daemon/group/members/receipt_source.h"
 #include "proto/peer.pb.h"
 

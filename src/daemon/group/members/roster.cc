@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "daemon/group/history.h"
 #include "consensus/core/text.h"
+#include "daemon/group/history.h"
 
 namespace assent {
 

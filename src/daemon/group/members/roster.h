@@ -5,8 +5,8 @@
 #include <map>
 #include <vector>
 
-#include "daemon/group/core.h"
 #include "common/codec/member_table.h"
+#include "daemon/group/core.h"
 
 namespace assent {
 

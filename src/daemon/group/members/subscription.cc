@@ -1,7 +1,7 @@
 #include "daemon/group/members/subscription.h"
 
-#include "daemon/group/history.h"
 #include "common/codec/member_table.h"
+#include "daemon/group/history.h"
 
 namespace assent {
 

@@ -8,9 +8,9 @@
 #include <optional>
 
 #include "daemon/group/core.h"
-#include "daemon/group/streams/feed.h"
 #include "daemon/group/members/restored_events.h"
 #include "daemon/group/members/roster.h"
+#include "daemon/group/streams/feed.h"
 
 namespace assent {
 

@@ -4,9 +4,9 @@
 #include <string>
 
 #include "common/base/failure.h"
+#include "common/codec/request_kinds.h"
 #include "consensus/core/event.h"
 #include "proto/client.pb.h"
-#include "common/codec/request_kinds.h"
 
 namespace assent {
 

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
+#include "consensus/core/status/conversions.h"
 #include "consensus/core/text.h"
 #include "daemon/group/history.h"
 #include "daemon/group/requests/messages.h"
 #include "daemon/group/status/descriptions.h"
-#include "consensus/core/status/conversions.h"
 
 namespace assent {
 

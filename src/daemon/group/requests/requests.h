@@ -17,13 +17,13 @@
 #include <utility>
 #include <vector>
 
+#include "common/status/causes.h"
 #include "daemon/group/core.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/ports.h"
 #include "daemon/group/requests/operator_requests.h"
 #include "daemon/group/status/latencies.h"
 #include "proto/peer.pb.h"
-#include "common/status/causes.h"
 
 namespace assent {
 

@@ -2,9 +2,9 @@
 
 #include "common/base/log.h"
 #include "consensus/core/quorum.h"
-#include "proto/peer.pb.h"
-#include "consensus/wire/entry_codec.h"
 #include "consensus/core/text.h"
+#include "consensus/wire/entry_codec.h"
+#include "proto/peer.pb.h"
 
 namespace assent::restore {
 

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "common/status/causes.h"
 #include "consensus/core/status/conversions.h"
 #include "consensus/core/text.h"
 #include "daemon/group/status/descriptions.h"
-#include "common/status/causes.h"
 
 namespace assent {
 

@@ -7,13 +7,13 @@
 #include <string>
 #include <vector>
 
+#include "common/status/status.h"
 #include "consensus/core/write_availability.h"
 #include "corosync/cluster.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/driver/mismatch.h"
-#include "daemon/group/transfers/peer_snapshots.h"
 #include "daemon/group/status/reports.h"
-#include "common/status/status.h"
+#include "daemon/group/transfers/peer_snapshots.h"
 
 namespace assent {
 

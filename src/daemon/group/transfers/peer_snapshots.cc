@@ -5,8 +5,8 @@
 
 #include "common/base/log.h"
 #include "consensus/core/digest.h"
-#include "daemon/group/history.h"
 #include "consensus/core/text.h"
+#include "daemon/group/history.h"
 
 namespace assent {
 

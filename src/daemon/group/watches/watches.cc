@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <iterator>
 
+#include "common/codec/member_table.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/text.h"
-#include "common/codec/member_table.h"
 
 namespace assent {
 

@@ -13,10 +13,10 @@
 #include <vector>
 
 #include "daemon/group/core.h"
+#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/history.h"
 #include "daemon/group/streams/feed.h"
 #include "daemon/group/streams/stream_table.h"
-#include "daemon/group/driver/application_driver.h"
 #include "daemon/group/watches/deleted_keys.h"
 
 namespace assent {

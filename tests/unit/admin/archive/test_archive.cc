@@ -1,10 +1,10 @@
 // Tests that a backup is either read exactly as it was written, or refused.
 #include <fcntl.h>
 
-#include "tests/support/temporary_directory.h"
 #include "admin/archive/archive.h"
 #include "common/base/crc32c.h"
 #include "common/tar/tar_file.h"
+#include "tests/support/temporary_directory.h"
 #include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {

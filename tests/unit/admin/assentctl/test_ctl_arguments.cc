@@ -1,6 +1,6 @@
 // Tests the parser of assentctl's command line, and its table of commands.
-#include "ctl_support.h"
 #include "admin/assentctl/table.h"
+#include "ctl_support.h"
 
 namespace assent::ctl {
 namespace {

@@ -1,13 +1,13 @@
 // Tests the subcommands of assentctl against a fake daemon: their requests, output and exit codes.
 #include <fcntl.h>
-#include <nlohmann/json.hpp>
 #include <unistd.h>
+#include <nlohmann/json.hpp>
 
-#include "admin/plans/facts.h"
-#include "common/codec/kv_requests.h"
-#include "common/base/fd.h"
-#include "admin/assentctl/lock/once_per.h"
 #include "admin/assentctl/commands/watch.h"
+#include "admin/assentctl/lock/once_per.h"
+#include "admin/plans/facts.h"
+#include "common/base/fd.h"
+#include "common/codec/kv_requests.h"
 #include "ctl_support.h"
 #include "proto/kv.pb.h"
 

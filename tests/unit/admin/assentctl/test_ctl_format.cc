@@ -2,11 +2,11 @@
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
+#include "admin/assentctl/commands/report.h"
+#include "admin/assentctl/output/output.h"
+#include "admin/assentctl/output/status_text.h"
 #include "common/text/encoding.h"
 #include "ctl_support.h"
-#include "admin/assentctl/output/output.h"
-#include "admin/assentctl/commands/report.h"
-#include "admin/assentctl/output/status_text.h"
 
 namespace assent::ctl {
 namespace {

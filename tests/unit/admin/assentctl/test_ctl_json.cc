@@ -3,12 +3,12 @@
 
 #include <cmath>
 
+#include "admin/assentctl/machine/commands.h"
+#include "admin/assentctl/machine/document.h"
 #include "machine/calls/json.h"
 #include "machine/calls/times.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/hash.h"
-#include "admin/assentctl/machine/commands.h"
-#include "admin/assentctl/machine/document.h"
 #include "tests/support/sample_machine.h"
 
 namespace assent::json_test {

@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <fstream>
 
-#include "ctl_support.h"
 #include "consensus/ledger/offline_ledger.h"
 #include "consensus/ledger/store.h"
+#include "ctl_support.h"
 
 namespace assent::ctl {
 namespace {

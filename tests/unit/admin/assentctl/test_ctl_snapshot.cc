@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <fstream>
 
-#include "common/tar/tar_file.h"
 #include "common/base/process.h"
 #include "common/base/snapshot_file.h"
+#include "common/tar/tar_file.h"
 
 namespace assent::ctl {
 namespace {

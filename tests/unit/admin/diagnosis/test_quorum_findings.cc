@@ -1,8 +1,8 @@
 // Tests the findings of `assentctl check` about corosync's quorum and totem settings.
 #include <nlohmann/json.hpp>
 
-#include "common/settings/syntax.h"
 #include "admin/diagnosis/host/split_findings.h"
+#include "common/settings/syntax.h"
 #include "tests/unit/admin/diagnosis/findings_support.h"
 
 namespace assent::diagnosis {

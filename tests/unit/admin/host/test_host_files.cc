@@ -1,9 +1,9 @@
 // Tests which files a backup contains, and how a later version adapts them.
 #include <fmt/ranges.h>
 
-#include "tests/support/temporary_directory.h"
 #include "admin/host/host_files.h"
 #include "admin/host/system.h"
+#include "tests/support/temporary_directory.h"
 #include "tests/unit/admin/admin_support.h"
 
 namespace assent::admin {

@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "consensus/core/types.h"
 #include "common/net/key_file.h"
+#include "consensus/core/types.h"
 
 namespace assent::arbiter {
 

@@ -10,10 +10,10 @@
 #include <future>
 
 #include "arbiter/arbiterd/control_server.h"
-#include "common/base/clock.h"
-#include "tests/support/memory_env.h"
 #include "arbiter/connection/arbiter_client.h"
 #include "arbiter_support.h"
+#include "common/base/clock.h"
+#include "tests/support/memory_env.h"
 #include "tests/unit/common/net/net_support.h"
 
 namespace assent::arbiter {

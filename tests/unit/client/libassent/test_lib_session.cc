@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "client/libassent/addresses.h"
-#include "common/net/resolver.h"
 #include "client/libassent/client_requests.h"
 #include "client/libassent/daemon_session.h"
+#include "common/net/resolver.h"
 #include "libassent_support.h"
 
 namespace assent::test {

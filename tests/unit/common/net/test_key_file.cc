@@ -1,8 +1,8 @@
 // Tests key files in the format of psktool, and the table of keys that a server accepts.
 #include <gtest/gtest.h>
 
-#include "tests/support/temporary_directory.h"
 #include "common/net/key_file.h"
+#include "tests/support/temporary_directory.h"
 
 namespace assent::net {
 namespace {

@@ -10,8 +10,8 @@
 #include <random>
 #include <thread>
 
-#include "etcd/disk/database.h"
 #include "daemon/kv/rocks_store.h"
+#include "etcd/disk/database.h"
 #include "tests/support/small_volume.h"
 
 namespace assent {

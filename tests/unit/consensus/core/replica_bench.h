@@ -10,8 +10,8 @@
 
 #include "consensus/core/invariants.h"
 #include "consensus/core/replica.h"
-#include "daemon/group/status/descriptions.h"
 #include "consensus/transport/transport.h"
+#include "daemon/group/status/descriptions.h"
 
 namespace assent {
 

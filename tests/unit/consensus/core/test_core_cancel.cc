@@ -2,8 +2,8 @@
 // write by its index.
 #include <gtest/gtest.h>
 
-#include "consensus/core/replication/prepare_log.h"
 #include "consensus/core/decided_entry_reader.h"
+#include "consensus/core/replication/prepare_log.h"
 #include "replica_bench.h"
 
 namespace assent {

@@ -3,10 +3,10 @@
 
 #include <gtest/gtest.h>
 
-#include "tests/support/expect_failure.h"
-#include "tests/support/memory_env.h"
 #include "consensus/ledger/store.h"
 #include "consensus/wire/entry_codec.h"
+#include "tests/support/expect_failure.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::ledger {
 

@@ -3,8 +3,8 @@
 // Fix: the copy that is known to be intact is written last.
 #include <gtest/gtest.h>
 
-#include "tests/support/memory_env.h"
 #include "consensus/ledger/state_file.h"
+#include "tests/support/memory_env.h"
 
 namespace assent::ledger {
 namespace {

@@ -4,8 +4,8 @@
 // Fix: the ledger reports that the entry is damaged, and the daemon closes the group for a repair.
 #include <poll.h>
 
-#include "ledger_helpers.h"
 #include "consensus/ledger/ledger.h"
+#include "ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -1,10 +1,10 @@
 // Tests the repair of damaged ledgers, both from local copies and from a peer (rule R25).
 #include "consensus/core/digest.h"
 #include "consensus/ledger/offline_ledger.h"
-#include "tests/unit/consensus/ledger/ledger_helpers.h"
 #include "consensus/repair/damaged_ledger.h"
 #include "consensus/repair/scrubber.h"
 #include "consensus/wire/compaction_point_codec.h"
+#include "tests/unit/consensus/ledger/ledger_helpers.h"
 
 namespace assent::ledger {
 namespace {

@@ -4,8 +4,8 @@
 #include <deque>
 
 #include "consensus/core/options.h"
-#include "tests/unit/consensus/core/replica_bench.h"
 #include "consensus/transport/transport.h"
+#include "tests/unit/consensus/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -6,12 +6,12 @@
 #include <random>
 
 #include "common/base/crc32c.h"
-#include "proto/entry.pb.h"
+#include "common/codec/scan.h"
 #include "consensus/wire/arbiter_codec.h"
 #include "consensus/wire/compaction_point_codec.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/wire/message_codec.h"
-#include "common/codec/scan.h"
+#include "proto/entry.pb.h"
 
 namespace assent {
 

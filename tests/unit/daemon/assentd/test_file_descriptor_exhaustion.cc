@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "common/base/spare_fds.h"
-#include "corosync/corosync.h"
 #include "common/net/listener.h"
+#include "corosync/corosync.h"
 
 namespace assent {
 namespace {

@@ -1,6 +1,6 @@
 // Tests the permissions that a session gets from its Unix credentials or its TLS identity.
-#include <gtest/gtest.h>
 #include <grp.h>
+#include <gtest/gtest.h>
 #include <pwd.h>
 
 #include "daemon/assentd/permissions.h"

@@ -10,8 +10,8 @@
 #include <map>
 #include <mutex>
 
-#include "daemon/assentd/runner.h"
 #include "common/base/clock.h"
+#include "daemon/assentd/runner.h"
 
 namespace assent {
 namespace {

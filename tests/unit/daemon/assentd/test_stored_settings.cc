@@ -1,12 +1,12 @@
 // Tests the store of the settings, a node's copy of them, and the generations of groups.
 #include <gtest/gtest.h>
 
-#include "tests/support/temporary_directory.h"
 #include "common/base/files.h"
+#include "common/settings/document.h"
+#include "daemon/assentd/file_stores.h"
 #include "daemon/assentd/generation.h"
 #include "daemon/assentd/settings_keeper.h"
-#include "daemon/assentd/file_stores.h"
-#include "common/settings/document.h"
+#include "tests/support/temporary_directory.h"
 
 namespace assent {
 namespace {

@@ -9,8 +9,8 @@
 
 #include "daemon/group/core.h"
 #include "daemon/group/driver/application_driver.h"
-#include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/ports.h"
+#include "daemon/group/streams/decided_entry_cache.h"
 
 namespace assent::test {
 

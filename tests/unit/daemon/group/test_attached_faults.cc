@@ -1,8 +1,8 @@
 // Tests attached applications that may not attach, violate the protocol, crash, or are slow or
 // hung.
+#include "attached_support.h"
 #include "common/base/failure.h"
 #include "daemon/group/history.h"
-#include "attached_support.h"
 
 namespace assent::test {
 namespace {

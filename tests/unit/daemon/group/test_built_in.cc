@@ -5,12 +5,12 @@
 
 #include <atomic>
 
-#include "daemon/assentd/runner.h"
 #include "common/base/clock.h"
-#include "daemon/group/driver/comparison_schedule.h"
+#include "daemon/assentd/runner.h"
 #include "daemon/group/built_in/lease_keeper.h"
-#include "tests/unit/common/base/run_loop.h"
+#include "daemon/group/driver/comparison_schedule.h"
 #include "fake_environment.h"
+#include "tests/unit/common/base/run_loop.h"
 
 namespace assent::test {
 namespace {

@@ -1,8 +1,8 @@
 // Tests the conditions of rule R22 that the simulator rarely reaches.
 #include <gtest/gtest.h>
 
-#include "daemon/group/restore/assessment.h"
 #include "consensus/wire/entry_codec.h"
+#include "daemon/group/restore/assessment.h"
 
 namespace assent::restore {
 namespace {

@@ -1,8 +1,8 @@
 // Tests the requests that the coordinator of a restore refuses or postpones.
 #include <gtest/gtest.h>
 
-#include "fake_environment.h"
 #include "daemon/group/restore/coordinator.h"
+#include "fake_environment.h"
 
 namespace assent::restore {
 namespace {

@@ -4,8 +4,8 @@
 // Fix: only confirmed entries are cached.
 #include <gtest/gtest.h>
 
-#include "fake_environment.h"
 #include "daemon/group/streams/decided_entry_loader.h"
+#include "fake_environment.h"
 
 namespace assent::test {
 namespace {

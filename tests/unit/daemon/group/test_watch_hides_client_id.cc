@@ -4,8 +4,8 @@
 // Fix: a client ID is secret, and watchers receive only a hash of it.
 #include <gtest/gtest.h>
 
-#include "fake_environment.h"
 #include "daemon/group/watches/watches.h"
+#include "fake_environment.h"
 
 namespace assent::test {
 namespace {

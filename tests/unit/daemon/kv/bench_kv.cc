@@ -6,8 +6,8 @@
 #include <filesystem>
 #include <random>
 
-#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
+#include "daemon/kv/kv.h"
 
 namespace assent::kv {
 namespace {

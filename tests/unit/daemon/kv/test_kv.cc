@@ -9,8 +9,8 @@
 #include <random>
 #include <thread>
 
-#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
+#include "daemon/kv/kv.h"
 
 namespace assent::kv {
 namespace {

@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <thread>
 
+#include "common/base/clock.h"
 #include "daemon/kv/background_steps.h"
 #include "daemon/kv/rocks_store.h"
-#include "common/base/clock.h"
 
 namespace assent::kv {
 namespace {

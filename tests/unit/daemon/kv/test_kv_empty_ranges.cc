@@ -8,8 +8,8 @@
 #include <random>
 #include <set>
 
-#include "daemon/kv/scans.h"
 #include "daemon/kv/rocks_store.h"
+#include "daemon/kv/scans.h"
 
 namespace assent::kv {
 namespace {

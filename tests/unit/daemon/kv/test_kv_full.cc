@@ -9,9 +9,9 @@
 #include <filesystem>
 #include <thread>
 
-#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
 #include "common/rocks/retrying_files.h"
+#include "daemon/kv/kv.h"
 #include "tests/support/small_volume.h"
 
 namespace assent::kv {

@@ -9,8 +9,8 @@
 #include <filesystem>
 #include <thread>
 
-#include "daemon/kv/rocks_store.h"
 #include "common/base/fd.h"
+#include "daemon/kv/rocks_store.h"
 
 namespace assent::kv {
 namespace {

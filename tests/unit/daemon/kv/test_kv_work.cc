@@ -3,8 +3,8 @@
 
 #include <filesystem>
 
-#include "daemon/kv/kv.h"
 #include "common/codec/kv_requests.h"
+#include "daemon/kv/kv.h"
 #include "proto/kv.pb.h"
 
 namespace assent::kv {

@@ -2,12 +2,12 @@
 // tests the client side of holding a claim.
 #include <gtest/gtest.h>
 
-#include "tests/sim/memory_store.h"
-#include "daemon/kv/format.h"
-#include "daemon/kv/machine.h"
+#include "client/libassent/holder.h"
 #include "common/codec/kv_requests.h"
 #include "consensus/core/fencing_number.h"
-#include "client/libassent/holder.h"
+#include "daemon/kv/format.h"
+#include "daemon/kv/machine.h"
+#include "tests/sim/memory_store.h"
 
 namespace assent::kv {
 namespace {

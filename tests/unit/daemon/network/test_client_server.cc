@@ -1,6 +1,6 @@
 // Tests the daemon's side of client sessions through raw sockets.
-#include <gtest/gtest.h>
 #include <fcntl.h>
+#include <gtest/gtest.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/un.h>

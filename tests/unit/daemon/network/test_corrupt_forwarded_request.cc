@@ -3,8 +3,8 @@
 // forwarded requests did not.
 #include <gtest/gtest.h>
 
-#include "connection_support.h"
 #include "common/base/crc32c.h"
+#include "connection_support.h"
 #include "consensus/core/message.h"
 
 namespace assent::test {

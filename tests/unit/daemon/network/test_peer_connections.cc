@@ -6,12 +6,12 @@
 #include <map>
 
 #include "common/base/clock.h"
-#include "consensus/core/message.h"
 #include "connection_support.h"
+#include "consensus/core/message.h"
 #include "daemon/network/deltas.h"
 #include "daemon/network/peer_connections.h"
-#include "tests/unit/common/net/net_support.h"
 #include "proto/peer.pb.h"
+#include "tests/unit/common/net/net_support.h"
 
 namespace assent::net {
 namespace {

@@ -6,8 +6,8 @@
 
 #include <deque>
 
-#include "tests/unit/consensus/core/replica_bench.h"
 #include "consensus/core/quorum.h"
+#include "tests/unit/consensus/core/replica_bench.h"
 
 namespace assent {
 namespace {

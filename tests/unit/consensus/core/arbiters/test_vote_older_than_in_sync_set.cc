@@ -4,8 +4,8 @@
 // the vote of an in-sync node, so node 1 became the master of epoch 4 without the confirmed writes.
 #include <gtest/gtest.h>
 
-#include "tests/unit/consensus/core/replica_bench.h"
 #include "consensus/core/arbiters/arbiter_record.h"
+#include "tests/unit/consensus/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -2,8 +2,8 @@
 // longer ledger was waiting for a snapshot and therefore started no election. The other node could
 // not win one, and could not apply enough entries for the snapshot without a master.
 // Fix: a node without application state abstains only if it is alone.
-#include "tests/unit/consensus/core/replica_bench.h"
 #include "consensus/core/arbiters/arbiter_record.h"
+#include "tests/unit/consensus/core/replica_bench.h"
 
 namespace assent {
 namespace {

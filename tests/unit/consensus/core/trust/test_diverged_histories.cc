@@ -3,8 +3,8 @@
 // rolled back with its memory. Two different entries then counted as equal. Nodes kept different
 // data permanently, and a write that only one node had was reported as confirmed.
 // Fix: a running digest (core/digest.h), and rules for ledgers that have diverged (R16).
-#include "tests/unit/consensus/core/replica_bench.h"
 #include "consensus/core/digest.h"
+#include "tests/unit/consensus/core/replica_bench.h"
 
 namespace assent {
 namespace {

@@ -6,8 +6,8 @@
 // itself rolled back does not vote until it has caught up (R15).
 #include <gtest/gtest.h>
 
-#include "tests/unit/consensus/core/replica_bench.h"
 #include "common/base/failure.h"
+#include "tests/unit/consensus/core/replica_bench.h"
 
 namespace assent {
 namespace {

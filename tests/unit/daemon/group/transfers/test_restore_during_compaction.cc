@@ -5,8 +5,8 @@
 
 #include <future>
 
-#include "tests/unit/daemon/group/attached_support.h"
 #include "tests/unit/consensus/ledger/ledger_helpers.h"
+#include "tests/unit/daemon/group/attached_support.h"
 
 namespace assent::test {
 namespace {

@@ -3,8 +3,8 @@
 // compared across the clusters as well.
 #include <gtest/gtest.h>
 
-#include "tests/unit/daemon/group/fake_environment.h"
 #include "daemon/group/cluster_peers.h"
+#include "tests/unit/daemon/group/fake_environment.h"
 
 namespace assent::test {
 namespace {
