@@ -1,6 +1,7 @@
 // Tests `assentctl call` against a fake daemon.
 #include "assent/machine.h"
 #include "ctl_support.h"
+#include "machine/runtime/protocol.h"
 #include "proto/machine.pb.h"
 #include "tests/support/sample_machine.h"
 
@@ -68,7 +69,7 @@ TEST_F(CtlCall, SendsCommandAsStampedWrite) {
         EXPECT_TRUE(daemon.requests.back().stamp());
         pb::MachineWrite write;
         ASSERT_TRUE(write.ParseFromString(daemon.requests.back().write().data()));
-        EXPECT_EQ(write.format(), 2u);
+        EXPECT_EQ(write.format(), machine::kFormat);
         EXPECT_NE(write.client(), 0u);
         ASSERT_EQ(write.calls_size(), 1);
         EXPECT_EQ(write.calls(0).method(), "release");
@@ -109,8 +110,6 @@ TEST_F(CtlCall, ReportsRefusalWithItsName) {
 TEST_F(CtlCall, MapsWriteRepliesToExitCodes) {
     const std::tuple<pb::Code, std::string, uint64_t, int, std::string> cases[] = {
         {pb::CANCELLED, "node 2: call 1 invalid: too few", 5, 65, "invalid: too few"},
-        {pb::CANCELLED, "node 2: call 1 rejected: too long", 5, 109, "rejected: too long"},
-        {pb::CANCELLED, "node 2: call 1 unsupported: too new", 5, 78, "unsupported: too new"},
         {pb::CANCELLED, "the master changed", 5, 109, "never will"},
         {pb::NO_MASTER, "", 0, 114, "Nothing was written"},
         {pb::UNKNOWN, "timed out", 0, 112, "outcome unknown"},

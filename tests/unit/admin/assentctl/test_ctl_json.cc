@@ -9,6 +9,7 @@
 #include "machine/calls/times.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/hash.h"
+#include "machine/runtime/protocol.h"
 #include "tests/support/sample_machine.h"
 
 namespace assent::json_test {
@@ -165,7 +166,7 @@ template <typename State> std::string make_checkpoint(const State& object) {
     pb::CheckpointHeader header;
     header.set_index(9);
     pb::MachineState state;
-    state.set_format(2);
+    state.set_format(machine::kStateFormat);
     pb::MachineState::Timer& timer = *state.add_timers();
     timer.set_name("t");
     timer.set_due_us(5);
@@ -213,7 +214,7 @@ TEST(CtlMachine, NamesEachDifference) {
 
 TEST(CtlMachine, PrintsEachCommandOfAWrite) {
     pb::MachineWrite write;
-    write.set_format(2);
+    write.set_format(machine::kFormat);
     const auto print = [&write] {
         return ctl::inspection::format_machine_write(7, write.SerializeAsString(), {});
     };
