@@ -302,14 +302,17 @@ class Commands(unittest.TestCase):
 
 
 class Statements(unittest.TestCase):
-    def test_no_message_recommends_a_removed_command(self):
-        table = read("src/admin/assentctl/table.cc").partition(".successors")[2]
-        removed = re.findall(r'\{"([a-z ]+)", "', table)
-        self.assertIn("cluster status", removed)
+    def test_messages_recommend_only_existing_commands(self):
+        commands = set(re.findall(r'\{"([a-z -]+)", "', read("src/admin/assentctl/table.cc")))
+        parents = {command.split()[0] for command in commands if " " in command}
+        recommended = set()
         for path in glob.glob("src/**/*.cc", root_dir=TOP, recursive=True):
             code = re.sub(r'"\s+"', "", read(path))
-            found = re.findall(rf"'assentctl (?:-g \S+ )?({'|'.join(removed)})[ ']", code)
-            self.assertEqual(found, [], path)
+            pattern = r"'assentctl (?:-g \S+ )?([a-z][a-z-]*)( [a-z][a-z-]*)?"
+            for first, second in re.findall(pattern, code):
+                recommended.add(first + second if first in parents else first)
+        self.assertIn("repair replica", recommended)
+        self.assertEqual(recommended - commands, set())
 
     def test_documented_number_of_simulated_clusters_is_what_check_runs(self):
         total = sum(map(int, re.findall(r"(?m)^\d+", read("tests/sim/campaigns"))))
