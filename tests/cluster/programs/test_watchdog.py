@@ -1,4 +1,4 @@
-"""Tests assentd's watchdog process, which kills a hung daemon and removes the daemon's cmap keys."""
+"""Tests assentd's watchdog, which kills a hung daemon and removes the daemon's cmap keys."""
 
 import os
 import signal
