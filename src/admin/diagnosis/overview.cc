@@ -58,8 +58,8 @@ void add_nodes(const Facts& facts, const status::Names& names, Overview& overvie
 // An arbiter's row shows its worst state in any group.
 void add_arbiters(const status::Status& group, Overview& overview) {
     for (const status::Arbiter& arbiter : group.arbiters) {
-        const bool is_running =
-            arbiter.is_reachable || arbiter.rejects_key || arbiter.refuses_this_node_as_clone;
+        const bool is_running = arbiter.is_reachable || arbiter.rejects_key ||
+                                arbiter.refuses_this_node_as_clone || !arbiter.refusal.empty();
         const Overview::Host row{0, arbiter.address,
                                  arbiter.can_store ? "voting"
                                  : is_running      ? "not voting"

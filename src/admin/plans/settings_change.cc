@@ -305,29 +305,7 @@ void wait_for_arbiters(const Session& session, const DaemonConfig& config,
                 print_progress(fmt::format("Group {} will follow when it can write.", group));
                 return "";
             }
-            for (const auto& step : state.voter_changes)
-                if (!step.node) return step.change + "; " + step.waits_for;
-            Names used;
-            for (const status::Arbiter& arbiter : state.arbiters) {
-                used.push_back(arbiter.address);
-                // An arbiter briefly has two addresses while one of them replaces the other.
-                if (subtract({arbiter.address, arbiter.duplicate_of}, config.arbiters).empty())
-                    fail(fmt::format("{} is the same arbiter as {}", arbiter.address,
-                                     arbiter.duplicate_of));
-                if (arbiter.address == added && !(arbiter.is_reachable && arbiter.is_up_to_date))
-                    return added +
-                           " does not count yet. Every node must be able to reach it, and it needs "
-                           "the key from 'arbiter add'";
-            }
-            if (!std::ranges::is_permutation(used, config.arbiters))
-                return "the group still uses the previous arbiters";
-            const bool should_survive =
-                !added.empty() && config.groups.size() == 1 && state.voters.size() > 1 &&
-                std::ranges::all_of(state.voters, [](const status::Participant& voter) {
-                    return voter.is_present && voter.health == status::Health::healthy;
-                });
-            return should_survive && !state.tolerated_failures ? "the nodes are not in sync yet"
-                                                               : "";
+            return find_arbiter_obstacle(state, config, added);
         });
     }
 }
@@ -644,6 +622,36 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
             fmt::format("\nDelete the cluster's key on {} with 'assent-arbiterctl remove'.",
                         removed);
     return outcome;
+}
+
+std::string find_arbiter_obstacle(const status::Status& state, const DaemonConfig& config,
+                                  const std::string& added) {
+    for (const status::Arbiter& arbiter : state.arbiters) {
+        if (arbiter.address == added && !arbiter.refusal.empty())
+            return fmt::format("{} is running, but unusable: {}", added, arbiter.refusal);
+    }
+    for (const auto& step : state.voter_changes)
+        if (!step.node) return step.change + "; " + step.waits_for;
+    Names used;
+    for (const status::Arbiter& arbiter : state.arbiters) {
+        used.push_back(arbiter.address);
+        // An arbiter briefly has two addresses while one of them replaces the other.
+        if (subtract({arbiter.address, arbiter.duplicate_of}, config.arbiters).empty())
+            fail(
+                fmt::format("{} is the same arbiter as {}", arbiter.address, arbiter.duplicate_of));
+        if (arbiter.address == added && !(arbiter.is_reachable && arbiter.is_up_to_date))
+            return added +
+                   " does not count yet. Every node must be able to reach it, and it needs "
+                   "the key from 'arbiter add'";
+    }
+    if (!std::ranges::is_permutation(used, config.arbiters))
+        return "the group still uses the previous arbiters";
+    const bool should_survive =
+        !added.empty() && config.groups.size() == 1 && state.voters.size() > 1 &&
+        std::ranges::all_of(state.voters, [](const status::Participant& voter) {
+            return voter.is_present && voter.health == status::Health::healthy;
+        });
+    return should_survive && !state.tolerated_failures ? "the nodes are not in sync yet" : "";
 }
 
 void bootstrap_group(const Session& session, const std::string& group, bool omits_absent_nodes) {

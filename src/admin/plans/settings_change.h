@@ -62,8 +62,8 @@ Outcome change_settings(const Session& session, const Consent& consent, const Ed
 
 // Returns the values of arguments such as "KEY=VALUE", with `prefix` before each key.
 Section parse_assignments(const std::vector<std::string>& assignments, const std::string& prefix);
-// Returns the values of `config apply`: those in `file`, and the arbiters, the groups and the access
-// of keys that only `current` has. Throws Failure if the file would replace an arbiter.
+// Returns the values of `config apply`: those in `file`, and the arbiters, the groups and the
+// access of keys that only `current` has. Throws Failure if the file would replace an arbiter.
 Section merge_applied_values(const Section& current, const Section& file);
 // These functions implement `group add` and `group remove` as edits.
 void add_group_values(Section& values, const std::string& name, Section group_values);
@@ -73,6 +73,11 @@ void remove_group_values(Section& values, const std::string& name);
 // the previous arbiters if the groups cannot use the new ones.
 Outcome change_arbiters(const Session& session, const Consent& consent, const std::string& address,
                         const std::optional<Token>& token, const std::string& removed);
+
+// Returns what keeps the group from using the arbiters of `config`, including the new one at the
+// address `added`, or an empty string. Throws Failure if two addresses lead to the same arbiter.
+std::string find_arbiter_obstacle(const status::Status& state, const DaemonConfig& config,
+                                  const std::string& added);
 
 // Waits until a group exists, and requests its bootstrap if necessary.
 void bootstrap_group(const Session& session, const std::string& group, bool omits_absent_nodes);

@@ -262,5 +262,14 @@ TEST(SettingsChange, ExplainsAnUnfinishedRemovalAndAMissingSection) {
                  "may have continued without it");
 }
 
+TEST(AddArbiter, WaitNamesTheArbitersRefusal) {
+    status::Status state;
+    state.voter_changes.emplace_back().waits_for = "no response from the arbiter";
+    state.arbiters.emplace_back().address = "192.0.2.9";
+    EXPECT_TRUE(contains(find_arbiter_obstacle(state, {}, "192.0.2.9"), "no response"));
+    state.arbiters[0].refusal = "it has another version";
+    EXPECT_TRUE(contains(find_arbiter_obstacle(state, {}, "192.0.2.9"), "another version"));
+}
+
 }  // namespace
 }  // namespace assent::admin
