@@ -177,8 +177,10 @@ void RecordFile::load_header() {
         ledger::SegmentBlock block;
         switch (decode_segment(std::string_view(*page).substr(0, ledger::kBlockBytes), block)) {
             case ledger::BlockError::none: break;
-            case ledger::BlockError::newer: throw Failure(path_ + ledger::kNewerVersionMessage);
-            case ledger::BlockError::older: throw Failure(path_ + kOlderRecordsMessage);
+            case ledger::BlockError::newer:
+                throw Failure(path_ + ledger::kNewerVersionMessage, kExitConfig);
+            case ledger::BlockError::older:
+                throw Failure(path_ + kOlderRecordsMessage, kExitConfig);
             case ledger::BlockError::damaged: continue;
         }
         if (block.number != kSegmentNumber || 2 * block.capacity != file_bytes ||

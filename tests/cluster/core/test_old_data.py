@@ -190,4 +190,4 @@ def test_old_records_of_an_arbiter_are_refused_and_left_untouched():
         directory.mkdir(mode=0o700)
         half = (OLD_DATA / "arbiter-header").read_bytes().ljust(8192, b"\0")
         (directory / "records").write_bytes(2 * half)
-        check_start_is_refused(arbiter.daemon, directory, "records", 1)
+        check_start_is_refused(arbiter.daemon, directory, "records", 78)
