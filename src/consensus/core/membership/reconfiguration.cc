@@ -120,11 +120,6 @@ Config Reconfiguration::plan_next_change() {
     ASSENT_PRECONDITION(log_.config().outgoing.empty());
     Config config = log_.config();
     if (!is_config_stored() || view_.nodelist().empty()) return config;
-    // A cluster that was created before arbiters were supported has no key for them yet.
-    if (config.arbiter_key.empty() && !options_.new_arbiter_key.empty()) {
-        config.arbiter_key = options_.new_arbiter_key;
-        return config;
-    }
     std::vector<Voter> voters = plan_voters();
     Arbitration arbitration = desired_arbitration(voters);
     if (voters.empty() || (voters == config.voters && arbitration == config.arbitration))
