@@ -15,6 +15,9 @@ constexpr size_t kMaxLocalSubscribers = 256;
 constexpr size_t kMaxFormerSubscribers = 64;
 // How long a join that its client has abandoned may still appear in the roster.
 constexpr int64_t kAbandonedJoinUs = 60'000'000;
+// How long a resumed member that follows the ring, and so has no timeout, may be ahead of a group
+// that seems to be current.
+constexpr int64_t kRingResumptionUs = 60'000'000;
 // The time in which a new master normally receives the losses that the other nodes have seen. A
 // subscriber that returned sooner could see the others return twice.
 constexpr int64_t kLossReportDelayUs = 500'000;
@@ -250,8 +253,10 @@ std::optional<pb::Reply> LocalMembers::verify_resumption(Local& local) {
         if (!local.behind_since_us || !core_.can_accept_renewals() ||
             cache_.last() < core_.highest_known_confirmed())
             local.behind_since_us = now_us;
-        if (now_us - local.behind_since_us <= int64_t(local.member.timeout_ms()) * 1000)
-            return std::nullopt;
+        const int64_t limit_us = local.member.follows_ring()
+                                     ? kRingResumptionUs
+                                     : int64_t(local.member.timeout_ms()) * 1000;
+        if (now_us - local.behind_since_us <= limit_us) return std::nullopt;
     }
     if (match != HistoryMatch::same)
         return make_end_reply("the group has lost entries that this process had received");

@@ -66,6 +66,7 @@ EXTRA_tests_unit_daemon_group_test_faults_SOURCES = \
 	tests/unit/daemon/group/transfers/test_sender_restart.cc \
 	tests/unit/daemon/group/test_application_state_after_recovery.cc \
 	tests/unit/daemon/group/test_crash_rejection_expiry.cc \
+	tests/unit/daemon/group/test_member_resumption.cc \
 	tests/unit/daemon/group/test_reply_lost_on_reconnect.cc \
 	tests/unit/daemon/group/test_reply_to_earlier_incarnation.cc \
 	tests/unit/daemon/group/test_request_without_corosync.cc \

@@ -1,0 +1,47 @@
+// Tests a member that resumes after a point which this node's history does not reach.
+#include <assent/causes.h>
+#include <gtest/gtest.h>
+
+#include "daemon/group/members/member_service.h"
+#include "fake_environment.h"
+
+namespace assent::test {
+namespace {
+
+class MemberResumptionTest : public testing::Test, public FakeEnvironment {
+  protected:
+    void reply(uint64_t, const pb::Reply& reply) override { replies_.push_back(reply); }
+    std::vector<pb::Reply> replies_;
+};
+
+TEST_F(MemberResumptionTest, MemberThatFollowsTheRingWaitsBeyondItsTimeout) {
+    availability_now.can_write = true;
+    NullDriver driver;
+    MemberService::Options options{"bus", {}, {}};
+    options.members.node = options.waits.node = self;
+    MemberService service(options, nullptr, cache(), driver, *this, ports());
+    pb::Request request;
+    request.mutable_join()->set_follows_ring(true);
+    request.mutable_join()->mutable_after()->set_index(9);
+    request.mutable_join()->mutable_after()->set_epoch(1);
+    pb::GroupMember& member = *request.mutable_join()->mutable_member();
+    member.set_id(7);
+    member.set_join_index(5);
+    member.set_is_subscriber(true);
+    member.set_timeout_ms(3'000);
+    service.handle_request(1, request);
+    const auto advance = [&](int64_t seconds) {
+        now_us += seconds * 1'000'000;
+        service.tick();
+        service.flush(Index(1));
+    };
+    advance(0);
+    advance(30);
+    ASSERT_TRUE(replies_.empty()) << replies_[0].reason();
+    advance(31);
+    ASSERT_EQ(replies_.size(), 1u);
+    EXPECT_EQ(replies_[0].cause(), ASSENT_CAUSE_MEMBERSHIP_ENDED);
+}
+
+}  // namespace
+}  // namespace assent::test
