@@ -434,11 +434,13 @@ struct Upgrade : Command {
                             escape_text(info.switch_error()), info.group_version(), ctl));
         }
         if (!info.is_upgrade_held()) return;
-        throw Failure(fmt::format("the group stays at version {}, because not all voters run the "
-                                  "same build of a newer version. '{} status' shows the version of "
-                                  "each. Upgrade the others, and repeat this command",
-                                  info.group_version(), ctl),
-                      kExitConfig);
+        throw Failure(
+            fmt::format("the group stays at version {}, because a voter runs no replica, or "
+                        "not the same build of a newer version. '{} status' shows the "
+                        "version of each. Start or upgrade those replicas, and repeat "
+                        "this command",
+                        info.group_version(), ctl),
+            kExitConfig);
     }
 };
 
