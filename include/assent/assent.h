@@ -1244,7 +1244,7 @@ cs_error_t assent_outcome_wait(assent_handle_t handle, const assent_write_id_t* 
  * If `reply->outcome` is `ASSENT_ANSWERED`, `reply->exit_code` is 0 when the group can confirm
  * writes through this daemon. Otherwise the code is 106 (no majority) or 114 (no master), and
  * `reply->reason` explains the cause. `reply->data` contains the full status in the format of
- * `assentctl -o json status`, without a terminating null byte.
+ * `assentctl -g GROUP -o json status`, without a terminating null byte.
  *
  * If the daemon does not answer, the reply contains one of the errors listed for assent_read(). To
  * make writes and reads fail immediately while there is no master, see `ASSENT_FAIL_FAST` in

@@ -359,7 +359,7 @@ class Watched:
 @dataclass(frozen=True)
 class Status:
     """Whether the group can accept writes through this node. `details` contains the output of
-    `assentctl -o json status`.
+    `assentctl -g GROUP -o json status`.
     """
 
     can_write: bool
