@@ -177,12 +177,12 @@ Archive open_archive(const std::string& path) {
     try {
         const std::map<std::string, TarEntry> entries = list_tar_entries(file.get());
         const auto find_entry = [&entries](const std::string& name) {
-            if (!entries.contains(name)) reject_archive("it lacks the member " + name);
+            if (!entries.contains(name)) reject_archive("it lacks the entry " + name);
             return entries.at(name);
         };
         const auto read_entry = [&](const std::string& name) {
             const auto [offset, size] = find_entry(name);
-            if (size > kMaxHostFilesBytes) reject_archive("its member " + name + " is too large");
+            if (size > kMaxHostFilesBytes) reject_archive("its entry " + name + " is too large");
             return read_range(file, offset, size);
         };
         archive.manifest = parse_manifest(read_entry(kManifestName), read_entry);

@@ -22,7 +22,7 @@ Plan plan_forced_quorum(const QuorumFacts& facts) {
     const uint32_t votes = facts.count_node_votes() + facts.votes.device_votes;
     if (settings::is_host_removed() || !facts.count_node_votes())
         plan.refuse(kNotMember,
-                    "this host is not a member of the cluster. Run the command on a node");
+                    "this host is not a node of the cluster. Run the command on a node");
     else if (!facts.has_device || votes < facts.votes.quorum)
         plan.refuse(kNoDevice,
                     fmt::format("{}. If the other nodes are off, and this node may fence them, run "

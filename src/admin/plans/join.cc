@@ -381,7 +381,7 @@ void require_free_host(const JoinFacts& facts, bool has_cluster_key, SetupPlan& 
         plan.refuse(
             kOtherCluster,
             is_owned_by_assent(conf)
-                ? "this host is a member of another cluster. Run 'assentctl cluster leave' first"
+                ? "this host is a node of another cluster. Run 'assentctl cluster leave' first"
                 : "this host belongs to another corosync cluster. Remove it from that "
                   "cluster, and delete /etc/corosync/corosync.conf");
     else
@@ -508,7 +508,7 @@ std::string issue_token(const Session& session, Seconds lifetime) {
     const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
     const auto local = std::ranges::find_if(nodes, is_local_node);
     if (local == nodes.end() || local->state() != pb::NodeIntent::ACTIVE)
-        fail("this host is not a member of the cluster. Create the token on another node");
+        fail("this host is not a node of the cluster. Create the token on another node");
     pb::Probe probe;
     probe.add_targets()->set_host(local->addresses(0));
     probe.mutable_targets(0)->set_port(kAgentPort);

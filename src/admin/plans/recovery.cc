@@ -214,7 +214,7 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     if (const auto* self = settings::find_intent(cluster.document, cluster.node);
         self && self->state() != pb::NodeIntent::ACTIVE && self->state() != pb::NodeIntent::LEAVING)
         plan.refuse(kNotMember,
-                    "this host is not a member of the cluster. Run the command on a node");
+                    "this host is not a node of the cluster. Run the command on a node");
     if (!cluster.groups.back().is_quorate)
         plan.add({RecoveryStep::lower_quorum}, "Lowering corosync's quorum to the remaining nodes");
     bool is_needed = plan_group_recovery(cluster, facts.groups.at(0), plan);

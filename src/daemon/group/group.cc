@@ -266,7 +266,7 @@ void Group::release_ledger_entries(int64_t now_us) {
 void Group::end_batch() {
     reporter_.end_batch();
     requests_.flush();
-    // The reads of this batch reach the host before it is flushed, so they need no second batch.
+    // The reads of this batch reach the driver before it is flushed, so they need no second batch.
     if (!events_.empty()) process_queued_events();
     watches_.flush();
     driver_->flush();

@@ -41,7 +41,7 @@ def test_remote_commands_accept_and_print_names():
         assert " node2 " in operator.ctl(beta, "lock job -- assentctl claim --list")
         assert "\tnode2\t" in operator.ctl(beta, "-g news -t 3 subscribe --acknowledge reader")
         lose_host(beta, alpha)
-        assert "node2 is still a member" in ctl("-t 1 -g kv wait gone node2", 124)
+        assert "node2 is still in the group" in ctl("-t 1 -g kv wait gone node2", 124)
         ctl("-g news wait writable")
         ctl("-g news send --acks none hello")
         wait_for(

@@ -148,7 +148,7 @@ struct Subscribe : Command {
         if (output_) return;
         if (event.kind == ASSENT_EVENT_ENDED) output_ = make_member_error(event);
         if (event.kind == ASSENT_EVENT_JOINED && !acknowledges) {
-            fmt::print(stderr, "assentctl: observing from index {}, without acknowledging\n",
+            fmt::print(stderr, "assentctl: listening from index {}, without acknowledging\n",
                        event.index);
         }
         if (event.kind == ASSENT_EVENT_CUT_OFF)

@@ -127,7 +127,7 @@ struct EndWait : Command {
         plan.consequences.emplace_back(
             "This node will trust its own disk and those of the arbiters. If one of them was "
             "reverted or damaged, confirmed writes that only the absent nodes have can be lost. "
-            "Those nodes stay members.");
+            "Those nodes stay in the cluster.");
         admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
             require_done(send(session, group, true),
                          "cannot end the wait of " + describe_group(group));

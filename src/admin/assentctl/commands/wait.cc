@@ -47,7 +47,8 @@ std::string check_gone(const status::Status& status, const std::string& name) {
     if (!Arguments::parse_number(name, node)) node = status.names.find(name);
     for (const status::Participant& participant : status::list_participants(status)) {
         if (node ? participant.node == node : participant.name.empty() || participant.name == name)
-            return fmt::format("node {} is still a member", status.names.name(participant.node));
+            return fmt::format("node {} is still in the group",
+                               status.names.name(participant.node));
     }
     return "";
 }

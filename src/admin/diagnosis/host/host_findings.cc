@@ -13,7 +13,7 @@ std::string describe_conflict(const pb::RemovalConflict& conflict) {
         case pb::RemovalConflict::OTHER_CLOSED:
             return host + " was removed and has closed its groups, but was running when last asked";
         case pb::RemovalConflict::OTHER_OPEN:
-            return host + " was removed, but still considers itself a member";
+            return host + " was removed, but still considers itself a node of the cluster";
         case pb::RemovalConflict::SELF_REMOVED:
             return host + " reports that a node of this cluster was removed, but cannot prove it";
         default: return fmt::format("this cluster and that of {} have removed each other", host);

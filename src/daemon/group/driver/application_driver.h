@@ -195,7 +195,7 @@ class ApplicationDriver {
     // Returns whether an attached application has received the query and has neither answered nor
     // parked it.
     virtual bool is_running_query([[maybe_unused]] Token token) const { return false; }
-    // Looks up the result of the applied write at `index`, and reports it to the listener.
+    // Looks up the result of the applied write at `index`, and reports it to the group.
     virtual void look_up_result(Token token, Index index) = 0;
     // Abandons a query or result lookup whose response is no longer needed.
     virtual void forget(Token token) = 0;

@@ -41,8 +41,8 @@ TEST_F(CtlWait, HealthyGroupMeetsAllConditions) {
 }
 
 TEST_F(CtlWait, TimeoutNamesTheObstacle) {
-    expect_obstacle({"gone", "unlisted"}, "is still a member");
-    expect_obstacle({"gone", "3"}, "group kv: node 3 is still a member");
+    expect_obstacle({"gone", "unlisted"}, "is still in the group");
+    expect_obstacle({"gone", "3"}, "group kv: node 3 is still in the group");
     expect_obstacle({"version", "3"}, "the version is 2");
     status.voter_changes = {{4, "becomes a voter", "it is catching up"}};
     expect_obstacle({"healthy"}, "it is catching up");
