@@ -594,7 +594,7 @@ def test_failing_agent_or_reload_is_named_and_changes_no_key():
         assert "No group needs a recovery" in operator.ctl(alpha, "repair recover")
         beta.write_conf(beta.read_conf().replace(beta.address, "192.0.2.1"))
         assert "none of its nodes" in operator.ctl(beta, "cluster create", 78)
-        assert "not a member" in operator.ctl(beta, "cluster token", 1)
+        assert "not a node" in operator.ctl(beta, "cluster token", 1)
 
 
 def make_backup(operator, host):
