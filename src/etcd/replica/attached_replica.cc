@@ -817,7 +817,7 @@ void LedgerReplica::update_state() {
 
 void LedgerReplica::run_change_hooks() {
     if (!std::exchange(has_changed_, false)) return;
-    // A hook may register another one.
+    // A hook may register further hooks.
     for (size_t index = 0; index < change_hooks_.size(); ++index) change_hooks_[index]();
 }
 

@@ -150,7 +150,7 @@ class BuiltInDriver : public ApplicationDriver {
     // The client ID and the last sequence number of the writes that end leases.
     ClientId own_client_id_;
     uint64_t own_sequence_ = 0;
-    // Whether the core has been told that subscribers are waiting for writes.
+    // Whether the last report to the core was that subscribers are waiting for writes.
     bool has_reported_subscribers_ = false;
     // The highest index that a request is waiting to see applied.
     Index awaited_index_;

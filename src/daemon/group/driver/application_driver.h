@@ -237,7 +237,7 @@ class ApplicationDriver {
     // Has the application compute a digest of its state at `index`, which on_digest() receives.
     // Does nothing if the state is already beyond `index` or is being replaced.
     virtual void compare_at(Index index) = 0;
-    // Returns whether a digest is in progress and another one cannot be started.
+    // Returns whether a digest is in progress, so that no further digest can be started.
     virtual bool is_computing_digest() const { return false; }
     virtual DigestVersion digest_version() const { return {}; }
     // Records that the application's state differs from the majority's, as described by `reason`.
