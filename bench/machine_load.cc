@@ -176,7 +176,6 @@ int64_t to_nanoseconds(lib::Time time) {
     };
     api::Replica<Map> replica({.group = arguments.at(0),
                                .directory = arguments.at(1),
-                               .delegate_lease = arguments.back() == "delegate",
                                .checkpoint_bytes = std::stoull(arguments.at(2)),
                                .log = log});
     std::thread([&replica] {
@@ -287,7 +286,7 @@ int main(int argc, char** argv) try {
     if (mode == "idle" && argc == 4) peers::hold_watches(argv[2], std::stoul(argv[3]));
     if (mode == "watch" && argc == 4) return peers::measure_watch(argv[2], argv[3]);
     std::fputs(
-        "usage: machine-load serve GROUP DIRECTORY CHECKPOINT_BYTES [delegate]\n"
+        "usage: machine-load serve GROUP DIRECTORY CHECKPOINT_BYTES\n"
         "       machine-load load|trace -g GROUP ASSENT-BENCH-ARGUMENTS\n"
         "       machine-load idle GROUP COUNT\n"
         "       machine-load watch GROUP WATCHER-SOCKET\n",

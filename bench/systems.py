@@ -368,7 +368,6 @@ class AssentMachine(Assent):
     skips = ("failover",)
     write_guarantee = "a majority has synced it and its applications have accepted it"
     tuning = "in-memory map on the state machine API; corosync at normal priority"
-    delegates_lease = False
     # The option of the replicas, or 0 for its default.
     checkpoint_bytes = 0
     # Further environment variables for the daemons and the replicas.
@@ -384,7 +383,6 @@ class AssentMachine(Assent):
             self.cluster[node].daemon.env = self.environment
         super().start()
         argv = [self.load[0], "serve", self.group, STATE, str(self.checkpoint_bytes)]
-        argv += ["delegate"] if self.delegates_lease else []
         for node in SERVERS:
             host = self.cluster[node]
             log = os.path.join(host.directory, "log/replica.log")

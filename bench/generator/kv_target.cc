@@ -14,6 +14,11 @@ constexpr std::chrono::milliseconds kRequestTimeout(10'000);
 // The maximum total size of the requests in flight on one connection.
 constexpr size_t kMaxOutstandingBytes = 64u << 20;
 
+pb::ReadLevel parse_level(const std::string& name) {
+    if (name == "local") return pb::LEVEL_LOCAL;
+    return name == "master-local" ? pb::LEVEL_MASTER_LOCAL : pb::LEVEL_LINEARIZABLE;
+}
+
 class KvTarget : public Target {
   public:
     KvTarget(lib::Reactor& reactor, const std::string& address, const BenchOptions& options)
@@ -22,7 +27,7 @@ class KvTarget : public Target {
                                               "assent-bench",
                                               {.fail_if_no_majority = true},
                                               key_file(options.key_file)}),
-          level_(options.local ? pb::LEVEL_LOCAL : pb::LEVEL_MASTER),
+          level_(parse_level(options.level)),
           is_claim_benchmark_(options.operation == Operation::claim) {}
 
     void connect(lib::Time deadline) override {

@@ -32,7 +32,7 @@ key is written once.
 Example:
   assent-bench put -n 256 -s 10.0.0.1:5408 -s 10.0.0.2:5408 --pid $(pidof assentd))";
 
-void add_options(CLI::App& app, BenchOptions& options, std::string& level, std::string& format) {
+void add_options(CLI::App& app, BenchOptions& options, std::string& format) {
     app.add_option("-s,--socket", options.daemons,
                    "a socket path or HOST:PORT; repeat the option to use several nodes")
         ->allow_extra_args(false)
@@ -78,10 +78,10 @@ void add_options(CLI::App& app, BenchOptions& options, std::string& level, std::
                    "the fraction of requests that are puts, for the 'mix' operation")
         ->check(CLI::Range(0.0, 1.0))
         ->capture_default_str();
-    app.add_option("--level", level, "the read level for 'get' requests")
-        ->check(CLI::IsMember({"master", "local"}).description(""))
+    app.add_option("--level", options.level, "the read level for 'get' requests")
+        ->check(CLI::IsMember({"linearizable", "master-local", "local"}).description(""))
         ->capture_default_str()
-        ->type_name("master|local");
+        ->type_name("linearizable|master-local|local");
     app.add_flag("!--no-preload", options.should_preload,
                  "do not write the keys before the measurement");
     app.add_option("--seed", options.seed, "the seed of the random number generator")
@@ -102,7 +102,7 @@ ParseResult parse_options(std::vector<std::string> arguments) {
     ParseResult parsed;
     BenchOptions& options = parsed.options;
     CLI::App app{"Measures the throughput and latency of assent's key-value application."};
-    std::string operation, level = "master", format = "text";
+    std::string operation, format = "text";
     app.name("assent-bench");
     app.footer(kFooter);
     app.set_version_flag("--version", fmt::format("assent-bench {}", software_version()),
@@ -114,7 +114,7 @@ ParseResult parse_options(std::vector<std::string> arguments) {
         ->required()
         ->check(CLI::IsMember({"put", "get", "mix", "del", "claim"}).description(""))
         ->type_name("put|get|mix|del|claim");
-    add_options(app, options, level, format);
+    add_options(app, options, format);
     // CLI11 expects the vector of arguments in reverse order.
     std::reverse(arguments.begin(), arguments.end());
     try {
@@ -137,7 +137,6 @@ ParseResult parse_options(std::vector<std::string> arguments) {
                                                              {"claim", Operation::claim}};
     if (auto found = operations.find(operation); found != operations.end())
         options.operation = found->second;
-    options.local = level == "local";
     options.json = format == "json";
     if (options.daemons.empty()) options.daemons.push_back("/run/assent/assentd.sock");
     if (options.outstanding == 0)

@@ -33,8 +33,8 @@ struct BenchOptions {
     uint32_t keys = 100'000;
     // The fraction of requests that are puts in the `mix` operation.
     double put_ratio = 0.5;
-    // If true, gets read the node's local state, which may be stale.
-    bool local = false;
+    // The read level of gets: "linearizable", "master-local" or "local".
+    std::string level = "linearizable";
     // If true, every key is written once before a `get`, `mix` or `del` benchmark.
     bool should_preload = true;
     bool json = false;

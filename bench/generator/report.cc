@@ -141,7 +141,7 @@ std::string format_json_report(const Report& report) {
     json["connections"] = options.connections;
     json["value_size"] = options.value_size;
     json["keys"] = options.keys;
-    json["level"] = options.local ? "local" : "master";
+    json["level"] = options.level;
     json["operations"] = report.measurement.total_completed();
     json["per_second"] = round_to_thousandths(
         static_cast<double>(report.measurement.total_completed()) / measurement.seconds);

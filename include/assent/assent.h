@@ -1072,7 +1072,7 @@ cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms,
 /** The consistency level of a read. */
 typedef enum {
     /** A linearizable read. The master answers it, or supplies the index for a local answer. */
-    ASSENT_READ_MASTER = 0,
+    ASSENT_READ_LINEARIZABLE = 0,
     /** A read of this node's state, which may be stale. */
     ASSENT_READ_LOCAL = 1,
     /** A local read that waits until the given index has been applied. */
@@ -1080,7 +1080,9 @@ typedef enum {
     /** Runs no query, but waits until this node's state is current. */
     ASSENT_READ_BARRIER = 3,
     /** A linearizable read, answered by this node if its application is healthy. */
-    ASSENT_READ_NEAREST = 4
+    ASSENT_READ_NEAREST = 4,
+    /** The master answers without asking another node. A deposed master's answer is stale. */
+    ASSENT_READ_MASTER_LOCAL = 5
 } assent_read_level_t;
 
 /**
@@ -1090,12 +1092,17 @@ typedef enum {
  * timeout work as in assent_write(). The library retries the query until the timeout expires.
  * `level` is one of the following:
  *
- * - `ASSENT_READ_MASTER`: the read sees every write that was confirmed before it began. In a kv
- *   group, a follower normally answers a get itself, after it has asked the master which writes are
- *   confirmed. A query for an attached application is always answered on the master's node, after
- *   that application's `role` callback has reported mastership. The application can therefore
- *   answer from data that is not in the ledger, such as the remaining time of a lease. Another node
- *   may be master by the time the answer arrives.
+ * - `ASSENT_READ_LINEARIZABLE`: the read sees every write that was confirmed before it began. The
+ *   master first confirms with a quorum that it is still master, so the result depends on no clock.
+ *   In a kv group, a follower normally answers a get itself, after it has asked the master which
+ *   writes are confirmed. A query for an attached application is always answered on the master's
+ *   node, after that application's `role` callback has reported mastership. The application can
+ *   therefore answer from data that is not in the ledger, such as the remaining time of a lease.
+ *   Another node may be master by the time the answer arrives.
+ * - `ASSENT_READ_MASTER_LOCAL`: the master answers by itself, which saves one round trip between
+ *   the nodes. The read sees every write that this master knows to be confirmed. **A master that
+ *   has been deposed or paused can answer with old data** until it notices that, so do not use this
+ *   level to check a lock or to decide on an action outside the group.
  * - `ASSENT_READ_LOCAL`: the read sees this node's applied state, no matter how stale it is. It
  *   does not require a majority. After a restart, it waits until the application has applied the
  *   writes that the local ledger knows to be confirmed. It is not answered while the state is
@@ -1148,7 +1155,7 @@ typedef enum {
  * {
  *     assent_reply_t *reply;
  *     cs_error_t error =
- *         assent_read_wait(handle, ASSENT_READ_MASTER, 0, "list", 4, 0, &reply);
+ *         assent_read_wait(handle, ASSENT_READ_LINEARIZABLE, 0, "list", 4, 0, &reply);
  *
  *     if (error == CS_OK && reply->length > 0)
  *         fwrite(reply->data, 1, reply->length, stdout);

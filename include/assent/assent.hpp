@@ -308,8 +308,9 @@ class Handle {
         });
     }
     // Sends a query. See assent_read(3).
-    bool read(std::string_view query, Done done, assent_read_level_t level = ASSENT_READ_MASTER,
-              uint64_t index = 0, uint32_t timeout_ms = 0) {
+    bool read(std::string_view query, Done done,
+              assent_read_level_t level = ASSENT_READ_LINEARIZABLE, uint64_t index = 0,
+              uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
             return assent_read(handle_, level, index, query.data(), query.size(), timeout_ms, fn,
                                user);
@@ -339,7 +340,7 @@ class Handle {
         });
     }
     // Sends a query and waits for the answer. See assent_read_wait(3).
-    Reply read_wait(std::string_view query, assent_read_level_t level = ASSENT_READ_MASTER,
+    Reply read_wait(std::string_view query, assent_read_level_t level = ASSENT_READ_LINEARIZABLE,
                     uint64_t index = 0, uint32_t timeout_ms = 0) {
         return wait([&](assent_reply_t** reply) {
             return assent_read_wait(handle_, level, index, query.data(), query.size(), timeout_ms,
@@ -487,15 +488,6 @@ class Handle {
     // Reports how long clients rely on a lease. See assent_longest_lease_set(3).
     void set_longest_lease(uint64_t duration_ms) {
         check(assent_longest_lease_set(handle_, duration_ms));
-    }
-    // Unstable: returns the index that a linearizable read must include, or nothing if the
-    // application does not hold the read lease. See assent_read_index(3).
-    std::optional<uint64_t> read_index() {
-        uint64_t index = 0;
-        const cs_error_t error = assent_read_index(handle_, &index);
-        if (error == CS_ERR_TRY_AGAIN) return std::nullopt;
-        check(error);
-        return index;
     }
     // Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3).
     uint64_t lease_clock_us() {

@@ -388,7 +388,7 @@ void assent_caller_depend(const assent_context_t* context, assent_caller_scope_t
 
 /* ---- Replicas ---- */
 
-/** A flag of a replica, in addition to ASSENT_DELEGATE_LEASE. */
+/** A flag of a replica. */
 enum assent_replica_flag {
     /** The replica sends READY=1 to systemd when it is first ready. See sd_notify(3). */
     ASSENT_SIGNAL_READINESS = 1 << 16
@@ -400,7 +400,7 @@ typedef struct assent_replica assent_replica_t;
 typedef struct {
     /** Must be sizeof(assent_replica_options_t). */
     uint32_t size;
-    /** ASSENT_DELEGATE_LEASE (see assent_read_index()) and ASSENT_SIGNAL_READINESS, or 0. */
+    /** ASSENT_SIGNAL_READINESS, or 0. */
     uint32_t flags;
     /** The name of the group; required. */
     const char* group;
@@ -526,9 +526,9 @@ typedef struct {
     const char* address;
     const char* key_file;
     /**
-     * A replica in this process, which provides the defaults for 'group' and 'address'. While the
-     * replica holds a delegated lease, it answers queries without the daemon. A blocking call in
-     * the thread that dispatches the replica keeps dispatching it.
+     * A replica in this process, which provides the defaults for 'group' and 'address'. It answers
+     * local queries without the daemon. A blocking call in the thread that dispatches the replica
+     * keeps dispatching it.
      */
     assent_replica_t* replica;
     /** If not 0, commands run only while this is the group's current fencing number. */
@@ -550,7 +550,10 @@ typedef struct {
     const char* method;
     const void* arguments;
     size_t length;
-    /** For a query: ASSENT_READ_MASTER, or ASSENT_READ_LOCAL if a stale result is acceptable. */
+    /**
+     * For a query: ASSENT_READ_LINEARIZABLE or, if a stale result is acceptable,
+     * ASSENT_READ_MASTER_LOCAL or ASSENT_READ_LOCAL.
+     */
     assent_read_level_t level;
     /**
      * The version of the application for which the caller was written, or 0 if that is not known.

@@ -383,8 +383,8 @@ template <typename T = void> class Client {
     // Opens a client without waiting for the daemon. Throws NotDone if an option is invalid.
     explicit Client(const std::string& group, const ClientOptions& options = {})
         : Client(nullptr, group, options) {}
-    // Opens a client of the group of `replica`, which must outlive the client. If the replica holds
-    // a delegated lease, it answers queries without the daemon.
+    // Opens a client of the group of `replica`, which must outlive the client. The replica answers
+    // local queries without the daemon.
     explicit Client(Replica<T>& replica, const ClientOptions& options = {})
         : Client(replica.handle(), "", options) {}
     Client(Client&&) noexcept = default;
@@ -482,9 +482,6 @@ struct ReplicaOptions {
     std::string directory{};
     // The path of the local daemon's socket, if it is not the default one.
     std::string address{};
-    // Lets the master's replica answer the queries of clients in its own process without the
-    // daemon. In return, a failover takes longer. See assent_read_index(3).
-    bool delegate_lease = false;
     // The minimum size of the commands between two checkpoints. 0 means 64 MiB.
     uint64_t checkpoint_bytes = 0;
     // The time after which the master reports a silent replica as left.

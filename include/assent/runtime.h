@@ -25,8 +25,6 @@ extern "C" {
  * assent_digest() after later entries have been delivered, with the value for the requested index.
  */
 #define ASSENT_LATE_DIGESTS 2
-/** The application may answer linearizable reads itself. See assent_read_index(). */
-#define ASSENT_DELEGATE_LEASE 8
 /** The application calls assent_query_begin() around every query. */
 #define ASSENT_TRACK_QUERIES 64
 /**
@@ -186,32 +184,6 @@ cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query);
-
-/**
- * @brief Check whether the application may answer a linearizable read itself.
- *
- * If the handle has the flag `ASSENT_DELEGATE_LEASE` and this node holds the master's read lease,
- * stores in `*index` the index of the last confirmed write. A read that began before this call is
- * then linearizable if it sees a state that includes that write. The application reaches the index
- * without further writes, either through the `confirm` callback or because it is the index of the
- * state that the application attached with or loaded. Call the function again for each read.
- *
- * The function reads shared memory and the clock. It does not contact the daemon, does not wait for
- * assent_dispatch(), and may be called from any thread.
- *
- * Delegation slows down failover. The application can outlive its daemon, so if the master's
- * assentd crashes, the other nodes wait for up to `lease_ms` (300 ms by default) before they elect
- * a new master. Without the flag, they elect one immediately. A planned handover is not delayed.
- *
- * There is no lease if `lease_ms` is 0 in assent.conf(5), or while the application's store is
- * being replaced.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_TRY_AGAIN The application does not hold the lease. Use assent_read() instead.
- * @retval CS_ERR_INVALID_PARAM `index` is NULL.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index);
 
 /* ---- Mastership and leases ---- */
 

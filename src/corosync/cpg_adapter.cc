@@ -45,13 +45,9 @@ void confchg_callback(cpg_handle_t handle, const cpg_name*, const cpg_address* m
                       const cpg_address* joined, size_t joined_count) {
     Cpg* cpg = adapter_of(handle);
     if (!cpg) return;
-    std::vector<NodeId> nodes, exited_process_nodes;
+    std::vector<NodeId> nodes;
     for (size_t i = 0; i < member_count; ++i) nodes.emplace_back(members[i].nodeid);
-    for (size_t i = 0; i < left_count; ++i) {
-        if (left[i].reason == CPG_REASON_PROCDOWN)
-            exited_process_nodes.emplace_back(left[i].nodeid);
-    }
-    cpg->on_confchg(std::move(nodes), exited_process_nodes,
+    cpg->on_confchg(std::move(nodes),
                     has_node_change(left, left_count) || has_node_change(joined, joined_count));
 }
 
@@ -185,11 +181,7 @@ void Cpg::report_view(const std::optional<CpgView>& view) {
     if (view) callbacks_.on_view(*view);
 }
 
-void Cpg::on_confchg(std::vector<NodeId> nodes, const std::vector<NodeId>& left,
-                     bool ring_follows) {
-    for (NodeId node : left) {
-        if (connection_.fd >= 0 && callbacks_.on_process_left) callbacks_.on_process_left(node);
-    }
+void Cpg::on_confchg(std::vector<NodeId> nodes, bool ring_follows) {
     if (connection_.fd >= 0) report_view(views_.on_members(std::move(nodes), ring_follows));
 }
 

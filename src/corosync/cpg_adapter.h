@@ -20,9 +20,6 @@ namespace assent {
 struct CpgCallbacks {
     // Called when the members or the ring change. The view always includes the local node.
     std::function<void(const CpgView&)> on_view;
-    // Called when a member process has exited but its node is still in the ring. It precedes the
-    // resulting on_view call, if there is one.
-    std::function<void(NodeId)> on_process_left;
     // Delivers a message from node `from`, which may be the local node. `message` is valid only
     // during the call.
     std::function<void(NodeId from, std::string_view message)> on_message;
@@ -74,7 +71,7 @@ class Cpg {
     uint64_t retries() const { return retry_count_; }
 
     // These methods are public only because libcpg's C callbacks call them.
-    void on_confchg(std::vector<NodeId> nodes, const std::vector<NodeId>& left, bool ring_follows);
+    void on_confchg(std::vector<NodeId> nodes, bool ring_follows);
     void on_ring(RingId ring, std::vector<NodeId> nodes);
     void on_deliver(NodeId from, uint32_t pid, std::string_view message);
 

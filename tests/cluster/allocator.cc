@@ -2,7 +2,7 @@
 // assentcluster/allocator_program.py is the same program in Python.
 //
 //   assent-test-allocator HISTORY serve DIRECTORY VERSION
-//       Runs a replica, and a client that reads in the replica's process under a delegated lease.
+//       Runs a replica, and a client that reads in the replica's process.
 //   assent-test-allocator HISTORY call WINDOW SEED
 //       Makes random calls, WINDOW at a time, until SIGTERM.
 //
@@ -85,10 +85,8 @@ template <typename Get> bool finish_record(Json record, const Get& get_result) {
 }
 
 template <typename T> void serve(const std::string& directory) {
-    assent::Replica<T> replica({.group = kGroup,
-                                .directory = directory,
-                                .delegate_lease = true,
-                                .checkpoint_bytes = 200'000});
+    assent::Replica<T> replica(
+        {.group = kGroup, .directory = directory, .checkpoint_bytes = 200'000});
     assent::Client<T> client(replica, {.timeout = 500ms});
     const std::jthread reader([&client](const std::stop_token& token) {
         // The group refuses a client of version 2 until a replica has announced that version.

@@ -8,7 +8,7 @@
 // resends the write with the same client ID and sequence number, or queries its outcome. The
 // program exits on SIGTERM.
 //
-// Sweep mode (--sweep FILE) reads every key in FILE once, at the read level `master`.
+// Sweep mode (--sweep FILE) reads every key in FILE once, with linearizable reads.
 #include <getopt.h>
 #include <poll.h>
 #include <signal.h>
@@ -226,7 +226,7 @@ class Client {
         Json operation = begin_operation("get", key);
         pb::Request request;
         request.mutable_read()->set_query(kv::encode_get(key));
-        request.mutable_read()->set_level(pb::LEVEL_MASTER);
+        request.mutable_read()->set_level(pb::LEVEL_LINEARIZABLE);
         const auto reply = caller_.call(std::move(request));
         if (!reply || reply->code() != pb::DONE) {
             if (reply) check_reply_code(*reply);

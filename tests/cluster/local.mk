@@ -68,13 +68,6 @@ tests_cluster_assent_test_bench_application_CFLAGS = -std=c11 -D_GNU_SOURCE -Wal
 	$(ASSENT_CFLAGS)
 tests_cluster_assent_test_bench_application_LDADD = src/client/libassent/libassent.la
 
-# An attached application that reads under the delegated lease.
-noinst_PROGRAMS += tests/cluster/assent-test-lease-application
-tests_cluster_assent_test_lease_application_SOURCES = tests/cluster/lease_application.c
-tests_cluster_assent_test_lease_application_CFLAGS = \
-	$(tests_cluster_assent_test_bench_application_CFLAGS)
-tests_cluster_assent_test_lease_application_LDADD = src/client/libassent/libassent.la
-
 # A subscriber that uses the C++ interface.
 noinst_PROGRAMS += tests/cluster/assent-test-cpp-member
 tests_cluster_assent_test_cpp_member_SOURCES = tests/cluster/cpp_member.cc

@@ -323,7 +323,8 @@ class Verifier {
         request->set_group(options_.group);
         request->set_deadline_ms(kDeadlineMs);
         request->mutable_read()->set_query(query.SerializeAsString());
-        request->mutable_read()->set_level(options_.local ? pb::LEVEL_LOCAL : pb::LEVEL_MASTER);
+        request->mutable_read()->set_level(options_.local ? pb::LEVEL_LOCAL
+                                                          : pb::LEVEL_LINEARIZABLE);
         session_.send(frame);
     }
 
@@ -398,7 +399,7 @@ Options parse_options(int argc, char** argv) {
                 "usage: assent-test-writer --history FILE [--clients N] [--first N] [--rate N] "
                 "[--count N] "
                 "[--patient]\n"
-                "       assent-test-writer --verify FILE [--level master|local]\n");
+                "       assent-test-writer --verify FILE [--level linearizable|local]\n");
         exit(64);
     }
     return options;

@@ -23,7 +23,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         settings = parse_assent_conf(text, "assent.conf");
         const DaemonConfig config = parse_config(settings);
         ASSENT_ASSERT(!config.groups.empty() && config.port != 0 &&
-                      config.master_timeout_ms > config.lease_ms);
+                      config.master_timeout_ms > config.heartbeat_ms);
     } catch (const Failure& failure) {
         ASSENT_ASSERT(failure.exit_code() == 78 && std::string(failure.what()).size() <= 8192);
         return 0;

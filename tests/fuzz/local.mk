@@ -57,7 +57,7 @@ tests_fuzz_libassent_internal_a_SOURCES = src/client/libassent/application_role.
 	src/client/libassent/reactor.cc src/client/libassent/client_requests.cc \
 	src/client/libassent/happy_eyeballs.cc \
 	src/client/libassent/daemon_session.cc src/client/libassent/application_snapshots.cc \
-	src/client/libassent/subscriptions.cc src/client/libassent/lease_reader.cc
+	src/client/libassent/subscriptions.cc
 
 tests_fuzz_fuzz_arbiter_SOURCES = tests/fuzz/fuzz_arbiter.cc
 tests_fuzz_fuzz_arbiter_LDFLAGS = $(fuzz_ldflags)

@@ -95,8 +95,9 @@ std::vector<Message> messages() {
             StepDown{Epoch(3)},
             Transfer{Epoch(3), NodeId(2)},
             Ack{Epoch(3), Index(9), Index(8), {{Index(9), "no room"}}},
-            Heartbeat{Epoch(3), 7, 300'000, last, {Index(8), Index(9)}, Index(9), Index(8)},
-            HeartbeatResponse{Epoch(3), 7, true},
+            Heartbeat{Epoch(3), 7, last, {Index(8), Index(9)}, Index(9), Index(8)},
+            ReadRound{Epoch(3), 8},
+            HeartbeatResponse{Epoch(3), 7},
             Fetch{Epoch(3), {{Epoch(3), Index(5)}, {Epoch(1), Index(1)}}, last, last, 6},
             Entries{Epoch(3), 6, last, {entry(10, EntryKind::epoch)}, last, {}},
             Entries{Epoch(3), 6, last, {}, last, {}, compaction_point()}};
@@ -348,7 +349,7 @@ constexpr const char* kConf =
 
 void config_seeds(Seeds& seeds) {
     seeds["fuzz_config"] = {
-        kConf, "assent {\n lease_ms: 0\n heartbeat_ms: 50\n master_timeout_ms: 1000\n}\n",
+        kConf, "assent {\n heartbeat_ms: 50\n master_timeout_ms: 1000\n}\n",
         "assent {\n client_port: 5407\n leese_ms: 1\n}\n",
         "assent {\n groups: kv,etcd\n arbiters: a\n etcd {\n read: a,@b, key:c\n }\n}\n",
         "assent-etcd {\n listen: [::1]:1\n trusted_networks: 10.0.0.0/8\n fence {\n 1 {\n"
@@ -357,7 +358,7 @@ void config_seeds(Seeds& seeds) {
                                   "node.0.name", "a", "node.1.nodeid", "2", "node.1.quorum_votes",
                                   "3", "node.1.ring1_addr", "::1", "local_node_pos", "1"}),
                           pieces({"groups", "kv orders", "orders.priority", "5", "orders.user",
-                                  "shop", "lease_ms", "300"}),
+                                  "shop", "heartbeat_ms", "100"}),
                           pieces({"ledger_quota_bytes", "16M", "old.priority", "3", "portt", "1"})};
 }
 

@@ -52,12 +52,11 @@ inline auto fields(const Ack& m) {
     return std::tie(m.epoch, m.durable, m.accepted, m.rejected, m.digest);
 }
 inline auto fields(const Heartbeat& m) {
-    return std::tie(m.epoch, m.id, m.lease_us, m.last, m.announced, m.durable, m.accepted,
-                    m.epoch_entry, m.lease_delegated);
+    return std::tie(m.epoch, m.id, m.last, m.announced, m.durable, m.accepted, m.epoch_entry);
 }
+inline auto fields(const ReadRound& m) { return std::tie(m.epoch, m.id); }
 inline auto fields(const HeartbeatResponse& m) {
-    return std::tie(m.epoch, m.id, m.lease_granted, m.cpu_wait_us, m.declines_proposals,
-                    m.lease_delegated);
+    return std::tie(m.epoch, m.id, m.cpu_wait_us, m.declines_proposals);
 }
 inline auto fields(const Fetch& m) {
     return std::tie(m.epoch, m.runs, m.matched, m.last, m.id, m.window_bytes);

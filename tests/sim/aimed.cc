@@ -21,7 +21,6 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"damaged-ballot", &Nemesis::aim_damaged_ballot},
     {"confirmed-alone", &Nemesis::aim_confirmed_by_master_alone},
     {"second-thoughts", &Nemesis::aim_reject_after_accept},
-    {"longer-lease", &Nemesis::aim_longer_read_lease},
     {"paused-master", &Nemesis::aim_paused_master},
     {"killed-master", &Nemesis::aim_killed_master},
     {"bad-disks", &Nemesis::aim_bad_disk},
@@ -332,34 +331,19 @@ void Nemesis::aim_reject_after_accept(NodeId n, Random& random) {
     });
 }
 
-// The next master may use a longer read lease. It is isolated while the lease is valid, and its
-// voters restart.
-void Nemesis::aim_longer_read_lease(NodeId, Random& random) {
-    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
-    next_aimed_fault_us_ = world_.schedule().now() + 2'000'000;
-    move_master(NodeId());
-    schedule(random.between(100'000, 500'000), [this] {
-        if (!world_.master()) return;
-        const NodeId master = world_.master()->id();
-        // Without the pause, the master would step down before its lease expires.
-        world_.node(master).pause(1'500'000);
-        isolate(master, 1'500'000);
-        for (uint32_t m = 1; m <= world_.size(); ++m) {
-            if (NodeId(m) == master) continue;
-            world_.node(NodeId(m)).stop();
-            schedule(100, [this, m] { world_.boot(NodeId(m)); });
-        }
-    });
-}
-
-// The master is paused during an election and the following writes, and resumes isolated and with
-// reads pending.
+// The master is paused during an election and the following writes, sometimes together with its
+// clocks. It resumes with reads pending, and is isolated.
 void Nemesis::aim_paused_master(NodeId, Random& random) {
     if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
     const int64_t pause_us = random.between(1'000'000, 2'500'000);
     next_aimed_fault_us_ = world_.schedule().now() + pause_us + 500'000;
-    world_.master()->pause(pause_us);
-    isolate(world_.master()->id(), pause_us + 100'000);
+    Node& master = *world_.master();
+    if (random.one_in(2)) {
+        master.freeze(pause_us);
+    } else {
+        master.pause(pause_us);
+    }
+    isolate(master.id(), pause_us + 100'000);
 }
 
 // The master's daemon is killed while its application keeps running. Sometimes only the session

@@ -101,7 +101,6 @@ void BackupRestores::inject_fault() {
         case 2: return node.restart_application();
         case 3: return repair_faults();
         case 4:
-            // A paused master does not notice the partition, so it keeps its read lease.
             if (node.is_running()) node.pause(random.between(0, 6'000'000));
             return world_.split(world_.isolating_partition(id));
         case 5:
@@ -155,9 +154,6 @@ void BackupRestores::check_earlier_clusters() {
         } else if (replica.confirmed() > last_index) {
             world_.fail_divergence(
                 fmt::format("R22: node {} has confirmed an entry of a replaced cluster", id));
-        } else if (replica.is_master() && !replica.read_lease_grantors(node.clock()).empty()) {
-            world_.fail_divergence(
-                fmt::format("R22: node {} holds a read lease of a replaced cluster", id));
         }
     }
 }

@@ -1,7 +1,6 @@
 // Lets two operators restore a backup again and again, without --force, while nodes, arbiters and
 // links fail (rule R22). The operators abandon some attempts. The checks are:
-// - Once a restore has created a cluster, no earlier cluster holds a read lease or confirms a new
-//   entry.
+// - Once a restore has created a cluster, no earlier cluster confirms a new entry.
 // - No two processes rely on a claim at once (I10).
 // - Unless the operators accept that risk, every acknowledged write of a replaced cluster is in a
 //   copy that one of them has saved.

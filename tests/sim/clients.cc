@@ -19,7 +19,8 @@ constexpr uint64_t kMaxCheckerSteps = 20'000'000;
 // The think time grows by its initial value after each this many operations.
 constexpr size_t kSlowdownOperations = 200;
 
-constexpr pb::ReadLevel kLevels[] = {pb::LEVEL_MASTER, pb::LEVEL_LOCAL, pb::LEVEL_APPLIED_AFTER};
+constexpr pb::ReadLevel kLevels[] = {pb::LEVEL_LINEARIZABLE, pb::LEVEL_LOCAL,
+                                     pb::LEVEL_APPLIED_AFTER};
 constexpr int kWrite = -1;
 
 constexpr const char* kOperations[] = {"put", "get", "del", "cas"};
@@ -345,8 +346,6 @@ void Clients::handle_read_reply(size_t client_index, uint64_t number, const pb::
     const auto answer = kv::decode_get(reply.result());
     if (!answer) return fail("cannot decode the result of a read: " + answer.error());
     const Index seen(reply.index());
-    if (op.level == pb::LEVEL_MASTER && op.started <= world_.stale_until_us())
-        return finish(client_index, number, lincheck::Outcome::unknown);
     if (op.level != pb::LEVEL_LOCAL && seen < op.floor) {
         return fail(
             fmt::format("stale read: it saw index {}, but index {} was known when it started",
@@ -357,7 +356,7 @@ void Clients::handle_read_reply(size_t client_index, uint64_t number, const pb::
     op.record.found = answer->value.has_value();
     op.record.result = answer->value;
     client.seen[op.record.key] = op.record.result;
-    if (op.level == pb::LEVEL_MASTER) floor_ = std::max(floor_, seen);
+    if (op.level == pb::LEVEL_LINEARIZABLE) floor_ = std::max(floor_, seen);
     finish(client_index, number, lincheck::Outcome::confirmed);
 }
 
@@ -455,7 +454,7 @@ void Clients::finish(size_t client_index, uint64_t op, lincheck::Outcome outcome
     observed.outcome = outcome;
     observed.returned_us = world_.schedule().now();
     // Reads at other levels may be stale, so they are not part of the history.
-    if (finished.level == pb::LEVEL_MASTER) history_.push_back(std::move(observed));
+    if (finished.level == pb::LEVEL_LINEARIZABLE) history_.push_back(std::move(observed));
     client.ops.erase(op);
     --pending_count_;
     client.first_unanswered = client.next_sequence;
@@ -551,7 +550,7 @@ void Clients::check_history() {
     check_results();
     for (const Client& client : clients_) {
         for (const auto& [number, op] : client.ops) {
-            if (op.level == pb::LEVEL_MASTER) history_.push_back(op.record);
+            if (op.level == pb::LEVEL_LINEARIZABLE) history_.push_back(op.record);
         }
     }
     lincheck::Limits limits;

@@ -82,7 +82,7 @@ class Clients {
   private:
     struct Op {
         bool read = false;
-        pb::ReadLevel level = pb::LEVEL_MASTER;
+        pb::ReadLevel level = pb::LEVEL_LINEARIZABLE;
         uint64_t sequence = 0;
         // The operation as it is recorded in the history.
         lincheck::Operation record;

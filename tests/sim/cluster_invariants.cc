@@ -440,11 +440,6 @@ void ClusterInvariants::check_message(NodeId node, const ReplicaView& after,
                 "node {} requested votes in epoch {} before its own vote is durable", node,
                 request->epoch);
     }
-    if (const auto* answer = std::get_if<HeartbeatResponse>(&out.message);
-        answer && answer->lease_granted) {
-        require(durable.longest_lease_us > 0, "I9", "node {} grants a lease that is not durable",
-                node);
-    }
     if (const auto* transfer = std::get_if<Transfer>(&out.message)) {
         Index last = node_records_[node].requested.last();
         const Ledger& target = node_records_[transfer->target].durable;

@@ -405,10 +405,6 @@ void Cpg::begin_ring(NodeId n, const Ring& ring, const Item& item) {
 void Cpg::notify_members(NodeId n, const std::vector<Process>& members, bool ring_follows) {
     std::vector<NodeId> list;
     for (const Process& p : members) list.push_back(p.node);
-    for (const Process& p : at(n).reported_members) {
-        if (!ring_follows && std::find(members.begin(), members.end(), p) == members.end())
-            deliver_(n, event::ProcessLeft{p.node});
-    }
     at(n).reported_members = members;
     notify_view(n, at(n).views.on_members(std::move(list), ring_follows));
 }

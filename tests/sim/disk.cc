@@ -49,13 +49,12 @@ size_t entries_in(const std::vector<Persist>& batch) {
 
 std::string describe_content(const DiskContent& c) {
     return fmt::format(
-        "{} entries, the last {}, accepted {}, ballot {} for node {}, longest lease {}{}, "
+        "{} entries, the last {}, accepted {}, ballot {} for node {}{}, "
         "forgotten incarnation {}",
         c.entries.size(),
         c.entries.empty() ? "none" : assent::to_string(c.entries.back()->position()),
         c.accepted_index.value, c.state.ballot.value, c.state.voted_for.value,
-        c.state.longest_lease_us, c.state.rolled_back ? ", rolled back" : "",
-        c.state.forgotten_start_count);
+        c.state.rolled_back ? ", rolled back" : "", c.state.forgotten_start_count);
 }
 
 }  // namespace

@@ -23,7 +23,6 @@ planted_texts = \
 	tests/sim/planted/R14.txt \
 	tests/sim/planted/R15.txt \
 	tests/sim/planted/R16.txt \
-	tests/sim/planted/R17.txt \
 	tests/sim/planted/R18.txt \
 	tests/sim/planted/R19.txt \
 	tests/sim/planted/R20.txt \
@@ -97,7 +96,6 @@ sim_world = \
 	tests/sim/durability_oracle.cc tests/sim/durability_oracle.h \
 	tests/sim/memory_store.cc tests/sim/memory_store.h \
 	tests/sim/node.cc tests/sim/node.h tests/sim/node_checks.cc tests/sim/node_clocks.cc \
-	tests/sim/node_lease.cc \
 	tests/sim/rollback_tracker.cc tests/sim/rollback_tracker.h \
 	tests/sim/attached_app.cc tests/sim/attached_app.h \
 	tests/sim/random.h tests/sim/recovery_paths.h tests/sim/schedule.h \

@@ -396,7 +396,7 @@ void Nemesis::crash_master_and_peers(NodeId master, Random& random) {
     }
 }
 
-// Faults that target the current master, to test read leases and read rounds.
+// Faults that target the current master, to test read rounds.
 
 bool Nemesis::inject_master_fault(const Fault& fault, Random& random) {
     if (fault.kind != FaultKind::isolated_master && fault.kind != FaultKind::rapid_handovers)
@@ -431,7 +431,7 @@ void Nemesis::isolate_master(Node& master, Random& random) {
                      cut == 0   ? ""
                      : cut == 1 ? ", isolated on CPG"
                                 : ", isolated"));
-    // Restart a voter, which must not forget the read lease that it granted.
+    // Restart a voter, which may have responded to a round.
     const NodeId voter(uint32_t(1 + random.below(world_.size())));
     if (voter == n || random.one_in(2)) return;
     const int64_t restart_at_us = random.between(1'000, 200'000);

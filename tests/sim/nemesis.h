@@ -65,7 +65,6 @@ class Nemesis {
     void aim_damaged_ballot(NodeId n, Random&);
     void aim_confirmed_by_master_alone(NodeId n, Random& random);
     void aim_reject_after_accept(NodeId n, Random& random);
-    void aim_longer_read_lease(NodeId, Random& random);
     void aim_paused_master(NodeId, Random& random);
     void aim_killed_master(NodeId, Random& random);
     void aim_bad_disk(NodeId n, Random& random);

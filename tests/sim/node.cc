@@ -24,8 +24,6 @@ constexpr Span kToApplication{10, 200};
 uint32_t source_of(const Event& event) {
     if (const auto* received = std::get_if<event::MessageReceived>(&event))
         return received->via_cpg ? kFromCpg : received->header.from.value;
-    if (const auto* closed = std::get_if<event::ConnectionClosed>(&event))
-        return closed->node.value;
     if (std::holds_alternative<event::ArbiterConnection>(event) ||
         std::holds_alternative<event::ArbiterResponse>(event) ||
         std::holds_alternative<event::PacketLoss>(event))
@@ -81,8 +79,6 @@ Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
         return false;
     };
     hooks.send = [this](pb::FromApplication&& message) {
-        if (message.has_pong() && world_.setup().delegates_lease)
-            message.mutable_pong()->set_clock_us(application_clock_us(clock()));
         enqueue(kFromApplication,
                 [this, session = session_, bytes = message.SerializeAsString()](Group& group) {
                     pb::FromApplication parsed;
@@ -135,9 +131,7 @@ void Node::start() {
     options_.random_seed = world_.random().next();
     options_.awaits_restore = retirement_.is_pending();
     // The administrator may have changed the settings since the last start.
-    const std::vector<int64_t>& leases = world_.setup().leases_us;
     if (world_.setup().settings_differ) randomize_settings();
-    if (!leases.empty()) options_.read_lease_us = leases[world_.random().below(leases.size())];
     const Disk::OpenResult found = disk_.open(LedgerId(world_.random().next() | 1));
     world_.require(found.violation);
     if (!found.open) {
@@ -303,8 +297,6 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
         world_.rollbacks().on_start(id_, options_.incarnation, state.ballot);
         accepts_.record_restart(accepted_index);
     }
-    // The machine's clock does not show that its read lease has expired.
-    world_.allow_stale_reads(options_.read_lease_us);
     std::unique_ptr<Replica> replica = recover_replica(snapshot.found, snapshot.applied);
     std::vector<std::string> arbiters;
     for (const auto& [now, event, wall_ms] : snapshot.events) {
@@ -320,7 +312,7 @@ void Node::resume_from_snapshot(const MachineSnapshot& snapshot) {
         }
         if (const auto* change = std::get_if<event::DiskSpaceChanged>(&event))
             disk_.set_reported_space(change->space);
-        const Update update = replica->step(now, std::move(replayed), wall_ms);
+        const Update update = replica->step(now.raw_us, std::move(replayed), wall_ms);
         if (update.arbiters) arbiters = *update.arbiters;
     }
     memory_ = std::make_shared<MachineSnapshot>(snapshot);
@@ -364,7 +356,6 @@ void Node::power_loss() {
     terminate_daemon();
     disk_.power_loss();
     if (process_) process_->crash();
-    lease_pages_.clear();
 }
 
 PathCounts Node::count_paths() const {
@@ -478,10 +469,6 @@ void Node::attach(Group& group) {
     pb::Attach attach;
     attach.ParseFromString(process_->attach().SerializeAsString());
     if (world_.setup().stamps) attach.set_version(uint32_t(session));
-    if (world_.setup().delegates_lease) {
-        attach.set_delegate_lease(true);
-        attach.set_clock_us(application_clock_us(now()));
-    }
     attach.set_progress_page(true);
     attach.set_checkpoints(world_.setup().has_incidents);
     pb::AttachReply reply;
@@ -503,7 +490,6 @@ void Node::attach(Group& group) {
 }
 
 void Node::send(uint64_t session, pb::ToApplication&& message) {
-    world_.check_delegated_leases();
     if (session != session_) return;
     // The writes of a run arrive separately, so that a fault can occur between any two of them.
     for (const pb::ToApplication& part : test::split_run(message)) {
@@ -573,7 +559,6 @@ void Node::watch(uint32_t pid) {
 // Clients.
 
 void Node::reply(uint64_t session, const pb::Reply& reply) {
-    world_.check_delegated_leases();
     world_.clients().reply(session, reply.SerializeAsString());
 }
 
@@ -609,7 +594,6 @@ void Node::close(uint64_t session, pb::Code, const std::string&) {
 // Peers. A message is decoded once, and all receivers share the result.
 
 void Node::send(const std::vector<NodeId>& to, std::string message) {
-    world_.check_delegated_leases();
     const PacketPtr packet = world_.packet(id_, message);
     for (NodeId n : to) {
         if (world_.peer_network().connected(id_, n)) world_.peer_network().send(id_, n, packet);
@@ -630,7 +614,6 @@ bool Node::can_receive_from(NodeId node) const {
 }
 
 void Node::send(std::string message) {
-    world_.check_delegated_leases();
     const PacketPtr packet = world_.packet(id_, message);
     if (!abandoned_ && !world_.has_forked()) {
         check_cpg_backlog(packet->message);
@@ -695,7 +678,6 @@ void Node::enqueue(Event event) {
         const auto* connections = std::get_if<event::Connections>(&event);
         if (!connections) return group.on_event(Event(event));
         group.on_connections(connections->peers);
-        world_.peer_network().on_connections_handled(id_);
     });
 }
 
@@ -751,7 +733,6 @@ void Node::process_batch() {
             if (world_.is_over()) return;
         }
         group_->end_batch();
-        world_.check_delegated_leases();
         stale_clock_.reset();
         if (next_retirement_) finish_retirement();
     } catch (const Failure& failure) {
@@ -817,14 +798,12 @@ void Node::before_step(const Replica& replica, const Event& event) {
     if (const auto* connections = std::get_if<event::Connections>(&event))
         connections_ = connections->peers;
     const auto* received = std::get_if<event::MessageReceived>(&event);
-    handling_heartbeat_response_ =
-        received && std::holds_alternative<HeartbeatResponse>(received->message);
     const Now read = now();
     if (read.raw_us < last_clock_.raw_us || read.suspended_us < last_clock_.suspended_us)
         world_.fail(FailureKind::safety, "the simulator's clock went backwards");
     last_clock_ = read;
     if (!received) return;
-    if (handling_heartbeat_response_) {
+    if (std::holds_alternative<HeartbeatResponse>(received->message)) {
         cpg_backlog_.erase(received->header.from);
         last_response_us_[received->header.from] = read.raw_us;
     }
@@ -878,7 +857,6 @@ bool Node::after_step(const Replica& replica, const Update& update) {
         world_.rollbacks().on_self_counted(id_, {after.master_epoch,
                                                  std::min(after.stored, after.durable),
                                                  after.accepted_index});
-    if (handling_heartbeat_response_ && replica.is_master()) world_.check_read_lease(*this);
     before_ = std::move(after);
     if (!cpg_backlog_.empty()) update_cpg_backlog_tracking();
     for (const Response& response : update.responses) world_.on_response(*this, response);

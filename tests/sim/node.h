@@ -41,6 +41,13 @@ struct ClockRates {
     int64_t raw_ppm = 0;
 };
 
+// A host's clocks in microseconds. `raw_us` is CLOCK_MONOTONIC_RAW, which stops during suspend.
+struct Now {
+    int64_t raw_us = 0;
+    int64_t suspended_us = 0;
+    int64_t including_suspend_us() const { return raw_us + suspended_us; }
+};
+
 class Node : private ports::Clients,
              private ports::Peers,
              private ports::Multicast,
@@ -98,8 +105,7 @@ class Node : private ports::Clients,
     void pause(int64_t for_us);
     // Pauses the daemon in the middle of a step, after it has read the clock but before it acts.
     void pause_within_step(int64_t for_us) { step_pause_us_ = for_us; }
-    // Pauses the machine and all its clocks, as a hypervisor does, so it cannot notice that leases
-    // expire.
+    // Pauses the machine and all its clocks, as a hypervisor does.
     void freeze(int64_t for_us);
     void resume() { pause(0); }
     bool is_paused() const;
@@ -120,8 +126,6 @@ class Node : private ports::Clients,
     bool has_application() const { return !process_ || session_; }
     // Makes an attached application reject all writes, or stop doing so.
     void set_application_rejecting(bool on);
-    // Fails the run if the application holds a delegated lease that permits a stale read.
-    void check_lease_pages();
 
     // Returns the boot ID, which changes with each power loss.
     BootIdentity boot() const override { return {uint64_t(id_.value) << 32 | boots_, 0}; }
@@ -168,8 +172,6 @@ class Node : private ports::Clients,
         uint32_t source;
         Call call;
     };
-    struct LeaseMemory;
-    class LeasePage;
     class ProgressPage;
 
     // ---- ports::Clients
@@ -181,7 +183,6 @@ class Node : private ports::Clients,
     size_t queued_bytes(uint64_t session) const override;
     ports::User user_of(uint64_t) const override { return {}; }
     void close(uint64_t session, pb::Code code, const std::string& reason) override;
-    std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
     std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
     bool is_member_lock_held(const std::string&, uint64_t number) const override;
     // ---- ports::Peers
@@ -215,7 +216,7 @@ class Node : private ports::Clients,
     ports::WriteGap recorded_gap() const override { return write_gap_; }
     ports::LedgerStats stats() const override;
     // ---- ports::Clock
-    Now now() const override { return stale_clock_ ? *stale_clock_ : clock(); }
+    Now now() const { return stale_clock_ ? *stale_clock_ : clock(); }
     int64_t raw_us() const override { return now().raw_us; }
     int64_t wall_ms() const override;
     int64_t wall_us() const override;
@@ -238,7 +239,6 @@ class Node : private ports::Clients,
     void open_group(const Disk::OpenResult& opened);
     void attach_later();
     void attach(Group& group);
-    int64_t application_clock_us(Now host_clock) const;
     int64_t up_us() const;
     int64_t suspended_us() const;
     void end_suspend();
@@ -307,9 +307,6 @@ class Node : private ports::Clients,
     std::unique_ptr<BuiltInApp> built_in_;
     // The attached application, which is used instead of a built-in one and outlives the daemon.
     std::unique_ptr<AttachedApp> process_;
-    // The lease pages on this host. Those of ended sessions are included, because their process may
-    // still be running and may not have noticed the end.
-    std::vector<std::shared_ptr<LeaseMemory>> lease_pages_;
     // The progress page of the attached application's last session.
     std::shared_ptr<WriteStep> progress_ = std::make_shared<WriteStep>();
     // The PID of the attached application.
@@ -335,8 +332,6 @@ class Node : private ports::Clients,
     ReplicaView before_;
     // The type of the event that is being handled.
     size_t event_kind_ = 0;
-    // The event that is being handled is a heartbeat response.
-    bool handling_heartbeat_response_ = false;
     std::deque<Input> inbox_;
     // The input that has been taken from the inbox and is being handled.
     std::deque<Input> batch_;

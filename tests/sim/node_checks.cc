@@ -115,14 +115,6 @@ void Node::check_step(const ReplicaView& after, const Update& update) {
         world_.require(accepts_.check_accepted_index(replica(), *update.persist->accepted_index,
                                                      !options_.auto_accept,
                                                      process_ ? app_.applied() : Index()));
-    for (const OutgoingMessage& out : update.messages) {
-        const auto* vote = std::get_if<Vote>(&out.message);
-        const auto* request = std::get_if<VoteRequest>(&out.message);
-        if (vote && vote->granted) world_.check_vote(*this, vote->epoch, out.header.to);
-        if (request) world_.check_vote(*this, request->epoch, id_);
-        const auto* response = std::get_if<HeartbeatResponse>(&out.message);
-        if (response && response->lease_granted) world_.record_lease_grant(id_, response->epoch);
-    }
     if (!update.decided_entries.empty())
         world_.require(world_.tables().check(id_, update.decided_entries.back().entry->index,
                                              replica().clients()));

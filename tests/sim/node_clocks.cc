@@ -22,14 +22,12 @@ void Node::freeze(int64_t for_us) {
     pause(for_us);
     frozen_since_ = world_.schedule().now();
     frozen_until_ = frozen_since_ + for_us;
-    world_.allow_stale_reads(for_us + options_.read_lease_us);
 }
 
 void Node::end_freeze() {
     if (!frozen_since_) return;
     frozen_us_ = frozen_us();
     frozen_since_ = 0;
-    world_.allow_stale_reads(options_.read_lease_us);
 }
 
 int64_t Node::frozen_us() const {

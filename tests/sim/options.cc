@@ -56,8 +56,6 @@ bool apply_flag(Command& command, const std::string& arg) {
         command.run.attached = true;
     else if (arg == "--stamps")
         command.run.stamps = true;
-    else if (arg == "--delegated")
-        command.run.attached = command.run.delegated = true;
     else if (arg == "--backups")
         command.run.backups = true;
     else if (arg == "--incidents")
@@ -134,7 +132,6 @@ Configuring the cluster (the seed chooses anything that you omit):
   --clients N         use N clients (1 to 100)
   --attached          use attached applications, which can reject writes
   --stamps            like --attached, with stamped writes and application versions
-  --delegated         like --attached, and the applications hold delegated read leases
   --backups           end each run with restores of a backup under further faults
   --incidents         like --stamps, followed by crashing requests, a skip and a new history
   --arbiters          use a small cluster with arbiters
@@ -172,7 +169,7 @@ std::string replay_command(const Command& command, const RunOptions& run) {
     if (run.nodes) line += fmt::format(" --nodes {}", run.nodes);
     if (run.backups) line += " --backups";
     if (run.stamps) line += run.incidents ? " --incidents" : " --stamps";
-    if (run.attached) line += run.delegated ? " --delegated" : " --attached";
+    if (run.attached) line += " --attached";
     if (run.arbiters) line += " --arbiters";
     if (run.claims) line += " --claims";
     if (run.subscribers) line += " --subscribers";

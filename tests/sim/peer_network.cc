@@ -39,10 +39,7 @@ void PeerNetwork::process_down(NodeId n) {
     up_[n.value] = false;
     ++incarnation_[n.value];
     for (auto& [pair, connection] : connections_) {
-        const bool was_up = connection.up;
         if (pair.first == n || pair.second == n) break_connection(pair.first, pair.second);
-        // The kernel closes the sockets of an exited process.
-        if (pair.first == n && (was_up || connection.to_close)) close(pair);
     }
 }
 
@@ -62,32 +59,9 @@ void PeerNetwork::break_connection(NodeId from, NodeId to) {
     Connection& connection = connections_.at({from, to});
     if (!connection.up) return;
     connection.up = false;
-    connection.to_close = true;
     ++connection.generation;
     notify_connections(from);
     check_later({from, to});
-}
-
-void PeerNetwork::on_connections_handled(NodeId n) {
-    for (auto& [pair, connection] : connections_) {
-        if (pair.first == n && connection.to_close && !connection.up) close(pair);
-    }
-}
-
-// Notifies the acceptor of the close if it is reachable, unless a new connection exists by then.
-void PeerNetwork::close(Pair pair) {
-    Connection& connection = connections_.at(pair);
-    connection.to_close = false;
-    const NodeId from = pair.first;
-    const NodeId to = pair.second;
-    schedule_.after(random_.pick(times_.deliver),
-                    [this, from, to, generation = connection.generation,
-                     incarnation = incarnation_[to.value]] {
-                        if (connections_.at({from, to}).generation != generation ||
-                            incarnation_[to.value] != incarnation || !up_[to.value])
-                            return;
-                        if (reaches(from, to)) deliver_(to, event::ConnectionClosed{from});
-                    });
 }
 
 void PeerNetwork::set_reachable(NodeId from, NodeId to, bool on) {
@@ -113,7 +87,6 @@ void PeerNetwork::check(Pair pair) {
         up_[from.value] && up_[to.value] && reaches(from, to) && reaches(to, from);
     if (should_be_connected == connection.up) return;
     connection.up = should_be_connected;
-    connection.to_close = !should_be_connected;
     ++connection.generation;
     connection.last_due = 0;
     notify_connections(from);

@@ -33,9 +33,6 @@ class PeerNetwork {
     void process_down(NodeId n);
     // Reports a power loss, which the peers notice only after a timeout.
     void power_lost(NodeId n);
-    // Reports that the process has handled the last event::Connections. Only then are its broken
-    // connections closed.
-    void on_connections_handled(NodeId n);
     void send(NodeId from, NodeId to, PacketPtr packet);
     // Sets whether data can travel from one node to the other.
     void set_reachable(NodeId from, NodeId to, bool on);
@@ -53,8 +50,6 @@ class PeerNetwork {
     struct Connection {
         bool up = false;
         bool checking = false;
-        // The initiator has given up the connection but has not closed it yet.
-        bool to_close = false;
         uint64_t generation = 0;
         int64_t last_due = 0;
     };
@@ -64,7 +59,6 @@ class PeerNetwork {
     void check(Pair pair);
     void arrive(NodeId from, NodeId to, PacketPtr packet, uint64_t generation);
     void notify_connections(NodeId n);
-    void close(Pair pair);
 
     Schedule& schedule_;
     Random& random_;

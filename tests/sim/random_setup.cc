@@ -11,9 +11,6 @@ template <typename T> T choose(Random& random, std::initializer_list<T> choices)
 
 // Chooses limits that are often small, so that rarely used branches are exercised.
 void choose_options(Options& options, TransportOptions& transport, Random& random) {
-    options.read_lease_us = choose<int64_t>(random, {300'000, 300'000, 100'000, 0});
-    // This number is unused, but drawing it keeps the recorded seeds valid.
-    random.one_in(8);
     transport.cpg_batch_bytes = choose<uint64_t>(random, {48 << 10, 1'000, 300});
     transport.max_cpg_messages_in_flight = options.max_proposals_in_flight =
         choose<uint32_t>(random, {4, 1, 16});
@@ -70,8 +67,6 @@ Setup random_setup(const RunOptions& options, Random& random) {
     if (random.one_in(4)) setup.cpg.quorum = {100, 6'000'000};
     if (random.one_in(8)) setup.process = {1, 20'000};
     if (random.one_in(8)) setup.atomic_bytes = 500;
-    if (random.one_in(6)) setup.leases_us = {100'000, 300'000, 900'000, 0};
-    if (options.aim == "longer-lease") setup.leases_us = {100'000, 900'000};
     if (random.one_in(8)) {
         setup.read = {250'000, 1'500'000};
         setup.transport.max_tcp_batch_bytes = setup.options.fetch_bytes = 1 << 20;
@@ -88,18 +83,10 @@ Setup random_setup(const RunOptions& options, Random& random) {
     }
     setup.settings_differ = random.one_in(4);
     setup.clocks_at_bounds = random.one_in(3);
-    // Use a large clock drift, and disable the read lease because it needs more accurate clocks.
+    // Claims must tolerate a large clock drift.
     if (options.claims && !random.one_in(4)) {
         setup.clock_ppm = 300'000;
         setup.clocks_at_bounds = !random.one_in(3);
-        setup.options.read_lease_us = 0;
-        setup.leases_us.clear();
-    }
-    // Only a long read lease can outlast the other steps of a restore.
-    if (options.backups && !options.claims && random.one_in(3)) {
-        setup.options.read_lease_us = 2'500'000;
-        setup.options.master_timeout_us = 3'000'000;
-        setup.settings_differ = false;
     }
     // A separate generator leaves the other choices of each seed unchanged. Incidents reboot the
     // nodes every few seconds, so they make progress only with a short wait. A salt varies a run
@@ -110,7 +97,6 @@ Setup random_setup(const RunOptions& options, Random& random) {
             ? 500'000
             : choose<int64_t>(waits, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
     setup.trace = options.trace;
-    setup.delegates_lease = options.delegated;
     setup.has_incidents = options.incidents && setup.stamps;
     setup.fingerprint = options.fingerprint;
     setup.small_writes = RareBranches::small_writes;

@@ -40,8 +40,6 @@ struct RunOptions {
     bool claims = false;
     // Add processes that join the group and subscribe.
     bool subscribers = false;
-    // The attached applications ask for the delegated read lease.
-    bool delegated = false;
     // Like `stamps`, and the run ends with the rare events of incidents.h.
     bool incidents = false;
     // The run ends with the restores of backup_restores.h.

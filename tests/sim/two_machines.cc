@@ -212,7 +212,7 @@ class TwoMachines {
     void expect_lone_master(World& world, NodeId node) {
         expect(kRepairUs, fmt::format("R26: node {} does not continue alone", node.value), [&] {
             const Node* master = world.master();
-            return master && master->id() == node && master->view().has_read_lease &&
+            return master && master->id() == node && master->replica().availability().can_write &&
                    master->replica().quorum_rule().in_sync.size() == 1;
         });
     }
@@ -287,7 +287,7 @@ class TwoMachines {
             winner = node;
             return std::ranges::all_of(groups_, [node](SimulatedGroup& group) {
                 const Node* master = group.world.master();
-                return master && master->id() == node && master->view().has_read_lease;
+                return master && master->id() == node && master->replica().availability().can_write;
             });
         };
         expect(kFailoverUs, "R21: no suitable node has become master of all groups", [&] {

@@ -64,11 +64,8 @@ void Watchers::watch(size_t watcher_index) {
 // Makes the watcher start from scratch if the ledger no longer has its position.
 void Watchers::handle_end(Watcher& watcher, const pb::Reply& reply) {
     if (reply.code() != pb::NO_SUCH_KEY) return;
-    // A master whose clocks were frozen reports an outdated end of the history, as in a stale read.
-    const bool may_be_stale = watcher.started_us <= world_.stale_until_us();
     // fail() ignores this once the world has lost confirmed writes.
-    if (reply.reason().starts_with("the history changed") && !world_.had_forced_recovery() &&
-        !may_be_stale)
+    if (reply.reason().starts_with("the history changed") && !world_.had_forced_recovery())
         world_.fail(FailureKind::safety,
                     "a watch ends although nothing was lost: " + reply.reason());
     watcher.has_position = false;

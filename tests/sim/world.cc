@@ -253,7 +253,6 @@ void World::start_forced_recovery(NodeId n) {
     log(fmt::format("node {} is the only surviving node", n.value));
     cluster_.on_forced_recovery(n);
     recovered_node_ = n;
-    granted_.clear();
     set_nodelist({{n, 1}});
     possible_nodelists_ = {nodelist_};
 }
@@ -394,39 +393,6 @@ void World::compare(NodeId n, Index index, bool is_state, uint64_t digest) {
     fail(FailureKind::safety,
          fmt::format("I7: the application of node {} has a different {}{} than was seen before",
                      n.value, is_state ? "state after " : "result at ", index.value));
-}
-
-void World::check_vote(Node& voter, Epoch epoch, NodeId candidate) {
-    if (schedule_.now() <= stale_until_us_) return;
-    for (const auto& other : nodes_) {
-        if (!other->is_running() || other->id() == candidate || !other->replica().is_master())
-            continue;
-        const ReplicaView master = other->view();
-        if (master.master_epoch >= epoch) continue;
-        for (const Voter& v : other->replica().read_lease_grantors(other->clock())) {
-            if (v.node != voter.id() || v.ledger != voter.view().state.ledger) continue;
-            fail(FailureKind::safety,
-                 fmt::format("R8: node {} votes in epoch {} while its grant supports the read "
-                             "lease of node {}, master of epoch {}",
-                             v.node.value, epoch.value, other->id().value,
-                             master.master_epoch.value));
-        }
-    }
-}
-
-void World::check_read_lease(Node& master) {
-    const Epoch epoch = master.view().master_epoch;
-    for (const Voter& v : master.replica().read_lease_grantors(master.clock())) {
-        if (v.node == master.id() || granted_[v.node] >= epoch) continue;
-        fail(FailureKind::safety,
-             fmt::format("R8: node {} counts a grant of node {}, which granted nothing in epoch {}",
-                         master.id().value, v.node.value, epoch.value));
-    }
-}
-
-void World::check_delegated_leases() {
-    if (!setup_.delegates_lease || has_forked_ || schedule_.now() <= stale_until_us_) return;
-    for (const auto& node : nodes_) node->check_lease_pages();
 }
 
 Node* World::master() {

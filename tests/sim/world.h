@@ -34,8 +34,6 @@ struct Setup {
     RingBudget::Limits budget;
     // Each node chooses its replication mode at each start.
     bool mixes_replication = false;
-    // If not empty, each start of a daemon picks its read lease from these values.
-    std::vector<int64_t> leases_us;
     // The maximum drift of a raw clock from true time, in parts per million.
     int64_t clock_ppm = 22'500;
     bool clocks_at_bounds = false;
@@ -48,8 +46,6 @@ struct Setup {
     AppBehaviour behaviour;
     // Clients ask for stamps, and each start of an attached application raises its version.
     bool stamps = false;
-    // Attached applications ask for the delegated read lease.
-    bool delegates_lease = false;
     // The run ends with the rare events of incidents.h.
     bool has_incidents = false;
     Span process{1, 100};
@@ -197,22 +193,6 @@ class World {
     // Checks that an application's state after an index, or its result at that index, matches the
     // others.
     void compare(NodeId n, Index index, bool is_state, uint64_t digest);
-    // Permits stale reads for `for_us` from now. A master whose clocks were frozen cannot detect
-    // that its read lease has expired.
-    void allow_stale_reads(int64_t for_us) {
-        stale_until_us_ = std::max(stale_until_us_, schedule_.now() + for_us * 21 / 20);
-    }
-    int64_t stale_until_us() const { return stale_until_us_; }
-    // Checks that a node does not vote for another candidate while a master relies on its lease
-    // grant (R8).
-    void check_vote(Node& voter, Epoch epoch, NodeId candidate);
-    // Records a lease grant, so that check_read_lease() can detect a grant from another epoch.
-    void record_lease_grant(NodeId voter, Epoch epoch) {
-        granted_[voter] = std::max(granted_[voter], epoch);
-    }
-    void check_read_lease(Node& master);
-    // Checks that a read under any application's delegated lease would be linearizable (R17).
-    void check_delegated_leases();
     // Returns the master with the highest epoch, or null.
     Node* master();
     void on_step(NodeId n, size_t event_kind, const Update& update);
@@ -288,11 +268,9 @@ class World {
     NodeId recovered_node_;
     // The nodelists that a master may still act on: all since the voters last matched the nodelist.
     std::vector<std::vector<ListedNode>> possible_nodelists_;
-    std::map<NodeId, Epoch> granted_;
     uint64_t fingerprint_ = 0;
     uint64_t digest_ = 0xcbf29ce484222325ULL;
     uint64_t steps_ = 0;
-    int64_t stale_until_us_ = -1;
     FailureKind failure_ = FailureKind::none;
     std::string description_;
     // The digests that compare() has seen.

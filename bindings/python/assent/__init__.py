@@ -87,7 +87,6 @@ _DEFAULT_TIMEOUT_MS = 5_000
 _FAIL_FAST = 1
 _LATE_DIGESTS = 2
 _STAMP_WRITES = 4
-_DELEGATE_LEASE = 8
 _USE_DISK_RESERVE = 16
 _EXISTING_DATA = 512
 _DISPATCH_ALL = 2
@@ -141,11 +140,12 @@ class Outcome(enum.IntEnum):
 class ReadLevel(enum.IntEnum):
     """The consistency level of a read. See assent_read(3)."""
 
-    MASTER = 0
+    LINEARIZABLE = 0
     LOCAL = 1
     APPLIED_AFTER = 2
     BARRIER = 3
     NEAREST = 4
+    MASTER_LOCAL = 5
 
 
 class Attachment(enum.IntEnum):
@@ -644,7 +644,6 @@ def _load() -> ctypes.CDLL:
         "status": [h, c_uint32, _ReplyFn, c_void_p],
         "prefer_master": [h, c_uint32],
         "longest_lease_set": [h, c_uint64],
-        "read_index": [h, POINTER(c_uint64)],
         "lease_clock_get": [h, POINTER(c_uint64)],
         "step_begin": [h, c_uint64, c_uint32, c_char_p],
         "write": [h, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
@@ -1096,7 +1095,7 @@ class Client(_Handle):
     async def read(
         self,
         query: bytes = b"",
-        level: ReadLevel = ReadLevel.MASTER,
+        level: ReadLevel = ReadLevel.LINEARIZABLE,
         index: int = 0,
         timeout_ms: int = 0,
     ) -> Reply:
@@ -1231,14 +1230,12 @@ class Application(_Handle):
         max_pending: int = 0,
         program: Optional[str] = None,
         version: int = 0,
-        delegate_lease: bool = False,
         existing_data: bool = False,
     ) -> None:
         """`version` is announced to the other nodes, and stamps contain the lowest version of all
-        voters. `delegate_lease` enables `read_index`, at the price of a slower failover.
-        `existing_data` declares data from before assent; see `assentctl group import`.
+        voters. `existing_data` declares data from before assent; see `assentctl group import`.
         """
-        flags = _LATE_DIGESTS | _DELEGATE_LEASE * delegate_lease | _EXISTING_DATA * existing_data
+        flags = _LATE_DIGESTS | _EXISTING_DATA * existing_data
         super().__init__(group, address, 0, max_pending, flags=flags, program=program)
         self._model.version = version
         self._call_queue: deque[_Steps] = deque()  # the first call is in progress
@@ -1386,17 +1383,6 @@ class Application(_Handle):
     def prefer_master(self, weight: int) -> None:
         """Unstable: prefers this node as the master. See assent_prefer_master(3)."""
         _check(_library().assent_prefer_master(self._handle, weight))
-
-    def read_index(self) -> Optional[int]:
-        """Unstable: returns the index that the state must include for a linearizable read, or None
-        if this application does not hold the read lease. See assent_read_index(3).
-        """
-        index = c_uint64(0)
-        error = _library().assent_read_index(self._handle, byref(index))
-        if error == ErrorCode.TRY_AGAIN:
-            return None
-        _check(error)
-        return index.value
 
     def lease_clock_us(self) -> int:
         """Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3)."""

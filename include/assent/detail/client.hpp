@@ -52,7 +52,7 @@ struct Call {
     const char* method;
     assent_method_kind_t kind;
     std::string arguments;
-    assent_read_level_t level = ASSENT_READ_MASTER;
+    assent_read_level_t level = ASSENT_READ_LINEARIZABLE;
     uint32_t version = 0;
     uint32_t flags = 0;
     const char* idempotency_key = nullptr;
@@ -82,7 +82,7 @@ Call make_call(M method, const Arguments&... arguments) {
     return {entry->name.c_str(),
             Signature<M>::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND,
             detail::encode_for<M>(arguments...),
-            ASSENT_READ_MASTER,
+            ASSENT_READ_LINEARIZABLE,
             description.version,
             entry->flags};
 }

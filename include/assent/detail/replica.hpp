@@ -209,8 +209,7 @@ class Server {
         instance_->server = this;
         const assent_replica_options_t converted = {
             sizeof converted,
-            (options_.delegate_lease ? uint32_t{ASSENT_DELEGATE_LEASE} : 0) |
-                (options_.signal_readiness ? uint32_t{ASSENT_SIGNAL_READINESS} : 0),
+            options_.signal_readiness ? uint32_t{ASSENT_SIGNAL_READINESS} : 0,
             options_.group.c_str(),
             options_.directory.c_str(),
             null_if_empty(options_.address),

@@ -105,8 +105,14 @@ Context::Connection& Context::connection() {
 void LevelOption::declare(Arguments& arguments) {
     arguments.add_choice(
         "--level", name_,
-        "master: read the latest data; local: read this node's copy, which may be stale",
-        {"master", "local"});
+        "linearizable: read the latest data; master-local, local: read the master's or this "
+        "node's copy, which may be stale",
+        {"linearizable", "master-local", "local"});
+}
+
+pb::ReadLevel LevelOption::value() const {
+    if (name_ == "local") return pb::LEVEL_LOCAL;
+    return name_ == "master-local" ? pb::LEVEL_MASTER_LOCAL : pb::LEVEL_LINEARIZABLE;
 }
 
 void add_min_fencing_option(Arguments& arguments, uint64_t& number) {

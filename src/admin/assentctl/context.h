@@ -41,7 +41,7 @@ class Context {
     // session's deadline. Timeouts and connection errors are reported in the reply's code.
     pb::Reply send(pb::Request request);
     pb::Reply send_write(std::string data);
-    pb::Reply send_read(const std::string& query, pb::ReadLevel level = pb::LEVEL_MASTER);
+    pb::Reply send_read(const std::string& query, pb::ReadLevel level = pb::LEVEL_LINEARIZABLE);
     pb::Reply request_status();
 
     // Returns the names for human-readable output, which are empty if assentd does not report them
@@ -68,10 +68,10 @@ class Context {
 class LevelOption {
   public:
     void declare(Arguments& arguments);
-    pb::ReadLevel value() const { return name_ == "local" ? pb::LEVEL_LOCAL : pb::LEVEL_MASTER; }
+    pb::ReadLevel value() const;
 
   private:
-    std::string name_ = "master";
+    std::string name_ = "linearizable";
 };
 
 // Declares --min-fencing-number, for the commands that start a new history.

@@ -147,7 +147,7 @@ void save_group(const Session& session, bool allows_stale, const status::Status&
 // cannot find that out.
 Result<void> wait_for_current_settings(const Session& session, TimePoint deadline) {
     pb::Request read_confirmed, read_local;
-    read_confirmed.mutable_read()->set_level(pb::LEVEL_MASTER);
+    read_confirmed.mutable_read()->set_level(pb::LEVEL_LINEARIZABLE);
     read_local.mutable_settings();
     do {
         const pb::Reply reply = session.send_once(kSettingsGroup, read_confirmed, deadline);

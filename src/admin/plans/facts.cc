@@ -72,7 +72,7 @@ pb::LocalSettings read_local_settings(const Session& session, bool trusts_local_
 
 pb::ClusterSettings read_settings(const Session& session) {
     pb::Request request;
-    request.mutable_read()->set_level(pb::LEVEL_MASTER);
+    request.mutable_read()->set_level(pb::LEVEL_LINEARIZABLE);
     for (const TimePoint deadline = make_request_deadline(session);;) {
         const pb::Reply reply = session.call(kSettingsGroup, request, deadline);
         // The group may be waiting for its peers or for its first settings.

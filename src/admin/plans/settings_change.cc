@@ -211,11 +211,10 @@ void plan_effects(const Section& before, const Section& after, const Names& keys
                 fmt::format("Remote clients cannot connect until you adapt them to {}.", key));
         if (key == "client_tls" && new_values.text(key) == "off")
             plan.consequences.emplace_back("Remote clients will need no key, and send clear text.");
-        if ((key == "lease_ms" || key == "master_timeout_ms") &&
-            new_values.number(key) > old_values.number(key))
+        if (key == "master_timeout_ms" && new_values.number(key) > old_values.number(key))
             plan.consequences.push_back(
-                fmt::format("A group can be without a master for {} ms after a failure or a "
-                            "restart, because of {}.",
+                fmt::format("A group can be without a master for {} ms after a failure, "
+                            "because of {}.",
                             new_values.number(key), key));
         if (key.ends_with("_bytes") && key.find("ledger_") == key.npos &&
             new_values.number(key) < old_values.number(key))

@@ -133,10 +133,6 @@ void ApplicationRole::on_up() {
     attach.set_digests(model_.digest != nullptr);
     attach.set_version(model_.version);
     attach.set_checkpoints(model_.checkpoint_requested != nullptr);
-    if (model_.flags & ASSENT_DELEGATE_LEASE) {
-        attach.set_delegate_lease(true);
-        attach.set_clock_us(LeaseReader::clock_sample_us());
-    }
     attach.set_progress_page(true);
     attach.set_tracks_queries(model_.flags & ASSENT_TRACK_QUERIES);
     attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
@@ -160,7 +156,9 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
     if (reply.code() != pb::DONE) return handle_refusal(reply.code(), reply.reason());
     stage_ = Stage::attached;
     max_preceding_accepts_ = reply.max_preceding_accepts();
-    open_pages(reply);
+    // The descriptor is missing if this process has reached its limit for open files.
+    const std::vector<Fd> pages = session_.take_descriptors();
+    if (reply.progress_page() && pages.size() == 1) progress_.open_page(pages.front());
     current_history_ = {reply.history_high(), reply.history_low()};
     if (reply.cluster_high() || reply.cluster_low())
         cluster_ = {reply.cluster_high(), reply.cluster_low()};
@@ -169,18 +167,9 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
     report_attachment(ASSENT_ATTACHED, pb::DONE, "", reply.next());
 }
 
-// Descriptors are missing if this process has reached its limit for open files.
-void ApplicationRole::open_pages(const pb::AttachReply& reply) {
-    std::vector<Fd> pages = session_.take_descriptors();
-    if (pages.size() != size_t(reply.lease_page()) + size_t(reply.progress_page())) return;
-    if (reply.lease_page()) lease_.open_page(std::move(pages.front()));
-    if (reply.progress_page()) progress_.open_page(pages.back());
-}
-
 // Discards the requests of a session that has ended, withdraws its prepare requests, and reports
 // the loss of the master role.
 void ApplicationRole::reset_session_state() {
-    lease_.close_page();
     progress_.close_page();
     lease_clock_.run_for(0, raw_now_us());
     ++generation_;
@@ -538,8 +527,6 @@ void ApplicationRole::on_ping(const pb::ToApplication::Ping& ping) {
         [this, id = ping.id()] {
             pb::FromApplication from;
             from.mutable_pong()->set_id(id);
-            if (model_.flags & ASSENT_DELEGATE_LEASE)
-                from.mutable_pong()->set_clock_us(LeaseReader::clock_sample_us());
             send(std::move(from));
             return false;
         },

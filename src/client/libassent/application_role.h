@@ -14,7 +14,6 @@
 #include "client/libassent/application_snapshots.h"
 #include "client/libassent/daemon_session.h"
 #include "client/libassent/events.h"
-#include "client/libassent/lease_reader.h"
 #include "client/libassent/progress_writer.h"
 #include "common/base/clock.h"
 #include "common/base/lease_clock.h"
@@ -79,8 +78,7 @@ class ApplicationRole {
     cs_error_t set_longest_lease(uint64_t duration_ms);
 
     DaemonSession& session() { return session_; }
-    // Unlike the other methods, these two and their results may be used without the handle's lock.
-    const LeaseReader& lease() const { return lease_; }
+    // Unlike the other methods, this one and its result may be used without the handle's lock.
     ProgressWriter& progress() { return progress_; }
     // Forgets the descriptors without closing them, because the program has already closed them.
     void abandon() {
@@ -140,7 +138,6 @@ class ApplicationRole {
     void on_frame(pb::ServerFrame&& frame, size_t bytes);
     void on_down(bool was_up, pb::Code code, const std::string& reason);
     void on_attach(const pb::AttachReply& reply);
-    void open_pages(const pb::AttachReply& reply);
     void on_message(pb::ToApplication&& message, size_t bytes);
     void on_role(const pb::ToApplication::Role& role);
     void on_query(pb::ToApplication::Query&& query, size_t bytes);
@@ -181,7 +178,6 @@ class ApplicationRole {
     Events& events_;
     DaemonSession session_;
     ApplicationSnapshots snapshots_;
-    LeaseReader lease_;
     ProgressWriter progress_;
     LeaseClock lease_clock_;
     Stage stage_ = Stage::none;

@@ -87,10 +87,10 @@ const char* spool_directory(const char* configured) {
 
 // Replaces NULL and 0 with the defaults. Returns an error if the model is invalid.
 assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) {
-    constexpr uint32_t kKnownFlags =
-        ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES | ASSENT_DELEGATE_LEASE |
-        ASSENT_USE_DISK_RESERVE | ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES |
-        ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS | ASSENT_EXISTING_DATA;
+    constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
+                                     ASSENT_USE_DISK_RESERVE | ASSENT_IDENTIFY_CALLER |
+                                     ASSENT_TRACK_QUERIES | ASSENT_PREFER_SNAPSHOTS |
+                                     ASSENT_COMMON_DIGESTS | ASSENT_EXISTING_DATA;
     if (model.flags & ~kKnownFlags)
         return assent::Error{
             "'flags' contains a flag that this version of libassent does not support"};
@@ -188,7 +188,7 @@ cs_error_t call_simple_request(assent_handle_t handle, pb::Request (*request)(),
 }
 
 bool is_valid_read_level(assent_read_level_t level) {
-    return level >= ASSENT_READ_MASTER && level <= ASSENT_READ_NEAREST;
+    return level >= ASSENT_READ_LINEARIZABLE && level <= ASSENT_READ_MASTER_LOCAL;
 }
 
 bool is_valid_write_id(const assent_write_id_t* id) {
@@ -630,19 +630,6 @@ cs_error_t assent_snapshot_may_lag(assent_handle_t handle, uint64_t snapshot) {
         return self.with_application([&](ApplicationRole& role) {
             return role.may_snapshot_lag(snapshot) ? CS_OK : CS_ERR_NOT_EXIST;
         });
-    });
-}
-
-cs_error_t assent_read_index(assent_handle_t handle, uint64_t* index) {
-    if (!index) return invalid_argument("'index' is NULL");
-    return with_handle(handle, [&](Handle& self) {
-        const std::optional<uint64_t> read_index = self.read_index();
-        if (!read_index) {
-            last_error_detail = "the application does not hold the read lease; use assent_read()";
-            return CS_ERR_TRY_AGAIN;
-        }
-        *index = *read_index;
-        return CS_OK;
     });
 }
 

@@ -50,8 +50,7 @@ bool is_unavailable(pb::Code code) {
 bool requires_master(const pb::Request& request) {
     const pb::ReadLevel level = request.read().level();
     return request.has_write() || request.has_outcome() ||
-           (request.has_read() && (level == pb::LEVEL_MASTER || level == pb::LEVEL_BARRIER ||
-                                   level == pb::LEVEL_NEAREST));
+           (request.has_read() && level != pb::LEVEL_LOCAL && level != pb::LEVEL_APPLIED_AFTER);
 }
 
 // Returns whether the attempt definitely had no effect and a retry would fail too.

@@ -80,8 +80,6 @@ class Handle {
     std::optional<pb::Request> release(uint64_t claim);
 
     cs_error_t attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster);
-    // Returns the index for assent_read_index(), or nothing if there is no lease. Does not block.
-    std::optional<uint64_t> read_index() const { return application_.lease().read_index(); }
     // The result may be used without the lock.
     ProgressWriter& progress() { return application_.progress(); }
     // Calls `fn` with the application role while holding the lock, then flushes its output.

@@ -51,7 +51,6 @@ libassent_sources = \
 	src/client/libassent/assent_members.cc src/client/libassent/errors.h \
 	src/client/libassent/application_role.cc src/client/libassent/application_role.h \
 	src/client/libassent/handle.cc src/client/libassent/handle.h \
-	src/client/libassent/lease_reader.cc src/client/libassent/lease_reader.h \
 	src/client/libassent/progress_writer.h \
 	src/client/libassent/application_snapshots.cc src/client/libassent/application_snapshots.h
 src_client_libassent_libassent_la_SOURCES = $(version_sources)

@@ -1,8 +1,7 @@
 // Clock functions. All of them are thread-safe.
 //
 // The protocol measures time with CLOCK_MONOTONIC_RAW, because NTP does not slew that clock. It
-// stops while the host is suspended, so the time spent in suspend is measured separately. See rule
-// R8 in doc/internals/protocol.md.
+// stops while the host is suspended.
 #pragma once
 
 #include <cstdint>
@@ -11,10 +10,6 @@ namespace assent {
 
 // Returns CLOCK_MONOTONIC_RAW in microseconds.
 int64_t raw_now_us();
-
-// Returns the total time that the host has spent in suspend since it booted, in microseconds. If
-// you combine the result with raw_now_us(), call this function first.
-int64_t suspended_us();
 
 // Returns CLOCK_BOOTTIME in microseconds. Use it for deadlines that must also expire while the host
 // is suspended.

@@ -31,7 +31,6 @@ base_sources = \
 	src/common/base/hex.h \
 	src/common/base/histogram.h \
 	src/common/base/lease_clock.h \
-	src/common/base/lease_page.h \
 	src/common/base/lifetime.h \
 	src/common/base/listening_socket.h \
 	src/common/base/log.cc src/common/base/log.h \

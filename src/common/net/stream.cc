@@ -106,12 +106,10 @@ void Stream::finish() {
     if (!is_closed()) update_events();
 }
 
-void Stream::close() { release_socket(); }
-
-Fd Stream::release_socket() {
-    if (is_closed()) return std::move(ended_socket_);
+void Stream::close() {
+    if (is_closed()) return;
     loop_.del_fd(fd());
-    return std::move(socket_);
+    socket_ = Fd();
 }
 
 // Records a write error. The stream ends only after the buffered input is processed, because that
@@ -129,9 +127,8 @@ void Stream::handle_write_error(int error) {
 void Stream::end(const std::string& reason) {
     if (is_closed()) return;
     const auto self = shared_from_this();
-    ended_socket_ = release_socket();
+    close();
     on_ended_(reason);
-    ended_socket_ = Fd();
 }
 
 void Stream::handle_events(uint32_t events) {

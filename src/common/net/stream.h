@@ -84,9 +84,6 @@ class Stream : public std::enable_shared_from_this<Stream> {
     void finish();
     // Closes the socket immediately, without invoking a callback.
     void close();
-    // Closes the stream but returns the socket still open, so that the caller controls when the
-    // peer sees the connection close. May also be called from the EndedFn callback.
-    Fd release_socket();
 
     bool is_closed() const { return !socket_; }
     // Returns whether the peer closed or reset the connection. Valid once EndedFn is called.
@@ -114,8 +111,6 @@ class Stream : public std::enable_shared_from_this<Stream> {
 
     Loop& loop_;
     Fd socket_;
-    // Holds the socket while the EndedFn callback runs.
-    Fd ended_socket_;
     std::unique_ptr<Channel> channel_;
     // Whether schedule_read() has a deferred call pending.
     bool is_read_scheduled_ = false;

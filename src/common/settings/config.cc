@@ -29,25 +29,16 @@ GroupConfig read_group(const Section& section, const std::string& name) {
 }
 
 void read_timers(const settings::Values& values, DaemonConfig& config, Problems& problems) {
-    config.lease_ms = values.number("lease_ms");
     config.heartbeat_ms = values.number("heartbeat_ms");
     config.master_timeout_ms = values.number("master_timeout_ms");
     config.request_timeout_ms = values.number("request_timeout_ms");
     config.remove_voter_after_ms = values.number("remove_voter_after_ms");
     if (values.text("startup_wait_ms") != "forever")
         config.startup_wait_ms = values.number("startup_wait_ms");
-    if (config.master_timeout_ms <= config.lease_ms)
-        problems.push_back(fmt::format("master_timeout_ms ({}) must be greater than lease_ms ({})",
-                                       config.master_timeout_ms, config.lease_ms));
     if (config.master_timeout_ms < 2 * config.heartbeat_ms)
         problems.push_back(
             fmt::format("master_timeout_ms ({}) must be at least twice heartbeat_ms ({})",
                         config.master_timeout_ms, config.heartbeat_ms));
-    if (config.lease_ms != 0 && config.lease_ms < 2 * config.heartbeat_ms)
-        problems.push_back(
-            fmt::format("lease_ms ({}) must be 0 or at least twice heartbeat_ms ({}), because "
-                        "heartbeats renew the read lease",
-                        config.lease_ms, config.heartbeat_ms));
 }
 
 void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& problems) {

@@ -60,7 +60,7 @@ struct DaemonConfig {
     // A syslog level, or -1 to use the level from the command line.
     int log_level = -1;
     status::ReplicationMode replication = status::ReplicationMode::automatic;
-    int64_t lease_ms = 0, heartbeat_ms = 0, master_timeout_ms = 0, request_timeout_ms = 0;
+    int64_t heartbeat_ms = 0, master_timeout_ms = 0, request_timeout_ms = 0;
     int64_t remove_voter_after_ms = 0;
     // Nothing stands for "forever".
     std::optional<int64_t> startup_wait_ms;

@@ -38,7 +38,6 @@ constexpr Setting kSettings[] = {
     {"client_port", number, kCluster, kReload, "0", 0, 65535},
     {"client_tls", choice, kCluster, kReload, "on", 0, 0, "on,off"},
     {"replication", choice, kCluster, kRestart, "auto", 0, 0, "auto,cpg,tcp"},
-    {"lease_ms", number, kCluster, kRestart, "300", 0, 60'000},
     {"heartbeat_ms", number, kCluster, kRestart, "100", 10, 10'000},           // tuning
     {"master_timeout_ms", number, kCluster, kRestart, "1000", 100, 120'000},   // tuning
     {"request_timeout_ms", number, kCluster, kRestart, "5000", 100, 600'000},  // tuning

@@ -41,8 +41,6 @@ class OutcomeTracker;
 class PeerTable;
 class ProgressTracker;
 class Proposer;
-class ReadLease;
-class ReadLeaseGrantor;
 class ReadQueue;
 class Reconfiguration;
 class StaleFlags;
@@ -86,10 +84,8 @@ struct Components {
     Suitability& suitability;   // rating nodes as masters
 
     // reads/: rule R8
-    Heartbeats& heartbeats;                // the master's heartbeats
-    ReadQueue& reads;                      // linearizable reads
-    ReadLease& read_lease;                 // holding the read lease
-    ReadLeaseGrantor& read_lease_grantor;  // granting the read lease
+    Heartbeats& heartbeats;  // the master's heartbeats
+    ReadQueue& reads;        // linearizable reads
 
     // membership/: rule R9
     ClusterView& view;                 // corosync's view and the connections

@@ -13,10 +13,9 @@ class Context {
   public:
     explicit Context(uint64_t random_seed) : random_(random_seed) {}
 
-    // Sets the clocks for the step that is about to run. The clocks never move backwards.
-    void begin_step(Now now, int64_t wall_ms) {
-        clock_.raw_us = std::max(clock_.raw_us, now.raw_us);
-        clock_.suspended_us = std::max(clock_.suspended_us, now.suspended_us);
+    // Sets the clocks for the step that is about to run. The monotonic time never decreases.
+    void begin_step(int64_t now_us, int64_t wall_ms) {
+        now_us_ = std::max(now_us_, now_us);
         wall_ms_ = wall_ms;
     }
     // Records that the start event has been handled.
@@ -25,14 +24,12 @@ class Context {
     // Returns whether the start event has been handled. No timer runs before that.
     bool is_started() const { return is_started_; }
     // Returns the monotonic time of the current step, which all timers use.
-    int64_t now_us() const { return clock_.raw_us; }
+    int64_t now_us() const { return now_us_; }
     // Returns the time that has passed since the monotonic time `since_us`.
-    int64_t elapsed_us(int64_t since_us) const { return clock_.raw_us - since_us; }
+    int64_t elapsed_us(int64_t since_us) const { return now_us_ - since_us; }
     // Returns the next multiple of `period_us`, which is at most one period away. Periodic timers
     // use it, so that all groups of a process wake up together and share their packets.
     int64_t next_tick_us(int64_t period_us) const { return (now_us() / period_us + 1) * period_us; }
-    // Returns both clocks of the current step. Read leases need the time spent in suspend.
-    Now clock() const { return clock_; }
     // Returns the wall clock in milliseconds since 1970, or 0 if the caller did not provide it.
     int64_t wall_ms() const { return wall_ms_; }
 
@@ -42,8 +39,8 @@ class Context {
     int64_t draw_delay_us(int64_t limit_us) { return int64_t(random_() % uint64_t(limit_us)); }
 
   private:
-    // The monotonic clocks, as read by the caller after it received the current event.
-    Now clock_;
+    // The monotonic time of the current step.
+    int64_t now_us_ = 0;
     // The wall clock of the current step. No protocol decision depends on it.
     int64_t wall_ms_ = 0;
     // Whether the start event has been handled.

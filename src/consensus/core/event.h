@@ -1,5 +1,4 @@
-// The inputs of Replica::step(). The caller must read the clocks after it has received the event,
-// because an earlier timestamp could make an expired read lease appear valid (rule R8).
+// The inputs of Replica::step().
 //
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once
@@ -106,19 +105,6 @@ struct TransportReport {
     bool operator==(const TransportReport&) const = default;
 };
 
-// CPG reports that a node's process left the group while the node remains in the ring. The process
-// may still be running without a connection to corosync.
-struct ProcessLeft {
-    NodeId node;
-};
-
-// A peer closed the connection that it uses to send to this node. Either the peer's replica has
-// already processed the loss of the connection, or the process exited and its kernel closed the
-// socket.
-struct ConnectionClosed {
-    NodeId node;
-};
-
 // The state of the local application. The event occurs whenever the state changes.
 struct ApplicationStateChanged {
     AppState state = AppState::healthy;
@@ -142,11 +128,6 @@ struct AnnounceConfirm {};
 // once.
 struct WaitingReaders {
     bool are_present = false;
-};
-
-// Whether the application uses this node's read lease in its own process (rule R17).
-struct LeaseDelegation {
-    bool is_wanted = false;
 };
 
 // How long this process typically has to wait for CPU time when it has work to do.
@@ -239,9 +220,11 @@ struct Submit {
     std::optional<Stamp> stamp{};
 };
 
-// Requests a linearizable read.
+// Requests the index that a read on the master must see (rule R8).
 struct Read {
     Token token;
+    // If false, the master does not confirm that it is still master, so the index may be stale.
+    bool is_linearizable = true;
 };
 
 // The writes and reads that arrived in one batch of the caller's event loop. They share one step,
@@ -365,18 +348,15 @@ struct Tick {};
 
 namespace assent {
 
-using Event =
-    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
-                 event::Connections, event::TransportReport, event::ProcessLeft,
-                 event::ConnectionClosed, event::ApplicationStateChanged, event::SnapshotProgress,
-                 event::DiskSpaceChanged, event::MessageReceived, event::Persisted,
-                 event::PrepareResults, event::ApplicationAttached, event::Applied,
-                 event::EntriesRead, event::ClientRequests, event::QueryOutcome,
-                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
-                 event::CpuWait, event::ApplicationVersion, event::LeaseDelegation,
-                 event::NewHistory, event::Skip, event::WaitingReaders, event::AcceptLoss,
-                 event::ProposeMembers, event::AnnounceConfirm, event::EndWait>;
+using Event = std::variant<
+    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
+    event::TransportReport, event::ApplicationStateChanged, event::SnapshotProgress,
+    event::DiskSpaceChanged, event::MessageReceived, event::Persisted, event::PrepareResults,
+    event::ApplicationAttached, event::Applied, event::EntriesRead, event::ClientRequests,
+    event::QueryOutcome, event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
+    event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference, event::CpuWait,
+    event::ApplicationVersion, event::NewHistory, event::Skip, event::WaitingReaders,
+    event::AcceptLoss, event::ProposeMembers, event::AnnounceConfirm, event::EndWait>;
 
 }  // namespace assent

@@ -50,9 +50,6 @@ core_sources = \
 	src/consensus/core/membership/reconfiguration.h \
 	src/consensus/core/membership/voter_sets.h \
 	src/consensus/core/reads/heartbeats.cc src/consensus/core/reads/heartbeats.h \
-	src/consensus/core/reads/read_lease.cc src/consensus/core/reads/read_lease.h \
-	src/consensus/core/reads/read_lease_grantor.cc src/consensus/core/reads/read_lease_grantor.h \
-	src/consensus/core/reads/read_lease_promise.h \
 	src/consensus/core/reads/read_queue.cc src/consensus/core/reads/read_queue.h \
 	src/consensus/core/replication/canceller.cc src/consensus/core/replication/canceller.h \
 	src/consensus/core/replication/directive_proposer.cc \

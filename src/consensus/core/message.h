@@ -168,8 +168,7 @@ struct Propose {
     DecidedIndexes announced;
 };
 
-// Announces that the master of `epoch` has stepped down, and releases the other nodes from the read
-// leases that they granted to it.
+// Announces that the master of `epoch` has stepped down.
 struct StepDown {
     static constexpr const char* kName = "STEP_DOWN";
     Epoch epoch;
@@ -203,7 +202,7 @@ struct Ack {
     bool operator==(const Ack&) const = default;
 };
 
-// The master's periodic message, which asserts its mastership and renews its read lease (rule R8).
+// The master's periodic message, which asserts its mastership and announces its progress.
 struct Heartbeat {
     static constexpr const char* kName = "HEARTBEAT";
     Epoch epoch;
@@ -211,8 +210,6 @@ struct Heartbeat {
     // only one incarnation can be master of an epoch (rule R1). The master uses it to look up when
     // it sent the heartbeat.
     uint64_t id = 0;
-    // The requested duration of the read lease, or 0 if none is requested.
-    uint64_t lease_us = 0;
     Position last;
     DecidedIndexes announced;
     // The master's own durable and accepted indexes. Followers remember them so that they can later
@@ -223,24 +220,28 @@ struct Heartbeat {
     bool ring_acknowledged = false;
     // The position of the master's EPOCH entry.
     Position epoch_entry{};
-    // The master's application may use the read lease, so the grant must remain valid even if the
-    // master's process exits (rule R17).
-    bool lease_delegated = false;
 };
 
+// A heartbeat that only confirms the mastership for waiting reads (rule R8). It announces nothing,
+// and neither it nor its response travels over CPG.
+struct ReadRound {
+    static constexpr const char* kName = "READ_ROUND";
+    Epoch epoch;
+    // Shares its sequence with Heartbeat::id.
+    uint64_t id = 0;
+};
+
+// Responds to a Heartbeat or a ReadRound.
 struct HeartbeatResponse {
     static constexpr const char* kName = "HEARTBEAT_ANSWER";
     Epoch epoch;
     uint64_t id = 0;
-    bool lease_granted = false;
     // See Status::sync_us.
     int64_t sync_us = 0;
     // How long the sender typically waits for CPU time (see reported_cpu_wait_us()); 0 if unknown.
     int64_t cpu_wait_us = 0;
     // The sender is fetching entries, and is so far behind that it would discard any proposals.
     bool declines_proposals = false;
-    // Echoes Heartbeat::lease_delegated.
-    bool lease_delegated = false;
 };
 
 // Requests missing entries from the master or from another follower.
@@ -285,7 +286,7 @@ constexpr size_t kMaxFetchRuns = 32;
 constexpr size_t kMaxRejections = 64;
 
 using Message = std::variant<Status, VoteRequest, Vote, Propose, StepDown, Transfer, Ack, Heartbeat,
-                             HeartbeatResponse, Fetch, Entries>;
+                             HeartbeatResponse, Fetch, Entries, ReadRound>;
 
 // Returns the protocol name of a message, for example "PROPOSE".
 inline const char* message_name(const Message& message) {

@@ -35,10 +35,8 @@ struct Options {
     uint32_t priority = 0;
     // The version of a built-in application. A higher version supports more kinds of writes.
     uint32_t application_version = 0;
-    // The duration of the read lease (L). If it is 0, every read needs a round of heartbeats.
-    int64_t read_lease_us = 300'000;
     int64_t heartbeat_us = 100'000;
-    // The master timeout (T), which must be longer than the read lease.
+    // The master timeout (T).
     int64_t master_timeout_us = 1'000'000;
     // Voters that are offline for longer than this are removed until they return. 0 disables this.
     int64_t remove_voter_after_us = 0;
@@ -76,9 +74,6 @@ struct Options {
     uint32_t protocol_max = kProtocolMax;
 };
 
-// The master relies on only this percentage of a read lease, to allow for 5 % clock drift
-// (rule R8).
-constexpr int64_t kReadLeasePercent = 95;
 // The maximum time that a live node is expected to need for a response.
 constexpr int64_t kResponseTimeoutUs = 1'000'000;
 

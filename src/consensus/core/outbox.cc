@@ -46,13 +46,6 @@ void Outbox::discard_promises() {
     });
 }
 
-void Outbox::revoke_read_lease_grants() {
-    for (QueuedMessage& queued : queue_) {
-        if (auto* response = std::get_if<HeartbeatResponse>(&queued.message))
-            response->lease_granted = false;
-    }
-}
-
 uint32_t Outbox::common_protocol_version() const {
     uint32_t version = options_.protocol_max;
     for (const ListedNode& listed : view_.nodelist()) {

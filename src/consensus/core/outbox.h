@@ -27,8 +27,6 @@ class Outbox {
     // Discards the queued votes, vote requests and heartbeat responses. Each of them is a promise
     // that this node must not make once it has left the epoch in which it queued the message.
     void discard_promises();
-    // Changes the queued heartbeat responses so that they grant no read lease.
-    void revoke_read_lease_grants();
 
   private:
     struct QueuedMessage {

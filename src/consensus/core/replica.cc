@@ -23,8 +23,6 @@
 #include "consensus/core/membership/reconfiguration.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/reads/heartbeats.h"
-#include "consensus/core/reads/read_lease.h"
-#include "consensus/core/reads/read_lease_grantor.h"
 #include "consensus/core/reads/read_queue.h"
 #include "consensus/core/replication/canceller.h"
 #include "consensus/core/replication/directive_proposer.h"
@@ -62,7 +60,7 @@ class Replica::Impl {
     Impl(const Options& replica_options, RecoveredLedger&& recovered);
 
     // See Replica::step().
-    Update step(Now now, Event&& event, int64_t wall_ms);
+    Update step(int64_t now_us, Event&& event, int64_t wall_ms);
 
   private:
     // Passes `event` to its handler, which may move from it.
@@ -84,8 +82,6 @@ class Replica::Impl {
     void handle_quorum(bool is_quorate);
     void handle_connections(const event::Connections& connections);
     void handle_transport_report(const event::TransportReport& report);
-    void handle_process_left(NodeId node);
-    void handle_connection_closed(NodeId node);
 
     // Runs the timers for elections, STATUS messages and the bootstrap.
     void run_election_timers();
@@ -103,25 +99,15 @@ class Replica::Impl {
     // The deadline that was computed in the last full step.
     int64_t deadline_us_ = kNever;
     // References to the fields below, from which each component copies the ones that it needs.
-    const core::Components components_{options,       context,
-                                       update,        outbox,
-                                       log,           durability,
-                                       hard_state,    storage,
-                                       compaction,    proposer,
-                                       follower,      progress,
-                                       canceller,     outcomes,
-                                       application,   fetch_server,
-                                       master_state,  election,
-                                       mastership,    handover,
-                                       departure,     suitability,
-                                       heartbeats,    reads,
-                                       read_lease,    read_lease_grantor,
-                                       view,          peers,
-                                       bootstrap,     reconfiguration,
-                                       arbiters,      in_sync,
-                                       trust,         stale,
-                                       status_sender, voter_health,
-                                       availability};
+    const core::Components components_{options,       context,      update,      outbox,
+                                       log,           durability,   hard_state,  storage,
+                                       compaction,    proposer,     follower,    progress,
+                                       canceller,     outcomes,     application, fetch_server,
+                                       master_state,  election,     mastership,  handover,
+                                       departure,     suitability,  heartbeats,  reads,
+                                       view,          peers,        bootstrap,   reconfiguration,
+                                       arbiters,      in_sync,      trust,       stale,
+                                       status_sender, voter_health, availability};
 
   public:
     // The components are public only so that Replica's accessors below can read them.
@@ -150,8 +136,6 @@ class Replica::Impl {
     core::Suitability suitability{components_};
     core::Heartbeats heartbeats{components_};
     core::ReadQueue reads{components_};
-    core::ReadLease read_lease{components_};
-    core::ReadLeaseGrantor read_lease_grantor{components_};
     core::ClusterView view{components_};
     core::PeerTable peers{components_};
     core::Bootstrap bootstrap{components_};
@@ -182,16 +166,15 @@ Replica::Impl::Impl(const Options& replica_options, RecoveredLedger&& recovered)
     outcomes.track_recovered_entries();
 }
 
-Update Replica::Impl::step(Now now, Event&& event, int64_t wall_ms) {
+Update Replica::Impl::step(int64_t now_us, Event&& event, int64_t wall_ms) {
     update.begin();
-    context.begin_step(now, wall_ms);
+    context.begin_step(now_us, wall_ms);
     dispatch_event(event);
     // The most frequent event skips the rest of the step. A write is only queued until the next
-    // flush, and a read that is served under the read lease changes nothing.
-    const auto* requests = std::get_if<event::ClientRequests>(&event);
-    const bool is_complete =
-        requests && (requests->reads.empty() || reads.release_under_read_lease());
-    if (!is_complete) {
+    // flush, and a read only starts a round.
+    if (std::holds_alternative<event::ClientRequests>(event)) {
+        outbox.flush();
+    } else {
         finish_step();
         deadline_us_ = next_deadline_us();
     }
@@ -207,7 +190,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         // Requests from clients and operators
         [&](event::ClientRequests& requests) {
             proposer.handle_writes(requests.writes);
-            for (const event::Read& read : requests.reads) reads.handle_read(read.token);
+            reads.handle_reads(requests.reads);
         },
         [&](event::Flush&) { proposer.propose_queued_writes(); },
         [&](event::QueryOutcome& query) { proposer.handle_outcome_query(query); },
@@ -246,9 +229,6 @@ void Replica::Impl::dispatch_event(Event& event) {
         },
         [&](event::Preference& preference) { suitability.set_preference(preference.weight); },
         [&](event::CpuWait& wait) { suitability.set_cpu_wait_us(wait.us); },
-        [&](event::LeaseDelegation& delegation) {
-            read_lease.set_delegation_wanted(delegation.is_wanted);
-        },
 
         // Corosync and the transport
         [&](event::View& new_view) { handle_view(new_view); },
@@ -257,8 +237,6 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::NodeList& nodelist) { view.set_nodelist(nodelist); },
         [&](event::Connections& connections) { handle_connections(connections); },
         [&](event::TransportReport& report) { handle_transport_report(report); },
-        [&](event::ProcessLeft& left) { handle_process_left(left.node); },
-        [&](event::ConnectionClosed& closed) { handle_connection_closed(closed.node); },
 
         // Arbiters
         [&](event::ArbitersConfigured& configured) { arbiters.set_configured(configured); },
@@ -293,6 +271,7 @@ void Replica::Impl::dispatch_message(event::MessageReceived& received) {
         [&](Fetch& fetch) { fetch_server.handle_fetch(header, fetch); },
         [&](Entries& response) { follower.handle_entries(header, response); },
         [&](Heartbeat& heartbeat) { follower.handle_heartbeat(header, heartbeat); },
+        [&](ReadRound& round) { follower.handle_read_round(header, round); },
         [&](HeartbeatResponse& response) {
             heartbeats.handle_heartbeat_response(header, response);
         },
@@ -312,7 +291,6 @@ void Replica::Impl::handle_start(const event::Start& start) {
     context.mark_started();
     application.set_first_ledger_index(start.first);
     storage.start();
-    read_lease_grantor.start();
     trust.start();
     status_sender.start_round();
     update.log("start: ballot {}, last {}, accepted {}{}", hard_state.ballot(), log.last(),
@@ -378,7 +356,7 @@ void Replica::Impl::handle_status(const Header& header, const Status& status) {
     election.record_report(header, status);
     stale.invalidate_availability();
     election.enforce(trust.handle_status(header, status));
-    election.retry_vote_requests_if_unblocked();
+    election.retry_vote_requests();
     if (status.reply_requested) status_sender.respond_to_request();
     election.yield_to_higher_ballot(header, status);
     bootstrap.maybe_bootstrap();
@@ -417,11 +395,9 @@ void Replica::Impl::handle_quorum(bool is_quorate) {
 
 void Replica::Impl::handle_connections(const event::Connections& connections) {
     view.set_connections(connections.peers);
-    if (!master_state.is_master()) return;
-    read_lease.handle_connections_changed();
-    // Renew the discarded grants soon. The short delay combines changes that occur together.
-    constexpr int64_t kRenewalDelayUs = 1'000;
-    heartbeats.schedule_within(kRenewalDelayUs);
+    // Read rounds may have been lost. The short delay combines changes that occur together.
+    constexpr int64_t kHeartbeatDelayUs = 1'000;
+    if (master_state.is_master()) heartbeats.schedule_within(kHeartbeatDelayUs);
 }
 
 void Replica::Impl::handle_transport_report(const event::TransportReport& report) {
@@ -440,16 +416,6 @@ void Replica::Impl::handle_transport_report(const event::TransportReport& report
     } else {
         follower.repeat_ack();
     }
-}
-
-void Replica::Impl::handle_process_left(NodeId node) {
-    peers.record_left_cpg(node);
-    read_lease_grantor.revoke_if_holder_exited(node);
-}
-
-void Replica::Impl::handle_connection_closed(NodeId node) {
-    peers.record_connection_closed(node);
-    read_lease_grantor.revoke_if_holder_exited(node);
 }
 
 void Replica::Impl::finish_step() {
@@ -540,8 +506,8 @@ Replica::Replica(const Options& options, RecoveredLedger&& recovered)
     : impl_(std::make_unique<Impl>(options, std::move(recovered))) {}
 Replica::~Replica() = default;
 
-Update Replica::step(Now now, Event&& event, int64_t wall_ms) {
-    return impl_->step(now, std::move(event), wall_ms);
+Update Replica::step(int64_t now_us, Event&& event, int64_t wall_ms) {
+    return impl_->step(now_us, std::move(event), wall_ms);
 }
 
 ReplicaView Replica::view() const { return impl_->reporter.make_view(); }
@@ -566,15 +532,6 @@ NodeId Replica::master() const { return impl_->master_state.master(); }
 bool Replica::is_delaying_stop() const { return impl_->departure.is_waiting(); }
 bool Replica::has_queued_writes() const { return impl_->proposer.has_queued_writes(); }
 QuorumRule Replica::quorum_rule() const { return impl_->in_sync.quorum(); }
-std::vector<Voter> Replica::read_lease_grantors(Now now) const {
-    return impl_->read_lease.grantors(now);
-}
-DelegatedLease Replica::delegated_lease() const {
-    const int64_t expires_us = impl_->read_lease.delegated_expires_us();
-    if (!expires_us || !impl_->reads.is_confirm_index_current()) return {};
-    return {expires_us, impl_->outcomes.last_confirmed_write(), impl_->outcomes.skipped_index(),
-            impl_->outcomes.last_confirmed_members()};
-}
 bool Replica::has_established_master() const {
     return is_master() ? impl_->heartbeats.is_established_in_ring()
                        : impl_->follower.is_master_established_in_ring();

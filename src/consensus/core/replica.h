@@ -21,10 +21,11 @@ class Replica {
     Replica(const Replica&) = delete;
     Replica& operator=(const Replica&) = delete;
 
-    // Processes one event and returns the actions that the caller must perform. `wall_ms` is the
-    // wall clock in milliseconds since 1970. It only raises fencing numbers (rule R19), and may be
-    // 0 unless needs_wall_clock() is true, except for event::Recover.
-    Update step(Now now, Event&& event, int64_t wall_ms = 0);
+    // Processes one event and returns the actions that the caller must perform. `now_us` is a
+    // monotonic clock, which only drives the timers. `wall_ms` is the wall clock in milliseconds
+    // since 1970. It only raises fencing numbers (rule R19), and may be 0 unless needs_wall_clock()
+    // is true, except for event::Recover.
+    Update step(int64_t now_us, Event&& event, int64_t wall_ms = 0);
 
     bool needs_wall_clock() const;
     // Returns the state of the empty ledger that replaces this one after ExitKind::rejoin.
@@ -106,12 +107,6 @@ class Replica {
     // sync runs it, returns all of them. The result is empty if no in-sync set is known.
     std::vector<NodeId> list_serving_nodes() const;
     const ClientTable& clients() const;
-    // On a master, returns the voters whose read lease grants are valid at time `now` (rule R8).
-    // The result is empty if the master has no valid read lease.
-    std::vector<Voter> read_lease_grantors(Now now) const;
-    // Returns the lease that the application may use. Any step can shorten or end the lease, so the
-    // caller must pass the result on before it performs the actions of the step's Update.
-    DelegatedLease delegated_lease() const;
 
   private:
     class Impl;

@@ -14,8 +14,8 @@
 namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
-constexpr uint32_t kProtocolMin = 12;
-constexpr uint32_t kProtocolMax = 12;
+constexpr uint32_t kProtocolMin = 13;
+constexpr uint32_t kProtocolMax = 13;
 
 // The epoch and index of an entry. Positions are ordered by epoch and then by index, so the ledger
 // with the greater last position is more up to date (Raft paper, section 5.4.1).
@@ -301,9 +301,6 @@ struct NodeState {
     Epoch ballot;
     // The node that received this node's vote in epoch `ballot`, or 0.
     NodeId voted_for;
-    // The duration of the longest read lease that this node has granted and that might still be
-    // valid (rule R8).
-    uint64_t longest_lease_us = 0;
     // The ledger was rolled back and has not caught up yet, so the node does not count as a voter
     // (rule R15).
     bool rolled_back = false;
@@ -321,15 +318,6 @@ struct NodeState {
     // without it, or 0. That history may have another entry at the same position (rule R16).
     Index contested_index{};
     bool operator==(const NodeState&) const = default;
-};
-
-// The core's two clocks in microseconds, read at the same moment. `raw_us` is CLOCK_MONOTONIC_RAW,
-// which NTP does not slew and which stops during suspend. `suspended_us` is the total time spent in
-// suspend. The master measures its read lease on their sum (rule R8).
-struct Now {
-    int64_t raw_us = 0;
-    int64_t suspended_us = 0;
-    int64_t including_suspend_us() const { return raw_us + suspended_us; }
 };
 
 // Formats a step as "INDEX.STEP" and a whole write as "INDEX", for `assentctl repair skip`.

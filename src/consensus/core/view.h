@@ -59,8 +59,6 @@ struct ReplicaView {
     uint64_t application_incarnation = 0;
     // On a master, the index of its EPOCH entry.
     Index epoch_entry;
-    // The master held a valid read lease at the time of the last event.
-    bool has_read_lease = false;
     // The newest configuration in the ledger.
     Config config;
     // On a master, the followers.
@@ -68,18 +66,6 @@ struct ReplicaView {
     // The number of dropped messages: duplicates and messages from another cluster, an old epoch or
     // a superseded incarnation.
     uint64_t messages_dropped = 0;
-};
-
-// The read lease that a master may pass on to its application (rule R17).
-struct DelegatedLease {
-    // When the lease expires, as in Now::including_suspend_us(), or 0 if there is no lease.
-    int64_t expires_us = 0;
-    // The last confirmed write, provided that it lies above `skipped_index`.
-    Index last_write;
-    // The replica does not know which of the entries up to this index are confirmed writes.
-    Index skipped_index;
-    // The last confirmed MEMBERS entry, or 0.
-    Index last_members{};
 };
 
 }  // namespace assent

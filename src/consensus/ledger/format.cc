@@ -15,7 +15,7 @@ constexpr std::string_view kStateMagic = "assentST";
 constexpr std::string_view kSegmentMagic = "assentSG";
 // The format version of both kinds of block. It must also be raised when the meaning of existing
 // entries changes, because a replay would otherwise produce a different state.
-constexpr uint32_t kFormatVersion = 9;
+constexpr uint32_t kFormatVersion = 10;
 constexpr uint32_t kChecksumOffset = kBlockBytes - 4;
 // The flags of a state block.
 constexpr uint32_t kRolledBackFlag = 1;
@@ -113,7 +113,7 @@ std::string encode_state(const StateBlock& state_block) {
     writer.put(state_block.state.cluster.low);
     writer.put(state_block.state.ledger.value);
     writer.put(state_block.state.ballot.value);
-    writer.put(state_block.state.longest_lease_us);
+    writer.put(state_block.state.contested_index.value);
     writer.put(state_block.first_segment);
     writer.put(state_block.last_segment);
     writer.put(state_block.state.node.value);
@@ -123,7 +123,6 @@ std::string encode_state(const StateBlock& state_block) {
     writer.put(state_block.state.forgotten_start_count);
     put_entry_id(writer, state_block.state.known_confirmed);
     writer.put(state_block.salt);
-    writer.put(state_block.state.contested_index.value);
     seal_block(block);
     return block;
 }
@@ -137,7 +136,7 @@ BlockError decode_state(std::string_view bytes, StateBlock& block) {
     block.state.cluster.low = reader.get<uint64_t>();
     block.state.ledger = LedgerId(reader.get<uint64_t>());
     block.state.ballot = Epoch(reader.get<uint64_t>());
-    block.state.longest_lease_us = reader.get<uint64_t>();
+    block.state.contested_index = Index(reader.get<uint64_t>());
     block.first_segment = reader.get<uint64_t>();
     block.last_segment = reader.get<uint64_t>();
     block.state.node = NodeId(reader.get<uint32_t>());
@@ -148,7 +147,6 @@ BlockError decode_state(std::string_view bytes, StateBlock& block) {
     block.state.forgotten_start_count = reader.get<uint32_t>();
     block.state.known_confirmed = get_entry_id(reader);
     block.salt = reader.get<uint32_t>();
-    block.state.contested_index = Index(reader.get<uint64_t>());
     // Both `sequence` and `forgotten_start_count` must be below UINT32_MAX, because the next start
     // number has to exceed them.
     const bool is_valid = block.first_segment >= 1 && block.last_segment < UINT32_MAX &&

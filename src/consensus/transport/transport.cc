@@ -15,7 +15,8 @@ using status::TcpReason;
 
 bool Transport::observe(const Event& event, int64_t now_us) {
     const auto* received = std::get_if<event::MessageReceived>(&event);
-    is_handling_heartbeat_ = received && std::holds_alternative<Heartbeat>(received->message);
+    is_handling_heartbeat_ = received && (std::holds_alternative<Heartbeat>(received->message) ||
+                                          std::holds_alternative<ReadRound>(received->message));
     if (received) return receive(*received, now_us);
     if (const auto* view = std::get_if<event::View>(&event)) {
         set_online_nodes(view->online_nodes, now_us);

@@ -243,8 +243,6 @@ struct BodyEncoder {
         pb::Heartbeat& body = *to.mutable_heartbeat();
         body.set_epoch(message.epoch.value);
         body.set_id(message.id);
-        body.set_lease_us(message.lease_us);
-        body.set_lease_delegated(message.lease_delegated);
         fill(message.last, body.mutable_last());
         fill(message.announced, body.mutable_announced());
         body.set_durable(message.durable.value);
@@ -252,12 +250,15 @@ struct BodyEncoder {
         body.set_ring_acknowledged(message.ring_acknowledged);
         fill(message.epoch_entry, body.mutable_epoch_entry());
     }
+    void operator()(const ReadRound& message) const {
+        pb::ReadRound& body = *to.mutable_read_round();
+        body.set_epoch(message.epoch.value);
+        body.set_id(message.id);
+    }
     void operator()(const HeartbeatResponse& message) const {
         pb::HeartbeatResponse& body = *to.mutable_heartbeat_response();
         body.set_epoch(message.epoch.value);
         body.set_id(message.id);
-        body.set_lease_granted(message.lease_granted);
-        body.set_lease_delegated(message.lease_delegated);
         body.set_sync_us(uint64_t(message.sync_us));
         body.set_cpu_wait_us(uint64_t(message.cpu_wait_us));
         body.set_declines_proposals(message.declines_proposals);
@@ -446,18 +447,19 @@ Result<Message> message_of(const pb::Envelope& e) {
         case pb::Envelope::kAck: return ack_of(e.ack());
         case pb::Envelope::kHeartbeat: {
             const pb::Heartbeat& body = e.heartbeat();
-            return Message(Heartbeat{Epoch(body.epoch()), body.id(), body.lease_us(),
-                                     position(body.last()), decided_indexes_of(body.announced()),
-                                     Index(body.durable()), Index(body.accepted()),
-                                     body.ring_acknowledged(), position(body.epoch_entry()),
-                                     body.lease_delegated()});
+            return Message(Heartbeat{Epoch(body.epoch()), body.id(), position(body.last()),
+                                     decided_indexes_of(body.announced()), Index(body.durable()),
+                                     Index(body.accepted()), body.ring_acknowledged(),
+                                     position(body.epoch_entry())});
         }
+        case pb::Envelope::kReadRound:
+            return Message(ReadRound{Epoch(e.read_round().epoch()), e.read_round().id()});
         case pb::Envelope::kHeartbeatResponse: {
             const pb::HeartbeatResponse& body = e.heartbeat_response();
-            return Message(HeartbeatResponse{Epoch(body.epoch()), body.id(), body.lease_granted(),
+            return Message(HeartbeatResponse{Epoch(body.epoch()), body.id(),
                                              clamp_duration_us(body.sync_us()),
                                              clamp_duration_us(body.cpu_wait_us()),
-                                             body.declines_proposals(), body.lease_delegated()});
+                                             body.declines_proposals()});
         }
         case pb::Envelope::kFetch: return fetch_of(e.fetch());
         case pb::Envelope::kServed: {

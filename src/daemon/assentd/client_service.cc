@@ -16,7 +16,6 @@
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 #include "daemon/assentd/arbiter_connections.h"
-#include "daemon/assentd/memfd_lease_page.h"
 #include "daemon/assentd/memfd_progress_page.h"
 #include "daemon/assentd/processes.h"
 #include "daemon/assentd/sessions.h"
@@ -553,20 +552,6 @@ void ClientService::on_attach(const net::SessionInfo& session, const pb::Attach&
     if (reply.code() != pb::DONE) return;
     applications_[session.id] = local_group;
     local_group->sessions().insert(session.id);
-}
-
-std::unique_ptr<ports::LeasePage> ClientService::share_lease_page(uint64_t session) {
-    try {
-        auto page = std::make_unique<MemfdLeasePage>();
-        server_.send_descriptor(session, page->take_descriptor());
-        return page;
-    } catch (const Failure& failure) {
-        ASSENT_WARNING(
-            "cannot delegate the read lease to an application, because {}. Its reads will be "
-            "slower; restart the application to try again",
-            failure.what());
-        return nullptr;
-    }
 }
 
 std::unique_ptr<ports::ProgressPage> ClientService::share_progress_page(uint64_t session) {

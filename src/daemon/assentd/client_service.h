@@ -67,7 +67,6 @@ class ClientService : public ports::Clients {
     void close(uint64_t session, pb::Code code, const std::string& reason) override {
         server_.close(session, code, reason);
     }
-    std::unique_ptr<ports::LeasePage> share_lease_page(uint64_t session) override;
     std::unique_ptr<ports::ProgressPage> share_progress_page(uint64_t session) override;
     Result<void> share_member_lock(uint64_t session, const std::string& group,
                                    uint64_t number) override;

@@ -71,7 +71,6 @@ LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const Group
 #endif
     options.request_timeout_us = config.request_timeout_ms * 1000;
     options.core.priority = group.priority;
-    options.core.read_lease_us = config.lease_ms * 1000;
     options.core.heartbeat_us = config.heartbeat_ms * 1000;
     options.core.master_timeout_us = config.master_timeout_ms * 1000;
     options.core.remove_voter_after_us = config.remove_voter_after_ms * 1000;

@@ -19,7 +19,6 @@ daemon_sources = \
 	src/daemon/assentd/host_reports.cc src/daemon/assentd/host_reports.h \
 	src/daemon/assentd/generation.cc src/daemon/assentd/generation.h \
 	src/daemon/assentd/ledger_repairs.cc src/daemon/assentd/ledger_repairs.h \
-	src/daemon/assentd/memfd_lease_page.cc src/daemon/assentd/memfd_lease_page.h \
 	src/daemon/assentd/memfd_progress_page.cc src/daemon/assentd/memfd_progress_page.h \
 	src/daemon/assentd/processes.cc src/daemon/assentd/processes.h \
 	src/daemon/assentd/program.cc src/daemon/assentd/program.h \

@@ -338,7 +338,6 @@ void LocalGroup::join_cpg_group(Corosync& corosync) {
     cpg.on_view = [this](const CpgView& view) {
         group_->on_event(event::View{view.ring, view.online_nodes, view.ring_nodes});
     };
-    cpg.on_process_left = [this](NodeId node) { group_->on_event(event::ProcessLeft{node}); };
     cpg.on_message = [this](NodeId from, std::string_view bytes) {
         Result<wire::Envelope> envelope = wire::decode_message(bytes);
         if (!envelope) {
@@ -503,11 +502,6 @@ void LocalGroup::record_backup(int64_t wall_ms) {
 }
 
 // ---- Clock
-
-Now LocalGroup::now() const {
-    const int64_t suspended = suspended_us();
-    return {raw_now_us(), suspended};
-}
 
 int64_t LocalGroup::raw_us() const { return raw_now_us(); }
 

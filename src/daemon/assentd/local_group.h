@@ -142,7 +142,6 @@ class LocalGroup : private ports::Ledger, private ports::Multicast, private port
     void record_backup(int64_t wall_ms) override;
     ports::LedgerStats stats() const override;
     void send(std::string message) override { cpg_->send(std::move(message)); }
-    Now now() const override;
     int64_t raw_us() const override;
     int64_t wall_ms() const override;
     int64_t wall_us() const override;

@@ -26,9 +26,6 @@ PeerNetwork::PeerNetwork(Loop& loop, Corosync& corosync, const Cluster& cluster,
           },
           [this](NodeId peer) {
               for (auto& [name, group] : groups_) (*group)->on_incoming_connection(peer);
-          },
-          [this](NodeId peer) {
-              for (auto& [name, group] : groups_) (*group)->on_event(event::ConnectionClosed{peer});
           }) {
     exchange_keys(corosync);
 }

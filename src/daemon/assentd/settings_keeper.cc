@@ -170,7 +170,7 @@ void SettingsKeeper::follow(Group& group, const std::function<pb::Hosts()>& list
     next_request_us_ = raw_now_us() + kSettingsRetryUs;
     if (step_ != Step::write) {
         request.mutable_read()->set_level(step_ == Step::read_local ? pb::LEVEL_LOCAL
-                                                                    : pb::LEVEL_MASTER);
+                                                                    : pb::LEVEL_LINEARIZABLE);
     } else if (confirmed_version_ || may_initialize(list_hosts())) {
         pb::SettingsWrite write;
         write.set_expected_version(confirmed_version_);

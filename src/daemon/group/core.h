@@ -14,7 +14,7 @@ class Core {
     virtual void post(Event&& event) = 0;
     // Like post(), but consecutive writes and reads become one event::ClientRequests.
     virtual void post_write(event::Submit&& write) { post(std::move(write)); }
-    virtual void post_read(Token token) { post(event::Read{token}); }
+    virtual void post_read(event::Read read) { post(read); }
 
     virtual bool is_master() const = 0;
     // Returns the current master, or 0 if none is known.
@@ -26,8 +26,6 @@ class Core {
     virtual bool has_healthy_peer_application() const { return false; }
     virtual Index highest_known_confirmed() const { return {}; }
     virtual Index applied() const = 0;
-    // See Replica::delegated_lease().
-    virtual DelegatedLease delegated_lease() const { return {}; }
     virtual bool is_in_ring(NodeId) const { return true; }
     // Returns the nodes in the current view, in ascending order.
     virtual const std::vector<NodeId>& online_nodes() const = 0;

@@ -89,13 +89,12 @@ void Group::process_queued_events() {
 }
 
 void Group::step(Event&& event) {
-    const Now now = ports_.clock.now();
-    last_step_time_us_ = now.raw_us;
+    last_step_time_us_ = ports_.clock.raw_us();
     const auto* received = std::get_if<event::MessageReceived>(&event);
     if (received && (cohort_.is_retiring() || cohort_.is_retired(received->header.cluster))) return;
     if (restore_coordinator_.intercept_event(event)) return;
     if (role_.is_master || (received && received->header.from == role_.master))
-        reporter_.record_master_contact(now.raw_us);
+        reporter_.record_master_contact(last_step_time_us_);
     if (!transport_.observe(event, last_step_time_us_)) return;
     is_stepping_ = true;
     reporter_.timings().before_step(event, last_step_time_us_);
@@ -104,14 +103,13 @@ void Group::step(Event&& event) {
     const bool needs_wall_clock =
         replica_->needs_wall_clock() || std::holds_alternative<event::Recover>(event);
     const int64_t wall_ms = needs_wall_clock ? ports_.clock.wall_ms() : 0;
-    Update update = replica_->step(now, std::move(event), wall_ms);
+    Update update = replica_->step(last_step_time_us_, std::move(event), wall_ms);
     is_stopped_ = checker_ && !checker_->after_step(*replica_, update);
     if (!is_stopped_) execute_update(std::move(update));
     is_stepping_ = false;
 }
 
 void Group::execute_update(Update&& update) {
-    driver_->after_step(update);
     if (update.requires_quarantine()) {
         // Log the reason first, in case recording the quarantine request fails.
         ASSENT_ERROR("group {}: {}", name(), update.fatal->message);

@@ -129,7 +129,7 @@ class Group : private ReplicaCore, private DriverCallbacks {
         if (writes.size() == 1) writes.reserve(kMaxRunEntries);
         writes.push_back(std::move(write));
     }
-    void post_read(Token token) override { select_request_batch().reads.push_back({token}); }
+    void post_read(event::Read read) override { select_request_batch().reads.push_back(read); }
     bool can_accept_renewals() const override {
         return replica_->can_accept_renewals() && !cohort_.are_writes_stopped();
     }

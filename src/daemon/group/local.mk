@@ -7,7 +7,6 @@ group_sources = \
 	src/daemon/group/attached/checkpoint_schedule.h \
 	src/daemon/group/attached/crash_tracker.cc \
 	src/daemon/group/attached/crash_tracker.h \
-	src/daemon/group/attached/lease_publisher.h \
 	src/daemon/group/attached/persist_hold.cc \
 	src/daemon/group/attached/persist_hold.h \
 	src/daemon/group/attached/query_table.h \

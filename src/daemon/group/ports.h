@@ -25,17 +25,6 @@ struct User {
     bool is_trusted = false;
 };
 
-// The memory in which an attached application finds its delegated read lease (rule R17).
-class LeasePage {
-  public:
-    virtual ~LeasePage() = default;
-    // Allows the application to answer reads from a state that includes `last_write`, until its own
-    // clock reaches `expires_us`. The change is visible to the application when the call returns.
-    virtual void publish(int64_t expires_us, Index last_write) = 0;
-    // Ends the lease. The change is visible to the application when the call returns.
-    virtual void clear() = 0;
-};
-
 // The write or step that an attached application is applying.
 struct ApplicationStep {
     // The index is 0 if the application is not applying a write.
@@ -73,10 +62,8 @@ class Clients {
     virtual size_t queued_bytes(uint64_t session) const = 0;
     virtual User user_of(uint64_t session) const = 0;
     virtual void close(uint64_t session, pb::Code code, const std::string& reason) = 0;
-    // Shares a new, empty lease page with a session whose AttachReply has not been queued yet.
-    // Returns null if that is not possible.
-    virtual std::unique_ptr<LeasePage> share_lease_page(uint64_t /*session*/) { return nullptr; }
-    // Likewise shares a progress page. A lease page must be shared first.
+    // Shares a new progress page with a session whose AttachReply has not been queued yet. Returns
+    // null if that is not possible.
     virtual std::unique_ptr<ProgressPage> share_progress_page(uint64_t /*session*/) {
         return nullptr;
     }
@@ -246,8 +233,7 @@ class Processes {
 class Clock {
   public:
     virtual ~Clock() = default;
-    virtual Now now() const = 0;
-    // Returns the same value as now().raw_us, but is cheaper to call.
+    // Returns CLOCK_MONOTONIC_RAW in microseconds.
     virtual int64_t raw_us() const = 0;
     // Returns the milliseconds since the Unix epoch. This clock is never used for timeouts.
     virtual int64_t wall_ms() const { return 0; }

@@ -24,7 +24,6 @@ class ReplicaCore : public Core {
         return replica_->has_healthy_peer_application();
     }
     Index applied() const override { return replica_->applied(); }
-    DelegatedLease delegated_lease() const override { return replica_->delegated_lease(); }
     bool is_in_ring(NodeId node) const override { return replica_->is_in_ring(node); }
     const std::vector<NodeId>& online_nodes() const override { return replica_->online_nodes(); }
     const Config& config() const override { return replica_->config(); }

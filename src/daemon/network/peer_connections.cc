@@ -64,11 +64,10 @@ std::string format_milliseconds(int64_t us) { return fmt::format("{} ms", us / 1
 }  // namespace
 
 PeerConnections::PeerConnections(Loop& loop, PeerConnectionOptions options, FrameFn on_frame,
-                                 ChangedFn on_changed, IncomingFn on_incoming, ClosedFn on_closed)
+                                 ChangedFn on_changed, IncomingFn on_incoming)
     : loop_(loop), options_(std::move(options)), on_frame_(std::move(on_frame)),
       on_changed_(std::move(on_changed)), on_incoming_(std::move(on_incoming)),
-      on_closed_(std::move(on_closed)), keys_(options_.node, options_.keys),
-      random_(keys_.self().incarnation.value) {
+      keys_(options_.node, options_.keys), random_(keys_.self().incarnation.value) {
     // Create a TLS session now, so that a host that forbids TLS 1.3 fails at startup.
     if (options_.tls) (void)Tls(-1, TlsKey{kPeerIdentity, "x"});
     listen(options_.listen);
@@ -294,11 +293,6 @@ std::vector<status::Link> PeerConnections::states() const {
     return links;
 }
 
-void PeerConnections::report_change() {
-    const std::vector<Fd> sockets_to_close = std::exchange(sockets_to_close_, {});
-    on_changed_(connected_peers());
-}
-
 // Starts a non-blocking connect() to one of the peer's addresses. On failure, returns an empty Fd
 // and sets errno.
 Fd PeerConnections::start_connecting(const Peer& peer, size_t address_index) {
@@ -381,7 +375,6 @@ void PeerConnections::schedule_reconnect(Peer& peer, const std::string& reason) 
 void PeerConnections::disconnect(Peer& peer) {
     loop_.cancel(peer.reconnect_timer);
     peer.reconnect_timer = 0;
-    if (peer.stream && peer.is_up) sockets_to_close_.push_back(peer.stream->release_socket());
     if (peer.stream) peer.stream->close();
     peer.stream.reset();
     peer.failback.reset_probes();

@@ -88,20 +88,15 @@ class PeerConnections {
     // of PeerConnections.
     using FrameFn = std::function<void(NodeId from, FrameKind kind, std::string_view payload)>;
     // Receives the sorted list of connected peers when it changes. The call is deferred, so it
-    // never happens inside send(), flush() or set_peers(). A failed connection is closed only after
-    // the call, so that the owner learns of the failure before the peer does.
+    // never happens inside send(), flush() or set_peers().
     using ChangedFn = std::function<void(const std::vector<NodeId>& up)>;
     // Called when a peer starts to use a new connection to this node. Frames that the peer sent on
     // its previous connection may have been lost.
     using IncomingFn = std::function<void(NodeId peer)>;
 
-    // Called when a peer has closed its connection to this node and all its frames have been
-    // delivered.
-    using ClosedFn = std::function<void(NodeId peer)>;
-
     // Throws Failure if it cannot listen on any address.
     PeerConnections(Loop& loop, PeerConnectionOptions options, FrameFn on_frame,
-                    ChangedFn on_changed, IncomingFn on_incoming = {}, ClosedFn on_closed = {});
+                    ChangedFn on_changed, IncomingFn on_incoming = {});
     ~PeerConnections();
     PeerConnections(const PeerConnections&) = delete;
     PeerConnections& operator=(const PeerConnections&) = delete;
@@ -166,7 +161,6 @@ class PeerConnections {
     void handle_stall(Peer& peer, const std::string& reason);
     void handle_handshake_timeout(Peer& peer);
     void accept(Fd socket, const Address& from);
-    void handle_incoming_closed(uint64_t connection_id);
     void evict_oldest_unauthenticated();
     void handle_incoming_frame(IncomingConnection& connection, std::string_view frame);
     void close_incoming(IncomingConnection& connection, const std::string& reason);
@@ -177,7 +171,6 @@ class PeerConnections {
     void connect_back(Peer& peer, const Address& address);
     void log_refused(const std::string& source, const std::string& reason);
     void tick();
-    void report_change();
     int64_t backoff_delay_us(size_t rounds);
 
     Loop& loop_;
@@ -185,7 +178,6 @@ class PeerConnections {
     FrameFn on_frame_;
     ChangedFn on_changed_;
     IncomingFn on_incoming_;
-    ClosedFn on_closed_;
     Keyring keys_;
     std::mt19937_64 random_;
     std::map<NodeId, std::unique_ptr<Peer>> peers_;
@@ -200,9 +192,7 @@ class PeerConnections {
     std::set<std::string> logged_refusals_;
     // Sends the PINGs of a tick in one packet with the heartbeats of the same tick.
     DeferredCall ping_flush_{loop_, [this] { flush(); }};
-    DeferredCall change_report_{loop_, [this] { report_change(); }};
-    // The sockets of failed connections, which are closed after `on_changed_` has been called.
-    std::vector<Fd> sockets_to_close_;
+    DeferredCall change_report_{loop_, [this] { on_changed_(connected_peers()); }};
 };
 
 }  // namespace assent::net

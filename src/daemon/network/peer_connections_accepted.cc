@@ -55,17 +55,8 @@ void PeerConnections::accept(Fd socket, const Address& from) {
             if (const auto it = incoming_.find(id); it != incoming_.end())
                 handle_incoming_frame(*it->second, frame);
         },
-        [this, id](const std::string&) { handle_incoming_closed(id); });
+        [this, id](const std::string&) { incoming_.erase(id); });
     incoming_.emplace(id, std::move(connection));
-}
-
-// Notifies the owner if the peer closed its connection. A peer has only one connection at a time,
-// because adopt_connection() closes the previous one.
-void PeerConnections::handle_incoming_closed(uint64_t id) {
-    const auto connection = incoming_.extract(id);
-    const NodeId peer_node = connection.empty() ? NodeId() : connection.mapped()->node;
-    if (peer_node && connection.mapped()->stream->was_closed_by_peer() && on_closed_)
-        on_closed_(peer_node);
 }
 
 // Closes the oldest unauthenticated connection if there are too many. A handshake takes only two

@@ -287,7 +287,7 @@ assent_model_v1_data_t LedgerReplica::make_client_model(uint32_t flags) const {
 }
 
 assent_model_v1_data_t LedgerReplica::make_application_model() const {
-    assent_model_v1_data_t model = make_client_model(ASSENT_STAMP_WRITES | ASSENT_DELEGATE_LEASE);
+    assent_model_v1_data_t model = make_client_model(ASSENT_STAMP_WRITES);
     model.spool = options_.directory.c_str();
     model.version = kStoreVersion;
     model.prepare = [](assent_handle_t, const assent_entry_t* entry, void* self) {
@@ -586,10 +586,7 @@ void LedgerReplica::forward(pb::Command command, int64_t timeout_us, WriteDone d
 }
 
 void LedgerReplica::wait_until_current(int64_t timeout_us, ReadDone done) {
-    const int64_t deadline_us = raw_now_us() + timeout_us;
-    if (uint64_t index = 0; assent_read_index(application_.get(), &index) == CS_OK)
-        return barrier_.wait_for_index(index, deadline_us, std::move(done));
-    barrier_.wait_for_master(deadline_us, std::move(done));
+    barrier_.add_reader(raw_now_us() + timeout_us, std::move(done));
     request_sender_.schedule();
 }
 
@@ -812,7 +809,7 @@ void LedgerReplica::update_state() {
                            !(is_attached_ && cluster_.is_in_corosync);
     state_.applied = position.applied;
     state_.cluster_id = std::max<uint64_t>(position.cluster_high ^ position.cluster_low, 1);
-    barrier_.set_readable_index(is_readable ? std::optional(position.applied) : std::nullopt);
+    barrier_.set_readable(is_readable);
 }
 
 void LedgerReplica::run_change_hooks() {

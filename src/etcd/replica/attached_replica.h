@@ -45,8 +45,7 @@ class AttachedReplica : public Replica, public LocalNode {
     // Revokes the lease unless it has been renewed since `lease` was read. Unlike write(), this
     // also works through `other_daemons`. `done` receives ok if the entry was confirmed.
     virtual void expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) = 0;
-    // Confirms an entry that changes nothing. Unlike a read, this fails on an isolated master whose
-    // read lease is still valid.
+    // Confirms an entry that changes nothing.
     virtual void write_no_op(int64_t timeout_us, ReadDone done) = 0;
     // Passes the JSON of assent_status() from this node's daemon to `done`.
     virtual void get_daemon_status(std::function<void(Result<std::string>)> done) = 0;

@@ -4,19 +4,10 @@
 
 namespace assent::etcd {
 
-bool ReadBarrier::is_full() const {
-    return before_request_.size() + in_request_.size() + by_index_.size() >= kMaxReaders;
-}
-
-void ReadBarrier::wait_for_master(int64_t deadline_us, Replica::ReadDone done) {
-    if (is_full()) return done(kTooManyRequests);
+void ReadBarrier::add_reader(int64_t deadline_us, Replica::ReadDone done) {
+    if (before_request_.size() + in_request_.size() + after_request_.size() >= kMaxReaders)
+        return done(kTooManyRequests);
     before_request_.push_back({deadline_us, std::move(done)});
-}
-
-void ReadBarrier::wait_for_index(uint64_t index, int64_t deadline_us, Replica::ReadDone done) {
-    if (readable_index_ && index <= *readable_index_) return done({});
-    if (is_full()) return done(kTooManyRequests);
-    by_index_.emplace(index, Reader{deadline_us, std::move(done)});
 }
 
 bool ReadBarrier::start_request() {
@@ -28,38 +19,31 @@ bool ReadBarrier::start_request() {
 
 void ReadBarrier::finish_request(bool has_succeeded) {
     is_requesting_ = false;
-    for (Reader& reader : std::exchange(in_request_, {})) {
-        // The store has the writes already, but reads may be suspended.
-        if (has_succeeded)
-            by_index_.emplace(0, std::move(reader));
-        else
-            before_request_.push_back(std::move(reader));
-    }
+    std::vector<Reader>& next = has_succeeded ? after_request_ : before_request_;
+    for (Reader& reader : std::exchange(in_request_, {})) next.push_back(std::move(reader));
     release_readers();
 }
 
-void ReadBarrier::set_readable_index(std::optional<uint64_t> index) {
-    readable_index_ = index;
+void ReadBarrier::set_readable(bool is_readable) {
+    is_readable_ = is_readable;
     release_readers();
 }
 
 void ReadBarrier::release_readers() {
-    while (readable_index_ && !by_index_.empty() && by_index_.begin()->first <= *readable_index_)
-        by_index_.extract(by_index_.begin()).mapped().done({});
+    if (!is_readable_) return;
+    for (const Reader& reader : std::exchange(after_request_, {})) reader.done({});
 }
 
 void ReadBarrier::expire_readers(int64_t now_us) {
     // The callbacks run last, because they may add readers.
     std::vector<Replica::ReadDone> expired;
-    const auto take_if_expired = [&](Reader& reader) {
-        if (reader.deadline_us <= now_us) expired.push_back(std::exchange(reader.done, nullptr));
-    };
-    for (std::vector<Reader>* readers : {&before_request_, &in_request_}) {
-        for (Reader& reader : *readers) take_if_expired(reader);
+    for (std::vector<Reader>* readers : {&before_request_, &in_request_, &after_request_}) {
+        for (Reader& reader : *readers) {
+            if (reader.deadline_us <= now_us)
+                expired.push_back(std::exchange(reader.done, nullptr));
+        }
         std::erase_if(*readers, [](const Reader& reader) { return !reader.done; });
     }
-    for (auto& [index, reader] : by_index_) take_if_expired(reader);
-    std::erase_if(by_index_, [](const auto& item) { return !item.second.done; });
     for (const Replica::ReadDone& done : expired) done(kTimedOut);
 }
 

@@ -1,8 +1,6 @@
 // Delays linearizable reads until the local store is current.
 #pragma once
 
-#include <map>
-#include <optional>
 #include <vector>
 
 #include "etcd/replica/replica.h"
@@ -16,9 +14,7 @@ class ReadBarrier {
 
     // Adds a reader that waits for the next request. A request that is already in flight could miss
     // writes that were confirmed before the reader arrived.
-    void wait_for_master(int64_t deadline_us, Replica::ReadDone done);
-    // Adds a reader that needs the write at `index`.
-    void wait_for_index(uint64_t index, int64_t deadline_us, Replica::ReadDone done);
+    void add_reader(int64_t deadline_us, Replica::ReadDone done);
 
     // Returns whether the caller must send a request now and then call finish_request().
     // Only one request is in progress at a time.
@@ -26,8 +22,8 @@ class ReadBarrier {
     // After a failure, the readers wait for the next request.
     void finish_request(bool has_succeeded);
 
-    // Sets the index up to which reads may be served, or suspends reads.
-    void set_readable_index(std::optional<uint64_t> index);
+    // Resumes or suspends reads. They are suspended at first.
+    void set_readable(bool is_readable);
     // Fails the readers whose deadline has passed.
     void expire_readers(int64_t now_us);
 
@@ -37,13 +33,13 @@ class ReadBarrier {
         Replica::ReadDone done;
     };
 
-    bool is_full() const;
     void release_readers();
 
     std::vector<Reader> before_request_;
     std::vector<Reader> in_request_;
-    std::multimap<uint64_t, Reader> by_index_;
-    std::optional<uint64_t> readable_index_;
+    // The readers whose request has succeeded while reads were suspended.
+    std::vector<Reader> after_request_;
+    bool is_readable_ = false;
     bool is_requesting_ = false;
 };
 

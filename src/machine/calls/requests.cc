@@ -150,7 +150,7 @@ pb::Request make_describe_request(pb::ReadLevel level) {
 pb::Request make_resumption_request() {
     pb::MachineQuery query;
     query.set_await_resumption(true);
-    return make_query_request(std::move(query), pb::LEVEL_MASTER);
+    return make_query_request(std::move(query), pb::LEVEL_LINEARIZABLE);
 }
 
 pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level) {

@@ -84,7 +84,7 @@ void GroupService::await_description(Waiter waiter) {
 
 // The methods change when the application is upgraded.
 void GroupService::refresh_description(lib::Time deadline) {
-    calls_.requests.submit(calls::make_describe_request(pb::LEVEL_MASTER), deadline,
+    calls_.requests.submit(calls::make_describe_request(pb::LEVEL_LINEARIZABLE), deadline,
                            [this](pb::Reply&& reply) {
                                auto decoded = calls::decode_description(reply, group_);
                                const auto* failure = std::get_if<calls::Outcome>(&decoded);
@@ -194,8 +194,8 @@ void GroupService::send_call(const Visit& visit, const pb::MachineCall& call,
         };
         calls_.requests.submit(calls::make_resumption_request(), visit.deadline, std::move(resume));
     };
-    calls_.requests.submit(calls::make_call_request(call, method, pb::LEVEL_MASTER), visit.deadline,
-                           std::move(handle_reply));
+    calls_.requests.submit(calls::make_call_request(call, method, pb::LEVEL_LINEARIZABLE),
+                           visit.deadline, std::move(handle_reply));
 }
 
 void GroupService::read_change(const std::shared_ptr<Watch>& watch) {

@@ -90,12 +90,13 @@ void CallBatcher::send() {
             encode_batch(lane);
             const auto timeout =
                 std::chrono::ceil<std::chrono::milliseconds>(lane.sent.back()->deadline - now);
-            // Any replica can describe the methods, so a local query never needs a master.
-            const bool is_local = std::ranges::all_of(lane.sent, [](const CallPtr& call) {
-                return call->level == ASSENT_READ_LOCAL;
+            // A batch with mixed levels uses the strongest one. Any replica can describe the
+            // methods, so a local query never needs a master.
+            const assent_read_level_t level = lane.sent.front()->level;
+            const bool is_uniform = std::ranges::all_of(lane.sent, [level](const CallPtr& call) {
+                return call->level == level;
             });
-            submit(lane, is_local ? ASSENT_READ_LOCAL : ASSENT_READ_MASTER,
-                   uint32_t(timeout.count()));
+            submit(lane, is_uniform ? level : ASSENT_READ_LINEARIZABLE, uint32_t(timeout.count()));
         }
     }
 }
@@ -229,7 +230,7 @@ void CallBatcher::fetch_remaining_results(Lane& lane) {
     query_.SerializeToString(&encoded_request_);
     const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(lane.sent.back()->deadline -
                                                                       lib::Clock::now());
-    submit(lane, ASSENT_READ_MASTER, uint32_t(std::max<int64_t>(timeout.count(), 1)));
+    submit(lane, ASSENT_READ_LINEARIZABLE, uint32_t(std::max<int64_t>(timeout.count(), 1)));
 }
 
 void CallBatcher::await_resumption(Lane& lane) {
@@ -239,7 +240,7 @@ void CallBatcher::await_resumption(Lane& lane) {
     query_.set_await_resumption(true);
     query_.SerializeToString(&encoded_request_);
     const int timeout_ms = std::max(lib::milliseconds_until(lane.sent.back()->deadline), 1);
-    if (assent_read(options_.handle, ASSENT_READ_MASTER, 0, encoded_request_.data(),
+    if (assent_read(options_.handle, ASSENT_READ_LINEARIZABLE, 0, encoded_request_.data(),
                     encoded_request_.size(), uint32_t(timeout_ms), on_resumption, &lane) != CS_OK)
         fail_batch(lane, ASSENT_CALL_NOT_DONE, kCommandsArePaused);
 }

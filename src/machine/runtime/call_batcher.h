@@ -26,7 +26,7 @@ namespace assent::machine {
 
 struct PendingCall {
     assent_method_kind_t kind = ASSENT_METHOD_COMMAND;
-    assent_read_level_t level = ASSENT_READ_MASTER;
+    assent_read_level_t level = ASSENT_READ_LINEARIZABLE;
     pb::MachineCall call;
     uint32_t flags = 0;
     lib::Time deadline;

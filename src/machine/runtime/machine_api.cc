@@ -72,7 +72,9 @@ void require_call(const assent_call_t* call) {
     require_argument(call->method && (call->arguments || !call->length),
                      "the method or the arguments of a call are NULL");
     require_argument(uint32_t(call->kind) <= ASSENT_METHOD_QUERY, "the call's kind is invalid");
-    require_argument(uint32_t(call->level) <= ASSENT_READ_LOCAL, "the call's level is invalid");
+    require_argument(uint32_t(call->level) <= ASSENT_READ_LOCAL ||
+                         call->level == ASSENT_READ_MASTER_LOCAL,
+                     "the call's level is invalid");
     require_argument(!(call->flags & ~kKnownMethodFlags), "the call has an unknown flag");
     require_argument(!call->idempotency_key || *call->idempotency_key,
                      "the idempotency key is empty");
@@ -244,8 +246,7 @@ cs_error_t assent_replica_open(const assent_replica_options_t* options,
         require_argument(options->group && *options->group, "a replica needs the name of a group");
         require_argument(options->directory && *options->directory,
                          "a replica needs a directory for its checkpoint");
-        require_argument(!(options->flags &
-                           ~(uint32_t(ASSENT_DELEGATE_LEASE) | ASSENT_SIGNAL_READINESS)),
+        require_argument(!(options->flags & ~uint32_t(ASSENT_SIGNAL_READINESS)),
                          "'flags' contains a flag that a replica does not support");
         require_member_timeout(options->member_timeout_ms);
         *replica = new assent_replica(*options, *type, object);

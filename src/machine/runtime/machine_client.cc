@@ -106,9 +106,9 @@ bool MachineClient::try_local_query(PendingCall& call) {
         batcher_.resolve_method(call);
         if (is_local) min_index = batcher_.find_own_index();
     }
-    if (!replica_ || call.kind != ASSENT_METHOD_QUERY) return false;
+    if (!is_local || call.kind != ASSENT_METHOD_QUERY) return false;
     const std::optional<uint64_t> index =
-        replica_->try_query(call.call, call.level, min_index, id_, call.result);
+        replica_->try_query(call.call, min_index, id_, call.result);
     call.index = index.value_or(0);
     return index.has_value();
 }

@@ -134,9 +134,8 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     assent_model_v1_data_t model{};
     // Only the Coordinator writes through this handle. Timers, members and the master's task must
     // keep working on nearly full disks, because they release resources.
-    model.flags = (options.flags & ASSENT_DELEGATE_LEASE) | ASSENT_LATE_DIGESTS |
-                  ASSENT_USE_DISK_RESERVE | ASSENT_TRACK_QUERIES | ASSENT_PREFER_SNAPSHOTS |
-                  ASSENT_COMMON_DIGESTS;
+    model.flags = ASSENT_LATE_DIGESTS | ASSENT_USE_DISK_RESERVE | ASSENT_TRACK_QUERIES |
+                  ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS;
     model.address = options.address;
     model.group = options.group;
     model.spool = options.directory;
@@ -546,11 +545,8 @@ void Replica::serve_waiting_reads() {
     query_time_ = {};
 }
 
-std::optional<uint64_t> Replica::try_query(const pb::MachineCall& call, assent_read_level_t level,
-                                           uint64_t min_index, uint64_t client,
-                                           pb::MachineResult& result) {
-    if (level != ASSENT_READ_LOCAL && assent_read_index(handle_.get(), &min_index) != CS_OK)
-        return std::nullopt;
+std::optional<uint64_t> Replica::try_query(const pb::MachineCall& call, uint64_t min_index,
+                                           uint64_t client, pb::MachineResult& result) {
     const CallbackScope scope;
     const std::lock_guard lock(state_mutex_);
     if (error_ || !is_state_valid_ || machine_.awaits_creation() ||

@@ -55,11 +55,10 @@ class Replica {
     void process() noexcept;
     // Makes the descriptor readable if process() has left callbacks for the next dispatch().
     void wake_for_callbacks() noexcept;
-    // Runs a query if this replica's state is recent enough for `level` and has `min_index`.
+    // Runs a query if this replica's state is valid and has `min_index`.
     // Returns the applied index, or nothing if the query must go through the daemon.
-    std::optional<uint64_t> try_query(const pb::MachineCall& call, assent_read_level_t level,
-                                      uint64_t min_index, uint64_t client,
-                                      pb::MachineResult& result);
+    std::optional<uint64_t> try_query(const pb::MachineCall& call, uint64_t min_index,
+                                      uint64_t client, pb::MachineResult& result);
 
   private:
     struct DeferredWrite {

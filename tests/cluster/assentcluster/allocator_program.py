@@ -70,7 +70,7 @@ class History:
 
 def serve(history, directory, version):
     cls = Pool if version == "1" else Pool2
-    replica = machine.Replica(cls, GROUP, directory, delegate_lease=True, checkpoint_bytes=200_000)
+    replica = machine.Replica(cls, GROUP, directory, checkpoint_bytes=200_000)
     client = machine.Client(Pool, replica=replica, timeout=0.5)
 
     def read_forever():

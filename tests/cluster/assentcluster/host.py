@@ -307,7 +307,7 @@ class Host:
     def put(self, key, value, timeout=5):
         return self.ctl("put", key, value, timeout=timeout)
 
-    def get(self, key, level="master", timeout=5):
+    def get(self, key, level="linearizable", timeout=5):
         """Returns the value of `key`, or None if it does not exist. Fails on any other error."""
         result = self.ctl("get", "--level", level, key, timeout=timeout)
         if result.rc == 105:

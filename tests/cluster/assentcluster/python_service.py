@@ -118,9 +118,7 @@ def poll(replica):
 def main():
     logging.basicConfig(level=logging.DEBUG, format="%(levelname)s %(message)s")
     node, directory = int(sys.argv[1]), sys.argv[2]
-    replica = Replica(
-        Store, "kv", directory, while_master=lead, delegate_lease=True, checkpoint_bytes=100_000
-    )
+    replica = Replica(Store, "kv", directory, while_master=lead, checkpoint_bytes=100_000)
     if node == 1:
         replica.run()
     elif node == 2:

@@ -172,7 +172,7 @@ class Load:
         with open(expected, "w") as file:
             file.writelines(f"{record.key} {record.value}\n" for record in confirmed)
         for host in (self.cluster[node] for node in nodes):
-            for level in ("local", "master"):
+            for level in ("local", "linearizable"):
                 result = host.run(
                     host.build.program(PROGRAM),
                     "--verify",

@@ -156,7 +156,7 @@ def test_invalid_configuration_is_refused():
         host = cluster[1]
         for text, named in (
             ("colour: blue", "colour"),
-            ("lease_ms: soon", "lease_ms"),
+            ("heartbeat_ms: soon", "heartbeat_ms"),
             ("port: 70000", "port"),
             ("kv {\n    aplication: kv\n}", "aplication"),
             ("master_timeout_ms: 0", "master_timeout_ms"),
@@ -168,7 +168,7 @@ def test_invalid_configuration_is_refused():
             host.daemon.start()
             assert host.daemon.wait_exit(10) == 78
             assert named in "".join(host.daemon.log_tail(10))
-        cluster.write_assent_conf("lease_ms: 200\nkv {\n    application: kv\n}")
+        cluster.write_assent_conf("request_timeout_ms: 4000\nkv {\n    application: kv\n}")
         host.corosync.start()
         cluster.wait_corosync()
         tested = host.run(host.build.program("assentd"), "-t", check=False)

@@ -52,7 +52,7 @@ def flip_bit(path):
 
 @pytest.mark.quick
 def test_settings_change_on_all_nodes_and_need_a_quorum():
-    with Cluster(assent="lease_ms: 200") as cluster:
+    with Cluster(assent="request_timeout_ms: 4000") as cluster:
         master = cluster.start()
         first, second = cluster.others(master.node)
         first.change_settings("groups=kv,jobs", "jobs.read=nobody")
@@ -65,10 +65,13 @@ def test_settings_change_on_all_nodes_and_need_a_quorum():
         assert shown == {
             "schema": 1,
             "version": version,
-            "settings": {"groups": "kv,jobs", "jobs.read": "nobody", "lease_ms": "200"},
+            "settings": {"groups": "kv,jobs", "jobs.read": "nobody", "request_timeout_ms": "4000"},
         }
         run_ctl(master, "config", "apply", "-", input="", code=65)
-        assert "did you mean lease_ms" in run_ctl(master, "config", "set", "leas_ms=1", code=78).err
+        assert (
+            "did you mean heartbeat_ms"
+            in run_ctl(master, "config", "set", "heartbet_ms=1", code=78).err
+        )
         as_nobody = ("setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup")
         for command in ("config export", "-g _settings debug read", "-g _settings watch"):
             argv = (*as_nobody, cluster.build.program("assentctl"), *command.split())
@@ -209,14 +212,14 @@ def test_node_with_an_empty_disk_and_no_file_receives_the_groups_and_keeps_the_a
 
 
 def test_nodes_with_different_initial_settings_report_the_difference():
-    with Cluster(2, assent="lease_ms: 200") as cluster:
-        cluster[2].write_assent_conf(assent_conf("lease_ms: 250"))
+    with Cluster(2, assent="request_timeout_ms: 4000") as cluster:
+        cluster[2].write_assent_conf(assent_conf("request_timeout_ms: 4500"))
         cluster.start_corosync()
         for host in cluster:
             host.daemon.start()
         cluster.wait_master(deadline=30)
         wait_config_problem(cluster[1], "initial settings", "differ")
-        cluster[2].write_assent_conf(assent_conf("lease_ms: 200"))
+        cluster[2].write_assent_conf(assent_conf("request_timeout_ms: 4000"))
         cluster[2].daemon.signal(signal.SIGHUP)
         cluster.wait_settings()
         wait_config_problem(cluster[1])

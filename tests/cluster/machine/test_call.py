@@ -91,7 +91,7 @@ def relay_until_explained(listener, daemon_path):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("level", ["local", "master"])
+@pytest.mark.parametrize("level", ["local", "linearizable"])
 def test_reason_survives_daemon_that_stalls_at_the_deadline(level):
     with Cluster(assent=CONF) as cluster:
         cluster.start()

@@ -199,7 +199,9 @@ def test_applied_file_removes_no_arbiter_group_or_right_of_a_key():
         set_up_pair(operator, arbiter)
         operator.ctl(alpha, "group add jobs application=subscribers read=games")
         operator.ctl(alpha, "key add web --write kv --read jobs --allow-gateway")
-        operator.ctl(alpha, "config set client_port=5408 admins=games,key:web lease_ms=400 --yes")
+        operator.ctl(
+            alpha, "config set client_port=5408 admins=games,key:web request_timeout_ms=4000 --yes"
+        )
         expected = alpha.ctl("config", "get").json["settings"]
 
         def apply(text, code=0):
@@ -208,7 +210,7 @@ def test_applied_file_removes_no_arbiter_group_or_right_of_a_key():
             assert result.rc == code, str(result)
             return beta.ctl("config", "get").json
 
-        del expected["lease_ms"]
+        del expected["request_timeout_ms"]
         first = apply("admins: nobody")
         assert first["settings"] == {**expected, "admins": "key:web,nobody"}
         assert apply("admins: nobody") == apply("admins: nobody\ngroups: kv") == first

@@ -5,7 +5,7 @@
 // modelled as objects. Everything that was sent stays readable forever, so it can arrive late,
 // twice, in any order or never.
 //
-// The model omits time (a read lease can end at any moment), snapshots, clients, handover, changes
+// The model omits time, snapshots, clients, handover, changes
 // of the data nodes and unequal votes. A node's ledger contains only synced entries, so a master
 // that restarts loses what it sent before its own sync.
 //
@@ -18,15 +18,15 @@
 // ledger and the sets that a master sends, including the initial set.
 //
 // Search all reachable states, and print the schedule of a violation:
-//   ./model21 all epochs 3 entries 5 writes 1 sets 2 leases 0
+//   ./model21 all epochs 3 entries 5 writes 1 sets 2
 // Also check liveness (`live 2` lets applications reject writes):
-//   ./model21 all epochs 2 entries 4 sets 2 leases 0 live 1
+//   ./model21 all epochs 2 entries 4 sets 2 live 1
 // Replace arbiter 1 with arbiter 2 (`old` and `new` are bit sets):
-//   ./model22 all old 1 new 2 epochs 2 entries 5 writes 1 sets 2 leases 0 bits 28
+//   ./model22 all old 1 new 2 epochs 2 entries 5 writes 1 sets 2 bits 28
 // Run random schedules (`a` is the number of votes of the arbiters):
 //   ./model33 random a 2 wipes 1 seconds 60
 // Inject each fault in turn and search for a violation:
-//   ./model21 faults epochs 3 entries 5 writes 1 sets 2 leases 0 seconds 5
+//   ./model21 faults epochs 3 entries 5 writes 1 sets 2 seconds 5
 // Inject one fault and print its schedule:
 //   ./model21 random fault vote_for_a_stranger
 //
@@ -69,9 +69,7 @@ bool search_random(Search search, double seconds, uint64_t seed, bool print_sche
             switch (action.kind) {
                 case kVote: action.a = pick(kNodes), action.b = pick(kNodes); break;
                 case kArbiterVote: action.a = pick(kArbiters), action.b = pick(kNodes); break;
-                case kStoreEntry:
-                case kGrant:
-                case kExpire: action.a = pick(kNodes), action.b = epoch(); break;
+                case kStoreEntry: action.a = pick(kNodes), action.b = epoch(); break;
                 case kPropose:
                 case kAdvanceIndexes: action.a = epoch(); break;
                 case kConfigure: action.a = epoch(), action.b = !pick(4); break;
@@ -84,8 +82,8 @@ bool search_random(Search search, double seconds, uint64_t seed, bool print_sche
                 case kWipe: action.a = pick(kArbiters); break;
                 default: action.a = pick(kNodes); break;
             }
-            bool is_receive = action.kind == kStoreEntry || action.kind == kVote ||
-                              action.kind == kGrant || action.kind == kLearn;
+            bool is_receive =
+                action.kind == kStoreEntry || action.kind == kVote || action.kind == kLearn;
             if ((is_receive && (isolated >> action.a & 1)) ||
                 (action.kind == kAccept && (hung >> action.a & 1)))
                 continue;
@@ -118,8 +116,7 @@ void normalize(State& state) {
         if (std::none_of(state.node, state.node + kNodes,
                          [e](const Node& n) { return n.is_candidate && n.ballot == e; }))
             clear_fields(master.vote, master.arbiter_vote, master.record_at_vote);
-        clear_fields(master.durable, master.accepted, master.not_accepted_by, master.approvals,
-                     master.leases);
+        clear_fields(master.durable, master.accepted, master.not_accepted_by, master.approvals);
         if (std::none_of(state.arbiter, state.arbiter + kArbiters,
                          [e](const Arbiter& r) { return r.current.ballot <= e; }))
             clear_fields(master.set, master.sets_sent);
@@ -193,7 +190,7 @@ SearchResult search_all(Search search, double seconds, uint64_t seed, int bits, 
     for (Kind k : {kStartElection, kBecomeMaster, kAccept, kLearn, kRestart}) add(k, 0, n);
     for (Kind k : {kPropose, kAdvanceIndexes}) add(k, 1, e);
     add(kConfigure, 1, e, 0, 1);
-    for (Kind k : {kStoreEntry, kGrant, kExpire}) add(k, 0, n, 1, e);
+    add(kStoreEntry, 0, n, 1, e);
     for (Kind k : {kArbiterRestart, kWipe}) add(k, 0, r);
     add(kVote, 0, n, 0, n);
     add(kArbiterVote, 0, r, 0, n);
@@ -267,7 +264,7 @@ SearchResult search_all(Search search, double seconds, uint64_t seed, int bits, 
 // The short default test. It expects no violation in two epochs, and a violation if the arbiters
 // vote without checking the in-sync set.
 int run_default_test() {
-    bounds = {.epochs = 2, .entries = 4, .writes = 1, .sets = 2, .leases = 0};
+    bounds = {.epochs = 2, .entries = 4, .writes = 1, .sets = 2};
     if (const SearchResult found = search_all(kSafety, 300, 1, 26, 1, true)) return found;
     fault = vote_for_a_stranger;
     return search_all(kSafety, 300, 1, 26, 1, false) == kViolation ? 0 : 1;
@@ -284,7 +281,6 @@ int main(int argc, char** argv) {
                                               {"writes", &bounds.writes},
                                               {"sets", &bounds.sets},
                                               {"wipes", &bounds.wipes},
-                                              {"leases", &bounds.leases},
                                               {"recorded", &bounds.recorded},
                                               {"old", &old_arbiters},
                                               {"new", &new_arbiters},
@@ -316,10 +312,9 @@ int main(int argc, char** argv) {
     new_list = new_arbiters;
     printf("%d nodes, arbiters %d", kNodes, old_list);
     if (new_list) printf(" then %d", new_list);
-    printf(" with %d votes; %d epochs, %d entries, %d sets%s%s%s%s%s: ", arbiter_votes,
-           bounds.epochs, bounds.entries, bounds.sets, bounds.wipes ? ", wiped arbiters" : "",
-           bounds.leases ? ", leases" : "", live ? ", liveness" : "", fault ? ", " : "",
-           fault ? kFault[fault].name : "");
+    printf(" with %d votes; %d epochs, %d entries, %d sets%s%s%s%s: ", arbiter_votes, bounds.epochs,
+           bounds.entries, bounds.sets, bounds.wipes ? ", wiped arbiters" : "",
+           live ? ", liveness" : "", fault ? ", " : "", fault ? kFault[fault].name : "");
     fflush(stdout);
     if (mode == "all") return search_all(Search(live), seconds, seed, bits, every, true);
     if (mode == "random") return search_random(Search(live), seconds, seed, true);

@@ -119,11 +119,6 @@ void end_roles(State& state, int node_id) {
     node.is_candidate = 0;
     if (state.master[node.ballot].node == node_id + 1) state.master[node.ballot].is_active = 0;
 }
-bool has_granted_lease(const State& state, int node_id) {
-    return std::any_of(state.master, state.master + kEpochs + 1, [node_id](const Master& master) {
-        return master.is_active && (master.leases >> node_id & 1);
-    });
-}
 void ack(State& state, int node_id) {
     Node& node = state.node[node_id];
     Master& master = state.master[node.ballot];
@@ -150,7 +145,7 @@ void decide(State& state, int epoch, int i, int outcome) {
 // R1, R2: a node raises its ballot and votes for itself.
 bool start_election(State& state, int node_id) {
     Node& node = state.node[node_id];
-    if (node.ballot >= bounds.epochs || has_granted_lease(state, node_id)) return false;
+    if (node.ballot >= bounds.epochs) return false;
     end_roles(state, node_id);
     node.is_candidate = 1;
     state.master[++node.ballot].vote[node_id] = node_id + 1;
@@ -158,8 +153,7 @@ bool start_election(State& state, int node_id) {
 }
 bool vote(State& state, int node_id, int candidate) {
     Node &node = state.node[node_id], &c = state.node[candidate];
-    if (!c.is_candidate || node.ballot >= c.ballot || has_granted_lease(state, node_id))
-        return false;
+    if (!c.is_candidate || node.ballot >= c.ballot) return false;
     if (std::pair(epoch_of(c.log[c.last]), c.last) <
         std::pair(epoch_of(node.log[node.last]), node.last))
         return false;

@@ -29,8 +29,6 @@ std::string describe(const Step& action) {
         case kSend: return master + " sends RECORD " + format_node_set(action.b);
         case kRecord:
             return arbiter + " records set " + std::to_string(action.c) + " of epoch " + number;
-        case kGrant: return n + " grants a lease in epoch " + number;
-        case kExpire: return n + "'s grant of epoch " + number + " ends";
         case kRestart: return n + " restarts";
         case kArbiterRestart: return arbiter + " restarts";
         case kWipe: return arbiter + " loses its disk";

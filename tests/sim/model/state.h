@@ -135,8 +135,6 @@ struct Master {
     u8 durable[kNodes], accepted[kNodes];
     // For each index, the nodes that reported the entry as durable but not accepted.
     u8 not_accepted_by[kEntries + 1];
-    // The nodes whose read lease grants the master counts.
-    u8 leases;
     // The in-sync sets that the master has sent, by generation, and the arbiters that recorded
     // each.
     u8 sets_sent, set[kSets + 1], approvals[kSets + 1];
@@ -154,7 +152,7 @@ static_assert(std::has_unique_object_representations_v<State>);
 
 struct Bounds {
     int epochs = kEpochs - 1, entries = kEntries - 2, writes = kEntries, sets = kSets - 1;
-    int wipes = 0, leases = 1, recorded = 1;
+    int wipes = 0, recorded = 1;
 } bounds;
 // The number of votes that the arbiters hold together (option `a`).
 int arbiter_votes = 1;

@@ -17,8 +17,6 @@ enum Kind : u8 {
     kConfigure,
     kSend,
     kRecord,
-    kGrant,
-    kExpire,
     kRestart,
     kArbiterRestart,
     kWipe,
@@ -44,16 +42,6 @@ bool act(State& state, const Step& action) {
         case kConfigure: return configure(state, action.a, action.b);
         case kSend: return send_in_sync_set(state, action.a, action.b);
         case kRecord: return record(state, action.a, action.b, action.c);
-        case kGrant:
-        case kExpire: {
-            Master& master = state.master[action.b];
-            bool runs = master.leases >> action.a & 1;
-            if (!master.is_active || runs != (action.kind == kExpire) ||
-                (!runs && (!bounds.leases || state.node[action.a].ballot != action.b)))
-                return false;
-            master.leases ^= 1 << action.a;
-            return true;
-        }
         case kRestart: {
             const Node& node = state.node[action.a];
             const Master& master = state.master[node.ballot];
@@ -76,7 +64,7 @@ bool act(State& state, const Step& action) {
         default: return false;
     }
 }
-// R6, R8: returns whether the master could answer a read, by read lease or heartbeat round, without
+// R6, R8: returns whether the master could answer a read, by a heartbeat round, without
 // knowing of a confirmed write.
 bool allows_stale_read(const State& state, int epoch) {
     const Master& master = state.master[epoch];
@@ -90,7 +78,7 @@ bool allows_stale_read(const State& state, int epoch) {
     u8 responders = 0;
     for (int node_id = 0; node_id < kNodes; ++node_id)
         responders |= (state.node[node_id].ballot <= epoch) << node_id;
-    return is_quorum(master, responders, true) || is_quorum(master, master.leases, true);
+    return is_quorum(master, responders, true);
 }
 bool step(State& state, const Step& action) {
     if (!act(state, action)) return false;
@@ -209,8 +197,7 @@ struct Survivors {
         return become_master(state, node_id);
     }
     bool can_make_progress(State from) const {
-        auto saved_bounds = std::exchange(bounds, {kEpochs, kEntries, kEntries, kSets, 0, 0, 0});
-        for (Master& master : from.master) master.leases = 0;
+        auto saved_bounds = std::exchange(bounds, {kEpochs, kEntries, kEntries, kSets, 0, 0});
         bool done = false;
         for (int epoch = kEpochs; epoch > 0 && !done; --epoch) {
             State state = from;

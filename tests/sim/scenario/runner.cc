@@ -6,7 +6,7 @@
 // output with the actual output, for review. All delays are fixed, so the output is deterministic.
 //
 // Commands:
-// - nodes N [KEY=VALUE...]: creates a cluster. The keys are lease_ms, heartbeat_ms, timeout_ms,
+// - nodes N [KEY=VALUE...]: creates a cluster. The keys are heartbeat_ms, timeout_ms,
 //   detect_ms (the time that corosync needs to detect a lost host), votes=1,1,0, attached=1,
 //   quiet=1 and large_bytes=N,M (entries above N bytes prefer peer connections, and entries above M
 //   never use CPG).
@@ -115,9 +115,7 @@ class Scenario {
             size_t equals = arguments[i].find('=');
             std::string key = arguments[i].substr(0, equals);
             std::string value = equals == std::string::npos ? "" : arguments[i].substr(equals + 1);
-            if (key == "lease_ms")
-                s.options.read_lease_us = std::stol(value) * 1000;
-            else if (key == "heartbeat_ms")
+            if (key == "heartbeat_ms")
                 s.options.heartbeat_us = std::stol(value) * 1000;
             else if (key == "timeout_ms")
                 s.options.master_timeout_us = std::stol(value) * 1000;

@@ -55,25 +55,25 @@ struct ReadBarrierTest : testing::Test {
 };
 
 TEST_F(ReadBarrierTest, ReaderDoesNotUseAnEarlierRequest) {
-    barrier.set_readable_index(5);
-    barrier.wait_for_master(kSecondUs, record_status());
+    barrier.set_readable(true);
+    barrier.add_reader(kSecondUs, record_status());
     ASSERT_TRUE(barrier.start_request());
-    barrier.wait_for_master(kSecondUs, record_status());
+    barrier.add_reader(kSecondUs, record_status());
     EXPECT_FALSE(barrier.start_request());
     barrier.finish_request(true);
     EXPECT_EQ(statuses, Statuses(1));
 
     ASSERT_TRUE(barrier.start_request());
-    barrier.set_readable_index(std::nullopt);
+    barrier.set_readable(false);
     barrier.finish_request(true);
     EXPECT_EQ(statuses, Statuses(1));
-    barrier.set_readable_index(6);
+    barrier.set_readable(true);
     EXPECT_EQ(statuses, Statuses(2));
 }
 
 TEST_F(ReadBarrierTest, FailedRequestIsRepeatedUntilTheDeadline) {
-    barrier.set_readable_index(5);
-    barrier.wait_for_master(kSecondUs, record_status());
+    barrier.set_readable(true);
+    barrier.add_reader(kSecondUs, record_status());
     ASSERT_TRUE(barrier.start_request());
     barrier.finish_request(false);
     barrier.expire_readers(kSecondUs - 1);
@@ -84,12 +84,14 @@ TEST_F(ReadBarrierTest, FailedRequestIsRepeatedUntilTheDeadline) {
 }
 
 TEST_F(ReadBarrierTest, SuspendedReadersWaitAndAreBounded) {
-    for (size_t i = 0; i <= ReadBarrier::kMaxReaders; ++i)
-        barrier.wait_for_index(0, kSecondUs, record_status());
-    barrier.wait_for_master(kSecondUs, record_status());
-    EXPECT_EQ(statuses, Statuses(2, kTooManyRequests));
-    barrier.set_readable_index(0);
-    EXPECT_EQ(statuses.size(), ReadBarrier::kMaxReaders + 2);
+    for (size_t i = 0; i < ReadBarrier::kMaxReaders; ++i)
+        barrier.add_reader(kSecondUs, record_status());
+    ASSERT_TRUE(barrier.start_request());
+    barrier.finish_request(true);
+    barrier.add_reader(kSecondUs, record_status());
+    EXPECT_EQ(statuses, Statuses{kTooManyRequests});
+    barrier.set_readable(true);
+    EXPECT_EQ(statuses.size(), ReadBarrier::kMaxReaders + 1);
 }
 
 struct WriteBatcherTest : testing::Test {

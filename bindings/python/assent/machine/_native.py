@@ -17,7 +17,6 @@ from typing import Any, NamedTuple
 
 import assent
 
-DELEGATE_LEASE = 8
 SIGNAL_READINESS = 1 << 16
 RESULT_FROM_NEWER_VERSION = 1 << 8
 RESULT_RESTORED = 1

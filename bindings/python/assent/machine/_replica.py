@@ -117,17 +117,15 @@ class Replica(Generic[_S]):
         on_ready: Callable[[_S], object] | PerClass | None = None,
         on_change: Callable[[_S], object] | PerClass | None = None,
         signal_readiness: bool = True,
-        delegate_lease: bool = False,
         checkpoint_bytes: int = 64 << 20,
         member_timeout: float = 3.0,
     ) -> None:
         """Locks `directory` and loads its checkpoint, without waiting for the daemon.
 
         `address` is the path of the local daemon's socket. `while_master` runs in its own thread
-        whenever this replica has become master. With `delegate_lease`, the master answers the
-        queries of clients in this process without the daemon, but a failover takes longer. A
-        checkpoint starts after `checkpoint_bytes` of commands. The master reports the departure of
-        a replica that is silent for `member_timeout` seconds. Raises Fatal.
+        whenever this replica has become master. A checkpoint starts after `checkpoint_bytes` of
+        commands. The master reports the departure of a replica that is silent for `member_timeout`
+        seconds. Raises Fatal.
 
         `on_ready` receives the object when it may be used: after the replay at startup, and again
         after a snapshot or an upgrade has replaced it. `on_change` receives it after one or more
@@ -155,8 +153,7 @@ class Replica(Generic[_S]):
         self._runner = _TaskRunner() if while_master else None
         self._options = _native.ReplicaOptions(
             size=ctypes.sizeof(_native.ReplicaOptions),
-            flags=_native.DELEGATE_LEASE * delegate_lease
-            | _native.SIGNAL_READINESS * signal_readiness,
+            flags=_native.SIGNAL_READINESS * signal_readiness,
             group=group.encode(),
             directory=os.fsencode(directory),
             address=os.fsencode(address) if address else None,

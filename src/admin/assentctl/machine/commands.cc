@@ -72,7 +72,7 @@ class ReplicaAccess {
                                                                     context.session.has_timeout} {}
 
     pb::MachineReplicaInfo describe() {
-        return require_replica(fetch_description(context_, pb::LEVEL_MASTER));
+        return require_replica(fetch_description(context_, pb::LEVEL_LINEARIZABLE));
     }
 
     void write(pb::MachineWrite write, const std::string& failed_action) {
@@ -89,7 +89,7 @@ class ReplicaAccess {
         for (TimePoint end = Clock::now() + kMaxSilence;;) {
             if (!context_.session.has_timeout) time_limit_.end = end;
             const pb::Reply reply =
-                client_.call(calls::make_describe_request(pb::LEVEL_MASTER),
+                client_.call(calls::make_describe_request(pb::LEVEL_LINEARIZABLE),
                              std::min(time_limit_.end, Clock::now() + std::chrono::seconds(2)));
             if (!machine::is_temporary_failure(reply.code())) {
                 pb::MachineReplicaInfo info =
@@ -159,7 +159,8 @@ class ReplicaAccess {
     pb::MachineKeyUsage read_key_usage() {
         pb::MachineQuery query;
         query.set_key_usage(true);
-        return read(query, 0, "cannot get the idempotency keys", pb::LEVEL_MASTER).key_usage();
+        return read(query, 0, "cannot get the idempotency keys", pb::LEVEL_LINEARIZABLE)
+            .key_usage();
     }
 
   private:

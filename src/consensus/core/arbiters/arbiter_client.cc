@@ -350,7 +350,7 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
     election_.enforce(
         trust_.handle_arbiter_record(response.address, response.record, is_in_config));
     departure_.copy_final_entries(response.record.in_sync);
-    election_.retry_vote_requests_if_unblocked();
+    election_.retry_vote_requests();
 
     const auto* vote_request = std::get_if<ArbiterVoteRequest>(&sent->request);
     if (vote_request && vote_request->epoch == hard_state_.ballot())

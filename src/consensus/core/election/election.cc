@@ -19,7 +19,6 @@
 #include "consensus/core/options.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/quorum.h"
-#include "consensus/core/reads/read_lease_grantor.h"
 #include "consensus/core/replication/follower.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/status/stale_flags.h"
@@ -47,8 +46,7 @@ Election::Election(const Components& components)
       reconfiguration_(components.reconfiguration), voter_health_(components.voter_health),
       departure_(components.departure), context_(components.context), update_(components.update),
       outbox_(components.outbox), hard_state_(components.hard_state),
-      follower_(components.follower), mastership_(components.mastership),
-      read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
+      follower_(components.follower), mastership_(components.mastership), peers_(components.peers),
       bootstrap_(components.bootstrap), arbiters_(components.arbiters), trust_(components.trust),
       status_sender_(components.status_sender), master_state_(components.master_state),
       stale_(components.stale) {}
@@ -85,7 +83,7 @@ bool Election::follow_master(const Header& header, Epoch epoch) {
     }
     // A delayed message from a master that has stepped down is valid, but it does not show that the
     // master is still active.
-    if (read_lease_grantor_.is_released_by(header.from, epoch)) return true;
+    if (resigned_master_ == header.from && resigned_epoch_ == epoch) return true;
     // An epoch can have two masters only if voters have been rolled back (rule R16).
     if (master_state_.master() && master_state_.master() != header.from) {
         update_.log("ALARM: nodes {} and {} are both acting as master of epoch {}",
@@ -111,7 +109,7 @@ void Election::raise_ballot(Epoch epoch, NodeId voted_for, const LogText& cause)
         reset_follower_state();
     }
     hard_state_.set_ballot(epoch, voted_for);
-    // Votes and read lease grants that are still queued belong to an earlier epoch (rule R1).
+    // Votes and heartbeat responses that are still queued belong to an earlier epoch (rule R1).
     outbox_.discard_promises();
     campaign_.reset();
     election_at_us_ = kNever;
@@ -161,17 +159,15 @@ bool Election::accept_resignation(const Header& header, Epoch epoch, const LogTe
     if (epoch != hard_state_.ballot() ||
         (master_state_.master() && master_state_.master() != header.from))
         return false;
-    // The master stopped serving reads before it sent the message, so its read lease can end early
-    // (rule R8).
-    read_lease_grantor_.mark_released(header.from, epoch);
-    if (read_lease_grantor_.promise().is_holder(header.from)) read_lease_grantor_.revoke();
+    resigned_master_ = header.from;
+    resigned_epoch_ = epoch;
     forget_master(cause);
     return true;
 }
 
 void Election::handle_step_down(const Header& header, const StepDown& step_down) {
     const LogText cause{"node {} stepped down in epoch {}", header.from, step_down.epoch};
-    if (accept_resignation(header, step_down.epoch, cause)) retry_vote_requests();
+    accept_resignation(header, step_down.epoch, cause);
 }
 
 void Election::handle_transfer(const Header& header, const Transfer& transfer) {
@@ -180,8 +176,7 @@ void Election::handle_transfer(const Header& header, const Transfer& transfer) {
     if (!accept_resignation(header, transfer.epoch, cause)) return;
     if (transfer.target != options_.node) {
         postpone_election(options_.master_timeout_us / 2);
-        retry_vote_requests();
-    } else if (is_eligible() && !is_vote_blocked()) {
+    } else if (is_eligible() && !trust_.is_check_pending()) {
         start_election(/*is_handover=*/true, {"node {} handed over mastership", header.from});
     }
 }
@@ -277,9 +272,7 @@ void Election::schedule_election() {
         return all_present || voter.node == options_.node ||
                !reports_.at(voter.node).status.rolled_back;
     };
-    // A campaign includes a vote for this node, so it must wait for any read lease (rule R8).
-    const int64_t read_lease_expires_us = read_lease_grantor_.promise().expires_us();
-    int64_t earliest_us = std::max({context_.now_us(), postponed_until_us_, read_lease_expires_us});
+    int64_t earliest_us = std::max(context_.now_us(), postponed_until_us_);
 
     const bool has_majority = is_majority(config, is_supporter);
     if (has_majority) {
@@ -441,11 +434,8 @@ int64_t Election::next_deadline_us() const {
     const int64_t rollback_check_deadline_us = trust_.check_deadline_us();
     if (now_us < rollback_check_deadline_us)
         deadline_us = std::min(deadline_us, rollback_check_deadline_us);
-    for (const auto& [node, deferred] : deferred_requests_) {
-        const int64_t unblocked_at_us =
-            std::max(read_lease_grantor_.promise().expires_us(), rollback_check_deadline_us);
-        deadline_us = std::min({deadline_us, unblocked_at_us, deferred.expires_us});
-    }
+    for (const auto& [node, deferred] : deferred_requests_)
+        deadline_us = std::min({deadline_us, rollback_check_deadline_us, deferred.expires_us});
     return deadline_us;
 }
 
@@ -605,7 +595,7 @@ void Election::abandon_campaign(const LogText& cause) {
 }
 
 void Election::check_vote_timeouts() {
-    retry_vote_requests_if_unblocked();
+    retry_vote_requests();
     std::erase_if(deferred_requests_, [this](const auto& node_and_request) {
         return context_.now_us() >= node_and_request.second.expires_us;
     });
@@ -619,20 +609,10 @@ void Election::check_vote_timeouts() {
 
 // The voter
 
-bool Election::is_vote_blocked() const {
-    return context_.now_us() < read_lease_grantor_.promise().expires_us() ||
-           trust_.is_check_pending();
-}
-
 void Election::handle_vote_request(const Header& header, const VoteRequest& request) {
-    // A new vote must wait until any read lease has expired, because its holder could otherwise
-    // serve stale reads while a new master confirms writes (rule R8). It must also wait until peers
-    // have had the chance to report that this node was rolled back (rule R15).
-    const bool is_new_epoch = request.epoch > hard_state_.ballot();
-    const bool is_exempt =
-        read_lease_grantor_.promise().is_exempt(header.from, context_.now_us()) &&
-        !trust_.is_check_pending();
-    if (is_new_epoch && is_vote_blocked() && !is_exempt) {
+    // A new vote must wait until peers have had the chance to report that this node was rolled back
+    // (rule R15).
+    if (request.epoch > hard_state_.ballot() && trust_.is_check_pending()) {
         deferred_requests_[header.from] = {header, request,
                                            context_.now_us() + options_.master_timeout_us};
         return;
@@ -705,11 +685,8 @@ void Election::cast_vote(const Header& header, const VoteRequest& request) {
         header.from, request.epoch, request.last, log_.last());
 }
 
-void Election::retry_vote_requests_if_unblocked() {
-    if (!deferred_requests_.empty() && !is_vote_blocked()) retry_vote_requests();
-}
-
 void Election::retry_vote_requests() {
+    if (trust_.is_check_pending()) return;
     const auto requests = std::exchange(deferred_requests_, {});
     for (const auto& [node, deferred] : requests) {
         if (context_.now_us() < deferred.expires_us && view_.contains(node))

@@ -91,14 +91,14 @@ class Election {
     // Grants or refuses a vote, or defers the request while this node must not vote.
     void handle_vote_request(const Header& header, const VoteRequest& request);
     // Processes the deferred vote requests again, unless this node still must not vote.
-    void retry_vote_requests_if_unblocked();
+    void retry_vote_requests();
     // Records a response to this node's vote request.
     void handle_vote(const Header& header, const Vote& vote);
     // Records a vote from the arbiter `id` in the ballot's epoch, if this node is campaigning.
     void record_arbiter_vote(ArbiterId id, const ArbiterRecord& record);
     // Abandons the campaign if an arbiter's response shows that this node cannot win.
     void handle_arbiter_response(const ArbiterRecord& record, bool is_granted);
-    // Releases the read lease of a master that has stepped down.
+    // Forgets a master that has stepped down.
     void handle_step_down(const Header& header, const StepDown& step_down);
     // Like handle_step_down(), and starts an election immediately if this node is the successor.
     void handle_transfer(const Header& header, const Transfer& transfer);
@@ -145,8 +145,6 @@ class Election {
 
     // Returns whether this node is a follower that is allowed to become a candidate.
     bool is_eligible() const;
-    // Returns whether a read lease or a pending rollback check prevents this node from voting.
-    bool is_vote_blocked() const;
     // Returns whether a voter may be silent merely because it is syncing its ballot.
     bool are_votes_slow() const;
     // Returns whether the ledger of `voter` is known to end at or before `last`. For another node,
@@ -186,8 +184,6 @@ class Election {
     void respond_to_vote_request(const Header& header, const VoteRequest& request);
     // Votes for the sender of `request` in a new epoch.
     void cast_vote(const Header& header, const VoteRequest& request);
-    // Processes the deferred vote requests again.
-    void retry_vote_requests();
     // Handles the resignation of the master of `epoch`. Returns false if the message is stale.
     bool accept_resignation(const Header& header, Epoch epoch, const LogText& cause);
     // Forgets the master and everything that was learned from it.
@@ -210,7 +206,6 @@ class Election {
     HardState& hard_state_;
     Follower& follower_;
     Mastership& mastership_;
-    ReadLeaseGrantor& read_lease_grantor_;
     PeerTable& peers_;
     Bootstrap& bootstrap_;
     ArbiterClient& arbiters_;
@@ -232,6 +227,10 @@ class Election {
     int64_t minority_since_us_ = 0;
     // The number of elections that have failed since a master was last known.
     uint32_t failed_election_count_ = 0;
+    // The latest master that has stepped down, and its epoch. Both are needed, because an epoch can
+    // have two masters after a rollback (rule R16).
+    NodeId resigned_master_;
+    Epoch resigned_epoch_;
     // The newest deferred vote request of each candidate.
     std::map<NodeId, DeferredRequest> deferred_requests_;
 };

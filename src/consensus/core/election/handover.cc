@@ -105,8 +105,6 @@ bool Handover::maybe_complete() {
     outbox_.broadcast(Transfer{hard_state_.ballot(), successor});
     transferred_ = std::exchange(attempt_, std::nullopt);
     transferred_->deadline_us = context_.now_us() + 2 * options_.master_timeout_us;
-    // TRANSFER releases the followers from their read lease promises, so this node must stop acting
-    // as master in the same step (rule R8).
     mastership_.resign({"handed over to node {}", successor});
     return true;
 }

@@ -24,8 +24,7 @@ bool MasterState::has_live_master() const {
 int64_t MasterState::master_expires_us() const {
     const int64_t timeout_us = options_.master_timeout_us;
     if (!view_.transport().cpg_stalled) return last_master_contact_us_ + timeout_us;
-    // CPG stalls when a host fails, so the silent master has most likely failed. Expiring it early
-    // is safe, because any read lease is still honored before voting (rule R8).
+    // CPG stalls when a host fails, so the silent master has most likely failed.
     const int64_t short_timeout_us = std::max(timeout_us / 2, 4 * options_.heartbeat_us);
     return last_master_contact_us_ + std::min(short_timeout_us, timeout_us);
 }

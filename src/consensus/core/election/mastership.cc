@@ -17,8 +17,6 @@
 #include "consensus/core/outbox.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/reads/heartbeats.h"
-#include "consensus/core/reads/read_lease.h"
-#include "consensus/core/reads/read_lease_grantor.h"
 #include "consensus/core/reads/read_queue.h"
 #include "consensus/core/replication/fetch_server.h"
 #include "consensus/core/replication/progress_tracker.h"
@@ -36,7 +34,6 @@ Mastership::Mastership(const Components& components)
       outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress),
       fetch_server_(components.fetch_server), election_(components.election),
       handover_(components.handover), heartbeats_(components.heartbeats), reads_(components.reads),
-      read_lease_(components.read_lease), read_lease_grantor_(components.read_lease_grantor),
       reconfiguration_(components.reconfiguration), arbiters_(components.arbiters),
       in_sync_(components.in_sync), master_state_(components.master_state),
       storage_(components.storage) {}
@@ -49,7 +46,6 @@ void Mastership::begin(std::vector<VoterId> electors,
     proposer_.begin_mastership();
     progress_.begin_mastership();
     heartbeats_.begin_mastership();
-    read_lease_.begin_mastership();
     handover_.begin_mastership();
 
     // The EPOCH entry corresponds to Raft's no-op entry (Raft paper, section 8). Its random data
@@ -79,8 +75,6 @@ void Mastership::end(const LogText& cause) {
 
 void Mastership::resign(const LogText& cause) {
     end(cause);
-    read_lease_grantor_.mark_released(options_.node, hard_state_.ballot());
-    read_lease_grantor_.revoke();
     election_.postpone_election(options_.master_timeout_us / 2);
 }
 
@@ -92,7 +86,6 @@ void Mastership::step_down(const LogText& cause) {
 void Mastership::step_down_for_reelection(const LogText& cause) {
     outbox_.broadcast(StepDown{hard_state_.ballot()});
     end(cause);
-    read_lease_grantor_.revoke();
     election_.skip_rank_delay();
 }
 
@@ -107,7 +100,6 @@ void Mastership::revoke_unstored_epoch() {
 void Mastership::handle_tick() {
     ASSENT_PRECONDITION(master_state_.is_master());
     heartbeats_.send_if_due();
-    read_lease_grantor_.maybe_shorten_startup_wait();
     arbiters_.retire_ancestor_cluster();
     arbiters_.retire_replaced_arbiters();
 

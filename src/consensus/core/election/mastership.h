@@ -25,8 +25,8 @@ class Mastership {
     // are refused. Clients whose writes were already proposed continue to wait for the outcome,
     // which the next master decides.
     void end(const LogText& cause);
-    // Ends the mastership and the read lease, and lets other nodes campaign first. The caller must
-    // have announced this with a STEP_DOWN or TRANSFER message.
+    // Ends the mastership, and lets other nodes campaign first. The caller must have announced this
+    // with a STEP_DOWN or TRANSFER message.
     void resign(const LogText& cause);
     // Broadcasts STEP_DOWN and resigns.
     void step_down(const LogText& cause);
@@ -64,8 +64,6 @@ class Mastership {
     Handover& handover_;
     Heartbeats& heartbeats_;
     ReadQueue& reads_;
-    ReadLease& read_lease_;
-    ReadLeaseGrantor& read_lease_grantor_;
     Reconfiguration& reconfiguration_;
     ArbiterClient& arbiters_;
     InSyncTracker& in_sync_;

@@ -30,14 +30,6 @@ ReportedProgress merge_progress(const ReportedProgress& first, const ReportedPro
 
 }  // namespace
 
-// When a process exits, its kernel closes both its connection to corosync and its peer connections.
-// Either signal alone proves nothing, because a daemon can outlive corosync and a connection can
-// break while the daemon is running (rule R8).
-Incarnation Peer::exited_incarnation() const {
-    return incarnation_that_left_cpg_ == disconnected_incarnation_ ? incarnation_that_left_cpg_
-                                                                   : Incarnation();
-}
-
 bool Peer::is_from_earlier_incarnation(const event::MessageReceived& received) const {
     const Header& header = received.header;
     // CPG delivers the messages of a node's incarnations in order. An incarnation that appears on
@@ -130,10 +122,6 @@ void Peer::record_message(const event::MessageReceived& received) {
         cpg_sequence_ = received.header.sequence;
         cpg_ring_sequence_ = received.header.ring.sequence;
         last_cpg_incarnation_ = received.header.incarnation;
-        incarnation_that_left_cpg_ = Incarnation();
-    } else {
-        last_connection_incarnation_ = received.header.incarnation;
-        disconnected_incarnation_ = Incarnation();
     }
     record_progress({sender_ballot(received.message), {}, {}});
 }

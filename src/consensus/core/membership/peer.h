@@ -35,8 +35,6 @@ class Peer {
     bool is_cpg_duplicate(const Header& header) const {
         return header.sequence <= cpg_sequence_ && header.ring.sequence <= cpg_ring_sequence_;
     }
-    // Returns the incarnation whose process is known to have exited, or 0 if there is none.
-    Incarnation exited_incarnation() const;
     // Returns whether `received` was sent by an earlier incarnation. Call only for a message that
     // is not from the current incarnation.
     bool is_from_earlier_incarnation(const event::MessageReceived& received) const;
@@ -60,10 +58,6 @@ class Peer {
     // Records the sequence number of a STATUS, which is 0 if it did not travel over CPG. Returns
     // false if a STATUS with the same or a higher number has already arrived.
     bool advance_status_sequence(uint64_t sequence);
-    // Records that corosync has reported the process as having left the CPG group.
-    void record_left_cpg() { incarnation_that_left_cpg_ = last_cpg_incarnation_; }
-    // Records that the peer has closed its connection to this node.
-    void record_connection_closed() { disconnected_incarnation_ = last_connection_incarnation_; }
 
   private:
     struct PastIncarnation {
@@ -91,13 +85,8 @@ class Peer {
     // The CPG sequence number of the newest STATUS from the current incarnation.
     uint64_t status_sequence_ = 0;
 
-    // The incarnations that sent the last CPG message and the last message on the peer connection.
+    // The incarnation that sent the last CPG message.
     Incarnation last_cpg_incarnation_;
-    Incarnation last_connection_incarnation_;
-    // The incarnation that has left the CPG group, and the one whose connection has been closed.
-    // Each is reset to 0 when another message arrives on that path.
-    Incarnation incarnation_that_left_cpg_;
-    Incarnation disconnected_incarnation_;
 
     // The highest values that the current incarnation has reported.
     ReportedProgress progress_;

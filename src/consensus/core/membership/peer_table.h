@@ -89,10 +89,6 @@ class PeerTable {
     void record_compacted_index(Index index) {
         highest_compacted_index_ = std::max(highest_compacted_index_, index);
     }
-    // Records that the process on `node` has left the CPG group.
-    void record_left_cpg(NodeId node) { peers_by_node_[node].record_left_cpg(); }
-    // Records that `node` has closed its peer connection.
-    void record_connection_closed(NodeId node) { peers_by_node_[node].record_connection_closed(); }
     // Counts a message that another component has dropped.
     void count_dropped_message() { ++dropped_messages_; }
     // Returns the incarnations whose messages have been dropped as stale since the previous call.

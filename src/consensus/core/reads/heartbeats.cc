@@ -10,7 +10,6 @@
 #include "consensus/core/options.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/quorum.h"
-#include "consensus/core/reads/read_lease.h"
 #include "consensus/core/reads/read_queue.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/replication/progress_tracker.h"
@@ -26,8 +25,7 @@ Heartbeats::Heartbeats(const Components& components)
       hard_state_(components.hard_state), storage_(components.storage),
       outcomes_(components.outcomes), reads_(components.reads), view_(components.view),
       in_sync_(components.in_sync), master_state_(components.master_state),
-      outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress),
-      read_lease_(components.read_lease) {}
+      outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress) {}
 
 void Heartbeats::begin_mastership() {
     last_id_ = 0;
@@ -68,7 +66,7 @@ void Heartbeats::send() {
     ASSENT_PRECONDITION(master_state_.is_master());
     constexpr size_t kMaxRememberedHeartbeats = 64;
     ++last_id_;
-    sent_heartbeats_.push_back({last_id_, context_.clock(), outcomes_.unstored_bytes()});
+    sent_heartbeats_.push_back({last_id_, context_.now_us(), outcomes_.unstored_bytes()});
     if (sent_heartbeats_.size() > kMaxRememberedHeartbeats) sent_heartbeats_.pop_front();
     next_heartbeat_us_ = context_.next_tick_us(options_.heartbeat_us);
     announce_confirm_at_us_ = kNever;
@@ -76,8 +74,6 @@ void Heartbeats::send() {
     Heartbeat heartbeat;
     heartbeat.epoch = hard_state_.ballot();
     heartbeat.id = last_id_;
-    heartbeat.lease_us = uint64_t(options_.read_lease_us);
-    heartbeat.lease_delegated = read_lease_.is_delegated();
     heartbeat.last = log_.last();
     heartbeat.announced = master_state_.announced_indexes();
     heartbeat.durable = storage_.matched_durable_index();
@@ -88,27 +84,26 @@ void Heartbeats::send() {
         if (node != options_.node) outbox_.send(node, heartbeat);
     }
 
-    // The master is part of its own quorum, so it makes the same promise as its followers.
     progress_.record_own_heartbeat(last_id_);
-    read_lease_.grant_to_self();
     const bool is_quorum_by_itself = quorum_acknowledged_id() == last_id_;
     if (is_quorum_by_itself) record_quorum_response(sent_heartbeats_.back(), 0);
 }
 
-bool Heartbeats::request_round() {
-    constexpr int64_t kMinRoundSpacingUs = 20'000;
-    const bool is_round_in_progress =
-        !sent_heartbeats_.empty() && quorum_acknowledged_id() < last_id_;
-    if (is_round_in_progress) {
-        const int64_t earliest_round_us =
-            sent_heartbeats_.back().sent_at.raw_us + kMinRoundSpacingUs;
-        if (context_.now_us() < earliest_round_us) {
-            next_heartbeat_us_ = std::min(next_heartbeat_us_, earliest_round_us);
-            return false;
-        }
+void Heartbeats::maybe_start_read_round() {
+    ASSENT_PRECONDITION(master_state_.is_master());
+    // Overlapping rounds keep a read from waiting for the previous round as well as its own.
+    constexpr uint64_t kMaxRoundsInFlight = 4;
+    // Further rounds would only fill the connection to a follower that has stopped reading.
+    constexpr uint64_t kMaxUnansweredRounds = 64;
+    if (last_id_ - quorum_acknowledged_id() >= kMaxRoundsInFlight) return;
+    progress_.record_own_heartbeat(++last_id_);
+    if (quorum_acknowledged_id() == last_id_) return;
+    for (const auto& [node, follower] : progress_.followers()) {
+        const bool is_responding = last_id_ - follower.last_heartbeat_id <= kMaxUnansweredRounds;
+        if (is_responding && view_.is_connected_to(node) &&
+            find_voter(log_.config(), node, follower.progress.ledger))
+            outbox_.send(node, ReadRound{hard_state_.ballot(), last_id_});
     }
-    send();
-    return true;
 }
 
 void Heartbeats::schedule_within(int64_t delay_us) {
@@ -132,26 +127,24 @@ void Heartbeats::handle_heartbeat_response(const Header& header,
     const FollowerProgress* follower = progress_.record_heartbeat_response(header, response);
     const SentHeartbeat* heartbeat = follower ? find_sent_heartbeat(response.id) : nullptr;
     if (!heartbeat) return;
-    progress_.record_round_trip(header.from, context_.elapsed_us(heartbeat->sent_at.raw_us));
-    if (response.lease_granted)
-        read_lease_.record_grant(header.from, response.lease_delegated, response.id,
-                                 heartbeat->sent_at);
+    if (heartbeat->id == response.id)
+        progress_.record_round_trip(header.from, context_.elapsed_us(heartbeat->sent_us));
     if (const SentHeartbeat* acknowledged = find_sent_heartbeat(quorum_acknowledged_id())) {
         record_quorum_response(*acknowledged, follower->min_round_trip_us);
     }
 }
 
 const Heartbeats::SentHeartbeat* Heartbeats::find_sent_heartbeat(uint64_t id) const {
-    const auto found = std::find_if(sent_heartbeats_.begin(), sent_heartbeats_.end(),
-                                    [id](const SentHeartbeat& sent) { return sent.id == id; });
-    return found == sent_heartbeats_.end() ? nullptr : &*found;
+    const auto found = std::find_if(sent_heartbeats_.rbegin(), sent_heartbeats_.rend(),
+                                    [id](const SentHeartbeat& sent) { return sent.id <= id; });
+    return found == sent_heartbeats_.rend() ? nullptr : &*found;
 }
 
 void Heartbeats::record_quorum_response(const SentHeartbeat& heartbeat, int64_t base_us) {
     ASSENT_PRECONDITION(heartbeat.id <= quorum_acknowledged_id());
-    proved_us_ = std::max(proved_us_, heartbeat.sent_at.raw_us);
-    if (heartbeat.sent_at.raw_us <= last_quorum_contact_us_) return;
-    last_quorum_contact_us_ = heartbeat.sent_at.raw_us;
+    proved_us_ = std::max(proved_us_, heartbeat.sent_us);
+    if (heartbeat.sent_us <= last_quorum_contact_us_) return;
+    last_quorum_contact_us_ = heartbeat.sent_us;
     proposer_.record_heartbeat_round_trip(heartbeat.unstored_bytes, quorum_silence_us(), base_us);
 }
 

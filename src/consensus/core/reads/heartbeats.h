@@ -1,6 +1,7 @@
 // Sends the master's heartbeats and evaluates the responses. A heartbeat keeps followers from
-// starting an election, announces the confirm index, and requests a read lease. Responses from a
-// quorum prove that this node was still master when it sent the heartbeat (rule R8).
+// starting an election, and announces the confirm index. Responses from a quorum prove that this
+// node was still master when it sent the heartbeat. A read round is a heartbeat that only obtains
+// this proof (rule R8).
 //
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once
@@ -18,7 +19,7 @@ class Heartbeats {
   public:
     explicit Heartbeats(const Components& components);
 
-    // Returns the ID of the latest heartbeat. IDs start at 1 in each epoch.
+    // Returns the ID of the latest heartbeat or read round. IDs start at 1 in each epoch.
     uint64_t last_id() const { return last_id_; }
     // Returns the ID of the newest heartbeat to which a quorum has responded, or 0 if there is
     // none.
@@ -39,9 +40,9 @@ class Heartbeats {
     void send_if_due();
     // Sends a heartbeat to all nodes in the view.
     void send();
-    // Starts a heartbeat round on behalf of waiting reads. If the previous round is recent and
-    // still incomplete, schedules the round instead. Returns whether a heartbeat was sent.
-    bool request_round();
+    // Starts a round on behalf of waiting reads, unless too many rounds are incomplete. If the peer
+    // connections do not reach a quorum, the next periodic heartbeat completes the round.
+    void maybe_start_read_round();
     // Ensures that the next heartbeat is sent within `delay_us`.
     void schedule_within(int64_t delay_us);
     // Ensures that followers learn the new confirm index within `delay_us`, by a heartbeat if no
@@ -52,7 +53,7 @@ class Heartbeats {
     // Cancels the heartbeat that was scheduled to announce the confirm index, because a proposal
     // has announced it.
     void cancel_confirm_announcement() { announce_confirm_at_us_ = kNever; }
-    // Records a follower's response, which may extend the read lease and complete a round.
+    // Records a follower's response, which may complete a round.
     void handle_heartbeat_response(const Header& header, const HeartbeatResponse& response);
 
     // Resets all state for a new epoch.
@@ -61,13 +62,12 @@ class Heartbeats {
   private:
     struct SentHeartbeat {
         uint64_t id;
-        // The clocks as they were read before the heartbeat was sent.
-        Now sent_at;
+        int64_t sent_us;
         // The number of bytes that a quorum had not stored yet when the heartbeat was sent.
         uint64_t unstored_bytes;
     };
 
-    // Returns the heartbeat with the given ID, or null if it is too old to be remembered.
+    // Returns the newest remembered heartbeat whose ID is at most `id`, or null.
     const SentHeartbeat* find_sent_heartbeat(uint64_t id) const;
     // Records that a quorum has responded to `heartbeat`. `base_us` is the shortest round-trip time
     // to the node whose response completed the quorum.
@@ -88,11 +88,10 @@ class Heartbeats {
     Outbox& outbox_;
     Proposer& proposer_;
     ProgressTracker& progress_;
-    ReadLease& read_lease_;
 
     // The ID of the latest heartbeat.
     uint64_t last_id_ = 0;
-    // The most recent heartbeats, oldest first.
+    // The most recent heartbeats without the read rounds, oldest first.
     std::deque<SentHeartbeat> sent_heartbeats_;
     // When the next periodic heartbeat is due.
     int64_t next_heartbeat_us_ = 0;

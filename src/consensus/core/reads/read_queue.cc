@@ -3,10 +3,8 @@
 #include <algorithm>
 
 #include "consensus/core/assert.h"
-#include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/reads/heartbeats.h"
-#include "consensus/core/reads/read_lease.h"
 #include "consensus/core/replication/canceller.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/update.h"
@@ -15,8 +13,7 @@
 namespace assent::core {
 
 ReadQueue::ReadQueue(const Components& components)
-    : context_(components.context), canceller_(components.canceller),
-      outcomes_(components.outcomes), read_lease_(components.read_lease),
+    : canceller_(components.canceller), outcomes_(components.outcomes),
       master_state_(components.master_state), update_(components.update),
       heartbeats_(components.heartbeats) {}
 
@@ -32,49 +29,44 @@ bool ReadQueue::is_confirm_index_current() const {
                                               Canceller::LostAcceptances::possible);
 }
 
-void ReadQueue::handle_read(Token token) {
+void ReadQueue::handle_reads(const std::vector<event::Read>& reads) {
     constexpr size_t kMaxWaitingReads = 65'536;
+    if (reads.empty()) return;
     if (!master_state_.is_master()) {
-        update_.reply(token, ResponseKind::not_master);
-    } else if (waiting_reads_.size() >= kMaxWaitingReads) {
-        update_.reply(token, ResponseKind::busy);
-    } else {
-        const Index read_index = is_confirm_index_current() ? outcomes_.confirm_index() : Index();
-        // A round that is already in progress does not count, because another master may have been
-        // elected between the start of that round and the arrival of the read (rule R8).
-        waiting_reads_.push_back({token, read_index, heartbeats_.last_id() + 1});
+        for (const event::Read& read : reads) update_.reply(read.token, ResponseKind::not_master);
+        return;
     }
+    const Index read_index = is_confirm_index_current() ? outcomes_.confirm_index() : Index();
+    for (const event::Read& read : reads) {
+        if (!read.is_linearizable && read_index) {
+            update_.reply(read.token, ResponseKind::read_ready, read_index);
+        } else if (waiting_reads_.size() >= kMaxWaitingReads) {
+            update_.reply(read.token, ResponseKind::busy);
+        } else {
+            // A round that is already in progress does not count, because another master may have
+            // been elected between the start of that round and the arrival of the read (rule R8).
+            waiting_reads_.push_back({read.token, read_index, heartbeats_.last_id() + 1});
+        }
+    }
+    release_ready_reads();
 }
 
 void ReadQueue::release_ready_reads() {
     ASSENT_PRECONDITION(master_state_.is_master());
     if (waiting_reads_.empty() || !is_confirm_index_current()) return;
-    const uint64_t acknowledged_id = heartbeats_.quorum_acknowledged_id();
-    const bool has_read_lease = read_lease_.is_valid(context_.clock());
-    for (WaitingRead& read : waiting_reads_) {
-        if (!read.read_index) read.read_index = outcomes_.confirm_index();
-    }
+    // All reads that arrived since the last round share one new round. It completes immediately if
+    // this node is a quorum by itself.
+    if (waiting_reads_.back().heartbeat_id > heartbeats_.last_id())
+        heartbeats_.maybe_start_read_round();
+
     // The queue is ordered by heartbeat ID, so the reads that are ready are at its front.
-    while (!waiting_reads_.empty()) {
+    const uint64_t acknowledged_id = heartbeats_.quorum_acknowledged_id();
+    while (!waiting_reads_.empty() && waiting_reads_.front().heartbeat_id <= acknowledged_id) {
         const WaitingRead& read = waiting_reads_.front();
-        const bool is_mastership_verified = has_read_lease || acknowledged_id >= read.heartbeat_id;
-        if (!is_mastership_verified) break;
-        update_.reply(read.token, ResponseKind::read_ready, read.read_index);
+        update_.reply(read.token, ResponseKind::read_ready,
+                      read.read_index ? read.read_index : outcomes_.confirm_index());
         waiting_reads_.pop_front();
     }
-
-    // All reads that arrived since the last heartbeat share one new round.
-    const bool needs_round =
-        !waiting_reads_.empty() && waiting_reads_.back().heartbeat_id > heartbeats_.last_id();
-    if (!needs_round || !heartbeats_.request_round()) return;
-    // The round completes immediately if this node is a quorum by itself.
-    if (heartbeats_.quorum_acknowledged_id() >= heartbeats_.last_id()) release_ready_reads();
-}
-
-bool ReadQueue::release_under_read_lease() {
-    if (!read_lease_.is_valid(context_.clock())) return false;
-    release_ready_reads();
-    return waiting_reads_.empty();
 }
 
 void ReadQueue::cancel_read(Token token) {

@@ -14,7 +14,6 @@
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/options.h"
 #include "consensus/core/outbox.h"
-#include "consensus/core/reads/read_lease_grantor.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/storage/compaction.h"
@@ -33,8 +32,7 @@ Follower::Follower(const Components& components)
       application_(components.application), suitability_(components.suitability),
       view_(components.view), master_state_(components.master_state), update_(components.update),
       outbox_(components.outbox), storage_(components.storage), compaction_(components.compaction),
-      outcomes_(components.outcomes), election_(components.election),
-      read_lease_grantor_(components.read_lease_grantor), peers_(components.peers),
+      outcomes_(components.outcomes), election_(components.election), peers_(components.peers),
       trust_(components.trust), pacer_(options_.incarnation.value, options_.fetch_bytes) {}
 
 void Follower::begin_epoch() {
@@ -223,7 +221,6 @@ void Follower::send_ack(bool even_if_unchanged) {
 
 void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat) {
     if (!election_.follow_master(header, heartbeat.epoch)) return;
-    const bool is_read_lease_granted = read_lease_grantor_.handle_request(header, heartbeat);
     epoch_state_.master_last_index = heartbeat.last.index;
     trust_.set_master_epoch_entry(heartbeat.epoch_entry);
     if (heartbeat.ring_acknowledged && header.ring == view_.ring())
@@ -242,18 +239,25 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
     }
     record_master_durability(header.from, heartbeat);
     apply_announced_indexes(heartbeat.announced);
+    respond_to_heartbeat(header.from, heartbeat.epoch, heartbeat.id);
+}
 
-    // The ACK goes first, so that a master that was rolled back detects this before the heartbeat
-    // response allows it to serve a read (rule R15).
+// A round does not reveal missing entries, because it usually overtakes the proposals on CPG.
+void Follower::handle_read_round(const Header& header, const ReadRound& round) {
+    // Without a connection, the transport would send the response over CPG.
+    if (election_.follow_master(header, round.epoch) && view_.is_connected_to(header.from))
+        respond_to_heartbeat(header.from, round.epoch, round.id);
+}
+
+// The ACK goes first, so that a master that was rolled back detects this before the response allows
+// it to serve a read (rule R15). The response therefore waits for the same sync as the ACK.
+void Follower::respond_to_heartbeat(NodeId master, Epoch epoch, uint64_t id) {
     send_ack(/*even_if_unchanged=*/true);
     if (trust_.is_silent()) return;
-    HeartbeatResponse response{heartbeat.epoch, heartbeat.id, is_read_lease_granted,
-                               durability_.typical_sync_us(), suitability_.reported_cpu_wait_us()};
+    HeartbeatResponse response{epoch, id, durability_.typical_sync_us(),
+                               suitability_.reported_cpu_wait_us()};
     response.declines_proposals = epoch_state_.has_discarded_proposal && pacer_.is_pipelining();
-    response.lease_delegated = heartbeat.lease_delegated;
-    // The response waits until the hard state is durable, because this node must still honor the
-    // grant after a restart (rule R8).
-    outbox_.send(header.from, response, hard_state_.required_persist());
+    outbox_.send(master, response, hard_state_.required_persist());
 }
 
 void Follower::record_master_durability(NodeId master, const Heartbeat& heartbeat) {

@@ -48,9 +48,10 @@ class Follower {
     // Appends the entries in a response to a FETCH, and requests more if necessary. May move from
     // `response`.
     void handle_entries(const Header& header, Entries& response);
-    // Grants the master a read lease, checks for missing entries, and responds with an ACK and a
-    // heartbeat response.
+    // Checks for missing entries, and responds with an ACK and a heartbeat response.
     void handle_heartbeat(const Header& header, const Heartbeat& heartbeat);
+    // Responds like handle_heartbeat(), provided that this node is connected to the master.
+    void handle_read_round(const Header& header, const ReadRound& round);
     // Resumes appending the entries that were waiting for the disk.
     void handle_persisted();
     // Sends the next FETCH if a pause has ended or the previous request has timed out.
@@ -142,6 +143,8 @@ class Follower {
     void append_buffered_pieces();
     // Ends the pipelined fetch and discards its buffered pieces.
     void abandon_pipeline();
+    // Sends an ACK, followed by the response to the heartbeat or the read round `id`.
+    void respond_to_heartbeat(NodeId master, Epoch epoch, uint64_t id);
     // Records how much of its ledger the master has reported as durable, so that this node can
     // notify the master if it is later rolled back.
     void record_master_durability(NodeId master, const Heartbeat& heartbeat);
@@ -165,7 +168,6 @@ class Follower {
     Compaction& compaction_;
     OutcomeTracker& outcomes_;
     Election& election_;
-    ReadLeaseGrantor& read_lease_grantor_;
     PeerTable& peers_;
     LedgerTrust& trust_;
 

@@ -49,22 +49,6 @@ uint64_t OutcomeTracker::unapplied_bytes() const {
                : delivered_bytes_ - unapplied_batches_.front().delivered_bytes_before;
 }
 
-Index OutcomeTracker::last_confirmed_write() const {
-    for (Index index = confirm_index_; index > delivered_index_; index = prior(index)) {
-        const bool is_write = log_.entry(index)->kind == EntryKind::write;
-        if (is_write && !find_stored_cancel(index, stored_index_)) return index;
-    }
-    return last_delivered_write_;
-}
-
-Index OutcomeTracker::last_confirmed_members() const {
-    Index index = delivered_members_ ? delivered_members_->index : Index();
-    for (const EntryPtr& entry : pending_members_) {
-        if (entry->index <= confirm_index_) index = entry->index;
-    }
-    return index;
-}
-
 const Entry* OutcomeTracker::find_cancel(Index target) const {
     const auto found = cancels_.find(target);
     return found == cancels_.end() ? nullptr : found->second.get();
@@ -117,7 +101,6 @@ void OutcomeTracker::deliver_entry(Index index, Index stored) {
     clients_.record_decided(decided, untrack_entry(entry));
     cancels_.erase(index);
     if (entry.kind == EntryKind::write) ++(cancel ? counters_.cancelled : counters_.confirmed);
-    if (entry.kind == EntryKind::write && !cancel) last_delivered_write_ = index;
     if (entry.kind == EntryKind::members) delivered_members_ = decided.entry;
     if (cancel) {
         constexpr size_t kMaxRecentCancels = 1024;
@@ -221,7 +204,6 @@ void OutcomeTracker::reset_to(const CompactionPoint& point) {
     delivered_members_ = point.members;
     pending_members_.clear();
     confirm_index_ = stored_index_ = delivered_index_ = point.position.index;
-    skipped_index_ = delivered_index_;
     cancel_horizon_ = point.last_cancel.index;
 }
 

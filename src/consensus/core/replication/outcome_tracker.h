@@ -47,12 +47,6 @@ class OutcomeTracker {
     Index confirm_index() const { return confirm_index_; }
     // Returns the index up to which outcomes have been delivered to the application.
     Index delivered_index() const { return delivered_index_; }
-    // Returns the index up to which the entries were decided before this process started or were
-    // skipped by installing a compaction point.
-    Index skipped_index() const { return skipped_index_; }
-    // Returns the index of the last confirmed write, whether or not it has been delivered. If no
-    // write above skipped_index() is confirmed, the result may be too low.
-    Index last_confirmed_write() const;
     // Returns an index that is at least as high as every CANCEL entry that cancelled a delivered
     // write. After a compaction point has been installed, it can lie beyond the end of the ledger.
     Index cancel_horizon() const { return cancel_horizon_; }
@@ -75,8 +69,6 @@ class OutcomeTracker {
     const EntryPtr& latest_members() const {
         return pending_members_.empty() ? delivered_members_ : pending_members_.back();
     }
-    // Returns the index of the last confirmed MEMBERS entry, whether or not it has been delivered.
-    Index last_confirmed_members() const;
     // Returns the undelivered writes of `client`, by sequence number. Requires mastership.
     const SequenceWindow<PendingWrite>& pending_writes(const ClientId& client) const;
     // Returns the CANCEL entry that targets the undelivered entry at `target`, or null if there is
@@ -149,10 +141,6 @@ class OutcomeTracker {
     Index confirm_index_;
     Index stored_index_;
     Index delivered_index_;
-    // See skipped_index().
-    Index skipped_index_ = delivered_index_;
-    // The last confirmed write that this process has delivered, or 0.
-    Index last_delivered_write_;
     Index cancel_horizon_;
     uint64_t delivered_bytes_;
     ClientTable clients_;

@@ -12,7 +12,6 @@
 #include "consensus/core/options.h"
 #include "consensus/core/quorum.h"
 #include "consensus/core/reads/heartbeats.h"
-#include "consensus/core/reads/read_lease.h"
 #include "consensus/core/replication/outcome_tracker.h"
 #include "consensus/core/storage/hard_state.h"
 #include "consensus/core/storage/log.h"
@@ -27,8 +26,8 @@ ProgressTracker::ProgressTracker(const Components& components)
       hard_state_(components.hard_state), storage_(components.storage),
       master_state_(components.master_state), update_(components.update),
       outcomes_(components.outcomes), mastership_(components.mastership),
-      heartbeats_(components.heartbeats), read_lease_(components.read_lease),
-      peers_(components.peers), in_sync_(components.in_sync), trust_(components.trust) {}
+      heartbeats_(components.heartbeats), peers_(components.peers), in_sync_(components.in_sync),
+      trust_(components.trust) {}
 
 void ProgressTracker::handle_ack(const Header& header, const Ack& ack) {
     if (!master_state_.is_master()) return;
@@ -174,7 +173,6 @@ FollowerProgress* ProgressTracker::record_contact(const Header& header) {
         follower.progress.ledger = header.ledger;
         follower.lag_round_start_us = context_.now_us();
         follower.lag_target = outcomes_.confirm_index();
-        read_lease_.forget_grant(header.from);
         in_sync_.forget_node(header.from);
     }
     follower.progress.incarnation = header.incarnation;

@@ -121,7 +121,6 @@ class ProgressTracker {
     OutcomeTracker& outcomes_;
     Mastership& mastership_;
     Heartbeats& heartbeats_;
-    ReadLease& read_lease_;
     PeerTable& peers_;
     InSyncTracker& in_sync_;
     LedgerTrust& trust_;

@@ -6,7 +6,6 @@
 #include "consensus/core/arbiters/arbiter_client.h"
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/arbiters/in_sync_tracker.h"
-#include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/election/suitability.h"
@@ -16,7 +15,6 @@
 #include "consensus/core/message.h"
 #include "consensus/core/options.h"
 #include "consensus/core/quorum.h"
-#include "consensus/core/reads/read_lease.h"
 #include "consensus/core/replication/follower.h"
 #include "consensus/core/replication/local_application.h"
 #include "consensus/core/replication/outcome_tracker.h"
@@ -33,13 +31,12 @@
 namespace assent::core {
 
 Reporter::Reporter(const Components& components)
-    : options_(components.options), trust_(components.trust), context_(components.context),
-      log_(components.log), durability_(components.durability), hard_state_(components.hard_state),
+    : options_(components.options), trust_(components.trust), log_(components.log),
+      durability_(components.durability), hard_state_(components.hard_state),
       storage_(components.storage), follower_(components.follower), progress_(components.progress),
       outcomes_(components.outcomes), application_(components.application),
-      election_(components.election), suitability_(components.suitability),
-      read_lease_(components.read_lease), view_(components.view), peers_(components.peers),
-      arbiters_(components.arbiters), in_sync_(components.in_sync),
+      election_(components.election), suitability_(components.suitability), view_(components.view),
+      peers_(components.peers), arbiters_(components.arbiters), in_sync_(components.in_sync),
       voter_health_(components.voter_health), availability_(components.availability),
       master_state_(components.master_state) {}
 
@@ -71,7 +68,6 @@ ReplicaView Reporter::make_view() const {
 
     if (master_state_.is_master()) {
         view.epoch_entry = master_state_.epoch_entry_index();
-        view.has_read_lease = read_lease_.is_valid(context_.clock());
         for (const auto& [node, follower] : progress_.followers())
             view.followers.push_back(follower.progress);
     } else {

@@ -39,7 +39,6 @@ class Reporter {
     // Components that this class reads but does not modify.
     const Options& options_;
     const LedgerTrust& trust_;
-    const Context& context_;
     const Log& log_;
     const Durability& durability_;
     const HardState& hard_state_;
@@ -50,7 +49,6 @@ class Reporter {
     const LocalApplication& application_;
     const Election& election_;
     const Suitability& suitability_;
-    const ReadLease& read_lease_;
     const ClusterView& view_;
     const PeerTable& peers_;
     const ArbiterClient& arbiters_;

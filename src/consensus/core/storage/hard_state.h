@@ -36,9 +36,6 @@ class HardState {
     bool is_rolled_back() const { return state_.rolled_back; }
     // Returns whether the disk may have changed since this node last caught up (rule R23).
     bool is_unverified() const { return state_.unverified; }
-    // Returns the duration of the longest read lease that this node has granted and that may still
-    // be valid (rule R8).
-    uint64_t longest_read_lease_us() const { return state_.longest_lease_us; }
 
     // Returns whether the state has changed in the current step.
     bool is_dirty() const { return is_dirty_ || has_hint_; }
@@ -74,11 +71,6 @@ class HardState {
     // See NodeState::contested_index.
     void set_contested_index(Index index) {
         state_.contested_index = index;
-        is_dirty_ = true;
-    }
-    // Sets how long this node must wait after a restart before it votes.
-    void set_longest_read_lease_us(uint64_t duration_us) {
-        state_.longest_lease_us = duration_us;
         is_dirty_ = true;
     }
     // Clears the flag that is_unverified() returns. No message waits for this change.

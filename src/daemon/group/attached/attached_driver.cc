@@ -100,14 +100,8 @@ void AttachedDriver::attach(const AttachingProcess& process, const pb::Attach& a
     app.session.isolate_confirmed_writes(crashes_.isolated_writes());
     if (!store_.is_invalid()) app.session.skip_to(store_.skip_gap(app.session.delivered_index()));
     feed_.restart(next(app.session.delivered_index()));
-    if (auto page =
-            attach.delegate_lease() ? ports_.clients.share_lease_page(process.session) : nullptr) {
-        app.lease.emplace(std::move(page), attach.clock_us(), ports_.clock.now());
-        core_.post(event::LeaseDelegation{true});
-    }
     if (attach.progress_page())
         app.progress_page = ports_.clients.share_progress_page(process.session);
-    reply.set_lease_page(app.lease.has_value());
     reply.set_progress_page(app.progress_page != nullptr);
     reply.set_history_high(app.sent_history.high);
     reply.set_history_low(app.sent_history.low);
@@ -223,8 +217,6 @@ void AttachedDriver::end_session(bool has_crashed) {
             group_, app.session.ignored_response_count(), app.process.name);
     }
     queries_.requeue_sent(nullptr);
-    revoke_lease();
-    if (app.lease) core_.post(event::LeaseDelegation{false});
     store_.end_session(app.session.last_write(), app.session.durable());
     const bool had_preference = app.preference;
     attachment_.reset();
@@ -247,8 +239,6 @@ void AttachedDriver::handle_message(uint64_t session, const pb::FromApplication&
     if (message.has_preference()) return set_preference(message.preference().weight());
     if (message.has_longest_lease_ms()) return void(longest_lease_ms_ = message.longest_lease_ms());
     if (message.has_report()) return attachment_->store_report(message.report());
-    if (attachment_->lease && message.pong().clock_us())
-        attachment_->lease->record_clocks(message.pong().clock_us(), ports_.clock.now());
     // Responses that are based on an invalid store are ignored.
     if (store_.is_invalid() && !is_snapshot_message(message) && !message.has_pong()) return;
     const Result<void> handled = is_snapshot_message(message)
@@ -306,15 +296,6 @@ void AttachedDriver::send_role_if_changed() {
     message.mutable_role()->set_master(role.first);
     message.mutable_role()->set_epoch(epoch_.value);
     socket().send(std::move(message));
-}
-
-void AttachedDriver::publish_lease() {
-    if (!attachment_ || !attachment_->lease) return;
-    const bool is_store_usable = attachment_->is_announced && !store_.is_invalid() &&
-                                 !store_.has_diverged() && !snapshots_.pending_restore() &&
-                                 !snapshots_.is_loading();
-    attachment_->lease->publish(is_store_usable ? core_.delegated_lease() : DelegatedLease(),
-                                attachment_->session);
 }
 
 // ---- Snapshots
@@ -513,13 +494,6 @@ void AttachedDriver::before_step(const Event& event, int64_t now_us) {
         persist_hold_.record_results(*results, now_us);
 }
 
-// The application must learn of a confirmation or of the end of the lease before any other process
-// can (rule R17).
-void AttachedDriver::after_step(const Update& update) {
-    if (update.fatal) return revoke_lease();
-    publish_lease();
-}
-
 // An outdated store is invalidated before the ledger records the change that has outdated it.
 void AttachedDriver::persist(Update& update, Index confirmed, int64_t now_us) {
     // When the ledger is reset, the entries up to the new compaction point are never delivered.
@@ -647,7 +621,6 @@ void AttachedDriver::flush() {
     // Sending can produce further results, for example for entries that were already accepted.
     process_replies();
     send_validity_if_known();
-    publish_lease();
 }
 
 void AttachedDriver::announce_session() {

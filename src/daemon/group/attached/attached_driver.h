@@ -71,7 +71,6 @@ class AttachedDriver final : public ApplicationDriver {
     // Returns the value of assent_longest_lease_set(3) in the latest session.
     uint64_t longest_lease_ms() const override { return longest_lease_ms_; }
     void before_step(const Event& event, int64_t now_us) override;
-    void after_step(const Update& update) override;
     void persist(Update& update, Index confirmed, int64_t now_us) override;
     void withdraw(Index from) override;
     void prepare(std::vector<EntryPtr>&& entries) override;
@@ -142,12 +141,6 @@ class AttachedDriver final : public ApplicationDriver {
         return options_.is_retired({attach.cluster_high(), attach.cluster_low()});
     }
     Refusal check_attach(const AttachingProcess& process, const pb::Attach& attach) const;
-    // Updates the application's delegated read lease, if it has asked for one (rule R17).
-    void publish_lease();
-    // Ends the delegated read lease until the next call of publish_lease().
-    void revoke_lease() {
-        if (attachment_ && attachment_->lease) attachment_->lease->revoke();
-    }
     void check_store_ahead_of_ledger();
     void maybe_record_gap(int64_t now_us);
     bool withdraw_for_restore();

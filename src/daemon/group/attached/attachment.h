@@ -4,7 +4,7 @@
 #include <set>
 
 #include "common/base/log.h"
-#include "daemon/group/attached/lease_publisher.h"
+#include "daemon/group/attached/socket_session.h"
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/history.h"
 
@@ -168,7 +168,6 @@ struct Attachment {
     const AttachingProcess process;
     const pb::Attach request;
     SocketSession session;
-    std::optional<LeasePublisher> lease;
     std::unique_ptr<ports::ProgressPage> progress_page;
     // Whether the AttachReply has been queued, and whether the core has been notified.
     bool is_active = false, is_announced = false;

@@ -157,8 +157,6 @@ class ApplicationDriver {
     // ---- Steps of the core. For each step, the group calls these functions in this order.
 
     virtual void before_step(const Event& /*event*/, int64_t /*now_us*/) {}
-    // Called before any effect of `update` becomes visible, even if the update is fatal.
-    virtual void after_step(const Update& /*update*/) {}
     // Takes the update's persist request, if it has one, and passes it to the ledger now or later.
     // `confirmed` is the core's confirm index.
     virtual void persist(Update& update, Index confirmed, int64_t now_us);

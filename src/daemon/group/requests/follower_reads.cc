@@ -22,7 +22,7 @@ bool Requests::can_share_read_index(const PendingRequest& pending) const {
     if (pending.origin.kind != Origin::Kind::client || core_.is_master() || !core_.master())
         return false;
     const pb::ReadRequest& read = pending.request.read();
-    if (read.level() != pb::LEVEL_MASTER) return read.level() == pb::LEVEL_BARRIER;
+    if (read.level() != pb::LEVEL_LINEARIZABLE) return read.level() == pb::LEVEL_BARRIER;
     const bool is_lagging = pending.arrival_us < lag_.until_us || core_.applied() < lag_.index;
     return !is_lagging && core_.is_application_healthy() && driver_.is_point_query(read.query()) &&
            options_.is_store_verified() && bool(driver_.check_state());

@@ -45,6 +45,8 @@ Result<WriteTraits> Requests::validate(const pb::Request& request) const {
     } else if (is_operator_request(request)) {
         const Result<void> valid = validate_operator_request(request, driver_.traits().can_crash);
         if (!valid) return valid.failure();
+    } else if (!pb::ReadLevel_IsValid(request.read().level())) {
+        return Error{"the read level is not supported by this version"};
     } else if (!request.has_read() && !request.has_history_end()) {
         return Error{
             "the request type is not supported by this version, or it cannot be forwarded"};
@@ -108,7 +110,7 @@ void Requests::start_read(PendingRequest& pending) {
             read.set_level(pb::LEVEL_BARRIER);
     }
     if (can_share_read_index(pending)) return await_read_index(pending);
-    if (pending.is_nearest || read.level() == pb::LEVEL_MASTER || is_barrier(pending.request))
+    if (pending.is_nearest || is_read_for_master(pending.request) || is_barrier(pending.request))
         return route(pending);
     const NodeId node(read.node());
     if (!is_from_client || !is_read_for_other_node(pending.request) || node == options_.self)
@@ -364,7 +366,7 @@ void Requests::submit_to_core(PendingRequest& pending) {
                           frees_space, pending.request.ordered(), pending.request.predecessor(),
                           pending.is_urgent(), make_stamp(pending)});
     } else if (pending.request.has_read() || pending.request.has_history_end()) {
-        core_.post_read(token);
+        core_.post_read({token, pending.request.read().level() != pb::LEVEL_MASTER_LOCAL});
     } else if (pending.request.has_outcome()) {
         core_.post(event::QueryOutcome{token, client_of(pending.request.outcome().client()),
                                        pending.request.outcome().sequence()});
@@ -699,8 +701,7 @@ bool Requests::has_pending_writes(uint64_t session) const {
 bool Requests::can_master_serve(const PendingRequest& pending) const {
     if (pending.stage != Stage::applying && pending.stage != Stage::application) return false;
     if (!pending.request.has_read()) return true;
-    return pending.request.read().level() == pb::LEVEL_MASTER &&
-           !driver_.is_running_query(pending.token());
+    return is_read_for_master(pending.request) && !driver_.is_running_query(pending.token());
 }
 
 // Returns whether a read with LEVEL_NEAREST waits for an application or a node that has failed.

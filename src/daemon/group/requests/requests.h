@@ -186,7 +186,7 @@ class Requests {
         Token token() const { return Token(key); }
         // Returns whether this node has obtained an index to answer a read in place of the master.
         bool is_follower_read() const {
-            return barrier_point && request.read().level() == pb::LEVEL_MASTER;
+            return barrier_point && request.read().level() == pb::LEVEL_LINEARIZABLE;
         }
         bool is_waiting_for_peer() const {
             return stage == Stage::peer || stage == Stage::read_index;

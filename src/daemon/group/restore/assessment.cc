@@ -135,14 +135,14 @@ void assess_holders(const Survey& survey, const std::map<ClusterId, Ledgers>& cl
         const bool is_known = std::any_of(ledgers.begin(), ledgers.end(), is_complete);
         are_all_known = are_all_known && (is_known || has_never_served(ledgers));
         for (const auto& item : ledgers) {
-            wait_us = std::max(wait_us, item.second->read_lease_us());
             if (is_known && !is_complete(item)) continue;
             const pb::LeaseHolders& holders = item.second->holders();
             wait_us = std::max(wait_us, holders.wait_us());
             for (const pb::LastingLease& lease : holders.lasting()) lasting[lease.id()] = lease;
         }
     }
-    result.wait_us = int64_t(std::min(wait_us, kMaxHolderWaitUs)) * 100 / kReadLeasePercent;
+    // The margin allows for a holder's clock that runs up to 5 % slower than this one.
+    result.wait_us = int64_t(std::min(wait_us, kMaxHolderWaitUs)) * 100 / 95;
     for (const auto& [id, lease] : lasting) *result.summary.add_lasting_leases() = lease;
     if (!lasting.empty()) add_risk(result, pb::RISK_LASTING_LEASES);
     if (!are_all_known) add_risk(result, pb::RISK_UNKNOWN_LEASES);

@@ -45,7 +45,7 @@ struct Assessment {
     std::vector<pb::SavedState> saved;
     // See RetirementRecord.min_voters.
     uint32_t min_voters = 0;
-    // The time from the retirement until all read leases and known holders have expired.
+    // The time from the retirement until all known holders have expired.
     int64_t wait_us = 0;
     uint64_t fencing_number = 0;
     // Empty if no node has a key.

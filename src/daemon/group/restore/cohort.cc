@@ -118,7 +118,6 @@ pb::LedgerSummary Cohort::summarize_ledger() const {
     summary.set_last_index(replica_.last().index.value);
     summary.set_last_write_index(std::min(last_write_index_, replica_.last().index).value);
     summary.set_fencing_number(replica_.last_fencing_number());
-    summary.set_read_lease_us(state.longest_lease_us);
     summary.set_rolled_back(state.rolled_back);
     if (has_joined_successor()) *summary.mutable_replaced() = record_.retired();
     const std::vector<EntryPtr>& configs = replica_.configs();

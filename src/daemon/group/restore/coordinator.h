@@ -4,7 +4,7 @@
 // 2. Stop writes while the client saves the current data.
 // 3. Retire the old cluster on the followers, on the master, and at the arbiters.
 // 4. Repeat the check of step 1 with the final reports.
-// 5. Wait until read leases, claims and client leases have expired.
+// 5. Wait until claims and client leases have expired.
 // 6. Bootstrap the new cluster, which then waits for the snapshot.
 //
 // The coordinator has no durable state, and is itself destroyed when its node retires. Each request

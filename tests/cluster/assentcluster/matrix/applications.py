@@ -63,7 +63,7 @@ class Application(ABC):
 
     @abstractmethod
     def read(self, host, level):
-        """Returns all keys and values. `level` is "master" (linearizable) or "local"."""
+        """Returns all keys and values. `level` is "linearizable" or "local"."""
 
     @abstractmethod
     def take_fencing_number(self, host):
@@ -130,11 +130,11 @@ class Machine(Application):
         argv = ["/usr/bin/python3", program, self.directory]
         return make_process(host, argv, self.build.python_environment())
 
-    def _call(self, host, *arguments, level="master"):
+    def _call(self, host, *arguments, level="linearizable"):
         options = {"address": host.unix_socket, "timeout": self.timeout_s}
         try:
             with self._api.Client(object, "kv", **options) as client:
-                return (client.call if level == "master" else client.call_local)(*arguments)
+                return (client.call if level == "linearizable" else client.call_local)(*arguments)
         except self._api.CallError as error:
             raise RequestFailed(f"{arguments[0]} on node {host.node}: {error!r}") from None
 
@@ -327,7 +327,7 @@ class Subscriber(Application):
 
     def read(self, host, level):
         """A subscriber that has acknowledged a new message must have received all earlier ones."""
-        if level == "master":
+        if level == "linearizable":
             self._send_barrier(host)
         received, covered, previous_index = set(), set(), 0
         for kind, *words in self._read_events(host):

@@ -164,7 +164,7 @@ TEST_F(CtlCommands, GetPrintsValueOrReportsMissingKey) {
     answer.set_index(7);
     queue_answer(answer);
     EXPECT_EQ(run({"get", "k"}).out, "v\n");
-    EXPECT_EQ(daemon.requests.back().read().level(), pb::LEVEL_MASTER);
+    EXPECT_EQ(daemon.requests.back().read().level(), pb::LEVEL_LINEARIZABLE);
     answer.set_value("\xff");
     queue_answer(answer);
     EXPECT_EQ(run({"get", "--raw", "k"}).out, "\xff");

@@ -99,7 +99,7 @@ TEST(Findings, ReportsFileThatDiffersFromRunningConfiguration) {
 TEST(Findings, ReportsInvalidAndIgnoredKeysInAssentConf) {
     TestFacts observed = healthy_cluster();
     set_key(observed, "assent.groups", "kv,jobs");
-    observed.assent_conf = {{"port", "5500"}, {"groups", "kv jobs"}, {"lease_ms", "300"}};
+    observed.assent_conf = {{"port", "5500"}, {"groups", "kv jobs"}, {"heartbeat_ms", "100"}};
     EXPECT_EQ(finding_ids(observed), Ids());
     observed.assent_conf["arbiters"] = "10.0.0.2";
     EXPECT_EQ(finding_ids(observed), Ids{"settings-ignored"});

@@ -101,7 +101,7 @@ TEST(Join, InheritsTheSettingsOfTheHostButNotThoseOfTheNode) {
     put_file(facts.files, kAssentConfPath, 0644,
              format_assent_conf({{"listen", "192.0.2.1"},
                                  {"port", "7"},
-                                 {"lease_ms", "0"},
+                                 {"heartbeat_ms", "50"},
                                  {"assent-etcd.tls_listen", "192.0.2.1:1,192.0.2.11:1"}}));
     facts.host.settings = {{"kv.priority", "3"}, {"initial_keys", "/old"}, {"groups", "old"}};
     EXPECT_EQ(plan_join(facts, {}).installation.settings,

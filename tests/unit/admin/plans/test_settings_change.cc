@@ -42,7 +42,7 @@ TEST(SettingsChange, RefusesValuesThatTheClusterCannotUse) {
     ClusterFacts removed = make_cluster(2);
     settings::put_intent(removed.document, make_node(1, Intent::REMOVED));
     EXPECT_EQ(refuse_values(removed, {}), "not-a-member");
-    EXPECT_THROW(refuse_values(pair, {{"lease_ms", "5000"}}), Failure);
+    EXPECT_THROW(refuse_values(pair, {{"heartbeat_ms", "5000"}}), Failure);
 }
 
 TEST(SettingsChange, AsksBeforeAChangeThatCanStopClients) {

@@ -535,7 +535,8 @@ TEST_F(LibassentClient, RetriesReads) {
     EXPECT_EQ(g.outcome, ASSENT_ANSWERED);
     EXPECT_EQ(g.data, "answer");
     EXPECT_EQ(g.index, 34u);
-    ASSERT_EQ(assent_read(handle, ASSENT_READ_MASTER, 0, "q", 1, 150, record_reply, &got), CS_OK);
+    ASSERT_EQ(assent_read(handle, ASSENT_READ_LINEARIZABLE, 0, "q", 1, 150, record_reply, &got),
+              CS_OK);
     peer.reply(peer.request(handle).id(), pb::NO_MAJORITY, "no majority");
     const RecordedReply late = next();
     EXPECT_EQ(late.outcome, ASSENT_NOT_DONE);

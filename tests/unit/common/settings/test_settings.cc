@@ -58,7 +58,6 @@ TEST(DaemonConfig, EmptySectionGivesOneGroupWithDefaults) {
     EXPECT_TRUE(config.client_tls);
     EXPECT_TRUE(config.tls);
     EXPECT_EQ(config.tls_keys, "");
-    EXPECT_EQ(config.lease_ms, 300);
     EXPECT_EQ(config.heartbeat_ms, 100);
     EXPECT_EQ(config.master_timeout_ms, 1000);
     EXPECT_EQ(config.request_timeout_ms, 5000);
@@ -78,7 +77,6 @@ TEST(DaemonConfig, ParsesAllKeys) {
                                               {"port", "6000"},
                                               {"listen", "fd00::7"},
                                               {"client_port", "6001"},
-                                              {"lease_ms", "400"},
                                               {"heartbeat_ms", "50"},
                                               {"master_timeout_ms", "2000"},
                                               {"request_timeout_ms", "700"},
@@ -112,7 +110,6 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.groups[0].read, (std::vector<std::string>{"alice", "@staff", "key:web"}));
     EXPECT_EQ(config.groups[0].write, std::vector<std::string>{"*"});
     EXPECT_EQ(config.groups[1].admin, std::vector<std::string>{"key:ops"});
-    EXPECT_EQ(config.lease_ms, 400);
     EXPECT_EQ(config.heartbeat_ms, 50);
     EXPECT_EQ(config.master_timeout_ms, 2000);
     EXPECT_EQ(config.request_timeout_ms, 700);
@@ -148,8 +145,8 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
         {"port", ""},
         {"port", "0x10"},
         {"client_port", "70000"},
-        {"lease_ms", "60001"},
-        {"lease_ms", "1.5"},
+        {"heartbeat_ms", "0"},
+        {"heartbeat_ms", "1.5"},
         {"heartbeat_ms", "9"},
         {"master_timeout_ms", "99"},
         {"request_timeout_ms", "99999999999999999999"},
@@ -196,12 +193,7 @@ TEST(DaemonConfig, InvalidChoiceErrorListsValidValues) {
 }
 
 TEST(DaemonConfig, RejectsContradictoryValues) {
-    EXPECT_TRUE(contains_text(config_error({{"lease_ms", "1000"}}),
-                              "must be greater than lease_ms (1000)"));
-    EXPECT_TRUE(contains_text(config_error({{"lease_ms", "150"}}), "at least twice heartbeat_ms"));
-    EXPECT_EQ(config_error({{"lease_ms", "0"}}), "");
-    EXPECT_TRUE(contains_text(config_error({{"heartbeat_ms", "600"}, {"lease_ms", "0"}}),
-                              "master_timeout_ms (1000)"));
+    EXPECT_TRUE(contains_text(config_error({{"heartbeat_ms", "600"}}), "master_timeout_ms (1000)"));
     EXPECT_TRUE(contains_text(config_error({{"client_port", "5407"}}), "must differ"));
     EXPECT_TRUE(contains_text(config_error({{"ledger_segment_bytes", "1M"}}),
                               "at least twice max_write_bytes"));
@@ -227,9 +219,9 @@ TEST(DaemonConfig, LimitsQuotaToMaximumNumberOfOpenSegments) {
 }
 
 TEST(DaemonConfig, ReportsSeveralProblemsUpToALimit) {
-    const std::string text = config_error({{"port", "x"}, {"lease_ms", "y"}, {"kv.z", "1"}});
+    const std::string text = config_error({{"port", "x"}, {"heartbeat_ms", "y"}, {"kv.z", "1"}});
     EXPECT_TRUE(contains_text(text, "port"));
-    EXPECT_TRUE(contains_text(text, "lease_ms"));
+    EXPECT_TRUE(contains_text(text, "heartbeat_ms"));
     EXPECT_TRUE(contains_text(text, "kv.z"));
     Section many;
     for (int i = 0; i < 1000; ++i) many["x" + std::to_string(i)] = std::string(10'000, 'y');

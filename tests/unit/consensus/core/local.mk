@@ -9,7 +9,7 @@ EXTRA_tests_unit_consensus_core_test_core_SOURCES = \
 	tests/unit/consensus/core/test_core_compaction.cc \
 	tests/unit/consensus/core/test_core_departure.cc \
 	tests/unit/consensus/core/test_core_recovery.cc \
-	tests/unit/consensus/core/test_core_durability.cc tests/unit/consensus/core/test_core_lease.cc \
+	tests/unit/consensus/core/test_core_durability.cc tests/unit/consensus/core/test_core_reads.cc \
 	tests/unit/consensus/core/test_core_availability.cc \
 	tests/unit/consensus/core/test_core_owners.cc \
 	tests/unit/consensus/core/test_core_preference.cc \
@@ -58,8 +58,6 @@ EXTRA_tests_unit_consensus_core_test_rules_SOURCES = \
 	tests/unit/consensus/core/membership/test_single_node.cc \
 	tests/unit/consensus/core/membership/test_stale_foreign_node_warning.cc \
 	tests/unit/consensus/core/membership/test_unelectable_survivor.cc \
-	tests/unit/consensus/core/reads/test_lease_during_suspend.cc \
-	tests/unit/consensus/core/reads/test_longest_lease_expiry.cc \
 	tests/unit/consensus/core/replication/test_backlog_after_snapshot.cc \
 	tests/unit/consensus/core/replication/test_client_id_on_lagging_node.cc \
 	tests/unit/consensus/core/replication/test_decided_indexes_from_follower.cc \

@@ -149,7 +149,7 @@ class Bench {
     // Passes an event directly to the replica, checks the invariants and records the output.
     Update step(Event event) {
         ReplicaView before = replica_->view();
-        Update update = replica_->step(Now{time_, suspended_}, std::move(event));
+        Update update = replica_->step(time_, std::move(event));
         EXPECT_EQ(invariants_.find_violation(before, replica_->view(), update), std::nullopt);
         if (update.persist) issued_ = update.persist->seq;
         std::vector<OutgoingMessage> on_cpg;
@@ -204,7 +204,7 @@ class Bench {
             for (const RoutedMessage& out : take_sent<Heartbeat>())
                 last_heartbeat_id_ = std::get<Heartbeat>(out.message).id;
             for (uint32_t n : responding_nodes) {
-                receive(n, HeartbeatResponse{v.state.ballot, last_heartbeat_id_, true});
+                receive(n, HeartbeatResponse{v.state.ballot, last_heartbeat_id_});
                 receive(n, Ack{v.state.ballot, v.last.index, v.last.index, {}});
             }
         }
@@ -237,11 +237,8 @@ class Bench {
     int64_t time_to_deadline_us() const { return deadline_ - time_; }
     // Returns the ID of the last heartbeat that run_as_master() saw.
     uint64_t last_heartbeat_id() const { return last_heartbeat_id_; }
-    // Advances the monotonic clock and the time spent in suspend without delivering a Tick event.
-    void advance_clocks(int64_t raw_us, int64_t suspended_us) {
-        time_ += raw_us;
-        suspended_ += suspended_us;
-    }
+    // Advances the monotonic clock without delivering a Tick event.
+    void advance_clock(int64_t us) { time_ += us; }
     // Delivers a message from node `from`. An incarnation of 0 selects that node's default
     // incarnation.
     void receive(uint32_t from, Message message, uint64_t incarnation = 0, bool by_cpg = true) {
@@ -346,8 +343,8 @@ class Bench {
     // Returns and clears the recorded values of Update::first_invalidated_index.
     std::vector<Index> take_undone_indexes() { return std::exchange(undone_indexes_, {}); }
 
-    // Connects nodes 2 and 3 and waits until any read lease granted before the start has expired,
-    // so that this node starts an election. Requires a non-empty ledger. Returns the epoch.
+    // Connects nodes 2 and 3 and waits until this node has started an election. Requires a
+    // non-empty ledger. Returns the epoch.
     Epoch start_election() {
         connect_all_nodes();
         receive(2, peer_status());
@@ -387,7 +384,6 @@ class Bench {
     bool is_disk_hung_ = false;
     uint64_t last_heartbeat_id_ = 0;
     int64_t time_ = 1'000'000;
-    int64_t suspended_ = 0;
     int64_t deadline_ = kNever;
     PersistSeq issued_;
     PersistSeq synced_;

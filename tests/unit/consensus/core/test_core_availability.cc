@@ -100,7 +100,7 @@ TEST_F(AvailabilityTest, UndecidableWriteMakesClusterUnavailable) {
     const Index stuck = view.last.index;
     for (int i = 0; i < 25; ++i) {
         run_for(100'000, {});
-        bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id(), true});
+        bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id()});
         bench_.receive(2, Ack{view.state.ballot, stuck, prior(stuck), {{stuck, "no"}}});
     }
     EXPECT_EQ(get_voter(2).health, status::Health::rejecting);
@@ -126,7 +126,7 @@ TEST(AvailabilityReason, NamesInheritedWriteThatCannotBeDecided) {
     bench.deliver(event::View{{NodeId(1), 8}, {NodeId(1), NodeId(2)}});
     for (int i = 0; i < 10; ++i) {
         bench.run_as_master(100'000, {});
-        bench.receive(2, HeartbeatResponse{epoch, bench.last_heartbeat_id(), true});
+        bench.receive(2, HeartbeatResponse{epoch, bench.last_heartbeat_id()});
         bench.receive(2, Ack{epoch, bench.view().last.index, Index(1), {{Index(2), "no"}}});
     }
     EXPECT_NE(describe(bench.availability().reason)
@@ -169,7 +169,7 @@ TEST_F(AvailabilityTest, SilentOrStalledNodeDoesNotCount) {
     // Node 2 answers heartbeats but acknowledges nothing, as if its disk had stalled.
     for (int i = 0; i < 12; ++i) {
         run_for(100'000, {});
-        bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id(), true});
+        bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id()});
     }
     EXPECT_EQ(get_voter(2).health, status::Health::slow);
     EXPECT_FALSE(bench_.availability().can_write);
@@ -195,7 +195,7 @@ class FollowerAvailability : public testing::Test {
   protected:
     FollowerAvailability() {
         bench_.connect_all_nodes();
-        bench_.receive(2, Heartbeat{Epoch(1), 1, 0, {Epoch(0), Index(1)}, {}});
+        bench_.receive(2, Heartbeat{Epoch(1), 1, {Epoch(0), Index(1)}, {}});
         bench_.sync();
     }
     Status master_status(WriteAvailability availability) {

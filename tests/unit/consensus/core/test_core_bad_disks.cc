@@ -387,7 +387,7 @@ struct InheritedWriteTest : testing::Test {
         for (; us > 0; us -= 100'000) {
             bench->run_as_master(100'000, {});
             for (const auto& [node, ack] : acks) {
-                bench->receive(node, HeartbeatResponse{epoch, bench->last_heartbeat_id(), true});
+                bench->receive(node, HeartbeatResponse{epoch, bench->last_heartbeat_id()});
                 bench->receive(node, ack);
             }
         }
@@ -438,7 +438,7 @@ TEST(ForkedEpochTest, DeposedMasterFollowsOtherMasterOfSameEpoch) {
     status.confirmed = {{epoch, Index(9)}, 0};
     bench.receive(2, status);
     ASSERT_EQ(bench.view().role, Role::follower);
-    bench.receive(2, Heartbeat{epoch, 1, 0, {epoch, Index(9)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{epoch, 1, {epoch, Index(9)}, {}, {}, {}});
     EXPECT_EQ(bench.view().master, NodeId(2));
 }
 
@@ -466,8 +466,8 @@ TEST(ForkedEpochTest, LedgerIsQuarantinedOnlyAfterMasterHasRecordedHiddenLoss) {
     status.outline = {epoch_entry, {{Epoch(1), Index(2)}, {Epoch(2), Index(4), 42}}, {}};
     const auto report = [&] {
         bench.receive(
-            2, Heartbeat{
-                   Epoch(2), 1, 0, epoch_entry, {Index(4), Index(4)}, {}, {}, true, epoch_entry});
+            2,
+            Heartbeat{Epoch(2), 1, epoch_entry, {Index(4), Index(4)}, {}, {}, true, epoch_entry});
         bench.receive(2, Propose{Epoch(2), {Epoch(1), Index(3), 32}, {}, Index(4), {}});
         for (const uint32_t node : {2, 3}) bench.receive(node, status);
         bench.sleep(100'000);

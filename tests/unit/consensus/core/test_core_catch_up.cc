@@ -31,7 +31,7 @@ class CatchUpTest : public testing::Test {
         confirmed_ += writes;
         const Index last(confirmed_);
         bench_.receive(
-            2, Heartbeat{Epoch(1), ++heartbeat_id_, 0, {Epoch(1), last}, {last, last}, last, last});
+            2, Heartbeat{Epoch(1), ++heartbeat_id_, {Epoch(1), last}, {last, last}, last, last});
         bench_.sync();
     }
     // Returns the time until the follower sends its next FETCH, at most `limit_us`.
@@ -44,7 +44,7 @@ class CatchUpTest : public testing::Test {
     void receive_batch(uint64_t written) {
         const auto fetch = bench_.take_sent<Fetch>();
         ASSERT_EQ(fetch.size(), 1u);
-        bench_.advance_clocks(kFetchDurationUs, 0);
+        bench_.advance_clock(kFetchDurationUs);
         advance_master(written);
         const Position end = bench_.view().last;
         Entries response{Epoch(1), std::get<Fetch>(fetch[0].message).id, end,

@@ -20,7 +20,7 @@ TEST(Compaction, ReplicaCreatesCompactionPointAndRestartsFromIt) {
     RecoveredLedger recovered(options, Bench::voter_state(1), Index(5));
     for (const EntryPtr& e : ledger) recovered.add(e);
     Replica replica(options, std::move(recovered));
-    const Update started = replica.step({1, 0}, event::Start{});
+    const Update started = replica.step(1, event::Start{});
     ASSERT_TRUE(started.persist && started.persist->compaction_point);
     const CompactionPointPtr compaction_point = started.persist->compaction_point;
     EXPECT_EQ(compaction_point->position, (Position{Epoch(1), Index(4)}));
@@ -72,7 +72,7 @@ class LedgerResetTest : public ::testing::Test {
     LedgerResetTest() : bench_(3, Bench::voter_state(3), initial_ledger()) {
         bench_.connect_all_nodes();
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
-        bench_.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(110)}, {}, {}, {}});
+        bench_.receive(2, Heartbeat{Epoch(3), 1, {Epoch(3), Index(110)}, {}, {}, {}});
         bench_.sync();
         bench_.take_all_sent();
     }
@@ -141,7 +141,7 @@ TEST_F(LedgerResetTest, AckIsNoProofUntilRollbackCheckCompletes) {
     view.online_nodes = {NodeId(1), NodeId(2), NodeId(3)};
     unchecked.deliver(std::move(view));
     unchecked.deliver(event::Connections{{NodeId(2), NodeId(3)}});
-    unchecked.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(110)}, {}, {}, {}}, 0, false);
+    unchecked.receive(2, Heartbeat{Epoch(3), 1, {Epoch(3), Index(110)}, {}, {}, {}}, 0, false);
     Entries response;
     response.epoch = Epoch(3);
     response.previous = {Epoch(2), Index(100)};

@@ -23,7 +23,7 @@ struct HandoverTest : testing::Test {
             const auto heartbeats = bench.take_sent<Heartbeat>();
             if (heartbeats.empty()) continue;
             const Heartbeat& heartbeat = std::get<Heartbeat>(heartbeats.back().message);
-            bench.receive(node, HeartbeatResponse{heartbeat.epoch, heartbeat.id, true});
+            bench.receive(node, HeartbeatResponse{heartbeat.epoch, heartbeat.id});
             for (const RoutedMessage& sent : bench.take_all_sent()) {
                 if (const auto* transfer = std::get_if<Transfer>(&sent.message))
                     return transfer->target;

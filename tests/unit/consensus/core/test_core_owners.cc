@@ -1,58 +1,15 @@
-// Tests the parts of the core that do not depend on other components: the read lease promise, the
-// pacing of fetches, the sessions with arbiters, and the tally of votes.
+// Tests the parts of the core that do not depend on other components: the pacing of fetches,
+// the sessions with arbiters, and the tally of votes.
 #include <gtest/gtest.h>
 
 #include "consensus/core/arbiters/arbiter_sessions.h"
 #include "consensus/core/election/vote_tally.h"
-#include "consensus/core/reads/read_lease_promise.h"
 #include "consensus/core/replication/fetch_pacer.h"
 
 namespace assent::core {
 namespace {
 
 constexpr NodeId kNode1{1}, kNode2{2};
-constexpr Incarnation kHolderIncarnation{7};
-
-TEST(ReadLeasePromiseTest, ExemptsOnlyTheHolderUntilItExpires) {
-    ReadLeasePromise promise;
-    promise.grant(kNode1, kHolderIncarnation, 300, 1'000);
-    EXPECT_EQ(promise.expires_us(), 1'300);
-    EXPECT_TRUE(promise.is_exempt(kNode1, 1'100));
-    EXPECT_FALSE(promise.is_exempt(kNode2, 1'100));
-    EXPECT_TRUE(promise.is_held_by(kNode1, kHolderIncarnation, 1'299));
-    EXPECT_FALSE(promise.is_held_by(kNode1, Incarnation(8), 1'299)) << "a different process";
-    promise.revoke();
-    EXPECT_EQ(promise.expires_us(), 0);
-}
-
-TEST(ReadLeasePromiseTest, ShortensStartupWaitOnlyAfterLongerLeaseHasExpired) {
-    ReadLeasePromise promise;
-    EXPECT_FALSE(promise.sufficient_startup_wait_us(0)) << "nothing has been granted yet";
-    promise.grant(kNode1, kHolderIncarnation, 500, 0);
-    EXPECT_EQ(promise.sufficient_startup_wait_us(0), 500u);
-    promise.grant(kNode1, kHolderIncarnation, 200, 100);
-    EXPECT_FALSE(promise.sufficient_startup_wait_us(499));
-    EXPECT_EQ(promise.sufficient_startup_wait_us(500), 200u);
-}
-
-TEST(ReadLeasePromiseTest, WaitsForLeaseGrantedBeforeRestart) {
-    ReadLeasePromise promise;
-    promise.start(1'000, 300);
-    EXPECT_EQ(promise.expires_us(), 1'300);
-    promise.grant(kNode1, kHolderIncarnation, 100, 1'000);
-    EXPECT_FALSE(promise.is_exempt(kNode1, 1'100)) << "the earlier holder is unknown";
-    promise.revoke();
-    EXPECT_EQ(promise.expires_us(), 1'300);
-}
-
-TEST(ReadLeasePromiseTest, ZeroDurationKeepsPreviousGrant) {
-    ReadLeasePromise promise;
-    promise.grant(kNode1, kHolderIncarnation, 300, 0);
-    promise.grant(kNode2, kHolderIncarnation, 0, 100);
-    EXPECT_EQ(promise.expires_us(), 300);
-    EXPECT_TRUE(promise.is_exempt(kNode1, 200));
-}
-
 constexpr uint64_t kMinPieceBytes = 1 << 20;
 constexpr int64_t kMasterTimeoutUs = 1'000'000;
 

@@ -60,7 +60,7 @@ class ProposalWindowTest : public testing::Test {
                 const Ack ack{propose->epoch, propose->last, propose->last, {}};
                 responses_.insert({link_free_us_ + round_trip_us_ + sync_us_, {node, ack}});
             } else if (const auto* beat = std::get_if<Heartbeat>(&out.message)) {
-                const HeartbeatResponse answer{beat->epoch, beat->id, true};
+                const HeartbeatResponse answer{beat->epoch, beat->id};
                 responses_.insert({link_free_us_ + round_trip_us_, {node, answer}});
                 max_heartbeat_delay_us_ =
                     std::max(max_heartbeat_delay_us_, link_free_us_ - now_us_);

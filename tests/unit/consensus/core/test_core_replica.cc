@@ -292,7 +292,6 @@ TEST(Replica, RestartedMasterNeedsNewElection) {
     Bench restarted(1, state, ledger);
     restarted.connect_all_nodes();
     EXPECT_FALSE(restarted.replica().is_master());
-    // Wait until a read lease granted before the restart has expired.
     restarted.sleep(400'000);
     restarted.sync();
     EXPECT_TRUE(restarted.replica().is_master());

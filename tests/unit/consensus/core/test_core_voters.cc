@@ -149,7 +149,7 @@ TEST_F(VotersTest, NewLedgerWithoutApplicationStateDoesNotBecomeVoter) {
     for (int i = 0; i < 40 && config().voters[2].ledger == LedgerId(103); ++i) {
         run_for(50'000, {2});
         const ReplicaView view = bench_.view();
-        bench_.receive(3, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id(), true});
+        bench_.receive(3, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id()});
         bench_.receive(3, Ack{view.state.ballot, view.last.index, compaction_point, {}, true});
     }
     EXPECT_EQ(config().voters[2].ledger, LedgerId(103));
@@ -232,8 +232,7 @@ TEST_F(VotersTest, UndecidableWriteDoesNotBlockRemovalOfLostVoter) {
         for (int i = 0; i < rounds; ++i) {
             run_for(50'000, {});
             const ReplicaView view = bench_.view();
-            bench_.receive(2,
-                           HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id(), true});
+            bench_.receive(2, HeartbeatResponse{view.state.ballot, bench_.last_heartbeat_id()});
             bench_.receive(2,
                            Ack{view.state.ballot, view.last.index, prior(stuck), {{stuck, "no"}}});
         }

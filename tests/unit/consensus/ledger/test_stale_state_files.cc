@@ -1,5 +1,5 @@
 // Bug (found by fuzz_ledger): state-a and state-b were restored from an older copy while the
-// segments stayed current. The ledger opened, and the node had forgotten the votes and read leases
+// segments stayed current. The ledger opened, and the node had forgotten the votes
 // that it had granted since the copy.
 // Fix: each record stores the start number of the incarnation that wrote it, and state files with a
 // lower start number are refused.

@@ -5,7 +5,6 @@ EXTRA_tests_unit_daemon_assentd_test_daemon_SOURCES = \
 	tests/support/temporary_directory.h \
 	tests/unit/daemon/assentd/test_file_descriptor_exhaustion.cc \
 	tests/unit/daemon/assentd/test_host_reports.cc \
-	tests/unit/daemon/assentd/test_lease_page.cc \
 	tests/unit/daemon/assentd/test_peer_permissions.cc \
 	tests/unit/daemon/assentd/test_permissions.cc \
 	tests/unit/daemon/assentd/test_stored_settings.cc

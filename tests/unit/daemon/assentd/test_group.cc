@@ -108,7 +108,7 @@ class LocalGroupTest : public testing::Test, public test::FakeEnvironment {
         group_->on_attached(kSession);
     }
     void heartbeat(uint32_t from, uint64_t epoch) {
-        receive(from, Heartbeat{Epoch(epoch), 1, 0, Position(), {}});
+        receive(from, Heartbeat{Epoch(epoch), 1, Position(), {}});
     }
     void receive(uint32_t from, Message message) {
         wire::Envelope e;

@@ -53,7 +53,7 @@ TEST_F(HostsTest, DigestOfAssentConfCoversOnlyTheKeysThatMustBeEqual) {
         hosts.refresh({}, {});
         return own().config_digests(3);
     };
-    EXPECT_EQ(digest_of("listen: 10.0.0.1\nport: 5407\nlease_ms: 200\n"), without_file);
+    EXPECT_EQ(digest_of("listen: 10.0.0.1\nport: 5407\nheartbeat_ms: 200\n"), without_file);
     EXPECT_NE(digest_of("port: 5500\n"), without_file);
     EXPECT_NE(digest_of("tls: off\n"), without_file);
 }

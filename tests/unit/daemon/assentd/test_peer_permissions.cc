@@ -68,7 +68,7 @@ TEST(Grants, OnlyAWithdrawalReducesAccess) {
     EXPECT_TRUE(reduces({{"client_port", "1"}}, {}));
     EXPECT_TRUE(reduces({{"client_port", "1"}, {"client_tls", "off"}}, {{"client_port", "1"}}));
     EXPECT_FALSE(reduces({{"kv.read", "a"}}, {{"kv.read", "b,a"}, {"client_port", "1"}}));
-    EXPECT_FALSE(reduces({{"lease_ms", "200"}}, {}));
+    EXPECT_FALSE(reduces({{"heartbeat_ms", "200"}}, {}));
 }
 
 }  // namespace

@@ -76,7 +76,7 @@ TEST_F(StoredSettings, InvalidWriteIsNotProposed) {
     EXPECT_TRUE(store->inspect_write(encode_write(2, 3, {}))->may_use_disk_reserve);
     for (const std::string& write :
          {std::string("\xff"), encode_write(2, 2, {}), encode_write(2, 3, {{"port", "1"}}),
-          encode_write(2, 3, {{"lease_ms", "5000"}})})
+          encode_write(2, 3, {{"heartbeat_ms", "5000"}})})
         EXPECT_FALSE(store->inspect_write(write));
 }
 

@@ -189,7 +189,6 @@ class FakeEnvironment : public Core,
         return {.compaction_point = compaction_point_index};
     }
 
-    Now now() const override { return {now_us, 0}; }
     int64_t raw_us() const override { return now_us; }
     void wake_at(int64_t) override {}
     void wake_now() override {}

@@ -232,7 +232,7 @@ TEST_F(RequestsTest, RefusesImmediatelyAfterProlongedLossOfMajority) {
     wait(Requests::kTickUs);
     EXPECT_EQ(only_reply().code(), pb::NO_MAJORITY);
     EXPECT_EQ(only_reply().reason(), "corosync is not quorate");
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     EXPECT_EQ(replies_.size(), 2u);
     EXPECT_EQ(replies_[1].second.code(), pb::NO_MAJORITY);
     EXPECT_FALSE(requests_.has_pending());
@@ -250,7 +250,7 @@ TEST_F(RequestsTest, ReportsRefusalByCore) {
 // node.
 TEST_F(RequestsTest, RequestsOfHungApplicationMoveToNextMaster) {
     members_ = {kSelf, NodeId(2)};
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     answer(last_event<event::Read>().token, ResponseKind::read_ready);
     request(write());
     answer(last_event<event::Submit>().token, ResponseKind::confirmed, Index(12));

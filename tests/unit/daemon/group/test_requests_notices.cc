@@ -74,7 +74,7 @@ TEST_F(WaitNotices, MasterNotifiesForwardingNode) {
 
 TEST_F(WaitNotices, FollowerReportsMastersNoticeIfReplyIsLate) {
     master_ = NodeId(2);
-    request(with_notices(read_request(pb::LEVEL_MASTER)));
+    request(with_notices(read_request(pb::LEVEL_LINEARIZABLE)));
     receive_notice(pb::TIMED_OUT, "the master's reason");
     EXPECT_EQ(wait_notices_.at(0).reason(), "the master's reason");
     wait(kLimitUs);
@@ -83,7 +83,7 @@ TEST_F(WaitNotices, FollowerReportsMastersNoticeIfReplyIsLate) {
 
 TEST_F(WaitNotices, FollowerForgetsNoticeOfPreviousMaster) {
     master_ = NodeId(2);
-    request(with_notices(read_request(pb::LEVEL_MASTER)));
+    request(with_notices(read_request(pb::LEVEL_LINEARIZABLE)));
     receive_notice(pb::TIMED_OUT, "the master's reason");
     master_ = NodeId(3);
     requests_.retry_forwarded_to(NodeId(2));

@@ -10,7 +10,7 @@ namespace {
 // with the same key.
 TEST_F(RequestsTest, IgnoresEmptyPeerReply) {
     master_ = NodeId(2);
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     ASSERT_EQ(sent_.size(), 1u);
     requests_.on_forwarded(NodeId(2), make_reply_to(sent_[0]));
     EXPECT_TRUE(replies_.empty());
@@ -135,7 +135,7 @@ TEST_F(RequestsTest, PassesOnBusyFromPeer) {
 TEST_F(RequestsTest, MasterChangeMakesWriteUnknownAndRetriesRead) {
     master_ = NodeId(2);
     request(write(8));
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     master_ = NodeId(3);
     wait(Requests::kTickUs);
     wait(Requests::kTickUs);
@@ -170,7 +170,7 @@ TEST_F(RequestsTest, DoesNotForwardToMasterThatCannotReply) {
     wait(Requests::kTickUs);
     EXPECT_EQ(sent_.size(), 2u);
     can_receive_replies_ = false;
-    request(read_request(pb::LEVEL_MASTER), kSession + 1);
+    request(read_request(pb::LEVEL_LINEARIZABLE), kSession + 1);
     wait(kLimitUs);
     ASSERT_EQ(replies_.size(), 3u);
     const auto reads = [](const auto& r) { return r.first == kSession + 1; };

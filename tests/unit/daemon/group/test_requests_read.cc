@@ -72,7 +72,7 @@ TEST_F(RequestsTest, ManyReadsAfterUnreachedIndexTimeOut) {
 }
 
 TEST_F(RequestsTest, MasterReadGoesThroughTheCore) {
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     Token token = last_event<event::Read>().token;
     EXPECT_TRUE(queries_.empty());
     answer(token, ResponseKind::read_ready, Index(10));
@@ -85,7 +85,7 @@ TEST_F(RequestsTest, MasterReadGoesThroughTheCore) {
 
 TEST_F(RequestsTest, MasterReadIsForwardedAndNeverUnknown) {
     master_ = NodeId(2);
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     ASSERT_EQ(sent_.size(), 1u);
     EXPECT_EQ(sent_[0].request().read().query(), "q");
     EXPECT_EQ(requests_.counters().reads.forwarded, 1u);
@@ -96,7 +96,7 @@ TEST_F(RequestsTest, MasterReadIsForwardedAndNeverUnknown) {
 // The read itself may be what crashes each master's application.
 TEST_F(RequestsTest, ReadIsSentToLimitedNumberOfMasters) {
     master_ = NodeId(2);
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     for (const uint32_t next : {3, 2, 3}) {
         EXPECT_TRUE(replies_.empty());
         master_ = NodeId(next);
@@ -109,7 +109,7 @@ TEST_F(RequestsTest, ReadIsSentToLimitedNumberOfMasters) {
 }
 
 TEST_F(RequestsTest, RunningQueryStaysOnItsNodeAndIsAnnounced) {
-    submit_from(NodeId(2), 9, read_request(pb::LEVEL_MASTER));
+    submit_from(NodeId(2), 9, read_request(pb::LEVEL_LINEARIZABLE));
     answer(last_event<event::Read>().token, ResponseKind::read_ready, Index(10));
     is_running_query_ = true;
     is_application_responsive_ = false;
@@ -123,7 +123,7 @@ TEST_F(RequestsTest, RunningQueryStaysOnItsNodeAndIsAnnounced) {
 
 TEST_F(RequestsTest, ForwardedQueryIsRetriedOnlyAfterItsNoticesEnd) {
     set_master(NodeId(2));
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     pb::Forwarded notice = make_reply_to(sent_.at(0));
     notice.set_is_responsive(true);
     requests_.on_forwarded(NodeId(2), notice);
@@ -177,7 +177,7 @@ class FollowerReadTest : public RequestsTest {
         for (uint64_t i = 1; i <= 12; ++i) ledger.push_back(write_at(i));
         set_master(NodeId(2));
     }
-    void submit_batch(int count, pb::ReadLevel level = pb::LEVEL_MASTER) {
+    void submit_batch(int count, pb::ReadLevel level = pb::LEVEL_LINEARIZABLE) {
         pb::Request get = read_request(level);
         get.mutable_read()->set_query("get");
         for (int i = 0; i < count; ++i) request(get);
@@ -282,7 +282,7 @@ TEST_F(RequestsTest, MasterAnnouncesEachReadIndexOnce) {
 
 TEST_F(RequestsTest, ReadSurvivesTemporaryLossOfMaster) {
     master_ = NodeId(2);
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     for (int times = 1; times <= 5; ++times) {
         for (const uint32_t seen : {0, 2}) {
             master_ = NodeId(seen);
@@ -303,7 +303,7 @@ TEST_F(RequestsTest, ForwardedReadsTakeTurnsByUser) {
     ASSERT_EQ(user_keys_.size(), 3u);
     EXPECT_EQ(std::set<uint64_t>(user_keys_.begin(), user_keys_.end()).size(), 3u);
     master_ = NodeId(2);
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     ASSERT_FALSE(sent_.empty());
     EXPECT_NE(sent_.back().f.user_key(), 0u);
 }

@@ -49,7 +49,7 @@ TEST_F(ThrottleTest, DoesNotDelayReadsRenewalsOrCheapWritesOfOtherClients) {
     EXPECT_EQ(last_event<event::Submit>().data, "cheap");
     request(write(401, "renew"));
     EXPECT_EQ(last_event<event::Submit>().data, "renew");
-    request(read_request(pb::LEVEL_MASTER));
+    request(read_request(pb::LEVEL_LINEARIZABLE));
     EXPECT_EQ(count<event::Read>(), 1u);
 }
 

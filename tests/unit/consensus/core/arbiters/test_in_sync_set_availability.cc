@@ -55,7 +55,7 @@ struct TwoNodeInSyncSetTest : testing::Test {
         for (const RoutedMessage& out : bench.take_sent<Heartbeat>())
             heartbeat_id = std::get<Heartbeat>(out.message).id;
         const Epoch epoch = bench.view().state.ballot;
-        bench.receive(2, HeartbeatResponse{epoch, heartbeat_id, true});
+        bench.receive(2, HeartbeatResponse{epoch, heartbeat_id});
         bench.receive(2, Ack{epoch, durable, accepted, {}});
     }
     // Submits 1000 writes, one every 10 ms, which node 2 accepts after `lag_ms`. Returns the
@@ -122,7 +122,7 @@ struct ThreeNodeInSyncSetTest : testing::Test {
     void receive_ack(uint32_t node, Index acknowledged) {
         for (const RoutedMessage& out : bench.take_sent<Heartbeat>())
             heartbeat_id = std::get<Heartbeat>(out.message).id;
-        bench.receive(node, HeartbeatResponse{epoch, heartbeat_id, true});
+        bench.receive(node, HeartbeatResponse{epoch, heartbeat_id});
         bench.receive(node, Ack{epoch, acknowledged, acknowledged, {}});
     }
 

@@ -35,7 +35,7 @@ struct SlowFirstInSyncSetTest : testing::Test {
             for (const RoutedMessage& out : bench.take_sent<Heartbeat>()) {
                 const auto& heartbeat = std::get<Heartbeat>(out.message);
                 if (peer_responds)
-                    bench.receive(2, HeartbeatResponse{heartbeat.epoch, heartbeat.id, true});
+                    bench.receive(2, HeartbeatResponse{heartbeat.epoch, heartbeat.id});
             }
         }
     }

@@ -13,7 +13,7 @@ TEST(MasterRestart, FollowerStartsElectionOnSeeingNewIncarnation) {
     bench.connect_all_nodes();
     // Wait until the rollback check (R15) has timed out.
     bench.sleep(1'000'000);
-    bench.receive(2, Heartbeat{Epoch(1), 1, 0, {Epoch(0), Index(1)}, {}});
+    bench.receive(2, Heartbeat{Epoch(1), 1, {Epoch(0), Index(1)}, {}});
     bench.sync();
     ASSERT_EQ(bench.replica().master(), NodeId(2));
     bench.receive(2, bench.peer_status());

@@ -37,7 +37,7 @@ class SlowMaster : public ::testing::Test {
                     const auto* heartbeat = std::get_if<Heartbeat>(&out.message);
                     if (!heartbeat) continue;
                     bench_.receive(out.header.to.value,
-                                   HeartbeatResponse{heartbeat->epoch, heartbeat->id, true,
+                                   HeartbeatResponse{heartbeat->epoch, heartbeat->id,
                                                      sync_us_[out.header.to.value],
                                                      cpu_wait_us_[out.header.to.value]});
                     bench_.receive(out.header.to.value,

@@ -51,7 +51,7 @@ TEST(RecoveryPlan, ReportsMissingLocalApplicationState) {
     Bench bench(5, Bench::voter_state(3), ledger_with_writes(5, 6));
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
-    bench.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(101)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(3), 1, {Epoch(3), Index(101)}, {}, {}, {}});
     bench.sync();
     Entries response;
     response.epoch = Epoch(3);

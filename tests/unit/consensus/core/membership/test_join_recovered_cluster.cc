@@ -27,7 +27,7 @@ EntryPtr join_recovered_cluster(Bench& bench) {
         bench.sync();
     };
     bench.connect_all_nodes();
-    receive_from_master(Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(100)}, {}, {}, {}});
+    receive_from_master(Heartbeat{Epoch(3), 1, {Epoch(3), Index(100)}, {}, {}, {}});
     EXPECT_EQ(bench.cluster(), kRecovered);
     EntryPtr first = Bench::bootstrapped_ledger(3)[0];
     EXPECT_NE(first->config->cluster, kRecovered);

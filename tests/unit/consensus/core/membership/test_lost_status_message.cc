@@ -20,7 +20,7 @@ TEST(StatusMessage, IsRepeatedWithoutChanges) {
             const auto* heartbeat = std::get_if<Heartbeat>(&out.message);
             for (uint32_t other : {2, 3}) {
                 if (heartbeat)
-                    bench.receive(other, HeartbeatResponse{heartbeat->epoch, heartbeat->id, true});
+                    bench.receive(other, HeartbeatResponse{heartbeat->epoch, heartbeat->id});
             }
         }
     }

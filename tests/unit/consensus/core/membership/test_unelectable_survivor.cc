@@ -47,7 +47,7 @@ TEST_F(UnelectableSurvivorTest, RolledBackNodeCanBeRecovered) {
 TEST_F(UnelectableSurvivorTest, NodeWithoutApplicationStateCanBeRecovered) {
     Bench bench{2, Bench::voter_state(3), Bench::ledger_with_arbiter(2, 1)};
     bench.connect_all_nodes();
-    bench.receive(2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(101)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(3), 1, {Epoch(3), Index(101)}, {}, {}, {}});
     bench.sync();
     Entries response;
     response.epoch = Epoch(3);

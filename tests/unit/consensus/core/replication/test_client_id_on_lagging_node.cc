@@ -12,8 +12,8 @@ namespace {
 TEST(LaggingFollower, KnowsConfirmedIndexAnnouncedByMaster) {
     Bench bench(3, Bench::voter_state(1), Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
-    bench.receive(
-        2, Heartbeat{Epoch(3), 1, 0, {Epoch(3), Index(100)}, {Index(90), Index(95)}, {}, {}});
+    bench.receive(2,
+                  Heartbeat{Epoch(3), 1, {Epoch(3), Index(100)}, {Index(90), Index(95)}, {}, {}});
     bench.sync();
     ASSERT_EQ(bench.replica().last().index, Index(1));
     EXPECT_EQ(bench.replica().highest_known_confirmed(), Index(90));

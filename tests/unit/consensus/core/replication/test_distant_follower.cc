@@ -103,8 +103,7 @@ class DistantFollower : public testing::Test {
         for (const ReadEntriesRequest& serve : master_.take_serves()) read_ledger(serve);
         for (RoutedMessage& out : master_.take_all_sent()) {
             if (const auto* heartbeat = std::get_if<Heartbeat>(&out.message))
-                master_.receive(2, HeartbeatResponse{heartbeat->epoch, heartbeat->id, true}, 0,
-                                false);
+                master_.receive(2, HeartbeatResponse{heartbeat->epoch, heartbeat->id}, 0, false);
             const std::vector<NodeId>& nodes = out.route.connections;
             if (follower_ && std::count(nodes.begin(), nodes.end(), NodeId(3)))
                 transmit(std::move(out.message));

@@ -19,7 +19,7 @@ TEST(FetchSource, FollowerServesNothingAboveMatchedIndex) {
     bench.connect_all_nodes();
     bench.deliver(event::Connections{{NodeId(2), NodeId(3)}});
     // This node matches the master of epoch 2 up to index 2.
-    bench.receive(2, Heartbeat{Epoch(2), 1, 0, {Epoch(1), Index(2)}, {}});
+    bench.receive(2, Heartbeat{Epoch(2), 1, {Epoch(1), Index(2)}, {}});
     bench.sync();
     bench.take_sent<Entries>();
     Fetch fetch;

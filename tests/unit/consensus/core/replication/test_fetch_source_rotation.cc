@@ -18,7 +18,7 @@ TEST(FetchSource, ChangesAfterEmptyResponse) {
     };
     uint64_t heartbeat_id = 0;
     auto receive_heartbeat = [&] {
-        bench.receive(2, Heartbeat{Epoch(1), ++heartbeat_id, 0, {Epoch(1), Index(5)}, {}});
+        bench.receive(2, Heartbeat{Epoch(1), ++heartbeat_id, {Epoch(1), Index(5)}, {}});
     };
     receive_heartbeat();
     receive_heartbeat();

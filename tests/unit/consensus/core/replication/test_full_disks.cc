@@ -36,8 +36,7 @@ class LowDiskSpaceTest : public testing::Test {
     void respond_to_heartbeats() {
         for (const RoutedMessage& sent : bench_.take_sent<Heartbeat>()) {
             const auto& heartbeat = std::get<Heartbeat>(sent.message);
-            bench_.receive(sent.header.to.value,
-                           HeartbeatResponse{heartbeat.epoch, heartbeat.id, false});
+            bench_.receive(sent.header.to.value, HeartbeatResponse{heartbeat.epoch, heartbeat.id});
         }
     }
     // Submits a write. Returns the reason for its refusal, or an empty string if it was proposed.

@@ -21,8 +21,7 @@ TEST(MasterTimeout, RestartsWhileVoterCatchesUp) {
     auto run_for_half_timeout = [&] {
         for (int n = 0; n < 5; ++n) {
             bench.sleep(timeout_us / 10);
-            for (uint64_t id = 1; id < 100; ++id)
-                bench.receive(2, HeartbeatResponse{epoch, id, false});
+            for (uint64_t id = 1; id < 100; ++id) bench.receive(2, HeartbeatResponse{epoch, id});
         }
     };
     for (uint64_t durable = 2; durable <= 8; ++durable) {

@@ -20,8 +20,8 @@ TEST(FullDisk, FollowerFetchesOnlyToFindMatchedIndex) {
     uint64_t heartbeat_id = 0;
     const auto receive_heartbeats = [&] {
         for (int i = 0; i < 10; ++i) {
-            bench.receive(
-                2, Heartbeat{Epoch(3), ++heartbeat_id, 0, {Epoch(3), Index(20)}, {}, {}, {}});
+            bench.receive(2,
+                          Heartbeat{Epoch(3), ++heartbeat_id, {Epoch(3), Index(20)}, {}, {}, {}});
             bench.sync();
             bench.sleep(100'000);
         }

@@ -17,7 +17,7 @@ TEST(SlowFetch, LateResponseIsAccepted) {
     uint64_t heartbeat_id = 0;
     const Position last{Epoch(1), Index(9)};
     auto receive_heartbeat = [&] {
-        bench.receive(2, Heartbeat{Epoch(1), ++heartbeat_id, 0, last, {}, {}, {}});
+        bench.receive(2, Heartbeat{Epoch(1), ++heartbeat_id, last, {}, {}, {}});
     };
     receive_heartbeat();
     receive_heartbeat();
@@ -74,7 +74,7 @@ TEST(SlowFetch, MasterTimeoutGrowsWhileEpochEntryIsNotStored) {
         bench.sync();
         const Epoch epoch = bench.view().state.ballot;
         bench.receive(2, Vote{epoch, true, epoch, Position()});
-        for (uint64_t id = 1; id < 400; ++id) bench.receive(2, HeartbeatResponse{epoch, id, false});
+        for (uint64_t id = 1; id < 400; ++id) bench.receive(2, HeartbeatResponse{epoch, id});
         bench.sync();
         const bool is_master = bench.replica().is_master();
         elections_won += is_master && !was_master;

@@ -16,7 +16,7 @@ void run_with_pending_read(Bench& bench, int64_t us) {
         bench.sleep(50'000);
         bench.sync();
         for (const RoutedMessage& out : bench.take_sent<Heartbeat>())
-            bench.receive(2, HeartbeatResponse{epoch, std::get<Heartbeat>(out.message).id, true});
+            bench.receive(2, HeartbeatResponse{epoch, std::get<Heartbeat>(out.message).id});
         Fetch fetch_all;
         fetch_all.epoch = epoch;
         if (at_us % 500'000 == 0) bench.receive(2, fetch_all);

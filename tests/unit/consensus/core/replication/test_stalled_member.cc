@@ -36,7 +36,7 @@ class StalledMemberTest : public testing::Test {
             for (uint32_t n : answering) {
                 bench_.receive(n,
                                Ack{epoch_, bench_.view().last.index, bench_.view().last.index, {}});
-                bench_.receive(n, HeartbeatResponse{epoch_, heartbeat_id_, false});
+                bench_.receive(n, HeartbeatResponse{epoch_, heartbeat_id_});
             }
             bench_.sleep(10'000);
             for (const RoutedMessage& out : bench_.take_all_sent()) record_message(out);

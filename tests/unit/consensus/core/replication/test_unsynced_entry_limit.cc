@@ -64,7 +64,7 @@ TEST(UnsyncedLimit, ProposalAboveLimitIsHeldUntilSync) {
     EXPECT_EQ(bench.view().last.index, Index(5))
         << "the proposal was held until the disk had caught up";
     for (uint64_t id = 1; id <= 2; ++id) {
-        bench.receive(kMaster, Heartbeat{Epoch(1), id, 0, {Epoch(1), Index(6)}, {}});
+        bench.receive(kMaster, Heartbeat{Epoch(1), id, {Epoch(1), Index(6)}, {}});
     }
     EXPECT_EQ(bench.take_sent<Fetch>().size(), 1u);
 }

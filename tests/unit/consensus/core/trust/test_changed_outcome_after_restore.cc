@@ -64,7 +64,7 @@ std::vector<NodeId> reported_diverged_nodes(Bench& bench) {
 }
 
 Heartbeat heartbeat_of_epoch_2() {
-    Heartbeat heartbeat{Epoch(2), 1, 0, {Epoch(2), Index(5)}, {}};
+    Heartbeat heartbeat{Epoch(2), 1, {Epoch(2), Index(5)}, {}};
     heartbeat.epoch_entry = heartbeat.last;
     return heartbeat;
 }

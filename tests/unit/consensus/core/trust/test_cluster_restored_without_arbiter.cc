@@ -24,7 +24,7 @@ struct AllNodesRestoredTest : testing::Test {
                     ballot = request->epoch;
                     bench.receive(2, Vote{ballot, true, ballot, bench.view().last});
                 } else if (const auto* heartbeat = std::get_if<Heartbeat>(&out.message)) {
-                    bench.receive(2, HeartbeatResponse{heartbeat->epoch, heartbeat->id, true});
+                    bench.receive(2, HeartbeatResponse{heartbeat->epoch, heartbeat->id});
                     bench.receive(2, Ack{heartbeat->epoch, last, last, {}});
                 } else if (std::holds_alternative<Status>(out.message)) {
                     Status other = bench.peer_status();
@@ -69,7 +69,7 @@ struct MajorityRestoredTest : testing::Test {
     // Delivers a heartbeat of master `node` but no entries, and then connects the arbiter.
     void receive_heartbeat_from(uint32_t node, Epoch epoch) {
         bench.receive(2, bench.peer_status());
-        bench.receive(node, Heartbeat{epoch, 1, 0, {epoch, Index(101)}, {}, {}, {}});
+        bench.receive(node, Heartbeat{epoch, 1, {epoch, Index(101)}, {}, {}, {}});
         ASSERT_EQ(bench.view().state.ballot, epoch);
         connect_arbiter();
         bench.run_with_arbiters(100'000, record);
@@ -108,7 +108,7 @@ TEST_F(MajorityRestoredTest, RollbackIsDetectedAfterHeartbeatOfRecordedEpoch) {
 TEST_F(MajorityRestoredTest, NodeThatHasCaughtUpIsNotMarkedRolledBack) {
     bench.sleep(1'000'000);
     bench.receive(2, bench.peer_status());
-    bench.receive(2, Heartbeat{Epoch(6), 1, 0, {Epoch(6), Index(4)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(6), 1, {Epoch(6), Index(4)}, {}, {}, {}});
     Entries response;
     response.epoch = Epoch(6);
     response.previous = {Epoch(1), Index(3)};
@@ -116,7 +116,7 @@ TEST_F(MajorityRestoredTest, NodeThatHasCaughtUpIsNotMarkedRolledBack) {
     response.last = {Epoch(6), Index(4)};
     bench.receive(2, response);
     bench.sync();
-    bench.receive(2, Heartbeat{Epoch(6), 2, 0, {Epoch(6), Index(4)}, {Index(4), Index(4)}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(6), 2, {Epoch(6), Index(4)}, {Index(4), Index(4)}, {}, {}});
     bench.sync();
     ASSERT_EQ(bench.view().confirmed, Index(4));
     connect_arbiter();

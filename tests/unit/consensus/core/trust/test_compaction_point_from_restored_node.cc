@@ -26,7 +26,7 @@ class CompactionPointCancelTest : public ::testing::Test {
     CompactionPointCancelTest() : bench_(3, Bench::voter_state(), Bench::bootstrapped_ledger(3)) {
         bench_.connect_all_nodes();
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
-        Heartbeat heartbeat{Epoch(2), 1, 0, {Epoch(2), Index(20)}, {}};
+        Heartbeat heartbeat{Epoch(2), 1, {Epoch(2), Index(20)}, {}};
         heartbeat.epoch_entry = {Epoch(2), Index(15)};
         bench_.receive(2, heartbeat);
         bench_.sync();

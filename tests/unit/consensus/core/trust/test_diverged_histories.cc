@@ -29,7 +29,7 @@ std::vector<EntryPtr> make_history(const std::string& label, uint64_t last) {
 
 Heartbeat heartbeat_for(const std::vector<EntryPtr>& ledger, uint64_t epoch,
                         DecidedIndexes decided) {
-    Heartbeat heartbeat{Epoch(epoch), 1, 0, ledger.back()->position(), decided, {}, {}};
+    Heartbeat heartbeat{Epoch(epoch), 1, ledger.back()->position(), decided, {}, {}};
     heartbeat.epoch_entry = ledger[1]->position();
     return heartbeat;
 }
@@ -106,7 +106,7 @@ TEST(DivergedHistory, CompactionPointMustNotContradictConfirmedWrite) {
     const auto is_installed = [](uint64_t next_epoch_start, const ClientRecord& client) {
         ConnectedBench node(make_history("mine", 6));
         const Position end{Epoch(2), Index(900), 5};
-        node.receive(2, Heartbeat{Epoch(2), 1, 0, end, {}, {}, {}});
+        node.receive(2, Heartbeat{Epoch(2), 1, end, {}, {}, {}});
         const auto point = compaction_point_at(end, Bench::bootstrapped_ledger(3));
         point->runs[2].first = Index(next_epoch_start);
         point->clients.clients = {client};

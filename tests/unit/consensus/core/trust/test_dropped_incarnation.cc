@@ -17,7 +17,7 @@ TEST(DroppedIncarnation, IsListedInStatus) {
     bench.receive(2, bench.peer_status(), kLaterIncarnation);
     bench.sleep(300'000);
     bench.take_all_sent();
-    bench.receive(2, HeartbeatResponse{Epoch(1), 1, true}, kEarlierIncarnation, false);
+    bench.receive(2, HeartbeatResponse{Epoch(1), 1}, kEarlierIncarnation, false);
     bench.sleep(300'000);
     const std::vector<RoutedMessage> statuses = bench.take_sent<Status>();
     ASSERT_FALSE(statuses.empty());

@@ -114,7 +114,7 @@ TEST(RolledBackLedger, AckStatesThatAcceptancesMayBeForgotten) {
     bench.sync();
     bench.deliver(event::ApplicationStateChanged{AppState::healthy});
     bench.take_sent<Ack>();
-    bench.receive(2, Heartbeat{Epoch(1), 1, 0, {Epoch(1), Index(3)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(1), 1, {Epoch(1), Index(3)}, {}, {}, {}});
     const auto acks = bench.take_sent<Ack>();
     ASSERT_EQ(acks.size(), 1u);
     const Ack& ack = std::get<Ack>(acks[0].message);
@@ -128,16 +128,16 @@ TEST(RolledBackLedger, FlagIsClearedAfterCatchingUp) {
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.receive(2, status_reporting(bench, kThisIncarnation, {}));
-    bench.receive(2, Heartbeat{Epoch(4), 1, 0, {Epoch(4), Index(2)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(4), 1, {Epoch(4), Index(2)}, {}, {}, {}});
     const EntryPtr entry = entry_at(2, 4, EntryKind::epoch);
     bench.receive(2, Propose{Epoch(4), {Epoch(0), Index(1)}, {entry}, Index(2), {}});
     bench.sync();
-    bench.receive(2, Heartbeat{Epoch(4), 2, 0, {Epoch(4), Index(2)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(4), 2, {Epoch(4), Index(2)}, {}, {}, {}});
     EXPECT_TRUE(bench.view().state.rolled_back)
         << "the master has not announced a stored index yet";
-    bench.receive(2, Heartbeat{Epoch(4), 3, 0, {Epoch(4), Index(2)}, {Index(2), Index(2)}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(4), 3, {Epoch(4), Index(2)}, {Index(2), Index(2)}, {}, {}});
     bench.sync();
-    bench.receive(2, Heartbeat{Epoch(4), 4, 0, {Epoch(4), Index(2)}, {Index(2), Index(2)}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(4), 4, {Epoch(4), Index(2)}, {Index(2), Index(2)}, {}, {}});
     EXPECT_FALSE(bench.view().state.rolled_back);
 }
 
@@ -158,7 +158,7 @@ TEST(RolledBackLedger, AckIsNoProofUntilRollbackCheckCompletes) {
     bench.connect_all_nodes();
     bench.receive(2, bench.peer_status());
     bench.receive(3, bench.peer_status());
-    bench.receive(2, Heartbeat{Epoch(4), 1, 0, {Epoch(4), Index(2)}, {}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(4), 1, {Epoch(4), Index(2)}, {}, {}, {}});
     bench.sync();
     const auto acks = bench.take_sent<Ack>();
     ASSERT_FALSE(acks.empty());
@@ -235,7 +235,7 @@ TEST(RolledBackLedger, TruncationLowersStoredIndex) {
     for (uint64_t i = 2; i <= 5; ++i) ledger.push_back(entry_at(i, 1));
     Bench bench(3, state, ledger);
     bench.connect_all_nodes();
-    bench.receive(2, Heartbeat{Epoch(2), 1, 0, {Epoch(1), Index(5)}, {Index(2), Index(5)}, {}, {}});
+    bench.receive(2, Heartbeat{Epoch(2), 1, {Epoch(1), Index(5)}, {Index(2), Index(5)}, {}, {}});
     bench.sync();
     ASSERT_EQ(bench.view().stored, Index(5));
     bench.receive(
@@ -312,13 +312,13 @@ TEST(RolledBackLedger, ProgressIsRememberedWhilePeerUsesAnotherLedger) {
     EXPECT_EQ(observation->earlier_progress.ballot, Epoch(9));
 }
 
-// The node learns of its own higher ballot while a read lease grant is waiting for a sync.
-TEST(RolledBackLedger, PendingLeaseGrantIsDiscardedOnDetection) {
+// The node learns of its own higher ballot while a heartbeat response is waiting for a sync.
+TEST(RolledBackLedger, PendingHeartbeatResponseIsDiscardedOnDetection) {
     NodeState state = Bench::voter_state(3);
     Bench bench(3, state, Bench::bootstrapped_ledger(3));
     bench.connect_all_nodes();
     bench.sync();
-    bench.receive(2, Heartbeat{Epoch(4), 1, 2'000'000, {Epoch(0), Index(1)}, {}, {}, {}}, 0, false);
+    bench.receive(2, Heartbeat{Epoch(4), 1, {Epoch(0), Index(1)}, {}, {}, {}}, 0, false);
     ASSERT_TRUE(bench.take_sent<HeartbeatResponse>().empty()) << "the ballot is not durable yet";
     bench.receive(3, status_reporting(bench, kThisIncarnation, {Epoch(9), {}, {}}));
     bench.sync();

@@ -1,0 +1,131 @@
+// Tests of rule R8: the rounds with which a master confirms its mastership for reads.
+#include <gtest/gtest.h>
+
+#include "replica_bench.h"
+
+namespace assent {
+namespace {
+
+struct MasterReads : testing::Test {
+    MasterReads() {
+        bench.sync();
+        epoch = bench.start_election();
+        bench.receive(2, Vote{epoch, true, epoch, Position()});
+        bench.run_as_master(200'000, {2, 3});
+        bench.take_responses();
+    }
+    void submit_read(uint64_t token, bool is_linearizable = true) {
+        bench.deliver(event::ClientRequests(event::Read{Token(token), is_linearizable}));
+    }
+    // Returns the IDs of the rounds that were sent to `node`, none of which may have used CPG.
+    std::vector<uint64_t> take_rounds_to(uint32_t node) {
+        std::vector<uint64_t> ids;
+        for (const auto& sent : bench.take_sent<ReadRound>()) {
+            EXPECT_FALSE(sent.route.cpg);
+            if (sent.header.to == NodeId(node)) ids.push_back(std::get<ReadRound>(sent.message).id);
+        }
+        return ids;
+    }
+    std::vector<uint64_t> take_released_reads() {
+        std::vector<uint64_t> tokens;
+        for (const Response& response : bench.take_responses()) {
+            if (response.kind == ResponseKind::read_ready) tokens.push_back(response.token.value);
+        }
+        return tokens;
+    }
+
+    using Numbers = std::vector<uint64_t>;
+    Bench bench{3, Bench::voter_state(3), Bench::bootstrapped_ledger(3)};
+    Epoch epoch;
+};
+
+// The clock has not advanced since a quorum responded, as after a pause by a hypervisor.
+TEST_F(MasterReads, ReadWaitsForItsOwnRoundEvenIfNoTimeHasPassed) {
+    submit_read(1);
+    submit_read(2);
+    EXPECT_EQ(take_released_reads(), Numbers{});
+    const Numbers rounds = take_rounds_to(2);
+    ASSERT_EQ(rounds.size(), 2u) << "the second round overlaps the first";
+    bench.receive(2, HeartbeatResponse{epoch, rounds[0]});
+    EXPECT_EQ(take_released_reads(), Numbers{1});
+    bench.receive(2, HeartbeatResponse{epoch, rounds[1]});
+    EXPECT_EQ(take_released_reads(), Numbers{2});
+}
+
+TEST_F(MasterReads, MasterLocalReadNeedsNoRound) {
+    submit_read(1, /*is_linearizable=*/false);
+    EXPECT_EQ(take_released_reads(), Numbers{1});
+    EXPECT_EQ(take_rounds_to(2), Numbers{});
+}
+
+TEST_F(MasterReads, ReadsShareARoundOnceSeveralAreIncomplete) {
+    for (uint64_t token = 1; token <= 100; ++token) submit_read(token);
+    const Numbers rounds = take_rounds_to(2);
+    ASSERT_LT(rounds.size(), 10u);
+    bench.receive(2, HeartbeatResponse{epoch, rounds.back()});
+    EXPECT_EQ(take_released_reads().size(), rounds.size());
+    const Numbers last = take_rounds_to(2);
+    ASSERT_EQ(last.size(), 1u);
+    bench.receive(2, HeartbeatResponse{epoch, last[0]});
+    EXPECT_EQ(take_released_reads().size(), 100 - rounds.size());
+}
+
+TEST_F(MasterReads, RoundsDoNotAccumulateForASilentFollower) {
+    size_t unanswered = 0;
+    for (uint64_t token = 1; token <= 1'000; ++token) {
+        submit_read(token);
+        for (const auto& sent : bench.take_sent<ReadRound>()) {
+            if (sent.header.to == NodeId(3)) ++unanswered;
+            if (sent.header.to == NodeId(2))
+                bench.receive(2, HeartbeatResponse{epoch, std::get<ReadRound>(sent.message).id});
+        }
+    }
+    EXPECT_EQ(take_released_reads().size(), 1'000u);
+    EXPECT_LT(unanswered, 100u);
+}
+
+TEST_F(MasterReads, PeriodicHeartbeatServesReadsWithoutConnections) {
+    bench.deliver(event::Connections{});
+    bench.run_as_master(50'000, {2, 3});
+    submit_read(1);
+    EXPECT_TRUE(bench.take_sent<ReadRound>().empty());
+    EXPECT_TRUE(bench.take_sent<Heartbeat>().empty());
+    EXPECT_EQ(take_released_reads(), Numbers{});
+    bench.run_as_master(100'000, {2});
+    EXPECT_EQ(take_released_reads(), Numbers{1});
+}
+
+struct FollowerRounds : testing::Test {
+    FollowerRounds() {
+        bench.connect_all_nodes();
+        bench.receive(2, Heartbeat{Epoch(1), 1, {Epoch(0), Index(1)}, {}});
+        bench.sync();
+        bench.take_sent<Ack>();
+        bench.take_sent<HeartbeatResponse>();
+    }
+
+    Bench bench{3, Bench::voter_state(3), Bench::bootstrapped_ledger(3)};
+};
+
+TEST_F(FollowerRounds, ResponseNeverUsesCpg) {
+    bench.receive(2, ReadRound{Epoch(1), 2}, 0, /*by_cpg=*/false);
+    for (const auto& sent : {bench.take_sent<Ack>(), bench.take_sent<HeartbeatResponse>()}) {
+        ASSERT_EQ(sent.size(), 1u);
+        EXPECT_FALSE(sent[0].route.cpg);
+    }
+    bench.deliver(event::Connections{});
+    bench.take_sent<Ack>();
+    bench.receive(2, ReadRound{Epoch(1), 3}, 0, /*by_cpg=*/false);
+    EXPECT_TRUE(bench.take_sent<Ack>().empty());
+    EXPECT_TRUE(bench.take_sent<HeartbeatResponse>().empty());
+}
+
+TEST_F(FollowerRounds, RoundOfADeposedMasterIsNotAnswered) {
+    bench.receive(3, VoteRequest{Epoch(2), {Epoch(0), Index(1)}, false, nullptr});
+    bench.receive(2, ReadRound{Epoch(1), 2}, 0, /*by_cpg=*/false);
+    bench.sync();
+    EXPECT_TRUE(bench.take_sent<HeartbeatResponse>().empty());
+}
+
+}  // namespace
+}  // namespace assent
