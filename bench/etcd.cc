@@ -21,7 +21,7 @@ class Etcd : public Connection {
   public:
     Etcd(lib::Reactor& reactor, const std::string& endpoint, const bench::BenchOptions& options)
         : Connection(reactor, endpoint, options.key_file), endpoint_(endpoint),
-          local_(options.local) {}
+          local_(options.level == "local") {}
 
     void put(const std::string& key, std::string value, Done done) override {
         std::string request;

@@ -236,7 +236,7 @@ std::unique_ptr<bench::Target> make_zookeeper_lock(lib::Reactor& reactor,
 
 std::unique_ptr<bench::Target> make_zookeeper(lib::Reactor& reactor, const std::string& endpoint,
                                               const bench::BenchOptions& options) {
-    return std::make_unique<ZooKeeper>(reactor, endpoint, options.local);
+    return std::make_unique<ZooKeeper>(reactor, endpoint, options.level == "local");
 }
 
 }  // namespace assent::peers

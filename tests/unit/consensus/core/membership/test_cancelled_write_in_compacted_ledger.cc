@@ -31,7 +31,7 @@ TEST(RecoveryAfterCompaction, NewConfigAnnouncesStoredIndexThatCoversCancel) {
     Replica replica(options, std::move(recovered));
     uint64_t now = 0;
     const auto step = [&](Event event) {
-        return replica.step({int64_t(++now), 0}, std::move(event));
+        return replica.step(int64_t(++now), std::move(event));
     };
     step(event::Start{});
     step(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
