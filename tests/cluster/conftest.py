@@ -29,6 +29,8 @@ import traceback
 
 import pytest
 
+from assentcluster import Build, KnownFault
+
 DEFAULT_TIME_LIMIT_S = 60
 # The time that a terminated test has to print its logs and to stop its cluster.
 CLEANUP_TIME_S = 30
@@ -96,6 +98,8 @@ def run_in_child(test, result_file):
         result = ("passed", "")
     except pytest.skip.Exception as skipped:
         result = ("skipped", skipped.msg)
+    except KnownFault as fault:
+        result = ("known fault", describe_failure(fault))
     except (Exception, pytest.fail.Exception) as error:
         result = ("failed", describe_failure(error))
     json.dump(result, result_file)
@@ -103,7 +107,10 @@ def run_in_child(test, result_file):
 
 
 def run_isolated(test, time_limit_s):
-    """Calls `test` in a child process. Returns "passed", "skipped" or "failed", and a message."""
+    """Calls `test` in a child process. Returns its outcome and a message.
+
+    The outcome is "passed", "skipped", "known fault" or "failed".
+    """
     with tempfile.TemporaryFile("w+") as result_file:
         child = multiprocessing.get_context("fork").Process(
             target=run_in_child, args=(test, result_file)
@@ -124,8 +131,6 @@ def run_isolated(test, time_limit_s):
 
 def find_etcd_problem():
     """Returns the reason why the tests of assent-etcd cannot run here, or None if they can."""
-    from assentcluster.build import Build
-
     if not importlib.util.find_spec("grpc"):
         return "the tests of assent-etcd require Python's module grpc"
     try:
@@ -148,8 +153,6 @@ def pytest_ignore_collect(collection_path):
     """Ignores the directories of the optional parts that the build omits."""
     if collection_path.name not in ("etcd", "machine"):
         return None
-    from assentcluster.build import Build
-
     return Build().is_omitted(collection_path.name) or None
 
 
@@ -173,6 +176,8 @@ def pytest_pyfunc_call(pyfuncitem):
     )
     if outcome == "skipped":
         pytest.skip(message)
+    if outcome == "known fault":
+        raise KnownFault(message)
     if outcome == "failed":
         pytest.fail(message, pytrace=False)
     return True
@@ -180,9 +185,12 @@ def pytest_pyfunc_call(pyfuncitem):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport():
-    """Turns a skipped test into a failure in CI, where every selected test must run."""
+    """Turns a skipped test into a failure in CI, where every selected test must run.
+
+    pytest also calls an expected failure skipped, but such a test has run.
+    """
     report = (yield).get_result()
-    if report.skipped and os.environ.get("CI"):
+    if report.skipped and not hasattr(report, "wasxfail") and os.environ.get("CI"):
         report.outcome = "failed"
         report.longrepr = f"skipped, which CI does not allow: {report.longrepr[2]}"
 
@@ -190,13 +198,14 @@ def pytest_runtest_makereport():
 def pytest_terminal_summary(terminalreporter, config):
     """Prints measurements, skipped tests and the totals in the format that ./check reads.
 
-    A test reports a measurement by printing a line that begins with "# ".
+    A test reports a measurement by printing a line that begins with "# ". An expected failure
+    counts neither as passed nor as failed.
     """
     if config.option.collectonly:
         return
-    passed, failed, errors, skipped = (
+    passed, failed, errors, skipped, xfailed = (
         terminalreporter.stats.get(outcome, [])
-        for outcome in ("passed", "failed", "error", "skipped")
+        for outcome in ("passed", "failed", "error", "skipped", "xfailed")
     )
     write = terminalreporter.write_line
     for report in passed:
@@ -205,6 +214,8 @@ def pytest_terminal_summary(terminalreporter, config):
                 write(f"{report.nodeid}: {line[2:]}")
     for report in skipped:
         write(f"skip {report.head_line}: {report.longrepr[2].removeprefix('Skipped: ')}")
+    for report in xfailed:
+        write(f"xfail {report.head_line}: {report.wasxfail}")
     settings = "".join(
         f"{name}={shlex.quote(os.environ[name])} "
         for name in (

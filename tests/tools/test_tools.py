@@ -139,10 +139,11 @@ class ClusterTestRunner(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             for name in ("conftest.py", "pytest.ini"):
                 shutil.copy(f"{TOP}/tests/cluster/{name}", directory)
+            os.symlink(f"{TOP}/tests/cluster/assentcluster", f"{directory}/assentcluster")
             with open(f"{directory}/test_sample.py", "w", encoding="utf-8") as file:
                 file.write("import os, signal, pytest; pytestmark = pytest.mark.unprivileged\n")
                 file.write(textwrap.dedent(source))
-            return run(sys.executable, "-m", "pytest", directory, env=dict(os.environ, CI=ci))
+            return run(sys.executable, "-Bm", "pytest", directory, env=dict(os.environ, CI=ci))
 
     def test_assertion_precedes_a_bounded_amount_of_output(self):
         result = self.run_tests(
@@ -169,6 +170,28 @@ class ClusterTestRunner(unittest.TestCase):
         self.assertEqual(result.returncode, 0)
         self.assertIn("skip test_skips: no such device", result.stdout)
         self.assertEqual(self.run_tests(source, ci="true").returncode, 1)
+
+    def test_only_the_known_fault_is_an_expected_failure(self):
+        source = """
+            from assentcluster import KnownFault
+
+            pytestmark = [
+                pytest.mark.unprivileged,
+                pytest.mark.xfail(strict=True, raises=KnownFault, reason="not fixed yet"),
+            ]
+
+            def test_meets_the_fault():
+                raise KnownFault
+
+            def test_fails_otherwise():
+                assert False
+
+            def test_no_longer_meets_the_fault():
+                pass
+            """
+        result = self.run_tests(source, ci="true")
+        self.assertIn("\nxfail test_meets_the_fault: not fixed yet\n", result.stdout)
+        self.assertIn("\n0 passed, 2 failed, 0 skipped\n", result.stdout)
 
     def test_killed_or_hanging_test_does_not_affect_the_next_test(self):
         result = self.run_tests(

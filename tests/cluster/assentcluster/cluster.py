@@ -14,6 +14,10 @@ from .switch import Switch
 from .wait import wait_for
 
 
+class KnownFault(Exception):
+    """A test has met the fault of the product for which it is an expected failure."""
+
+
 def describe_difference(first, second):
     """Describes the first few differences between two lists of key-value entries."""
     first_entries, second_entries = (
@@ -109,7 +113,7 @@ class Cluster:
         if failed:
             print(f"{kind.__name__}: {value}")
             self.print_logs()
-        leftover_pids = self.close(keep_logs=failed)
+        leftover_pids = self.close(keep_logs=failed and kind is not KnownFault)
         if leftover_pids and kind is None:
             raise AssertionError(f"processes {leftover_pids} were still running after the test")
 
