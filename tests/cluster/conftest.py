@@ -29,7 +29,7 @@ import traceback
 
 import pytest
 
-from assentcluster import Build, KnownFault
+from assentcluster import Build, Cluster, KnownFault
 
 DEFAULT_TIME_LIMIT_S = 60
 # The time that a terminated test has to print its logs and to stop its cluster.
@@ -168,6 +168,7 @@ def pytest_runtest_setup(item):
 
 
 def pytest_pyfunc_call(pyfuncitem):
+    Cluster.is_steady = not pyfuncitem.get_closest_marker("default_timeouts")
     marker = pyfuncitem.get_closest_marker("time_limit")
     parameters = pyfuncitem.callspec.params if hasattr(pyfuncitem, "callspec") else {}
     outcome, message = run_isolated(

@@ -13,6 +13,9 @@ from .host import Host
 from .switch import Switch
 from .wait import wait_for
 
+# With the product's default, a stall of a second causes an election.
+STEADY_MASTER = "master_timeout_ms: 5000"
+
 
 class KnownFault(Exception):
     """A test has met the fault of the product for which it is an expected failure."""
@@ -46,6 +49,10 @@ class Cluster:
     Start processes in the thread that created the cluster, because a process is killed when the
     thread that started it exits. With several `networks`, corosync has one link on each network.
     """
+
+    # Whether clusters get STEADY_MASTER. conftest.py sets this for each test that lacks the marker
+    # default_timeouts, so benchmarks and other scripts measure the product's defaults.
+    is_steady = False
 
     def __init__(
         self,
@@ -135,6 +142,10 @@ class Cluster:
         file. Use Host.change_settings() for the others.
         """
         self.assent = lines
+        # The timeouts of assent's quorum device must exceed two master timeouts.
+        has_device = "model: assent" in self.conf.get("quorum", "")
+        if self.is_steady and not has_device and "master_timeout_ms" not in lines:
+            lines += f"\n{STEADY_MASTER}"
         for host in self:
             host.write_assent_conf(assent_conf(lines))
 

@@ -27,8 +27,6 @@ logging {{
     timestamp: hires
 }}
 """
-# For tests that rely on the master's identity. By default, a stall of a second causes an election.
-STEADY_MASTER = "master_timeout_ms: 5000\n"
 OWNERSHIP_LINE = "# Managed by assentctl.\n"
 NODE = "    node {{\n        nodeid: {id}\n        name: node{id}\n{votes}{addresses}    }}\n"
 # Settings for the assent section with which a few megabytes of writes cause a compaction.

@@ -71,6 +71,7 @@ def test_claim_passes_to_waiters_in_order():
 
 @pytest.mark.time_limit(120)
 @pytest.mark.ci
+@pytest.mark.default_timeouts
 def test_lock_kills_command_before_next_holder_starts():
     """The command ignores SIGTERM and has a child in another session. After every fault, both must
     have exited before the next holder's command starts.
@@ -440,6 +441,7 @@ def test_fencing_numbers_grow_after_restore():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_holder_renews_claim_on_full_disks():
     """With 4 % free space on all disks new writes are refused, but a holder keeps its claim."""
     with Cluster(

@@ -10,6 +10,8 @@ from assentcluster.jobs import restart
 from assentcluster.process import ProcessGroup, output_lines
 from assentcluster.runbook import Operator
 
+pytestmark = pytest.mark.default_timeouts
+
 DEFAULT_TOKEN_MS = 3000
 CLIENT_PORT = 5408
 # The command prints the fencing number, and then a line every second.

@@ -73,6 +73,7 @@ def fail_each_role(cluster, load, wait_settled, faults=FAULTS):
 
 @pytest.mark.time_limit(100 + 60 * ROUNDS)
 @pytest.mark.ci
+@pytest.mark.default_timeouts
 def test_cluster_survives_failure_of_either_node():
     """Fails each node while 16 clients write and other clients read and write a few shared keys.
     The first pass has all arbiters, and the second pass has one arbiter down.
@@ -100,6 +101,7 @@ def test_cluster_survives_failure_of_either_node():
 
 @pytest.mark.quick
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_stale_node_refuses_requests_when_it_starts_alone():
     """Node 1 confirms a write while node 2 is down. When node 2 later starts alone, it must refuse
     reads and writes, and report that node 1 has the latest writes.
@@ -190,6 +192,7 @@ def test_cluster_recovers_after_nodes_and_arbiters_lose_power():
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_last_man_continues_after_four_of_five_nodes_fail():
     """Three of five nodes are killed at once, and then a fourth. The last node continues to confirm
     writes, and the other nodes rejoin afterwards.

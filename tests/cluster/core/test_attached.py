@@ -26,6 +26,7 @@ NOT_CONFIRMED = (106, 112)
 
 @pytest.mark.time_limit(120)
 @pytest.mark.ci
+@pytest.mark.default_timeouts
 def test_nothing_is_confirmed_while_majority_of_applications_hangs():
     """Two of three applications hang while their daemons keep running. One of them is killed with
     pending writes and restarted. It must receive every missed write once and in order.
@@ -119,6 +120,7 @@ def test_write_is_cancelled_only_if_majority_rejects_it():
 
 @pytest.mark.quick
 @pytest.mark.time_limit(150)
+@pytest.mark.default_timeouts
 def test_temporary_rejections_do_not_block_later_writes():
     """While one application rejects everything, writes are still confirmed. Afterwards that
     application has all of them and counts towards the majority again.
@@ -154,6 +156,7 @@ def test_temporary_rejections_do_not_block_later_writes():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_writes_are_refused_at_ledger_quota():
     """The ledger cannot be compacted while the applications persist nothing. Writes must be refused
     with exit code 75 before the ledger exceeds its quota.
@@ -426,6 +429,7 @@ def test_each_write_is_applied_once_across_restarts():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_write_that_crashes_applications_is_cancelled():
     """Two of three applications crash whenever they prepare a certain write. The write must be
     cancelled, so that the applications can continue.
@@ -694,6 +698,7 @@ def check_invalid_snapshots_are_refused(host, file: str) -> None:
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.default_timeouts
 def test_second_application_attaches_only_when_first_hangs():
     """A second application is refused while the first is healthy, and replaces it when it hangs.
     Before either attaches, the status reports the application as absent.

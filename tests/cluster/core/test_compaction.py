@@ -96,6 +96,7 @@ def test_node_behind_compacted_ledger_receives_snapshot():
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_snapshot_transfer_resumes_after_link_failure():
     """The link fails for longer than the request timeout during a large snapshot transfer. The
     transfer must resume and not start again.

@@ -14,7 +14,7 @@ import pytest
 from assentcluster import wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import TOP
-from assentcluster.corosync_conf import DEFAULT_TOKEN_MS, STEADY_MASTER
+from assentcluster.corosync_conf import DEFAULT_TOKEN_MS
 from assentcluster.cpg_comparison import FAILED_OPERATION, StreamingGroup, list_differences
 from assentcluster.cpg_members import NODEDOWN, NODEUP, Members, subscriber_cluster
 from assentcluster.shim import Shim
@@ -279,7 +279,7 @@ class Site:
         self.allowances = set(case.allowances)
         self.cluster = stack.enter_context(
             subscriber_cluster(
-                STEADY_MASTER + (Arbiters.conf(1) + "\n") * case.has_arbiter,
+                (Arbiters.conf(1) + "\n") * case.has_arbiter,
                 size=2 if case.has_arbiter else 3,
                 token=case.token_ms,
             )

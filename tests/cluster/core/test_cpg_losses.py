@@ -16,7 +16,7 @@ from assentcluster.plain_cpg import PlainMember
 from assentcluster.replication import block_tcp, count_messages, unblock_tcp
 from assentcluster.writer import Load
 
-pytestmark = pytest.mark.manual
+pytestmark = [pytest.mark.default_timeouts, pytest.mark.manual]
 
 NODES = [1, 2, 3]
 # The node with the large backlog. It is also assent's master at the start of each phase.

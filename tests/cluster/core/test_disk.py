@@ -8,6 +8,8 @@ from assentcluster import Cluster, Load, small_disk, wait_for
 from assentcluster.runbook import Operator
 from assentcluster.shim import Shim
 
+pytestmark = pytest.mark.default_timeouts
+
 SMALL_LEDGER = """\
 max_write_bytes: 65536
 ledger_segment_bytes: 1048576"""

@@ -43,6 +43,7 @@ def test_failover_after_master_kill_meets_target():
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.default_timeouts
 def test_writes_resume_before_corosync_detects_cut_off_host():
     """A disconnected host can only be detected by a timeout. The other nodes must continue before
     corosync detects the loss. The test cuts off the master twice, and then a follower.

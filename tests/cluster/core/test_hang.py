@@ -6,6 +6,8 @@ import pytest
 
 from assentcluster import Cluster, Load, wait_for
 
+pytestmark = pytest.mark.default_timeouts
+
 # Exit codes of a write that was not confirmed: no majority (106), outcome unknown (112) and no
 # master (114).
 NOT_CONFIRMED = (106, 112, 114)

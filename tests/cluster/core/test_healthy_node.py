@@ -9,7 +9,6 @@ import pytest
 from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import FIRST, Arbiters
 from assentcluster.cluster import move_master
-from assentcluster.corosync_conf import STEADY_MASTER
 
 pytestmark = pytest.mark.time_limit(180)
 
@@ -40,7 +39,7 @@ def wait_refusal(host, other):
 
 @pytest.mark.parametrize("reason", ["move", "stop"])
 def test_handover_skips_frozen_node(reason):
-    with Cluster(3, assent=STEADY_MASTER) as cluster:
+    with Cluster(3) as cluster:
         cluster.start()
         move_master(cluster, 1)
         cluster.wait_converged()
@@ -66,6 +65,7 @@ def test_handover_skips_frozen_node(reason):
     "first_node, signal, has_missed_write",
     [(2, "stop", False), (1, "stop", False), (1, "kill", False), (1, "stop", True)],
 )
+@pytest.mark.default_timeouts
 def test_first_node_starts_alone_after_orderly_stop(first_node, signal, has_missed_write):
     with run_pair() as (cluster, arbiters):
         first, last = cluster[first_node], cluster[3 - first_node]
@@ -97,6 +97,7 @@ def wait_loss_shown(sick, healthy, observers):
 
 
 @pytest.mark.parametrize("sick_node", [1, 2], ids=["master", "follower"])
+@pytest.mark.default_timeouts
 def test_both_nodes_show_packet_loss(sick_node):
     with run_pair() as (cluster, _):
         cluster.switch.lose_packets(sick_node, 30, peer=FIRST)
@@ -104,6 +105,7 @@ def test_both_nodes_show_packet_loss(sick_node):
 
 
 @pytest.mark.parametrize("sick_node", [1, 2], ids=["master", "follower"])
+@pytest.mark.default_timeouts
 def test_node_without_packet_loss_wins(sick_node):
     with run_pair() as (cluster, _):
         sick, healthy = cluster[sick_node], cluster[3 - sick_node]

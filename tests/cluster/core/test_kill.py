@@ -14,6 +14,8 @@ from assentcluster import Cluster, Load, wait_for
 from assentcluster.process import Process
 from assentcluster.shim import Shim
 
+pytestmark = pytest.mark.default_timeouts
+
 
 def follower_of(cluster, master):
     return cluster.others(master.node)[0]

@@ -172,6 +172,7 @@ def check_writes_without_peer_connections(cluster):
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_peer_connections_survive_faults_on_two_networks():
     """An unprivileged user cannot impersonate a node. Writes continue when each of the two networks
     fails in turn, when all TCP between the nodes is blocked, and after a host's addresses change.

@@ -8,7 +8,6 @@ import shutil
 import pytest
 
 from assentcluster import Cluster, example, small_disk, wait_for
-from assentcluster.corosync_conf import STEADY_MASTER
 from assentcluster.cpg_members import (
     LEAVE,
     NODEDOWN,
@@ -229,7 +228,7 @@ def test_member_in_a_minority_is_told_and_cannot_send():
 
 
 def test_master_with_a_hung_corosync_does_not_readmit_its_members():
-    with subscriber_cluster(STEADY_MASTER) as cluster, Members() as members:
+    with subscriber_cluster() as cluster, Members() as members:
         master = cluster.start()
         lost, *others = members.start_joined([master, *cluster.others(master.node)])
         master.corosync.pause()

@@ -15,7 +15,7 @@ from assentcluster.soak.soak import PLANTED_BUGS, Soak
 from assentcluster.wait import TimedOut
 from assentcluster.watch_episode import WatchEpisode
 
-pytestmark = pytest.mark.nemesis
+pytestmark = [pytest.mark.default_timeouts, pytest.mark.nemesis]
 
 
 def choose_seed(fixed_seed):

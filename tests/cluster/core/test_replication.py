@@ -7,7 +7,6 @@ import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.capture import Capture
-from assentcluster.corosync_conf import STEADY_MASTER
 from assentcluster.plain_cpg import PlainMember
 from assentcluster.replication import (
     block_tcp,
@@ -66,7 +65,7 @@ def check_undisturbed(cluster, load, epoch):
 @pytest.mark.quick
 @pytest.mark.time_limit(240)
 def test_writes_use_cpg_unless_they_exceed_the_budget():
-    with Cluster(assent=STEADY_MASTER, token=None, replication="auto") as cluster:
+    with Cluster(token=None, replication="auto") as cluster:
         master = cluster.start()
         wait_until_write_uses_cpg(cluster)
         wait_for(lambda: measure_write(cluster) >= VALUE_BYTES, 60, "a write that corosync carries")
@@ -83,9 +82,7 @@ def test_writes_use_cpg_unless_they_exceed_the_budget():
 @pytest.mark.time_limit(240)
 @pytest.mark.parametrize("fault", [{"delay": 30}, {"drop": 0.05}], ids=["distant", "lossy"])
 def test_writes_avoid_ring_with_bad_minority_until_probes_succeed(fault):
-    with Cluster(
-        assent=STEADY_MASTER, token=None, replication="auto", make_switch=TapSwitch
-    ) as cluster:
+    with Cluster(token=None, replication="auto", make_switch=TapSwitch) as cluster:
         master = cluster.start()
         wait_until_write_uses_cpg(cluster)
         epoch = master.status()["epoch"]
@@ -103,7 +100,7 @@ def test_writes_avoid_ring_with_bad_minority_until_probes_succeed(fault):
 @pytest.mark.ci
 @pytest.mark.time_limit(240)
 def test_stall_leaves_room_in_corosync_for_other_programs():
-    with Cluster(assent=STEADY_MASTER, token=10_000, replication="auto") as cluster:
+    with Cluster(token=10_000, replication="auto") as cluster:
         master = cluster.start()
         other = PlainMember(cluster, master.node, "other")
         other.wait_view([master.node])
@@ -179,6 +176,7 @@ def test_rolling_change_moves_writes_to_cpg():
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_falls_back_to_tcp_and_returns():
     with Cluster(token=None, replication="cpg") as cluster:
         cluster.start()
@@ -226,6 +224,7 @@ def find_master(hosts):
 
 @pytest.mark.time_limit(180)
 @pytest.mark.parametrize("mode", ["auto", "cpg"])
+@pytest.mark.default_timeouts
 def test_without_tcp_only_the_master_serves_clients(mode):
     with Cluster(token=None, replication=mode) as cluster:
         cluster.start()

@@ -18,7 +18,7 @@ LOCAL_READ = ("get", "--level", "local", "k")
 EXIT_UNCONFIRMED = 113
 # These options of setpriv let a program load its libraries from a private build directory.
 READ_ALL_FILES = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
-pytestmark = pytest.mark.time_limit(240)
+pytestmark = [pytest.mark.default_timeouts, pytest.mark.time_limit(240)]
 
 
 def as_nobody(host):

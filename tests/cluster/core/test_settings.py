@@ -51,6 +51,7 @@ def flip_bit(path):
 
 
 @pytest.mark.quick
+@pytest.mark.default_timeouts
 def test_settings_change_on_all_nodes_and_need_a_quorum():
     with Cluster(assent="request_timeout_ms: 4000") as cluster:
         master = cluster.start()
@@ -163,6 +164,7 @@ def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
         assert cluster[1].ctl("config", "set", "jobs.read=games", limit=20).rc == 106
 
 
+@pytest.mark.default_timeouts
 def test_settings_are_not_handed_over_to_the_master_that_has_just_failed():
     with Cluster() as cluster:
         master = cluster.start()
@@ -211,6 +213,7 @@ def test_node_with_an_empty_disk_and_no_file_receives_the_groups_and_keeps_the_a
         assert [len(host.status()["arbiters"]) for host in cluster] == [1, 1, 1]
 
 
+@pytest.mark.default_timeouts
 def test_nodes_with_different_initial_settings_report_the_difference():
     with Cluster(2, assent="request_timeout_ms: 4000") as cluster:
         cluster[2].write_assent_conf(assent_conf("request_timeout_ms: 4500"))

@@ -16,6 +16,8 @@ from assentcluster import Cluster, etcd, example, small_disk, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.shim import STATE
 
+pytestmark = pytest.mark.default_timeouts
+
 MIB = 1 << 20
 CHURN_S = 60 * float(os.environ.get("ASSENT_CHURN_MINUTES", "1"))
 # The churn writes at most this many batches of half a MiB per second.

@@ -19,6 +19,8 @@ from assentcluster.process import Process
 from assentcluster.quorum import count_rings, quorum_changes, wait_all_votes
 from assentcluster.runbook import Operator
 
+pytestmark = pytest.mark.default_timeouts
+
 QDEVICE = f"""\
 device {{
     model: net

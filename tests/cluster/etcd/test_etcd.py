@@ -176,6 +176,7 @@ def make_faults(pair):
 
 
 @pytest.mark.time_limit(300)
+@pytest.mark.default_timeouts
 def test_watches_and_leases_survive_kills():
     load = Load()
     with Pair() as pair, ThreadPoolExecutor(6) as pool:
@@ -226,6 +227,7 @@ def test_watches_and_leases_survive_kills():
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.default_timeouts
 def test_master_follows_the_leader_and_no_watch_goes_stale():
     with Pair() as pair:
         other = pair.cluster.wait_master()
@@ -253,6 +255,7 @@ def read_fence_request(host):
 
 
 @pytest.mark.time_limit(300)
+@pytest.mark.default_timeouts
 def test_leases_end_after_fence_agent_succeeds():
     def config(host):
         other = 3 - host.node
@@ -382,6 +385,7 @@ def running_process_as(host, uid):
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.default_timeouts
 def test_orderly_shutdown_ends_leases_of_exited_users():
     """The UIDs are derived from this process's PID, because all hosts and concurrent test runs
     share one PID namespace.

@@ -9,6 +9,8 @@ from assentcluster.etcd import LONG_TIMEOUT, Client, Pair, Refused, logged, text
 from assentcluster.etcd_grpc import GrpcClient, make_etcdctl_command
 from assentcluster.process import Process
 
+pytestmark = pytest.mark.default_timeouts
+
 ARBITER = 101
 
 

@@ -9,6 +9,8 @@ import pytest
 from assentcluster import Cluster, wait_for
 from assentcluster.etcd import EVERYTHING, GROUP, Client, Pair, Server, text
 
+pytestmark = pytest.mark.default_timeouts
+
 
 @contextmanager
 def start_three_nodes(settings=""):

@@ -158,6 +158,7 @@ def make_faults(pair, workload):
 
 
 @pytest.mark.nemesis
+@pytest.mark.default_timeouts
 @pytest.mark.time_limit(400 * ROUNDS)
 @pytest.mark.ci
 def test_history_is_linearizable_and_watches_have_no_gaps():

@@ -170,6 +170,7 @@ def test_new_master_keeps_writes_and_expires_leases():
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.default_timeouts
 def test_fencing_waits_for_the_default_delay():
     def config(host):
         return format_fence(3 - host.node, f"agent: {install_agent(host)}")

@@ -124,6 +124,7 @@ def check_node_without_master(pair):
 
 @pytest.mark.time_limit(300)
 @pytest.mark.ci
+@pytest.mark.default_timeouts
 def test_requests_probes_and_routine_jobs():
     with Pair(lambda host: SITE) as pair:
         [follower] = pair.cluster.others(pair.cluster.wait_master().node)
@@ -134,6 +135,7 @@ def test_requests_probes_and_routine_jobs():
 
 
 @pytest.mark.time_limit(200)
+@pytest.mark.default_timeouts
 def test_lock_that_is_repeated_on_another_node_has_one_holder():
     with Pair(lambda host: "timeout_ms: 20000\n") as pair:
         good = pair.cluster.wait_master()

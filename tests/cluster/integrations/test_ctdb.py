@@ -14,6 +14,8 @@ from assentcluster.arbiters import Arbiters
 from assentcluster.ctdb import HELPER, Ctdb, read_helper_status
 from assentcluster.process import start_piped
 
+pytestmark = pytest.mark.default_timeouts
+
 ROUNDS = int(os.environ.get("ASSENT_ROUNDS", "1"))
 # Keeps the leader changes short. By default, CTDB takes 25 s to declare a node dead.
 SHORT_TIMERS = {

@@ -18,7 +18,7 @@ from assentcluster.ctdb import Ctdb
 from assentcluster.process import start_piped
 from assentcluster.runbook import sections
 
-pytestmark = pytest.mark.manual
+pytestmark = [pytest.mark.default_timeouts, pytest.mark.manual]
 
 DOCUMENT = f"{TOP}/doc/how-to/ctdb.md"
 NODES = [1, 2, 3]

@@ -11,6 +11,8 @@ from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.pacemaker import Pacemaker, wait_both_online
 
+pytestmark = pytest.mark.default_timeouts
+
 
 def holder_pid(host):
     for pid in host.namespaces.processes():

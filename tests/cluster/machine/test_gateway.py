@@ -380,6 +380,7 @@ def test_closed_watches_release_their_connections_and_reads():
 
 @pytest.mark.ci
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_watches_and_health_report_a_node_that_is_cut_off():
     with start_tenants() as tenants:
         cluster, node = tenants.cluster, tenants.find_follower().node

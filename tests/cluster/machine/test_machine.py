@@ -16,6 +16,8 @@ from assentcluster import Cluster, example, jobs, wait_for
 from assentcluster.process import Process
 from assentcluster.shim import Shim
 
+pytestmark = pytest.mark.default_timeouts
+
 GROUP = "kv"
 ATTACHED = "groups: kv\nkv {\napplication: attached\ndigest_every: 8\n}\n"
 REMOTE = "client_port: 5408\ninitial_keys: /etc/corosync/clients.keys\nkv.write: key:web"

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from assentcluster import small_disk, wait_for
-from assentcluster.corosync_conf import SMALL_LEDGER, STEADY_MASTER
+from assentcluster.corosync_conf import SMALL_LEDGER
 from assentcluster.etcd import logged
 from assentcluster.faulty_replicas import start_faulty_service
 from assentcluster.shim import Shim
@@ -19,6 +19,7 @@ YEAR_S = 365 * 86400
 
 @pytest.mark.ci
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_query_costs_at_most_one_replica():
     with start_faulty_service() as service:
         client = service.clients[service.find_follower().node]
@@ -36,6 +37,7 @@ def test_query_costs_at_most_one_replica():
 
 @pytest.mark.ci
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
     def mount_disks(cluster):
         for host in cluster:
@@ -80,7 +82,7 @@ def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
 @pytest.mark.parametrize("has_arbiter", [False, True])
 @pytest.mark.time_limit(180)
 def test_task_ends_with_its_mastership_and_reports_its_faults(has_arbiter):
-    with start_faulty_service(has_arbiter=has_arbiter, assent=STEADY_MASTER) as service:
+    with start_faulty_service(has_arbiter=has_arbiter) as service:
         old, new, client = (
             service.cluster.wait_master(),
             service.find_follower(),
@@ -101,6 +103,7 @@ def test_task_ends_with_its_mastership_and_reports_its_faults(has_arbiter):
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_time_without_a_majority_does_not_count_against_a_member():
     with start_faulty_service() as service:
         master = service.cluster.wait_master()

@@ -88,6 +88,7 @@ def test_shared_watches_and_limits_of_keys():
 
 @pytest.mark.ci
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_watch_on_cut_off_node_reports_contact_or_moves():
     with start_tenants() as tenants:
         cluster, api = tenants.cluster, tenants.api
@@ -112,6 +113,7 @@ def test_watch_on_cut_off_node_reports_contact_or_moves():
 
 @pytest.mark.time_limit(180)
 @pytest.mark.parametrize("method", ["read_slowly", "add_slowly"])
+@pytest.mark.default_timeouts
 def test_overloaded_group_refuses_work_and_keeps_its_master(method):
     outcomes = collections.Counter()
 
@@ -143,6 +145,7 @@ def test_overloaded_group_refuses_work_and_keeps_its_master(method):
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_master_that_alone_is_slow_hands_over():
     async def call_until_handover(api, host):
         with api.AsyncClient(object, "kv", address=host.unix_socket, timeout=DEADLINE_S) as client:

@@ -17,7 +17,6 @@ import pytest
 
 from assentcluster import Cluster, example, wait_for
 from assentcluster.build import PROGRAMS, TOP
-from assentcluster.corosync_conf import STEADY_MASTER
 
 SETTINGS = """\
 max_write_bytes: 65536
@@ -67,7 +66,7 @@ def read_log(process):
 @pytest.mark.quick
 @pytest.mark.time_limit(180)
 def test_service_survives_restart_lost_checkpoint_and_failover():
-    with Cluster(assent=STEADY_MASTER + SETTINGS) as cluster, start_service(cluster) as service:
+    with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)
         Store = module.Store
         cluster.start()
@@ -272,7 +271,7 @@ os._exit(0)"""
 @pytest.mark.ci
 @pytest.mark.time_limit(180)
 def test_mistakes_survive_snapshot_and_restore():
-    with Cluster(assent=STEADY_MASTER + SETTINGS) as cluster, start_service(cluster) as service:
+    with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)
         Store = module.Store
         cluster.start()

@@ -5,12 +5,11 @@ import os
 import pytest
 
 from assentcluster import Cluster, wait_for
-from assentcluster.corosync_conf import STEADY_MASTER
 
 
 @pytest.mark.quick
 def test_every_node_reads_writes_of_all_nodes():
-    with Cluster(assent=STEADY_MASTER) as cluster:
+    with Cluster() as cluster:
         cluster.start()
         for host in cluster:
             result = host.put(f"from{host.node}", f"value {host.node}")
@@ -56,7 +55,7 @@ def check_heavy_writes_log_no_catch_up(cluster):
 
 @pytest.mark.quick
 def test_commands_return_documented_exit_codes():
-    with Cluster(assent=STEADY_MASTER) as cluster:
+    with Cluster() as cluster:
         master = cluster.start()
         for host in cluster:
             check_commands(host)
@@ -108,7 +107,7 @@ def test_status_and_cmap_keys_describe_cluster():
     """Checks the monitoring interfaces: the JSON status, and the runtime keys in cmap, which are
     removed when the daemon stops.
     """
-    with Cluster(assent=STEADY_MASTER) as cluster:
+    with Cluster() as cluster:
         master = cluster.start()
         for host in cluster:
             status = host.show_group().json

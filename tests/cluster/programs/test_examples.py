@@ -23,6 +23,7 @@ def read_bytes(path: str) -> bytes:
 
 
 @pytest.mark.time_limit(300)
+@pytest.mark.default_timeouts
 def test_jobqueue_requeues_jobs_of_failed_workers_and_survives_hangs():
     """A job returns to the queue when its worker is killed or exceeds its time limit. Nothing is
     confirmed while two of three applications hang. A restarted application receives the writes that
@@ -316,6 +317,7 @@ def test_libcpg_program_loses_no_lines_on_libassent_cpg():
 
 
 @pytest.mark.time_limit(300)
+@pytest.mark.default_timeouts
 def test_libassent_program_loses_no_lines():
     """With libassent, every node stores each line that was reported as added exactly once. No line
     is reported as added while two of three programs hang.

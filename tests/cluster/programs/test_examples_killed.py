@@ -24,6 +24,8 @@ from assentcluster import Cluster, example, wait_for
 from assentcluster.clients import Clients, Tally
 from assentcluster.shim import Shim
 
+pytestmark = pytest.mark.default_timeouts
+
 SECONDS = int(os.environ.get("ASSENT_EXAMPLES_SECONDS", "10"))
 SEED = int(os.environ.get("ASSENT_EXAMPLES_SEED", "1"))
 TIME_LIMIT_S = SECONDS + 400

@@ -58,6 +58,7 @@ def check_page(browser, state, *expected):
 
 
 @pytest.mark.time_limit(150)
+@pytest.mark.default_timeouts
 def test_page_shows_each_cluster_state():
     """
     The states are: healthy, one node lost, catching up, no majority, no daemon and no exporter.
@@ -394,6 +395,7 @@ def start_arbiter(arbiter):
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_fleet_follows_a_real_site():
     """An unprivileged exporter shows a restore, and failures of the nodes and the arbiter."""
     conf = Arbiters.conf(1, "last_man")

@@ -16,6 +16,8 @@ from assentcluster.installer import Installer, boot, power_off, replace_program
 from assentcluster.process import Process
 from assentcluster.shim import Shim
 
+pytestmark = pytest.mark.default_timeouts
+
 AS_EXPORTER = ["setpriv", "--clear-groups", "--reuid=assent-exporter", "--regid=nogroup"]
 CIB = """<cib validate-with="pacemaker-3.0" epoch="1" num_updates="0" admin_epoch="0">
 <configuration><crm_config>

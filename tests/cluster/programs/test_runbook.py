@@ -118,6 +118,7 @@ def rotate_authkey_and_wait(operator):
 
 
 @pytest.mark.time_limit(180)
+@pytest.mark.default_timeouts
 def test_node_procedures_lose_no_writes():
     """Under load, a third node is added, removed and added again. The node is
     restarted and the authkey is rotated. Finally all nodes get new addresses.
@@ -302,6 +303,7 @@ def test_slow_disk_is_reported_when_it_delays_writes():
 
 
 @pytest.mark.time_limit(90)
+@pytest.mark.default_timeouts
 def test_slow_application_is_reported():
     """In a two-node cluster every write needs both applications."""
     with Cluster(2, assent="kv {\napplication: attached\n}") as cluster, Applications(
@@ -316,6 +318,7 @@ def test_slow_application_is_reported():
 
 
 @pytest.mark.time_limit(120)
+@pytest.mark.default_timeouts
 def test_host_short_of_cpu_is_reported():
     """The starved node's own latencies look normal, because requests wait before it reads them. The
     test starves first a follower that clients write through, and then the master.

@@ -5,6 +5,8 @@ import pytest
 from assentcluster import Cluster, wait_for
 from assentcluster.foreign_device import foreign_device
 
+pytestmark = pytest.mark.default_timeouts
+
 # With three nodes and a device that has two votes, quorum is three of five votes.
 DEVICE = "expected_votes: 5\ndevice {\n    model: net\n    votes: 2\n    timeout: 30000\n}"
 JOBS = "groups: kv,jobs\njobs {\napplication: attached\n}"
