@@ -7,9 +7,19 @@ the program that created the cluster exits, even after a crash.
 """
 
 from .build import Build
-from .cluster import Cluster, KnownFault
+from .cluster import Cluster, KnownFault, wait_stable
 from .host import CtlResult, Host
 from .wait import TimedOut, wait_for
 from .writer import Load
 
-__all__ = ["CtlResult", "Build", "Cluster", "Host", "KnownFault", "Load", "TimedOut", "wait_for"]
+__all__ = [
+    "CtlResult",
+    "Build",
+    "Cluster",
+    "Host",
+    "KnownFault",
+    "Load",
+    "TimedOut",
+    "wait_for",
+    "wait_stable",
+]

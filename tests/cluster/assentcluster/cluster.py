@@ -40,6 +40,77 @@ def describe_status(status):
     return json.dumps({name: status.get(name) for name in fields})
 
 
+def assert_alive(process):
+    assert process.alive, f"{process.name} exited with code {process.exit_code}: " + "".join(
+        process.log_tail(5)
+    )
+
+
+def read_statuses(hosts):
+    """Returns the status of each host, or None in its place. All daemons must be running."""
+    for host in hosts:
+        assert_alive(host.daemon)
+    return {host: host.status() for host in hosts}
+
+
+def find_agreed_master(statuses):
+    """Returns the master's host if all hosts follow it and can write, or raises LookupError."""
+    masters = {status and status["can_write"] and status["master"] for status in statuses.values()}
+    for host, status in statuses.items():
+        if status and masters == {status["node"]}:
+            return host
+    raise LookupError(
+        "; ".join(f"node {host.node}: {describe_status(statuses[host])}" for host in statuses)
+    )
+
+
+def check_ring(host, nodes, is_quorate):
+    """Raises LookupError unless the host's corosync has this ring and this quorum state."""
+    assert_alive(host.corosync)
+    if (view := host.corosync_view()) != (is_quorate, nodes):
+        raise LookupError(f"corosync of node {host.node} reports {view}")
+
+
+def check_agent_reports(host, nodes):
+    """Raises LookupError unless the host has current reports from exactly these nodes."""
+    health = host.ctl("check").json
+    states = {node["node"]: node["state"] for node in health["nodes"]}
+    connected = [node for node in sorted(states) if states[node] in ("online", "not joined")]
+    findings = [finding["id"] for finding in health["findings"]]
+    if connected != nodes or "agent-stopped" in findings:
+        raise LookupError(f"node {host.node} reports {states} and {findings}")
+
+
+def wait_stable(*hosts, is_quorate=True, has_master=True, deadline=60):
+    """Waits until corosync, assentd and the agents (if each host runs one) see exactly `hosts`.
+
+    Each of these layers notices a change at its own time. If the hosts are quorate and should have
+    a master, the function also waits until they can write and have saved the cluster's settings,
+    and returns the master's host.
+    """
+
+    def check_layers():
+        statuses = read_statuses(hosts)
+        if silent := [host.node for host in hosts if not statuses[host]]:
+            raise LookupError(f"assentd of the nodes {silent} does not respond")
+        nodes = sorted(status["node"] for status in statuses.values())
+        master = find_agreed_master(statuses) if is_quorate and has_master else None
+        for host, status in statuses.items():
+            # A node that is cut off before it has received an entry does not know the voters.
+            is_ready = not master or (status["index"]["last"] and host.has_settings())
+            if sorted(status["view"]["members"]) != nodes or not is_ready:
+                raise LookupError(f"node {host.node} is not ready: {describe_status(status)}")
+        for host in hosts:
+            check_ring(host, nodes, is_quorate)
+        if all(host.agent and host.agent.alive for host in hosts):
+            for host in hosts:
+                check_agent_reports(host, nodes)
+        return [master]
+
+    what = f"nodes {[host.node for host in hosts]} to be stable"
+    return wait_for(check_layers, deadline, what)[0]
+
+
 class Cluster:
     """A cluster of hosts. Use it as a context manager.
 
@@ -149,56 +220,32 @@ class Cluster:
         for host in self:
             host.write_assent_conf(assent_conf(lines))
 
-    def start_corosync(self, nodes=None, deadline=30):
+    def start_corosync(self, nodes=None, deadline=60):
         """Starts corosync on `nodes` (default: all) and waits until they form one membership."""
         for node in nodes or self.hosts:
             self[node].corosync.start()
         self.wait_corosync(nodes, deadline=deadline)
 
-    def wait_corosync(self, nodes=None, deadline=30):
-        """
-        Waits until `nodes` (default: all) are quorate and are exactly the members of the ring.
+    def wait_corosync(self, nodes=None, deadline=60, is_quorate=True):
+        """Waits until `nodes` (default: all) are exactly the members of their ring.
+
+        Use wait_stable() instead, unless assentd is absent or must not be waited for.
         """
         nodes = sorted(nodes or self.hosts)
         for node in nodes:
-            host = self[node]
             wait_for(
-                lambda host=host: self._assert_alive(host.corosync)
-                and host.corosync_view() == (True, nodes),
+                lambda node=node: check_ring(self[node], nodes, is_quorate) or True,
                 deadline,
-                f"node {node}'s corosync to be quorate with members {nodes}",
-                interval=0.05,
+                f"a ring of {nodes} {'with' if is_quorate else 'without'} quorum",
             )
 
-    def start(self, nodes=None, deadline=30):
-        """Starts corosync and assentd on `nodes` (default: all).
-
-        Returns the master's host as soon as the master accepts writes and no ledger is empty. A
-        node that is cut off before it has received its first entry does not know the voters.
-        """
-        self.start_corosync(nodes, max(deadline, 30))
+    def start(self, nodes=None, deadline=60):
+        """Starts corosync and assentd on `nodes` (default: all), and returns wait_stable()."""
+        self.start_corosync(nodes, deadline)
         hosts = [self[node] for node in nodes or self.hosts]
         for host in hosts:
             host.daemon.start()
-        master = self.wait_master(deadline=deadline)
-        wait_for(
-            lambda: all(host.indexes()["last"] for host in hosts),
-            deadline,
-            "every node to receive the first entry",
-        )
-        self.wait_settings(nodes, deadline)
-        return master
-
-    def wait_settings(self, nodes=None, deadline=30):
-        """Waits until `nodes` (default: all) have confirmed settings, which grant permissions."""
-        for node in nodes or self.hosts:
-            # Only the host itself sees a disk that a test has mounted there.
-            path = self[node].namespaces.path("/var/lib/assent/settings.copy")
-            wait_for(
-                lambda path=path: os.path.exists(path),
-                deadline,
-                f"node {node} to save the cluster's settings",
-            )
+        return wait_stable(*hosts, deadline=deadline)
 
     def bootstrap_from_snapshot(self, file, start):
         """Deletes all ledgers, bootstraps node 2 from the snapshot `file`, and lets the others
@@ -218,47 +265,18 @@ class Cluster:
             start(host.node)
         self.wait_voters()
 
-    @staticmethod
-    def _assert_alive(process):
-        if not process.alive:
-            raise AssertionError(
-                f"{process.name} exited with code {process.exit_code}: "
-                + "".join(process.log_tail(5))
-            )
-        return True
+    def wait_master(self, nodes=None, deadline=60):
+        """Waits until `nodes` agree on a master among them and can write, and returns its host.
 
-    def wait_master(self, nodes=None, deadline=15):
-        """Waits until `nodes` agree on a master among them and can write. Returns the master's
-        host.
-
-        By default, `nodes` are all nodes whose assentd is running.
+        By default, `nodes` are all nodes whose assentd is running. Unlike wait_stable(), this does
+        not wait for corosync.
         """
-        hosts = (
-            [self[node] for node in nodes]
-            if nodes
-            else [host for host in self if host.daemon.alive]
-        )
-        node_ids = [host.node for host in hosts]
-
-        def find_agreed_master():
-            statuses = [self._assert_alive(host.daemon) and host.status() for host in hosts]
-            masters = {status["master"] if status else None for status in statuses}
-            master = masters.pop() if len(masters) == 1 else None
-            if master in node_ids and all(status["can_write"] for status in statuses):
-                return self[master]
-            # wait_for() retries after this exception, and reports its text if the deadline passes.
-            raise LookupError(
-                "; ".join(
-                    f"node {host.node}: " + describe_status(status)
-                    for host, status in zip(hosts, statuses)
-                )
-            )
-
+        running = [host for host in self if host.daemon.alive]
+        hosts = [self[node] for node in nodes] if nodes else running
         return wait_for(
-            find_agreed_master,
+            lambda: find_agreed_master(read_statuses(hosts)),
             deadline,
-            f"nodes {node_ids} to agree on a master that can write",
-            interval=0.05,
+            f"nodes {[host.node for host in hosts]} to agree on a master that can write",
         )
 
     def wait_voters(self, nodes=None, deadline=60):

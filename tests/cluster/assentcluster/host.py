@@ -154,6 +154,11 @@ class Host:
     def read_assent_conf(self):
         return pathlib.Path(self.namespaces.path(ASSENT_CONF)).read_text("utf-8")
 
+    def has_settings(self):
+        """Returns whether assentd has saved the cluster's settings, which grant permissions."""
+        # Only the host itself sees a disk that a test has mounted there.
+        return os.path.exists(self.namespaces.path("/var/lib/assent/settings.copy"))
+
     def change_settings(self, *arguments):
         """Runs `assentctl config set`, which must succeed."""
         result = self.ctl("config", "set", "--yes", *arguments, timeout=60)

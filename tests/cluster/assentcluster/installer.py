@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 
 from . import jobs
 from .arbiters import Arbiters
-from .cluster import Cluster
+from .cluster import Cluster, wait_stable
 from .runbook import Operator
 from .wait import wait_for
 
@@ -128,12 +128,7 @@ def boot(operator, *hosts):
 
 def lose_host(host, survivor):
     power_off(host)
-
-    def continues_alone():
-        status = survivor.status()
-        return status["can_write"] and status["view"]["members"] == [survivor.node]
-
-    wait_for(continues_alone, 30, "the survivor to continue", interval=0.1)
+    wait_stable(survivor)
 
 
 def wait_no_findings(*hosts):

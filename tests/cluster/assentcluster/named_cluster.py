@@ -4,7 +4,7 @@ import os
 import re
 
 from .build import TEST_DIRECTORY
-from .cluster import Cluster
+from .cluster import Cluster, assert_alive
 from .wait import wait_for
 
 DIRECTORY = os.path.join(TEST_DIRECTORY, "corosync-conf")
@@ -82,12 +82,13 @@ class NamedCluster(Cluster):
             with open(os.path.join(host.directory, "hosts"), "w") as hosts:
                 hosts.write(text)
 
-    def wait_corosync(self, nodes=None, deadline=30):
+    def wait_corosync(self, nodes=None, deadline=60):
         """Waits until corosync is quorate with three members on every host."""
 
         def is_complete(host):
+            assert_alive(host.corosync)
             quorate, members = host.corosync_view()
-            return self._assert_alive(host.corosync) and quorate and len(members) == len(self)
+            return quorate and len(members) == len(self)
 
         for host in self:
             wait_for(
@@ -96,19 +97,6 @@ class NamedCluster(Cluster):
                 f"corosync on {NAMES[host.node]} to have all members",
                 interval=0.1,
             )
-
-    def wait_master(self, nodes=None, deadline=30):
-        """Waits until all hosts agree on a master that accepts writes, and returns its host."""
-
-        def find_master():
-            statuses = {host: self._assert_alive(host.daemon) and host.status() for host in self}
-            if not all(status and status["can_write"] for status in statuses.values()):
-                return None
-            if len({status["master"] for status in statuses.values()}) != 1:
-                return None
-            return next((host for host in self if statuses[host]["state"] == "master"), None)
-
-        return wait_for(find_master, deadline, "a master that accepts writes", interval=0.1)
 
     def wait_addresses(self, pattern, deadline=30):
         """Waits until every peer connection leads to `pattern`, where {n} is the host's number."""

@@ -34,12 +34,6 @@ def count_rings(host):
         return sum(RING in line for line in log)
 
 
-def wait_view(host, is_quorate, nodes):
-    """Waits until the host's corosync reports this quorum state and these members of its ring."""
-    view = (is_quorate, nodes)
-    wait_for(lambda: host.corosync_view() == view, 40, f"{view} on node {host.node}", interval=0.2)
-
-
 def wait_all_votes(cluster):
     """Waits until each node counts the votes of both nodes and the device, and both nodes are in
     the in-sync set.

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from assentcluster import Load, wait_for
+from assentcluster import Load, wait_for, wait_stable
 from assentcluster.named_cluster import NamedCluster, list_files, make_hosts_file
 
 
@@ -80,7 +80,7 @@ def check_link_priorities(cluster):
     cut_network(cluster, 1)
     cluster.wait_addresses("192.168.77.{n}")
     wait_knet_link(cluster, 1, connected=False)
-    cluster.wait_corosync()
+    wait_stable(*cluster)
     write_through_followers(cluster)
     with Load(cluster, clients=3, rate=20) as load:
         epoch = cluster.wait_master().status(timeout=10)["epoch"]

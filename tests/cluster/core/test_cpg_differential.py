@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import pytest
 
-from assentcluster import wait_for
+from assentcluster import wait_for, wait_stable
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import TOP
 from assentcluster.corosync_conf import DEFAULT_TOKEN_MS
@@ -300,8 +300,7 @@ class Site:
         self.departed = set()
 
     def start_members(self):
-        self.cluster.wait_corosync(deadline=90)
-        self.cluster.wait_master(deadline=60)
+        wait_stable(*self.cluster)
         for group in self.groups:
             group.start_missing(self.cluster)
 

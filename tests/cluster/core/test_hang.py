@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for
+from assentcluster import Cluster, Load, wait_for, wait_stable
 
 pytestmark = pytest.mark.default_timeouts
 
@@ -98,8 +98,7 @@ def test_no_confirmed_write_is_lost_when_processes_hang():
             assert result.seconds < 4, str(result)
             for node in others:
                 cluster[node].corosync.resume()
-            cluster.wait_corosync()
-            cluster.wait_master()
+            wait_stable(*cluster)
             load.wait_confirmed(time.monotonic())
         print(f"# {load.check()} confirmed writes are on all nodes")
 

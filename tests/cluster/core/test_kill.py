@@ -10,7 +10,7 @@ from collections import Counter
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for
+from assentcluster import Cluster, Load, wait_for, wait_stable
 from assentcluster.process import Process
 from assentcluster.shim import Shim
 
@@ -108,8 +108,7 @@ def test_daemon_survives_kill_of_corosync():
                 load.wait_confirmed(killed_at, others)
                 assert victim.daemon.alive
                 victim.corosync.start()
-                cluster.wait_corosync()
-                cluster.wait_master()
+                wait_stable(*cluster)
                 load.wait_confirmed(time.monotonic())
         assert daemons == {host.node: host.daemon.pid for host in cluster} and all(
             h.daemon.alive for h in cluster
@@ -137,8 +136,7 @@ def test_cut_off_node_confirms_nothing_and_rejoins():
                 result = victim.put(f"alone{victim.node}", "v", timeout=1)
                 assert result.rc in (106, 112, 114, 124), str(result)
                 cluster.switch.heal()
-                cluster.wait_corosync()
-                cluster.wait_master()
+                wait_stable(*cluster)
                 load.wait_confirmed(time.monotonic())
         print(f"# {load.check()} confirmed writes are on all nodes")
 
@@ -157,8 +155,7 @@ def test_writes_continue_when_one_channel_is_cut():
                 others = [host.node for host in cluster.others(victim.node)]
                 load.wait_confirmed(time.monotonic(), others)
                 cluster.switch.heal()
-                cluster.wait_corosync()
-                cluster.wait_master()
+                wait_stable(*cluster)
                 load.wait_confirmed(time.monotonic())
         print(f"# {load.check()} confirmed writes are on all nodes")
 

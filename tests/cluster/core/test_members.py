@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, example, small_disk, wait_for
+from assentcluster import Cluster, example, small_disk, wait_for, wait_stable
 from assentcluster.cpg_members import (
     LEAVE,
     NODEDOWN,
@@ -255,7 +255,7 @@ def test_loss_that_is_recorded_after_the_return_is_seen_by_both_sides(traffic, m
             previous_count = len(list_departures(lost))
             cluster.switch.cut(3, traffic)
             wait_view([lost])
-            wait_for(lambda: cluster[2].corosync_view() == (True, [1, 2]), 30, "the new ring")
+            cluster.wait_corosync([1, 2])
             cluster.switch.heal()
             wait_for(lambda count=count: list_departures(witness)[count - 1], 60, "the departure")
             wait_view([witness, lost])
@@ -515,7 +515,7 @@ def test_forced_recovery_is_a_gap_and_the_membership_then_survives_a_restart():
         for host in cluster.others(1):
             host.daemon.kill()
             host.corosync.kill()
-        wait_for(lambda: cluster[1].corosync_view() == (False, [1]), 20, "the loss of the quorum")
+        wait_stable(cluster[1], is_quorate=False)
         assert cluster[1].ctl("repair", "recover", "--yes", timeout=60).rc == 0
         cluster.write_conf(nodes=[1])
         cluster[1].reload_corosync()

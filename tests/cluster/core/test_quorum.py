@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for
+from assentcluster import Cluster, Load, wait_for, wait_stable
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import TOP
 from assentcluster.corosync_conf import DEFAULT_TOKEN_MS, QUORUM_DEVICE
@@ -54,7 +54,7 @@ def check_partition(cluster, load, lost):
     ), f"node {survivor.node} has assent's master but lost quorum temporarily"
     assert quorum_changes(lost) == before[lost.node] + [False]
     cluster.switch.heal()
-    cluster.wait_corosync(deadline=40)
+    wait_stable(*cluster)
     wait_all_votes(cluster)
     assert (
         quorum_changes(survivor) == before[survivor.node]

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for
+from assentcluster import Cluster, Load, wait_for, wait_stable
 from assentcluster.arbiters import Arbiters
 from assentcluster.state_backup import back_up_state, restore_state
 
@@ -42,7 +42,7 @@ def test_one_node_recovers_after_majority_is_lost():
         for node in (2, 3):
             cluster[node].daemon.kill()
             cluster[node].corosync.kill()
-        wait_for(lambda: cluster[1].corosync_view() == (False, [1]), 20, "the loss of the quorum")
+        wait_stable(cluster[1], is_quorate=False)
         plan = cluster[1].ctl("repair", "recover", "--dry-run", as_json=False, limit=30)
         assert "node2" in plan.out + plan.err and "node3" in plan.out + plan.err, str(plan)
         recovered = cluster[1].ctl("repair", "recover", "--yes", timeout=60)

@@ -4,7 +4,7 @@ ID and a removal.
 
 import pytest
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, wait_for, wait_stable
 from assentcluster.diagnostics import wait_config_problem
 
 
@@ -59,8 +59,7 @@ def check_other_node_id(cluster):
     host.write_conf(text)
     host.corosync.kill()
     host.corosync.start()
-    cluster.wait_corosync()
-    cluster.wait_master()
+    wait_stable(*cluster)
     wait_config_problem(host)
     check_alive(cluster)
 
@@ -89,7 +88,7 @@ def test_node_that_missed_the_reload_reports_its_removal():
     with Cluster() as cluster:
         cluster.start()
         cluster.switch.cut(3)
-        cluster.wait_corosync([1, 2])
+        wait_stable(*cluster.others(3))
         wait_for(
             lambda: "no majority" in cluster[3].status()["reason"],
             20,

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, TimedOut, small_disk, wait_for
+from assentcluster import Cluster, TimedOut, small_disk, wait_for, wait_stable
 from assentcluster.cluster import move_master
 from assentcluster.cpg_members import Members, check_order, subscriber_cluster, wait_view
 from assentcluster.diagnostics import count_log_lines, wait_config_problem
@@ -107,7 +107,7 @@ def test_master_without_the_new_permissions_serves_only_root_until_it_has_them()
             assert count_watches_with("confidential") == 0
 
             cluster.switch.cut(3)
-            cluster.wait_corosync([1, 2])
+            wait_stable(*cluster.others(3))
             assert not succeeds(faulty, web, *LOCAL_READ)
             assert faulty.ctl("key", "trust-local", "--yes").rc == 0
             assert succeeds(faulty, nobody, *LOCAL_READ)
@@ -170,7 +170,7 @@ def test_outdated_peer_does_not_lock_out_a_node_that_restarts_without_a_quorum()
         assert lost.put("k", "v").rc == 0
         cluster.wait_converged()
         cluster.switch.cut(3)
-        cluster.wait_corosync([1, 2])
+        wait_stable(*cluster.others(3))
         lost.change_settings("kv.read=games")
         for host in (lost, restarted):
             host.daemon.stop()

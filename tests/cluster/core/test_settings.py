@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for
+from assentcluster import Cluster, Load, wait_for, wait_stable
 from assentcluster.arbiters import Arbiters
 from assentcluster.cluster import move_master
 from assentcluster.corosync_conf import assent_conf
@@ -168,7 +168,6 @@ def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
 def test_settings_are_not_handed_over_to_the_master_that_has_just_failed():
     with Cluster() as cluster:
         master = cluster.start()
-        cluster.wait_settings()
         survivors = cluster.others(master.node)
         line = f"_settings: handing over to node node{master.node}"
         before = [count_log_lines(host, line) for host in survivors]
@@ -176,7 +175,7 @@ def test_settings_are_not_handed_over_to_the_master_that_has_just_failed():
         with Load(cluster, nodes=[survivors[0].node], clients=2, patient=True) as load:
             load.wait_confirmed(time.monotonic())
             cluster.switch.cut(master.node)
-            cluster.wait_corosync([host.node for host in survivors])
+            wait_stable(*survivors)
         assert [count_log_lines(host, line) for host in survivors] == before
 
 
@@ -224,7 +223,7 @@ def test_nodes_with_different_initial_settings_report_the_difference():
         wait_config_problem(cluster[1], "initial settings", "differ")
         cluster[2].write_assent_conf(assent_conf("request_timeout_ms: 4000"))
         cluster[2].daemon.signal(signal.SIGHUP)
-        cluster.wait_settings()
+        wait_stable(*cluster)
         wait_config_problem(cluster[1])
 
 

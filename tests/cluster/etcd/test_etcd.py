@@ -32,7 +32,7 @@ from assentcluster.etcd import (
 from assentcluster.installer import lose_host
 from assentcluster.pacemaker import Pacemaker
 from assentcluster.process import Process
-from assentcluster.quorum import expect_steady_quorum, wait_view
+from assentcluster.quorum import expect_steady_quorum
 
 # A lease with this TTL cannot expire during a test, so its removal has another cause.
 LONG_TTL_S = 3600
@@ -357,7 +357,6 @@ def test_survivor_keeps_corosyncs_quorum_during_restore_and_without_its_applicat
         Client(survivor).wait_ready()
         assert survivor.ctl("wait", "redundant", timeout=60).rc == 0
         lose_host(lost, survivor)
-        wait_view(survivor, True, [survivor.node])
         backup = survivor.back_up()
         Client(survivor).wait_ready().hold("lock", 10)
         with expect_steady_quorum(survivor):

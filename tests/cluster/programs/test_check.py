@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from assentcluster import Cluster, jobs, wait_for
+from assentcluster import Cluster, jobs, wait_for, wait_stable
 from assentcluster.runbook import Operator
 
 
@@ -55,14 +55,11 @@ def test_check_reports_configuration_problems():
         reload(node1)
         wait_findings(node1, "two-node")
         cluster.switch.cut(node3.node)
-        wait_for(
-            lambda: node3.corosync_view() == (True, [3])
-            and node1.corosync_view() == (True, [1, 2]),
-            20,
-            "both partitions to be quorate, as the finding predicts",
-        )
+        # Both partitions are quorate, as the finding predicts.
+        for ring in ([3], [1, 2]):
+            cluster.wait_corosync(ring)
         cluster.switch.heal()
-        cluster.wait_corosync()
+        wait_stable(*cluster)
         cluster.write_conf()
         reload(node1)
         wait_findings(node1)

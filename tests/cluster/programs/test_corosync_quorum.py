@@ -6,13 +6,13 @@ from contextlib import contextmanager
 
 import pytest
 
-from assentcluster import Cluster, jobs, wait_for
+from assentcluster import Cluster, jobs, wait_for, wait_stable
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import TOP
 from assentcluster.cluster import move_master
 from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.installer import Installer, fresh_hosts, lose_host, power_off, set_up_pair
-from assentcluster.quorum import expect_steady_quorum, quorum_changes, wait_view
+from assentcluster.quorum import expect_steady_quorum, quorum_changes
 from assentcluster.shim import Shim
 
 pytestmark = pytest.mark.time_limit(240)
@@ -61,7 +61,6 @@ def test_survivor_keeps_quorum_during_restore(fault):
     with start_site() as (cluster, arbiter, disk):
         alpha, beta = cluster
         lose_host(beta, alpha)
-        wait_view(alpha, True, [1])
         backup = back_up_with_lease(alpha)
         disk.sync_delay(0.3 if fault == "slow-disk" else 0)
         options = []
@@ -78,7 +77,6 @@ def test_survivor_keeps_quorum_during_repairs():
     with start_site() as (cluster, _, disk):
         alpha, beta = cluster
         lose_host(beta, alpha)
-        wait_view(alpha, True, [1])
         backup = back_up_with_lease(alpha)
         disk.sync_delay(0.3)
         with expect_steady_quorum(alpha):
@@ -128,12 +126,12 @@ def test_all_nodes_on_the_coordinators_side_keep_quorum_after_the_command_is_kil
             for node in (1, 2):
                 for peer in (3, 4):
                     cluster.switch.cut(node, peer=peer)
-            for host in cluster:
-                wait_view(host, host.node < 3, [1, 2] if host.node < 3 else [3, 4])
+            cluster.wait_corosync([1, 2])
+            cluster.wait_corosync([3, 4], is_quorate=False)
         with expect_steady_quorum(cluster[1]):
             cluster.switch.cut(1, peer=2)
-            wait_view(cluster[2], False, [2])
-            wait_view(cluster[1], True, [1])
+            cluster.wait_corosync([2], is_quorate=False)
+            cluster.wait_corosync([1])
 
 
 def test_restore_that_would_take_the_quorum_from_another_ring_is_refused():
@@ -156,7 +154,7 @@ def test_quorum_group_must_be_writable_while_corosync_needs_its_vote():
         operator.ctl(cluster[1], "config set groups=kv,jobs jobs.application=attached")
         move_master(cluster, 1)
         operator.systemctl(cluster[3], "stop", "assentd", "corosync")
-        wait_view(cluster[1], True, [1, 2])
+        wait_stable(cluster[1], cluster[2])
         for command in ("config set quorum_group=jobs", "group remove kv"):
             assert "quorum-group" in operator.ctl(cluster[1], f"{command} --yes", 78)
 
@@ -177,7 +175,7 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
         assert alpha.put("k", "latest").rc == 0
         cluster.switch.cut(2, "corosync")
         operator.systemctl(beta, "start", "assentd")
-        wait_view(beta, False, [2])
+        wait_stable(beta, is_quorate=False)
         assert "node-alive" in operator.ctl(beta, "repair force-quorum --yes", 107)
         power_off(alpha)
         cluster.switch.heal()
@@ -190,9 +188,9 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
             wait_for(beta.status, 20, "assentd to restart")
             assert beta.put("k", "stale").rc != 0 and not beta.status()["quorate"]
         operator.systemctl(beta, "restart", "corosync")
-        wait_view(beta, True, [2])
+        cluster.wait_corosync([2])
         end(beta, words=confirmed)
-        wait_view(beta, False, [2])
+        wait_stable(beta, is_quorate=False)
 
         force(beta, words=confirmed)
         with expect_steady_quorum(beta):
@@ -200,7 +198,7 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
             wait_for(lambda: not is_forced(beta) and beta.status()["quorate"], 40, "normal quorum")
             assert beta.get("k", timeout=30) == "latest"
         cluster.switch.cut(2)
-        wait_view(beta, False, [2])
+        wait_stable(beta, is_quorate=False)
 
 
 def test_node_that_reaches_only_the_arbiter_is_not_taken_for_lost():
@@ -210,7 +208,7 @@ def test_node_that_reaches_only_the_arbiter_is_not_taken_for_lost():
         [loser] = wait_for(
             lambda: [host for host in (alpha, beta) if not host.corosync_view()[0]], 40, "a loser"
         )
-        wait_view(loser, False, [loser.node])
+        wait_stable(loser, is_quorate=False)
         assert "although it reaches the arbiter" in loser.ctl("status", as_json=False).out
         for command in ("force-quorum", "recover"):
             assert "node-alive" in operator.ctl(loser, f"repair {command} --yes", 107)
@@ -222,7 +220,7 @@ def test_forced_quorum_ends_if_normal_quorum_returns_while_assentd_is_stopped():
         beta.start_monitor()
         arbiter.daemon.kill()
         power_off(alpha)
-        wait_view(beta, False, [2])
+        wait_stable(beta, is_quorate=False)
         operator.ctl(beta, "repair force-quorum --yes")
         assert "quorum-forced" in beta.ctl("check").out
         operator.systemctl(beta, "stop", "assentd")
@@ -235,12 +233,12 @@ def test_nodes_with_forced_quorum_lose_it_if_they_split_and_can_be_recovered():
         operator = Installer(cluster)
         arbiter.daemon.kill()
         power_off(cluster[3], cluster[4])
+        wait_stable(cluster[1], cluster[2], is_quorate=False)
         for node in (1, 2):
-            wait_view(cluster[node], False, [1, 2])
             operator.ctl(cluster[node], "repair force-quorum --yes")
         cluster.switch.cut(2)
         for node in (1, 2):
-            wait_view(cluster[node], False, [node])
+            wait_stable(cluster[node], is_quorate=False)
         power_off(cluster[2])
         operator.ctl(cluster[1], "repair force-quorum --yes")
         with expect_steady_quorum(cluster[1]):
@@ -252,10 +250,10 @@ def test_without_the_device_the_override_names_corosyncs_own_command():
     with Cluster(2) as cluster:
         cluster.start()
         power_off(cluster[2])
-        wait_view(cluster[1], False, [1])
+        wait_stable(cluster[1], is_quorate=False)
         output = Installer(cluster).ctl(cluster[1], "repair force-quorum --yes", 78)
         cluster[1].run(*re.search("'(corosync-quorumtool.*)'", output)[1].split())
-        wait_view(cluster[1], True, [1])
+        cluster.wait_corosync([1])
 
 
 def test_cluster_survives_a_failure_after_assent_is_removed():
@@ -280,4 +278,4 @@ def test_cluster_survives_a_failure_after_assent_is_removed():
                 assert can_remove_package(host) and not host.daemon.alive
         with expect_steady_quorum(alpha):
             power_off(beta)
-            wait_view(alpha, True, [1])
+            operator.cluster.wait_corosync([1])

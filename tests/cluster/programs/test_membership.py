@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from assentcluster import Load, jobs, wait_for
+from assentcluster import Load, jobs, wait_for, wait_stable
 from assentcluster.build import PROGRAMS
 from assentcluster.cluster import move_master
 from assentcluster.diagnostics import find_outage_risks
@@ -60,17 +60,6 @@ def wait_writable(host):
 
 def list_nodes(host):
     return [node["name"] for node in host.ctl("check").json["nodes"]]
-
-
-def wait_agents(host, expected):
-    def list_agents():
-        health = host.ctl("check", limit=30).json
-        if any(finding["id"] == "agent-stopped" for finding in health["findings"]):
-            return None
-        connected = ("online", "not joined")
-        return [node["node"] for node in health["nodes"] if node["state"] in connected]
-
-    wait_for(lambda: list_agents() == expected, 30, f"the reports of the nodes {expected}")
 
 
 def test_every_interrupted_command_can_be_repeated():
@@ -165,8 +154,7 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
             load.wait_confirmed(time.monotonic())
         assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
         # The agent can close the groups of the removed host first, so the test asks corosync.
-        alone = (False, [beta.node])
-        wait_for(lambda: beta.corosync_view() == alone, 20, "the removed host to lose its quorum")
+        operator.cluster.wait_corosync([2], is_quorate=False)
         assert "assentctl cluster leave" in str(find_outage_risks(beta))
         operator.ctl(beta, "cluster leave --yes")
         wait_writable(alpha)
@@ -294,7 +282,7 @@ def test_one_command_recovers_all_groups_after_the_loss_of_the_majority(is_inter
         assert alpha.ctl("put", "job", "old", group="jobs").rc == 0
         for process in beta.processes():
             process.kill()
-        wait_for(lambda: alpha.corosync_view() == (False, [1]), 30, "the loss of the quorum")
+        wait_stable(alpha, is_quorate=False)
         operator.ctl(alpha, "repair recover", 64)
         if is_interrupted:
             assert operator.interrupt_everywhere(alpha, "repair recover --yes") >= 2
@@ -321,7 +309,7 @@ def test_recovery_takes_the_newer_copy_of_a_node_that_has_lost_its_ledger():
         operator.cluster.wait_corosync([1, 2])
         for host in (alpha, beta):
             operator.systemctl(host, "start", "assentd")
-        wait_agents(alpha, [1, 2])
+        wait_stable(alpha, beta, has_master=False)
         operator.ctl(alpha, "-t 30 repair recover --yes")
         assert alpha.ctl("key", "list").json["keys"] == []
 
@@ -342,7 +330,7 @@ def test_one_recovery_covers_the_groups_that_a_wiped_node_does_not_know(wiped_co
         for host in wiped:
             host.run("sh", "-c", "rm -r /var/lib/assent/*")
         boot(operator, *wiped, gamma)
-        wait_agents(gamma, [host.node for host in (*wiped, gamma)])
+        wait_stable(*wiped, gamma, has_master=False)
         assert "In group jobs" in operator.ctl(operator.cluster[node], "-t 30 repair recover --yes")
         wait_writable(alpha)
         assert alpha.ctl("get", "job", group="jobs", timeout=20).json["value"] == "old"
@@ -360,7 +348,7 @@ def test_wiped_node_that_had_the_only_current_copy_recovers_from_its_peer():
         power_off(alpha)
         alpha.run("sh", "-c", "rm -r /var/lib/assent/*")
         boot(operator, alpha, beta)
-        wait_agents(beta, [1, 2])
+        wait_stable(alpha, beta, has_master=False)
         wait_for(lambda: beta.status()["in_sync"] == [1], 30, "the arbiter's in-sync set")
         assert "In group jobs" in operator.ctl(alpha, "-t 30 repair recover --yes")
         wait_no_findings(alpha, beta)
@@ -404,12 +392,7 @@ def test_survivor_in_an_unusual_state_recovers(state):
             operator.systemctl(beta, "stop", "assentd")
             beta.run("rm", "-r", "/var/lib/assent/_settings")
             operator.systemctl(beta, "start", "assentd")
-        wait_for(
-            lambda: beta.corosync_view() == (False, [2])
-            and beta.status()["view"]["members"] == [2],
-            30,
-            "the loss of the quorum",
-        )
+        wait_stable(beta, is_quorate=False)
         if state == "leaving":
             kill_command = "! grep -q assentctl /proc/$PPID/comm || kill -9 $PPID; exit 1"
             with replace_program(beta, "corosync-cfgtool", kill_command):
@@ -440,7 +423,7 @@ def test_accepted_loss_of_the_settings_revives_no_key(is_interrupted):
             return alpha.ctl("repair", "accept-loss", "--yes", timeout=20).rc == 0
 
         wait_for(accept_loss, 60, "the loss to be accepted", interval=0.5)
-        operator.cluster.wait_settings()
+        wait_stable(alpha)
         assert [key["name"] for key in alpha.ctl("key", "list").json["keys"]] == ["marker"]
         operator.ctl(alpha, "group add jobs")
 
@@ -557,7 +540,7 @@ def test_node_that_misses_a_rekey_follows_when_it_returns():
         wait_for(lambda: all(map(has_loaded_new_key, (alpha, beta))), 60, "the others to reload")
         assert read_authkeys(gamma) == {old}
         operator.systemctl(gamma, "start", "corosync", "assentd")
-        wait_for(lambda: gamma.corosync_view() == (False, [3]), 30, "node 3 to run alone")
+        operator.cluster.wait_corosync([3], is_quorate=False)
         operator.systemctl(gamma, "start", "assent-agent")
         wait_no_findings(alpha, beta, gamma)
         assert len(read_authkeys(alpha, beta, gamma)) == 1
@@ -622,8 +605,7 @@ def test_cluster_reports_that_a_former_node_has_disabled_the_arbiter(command):
         backup = make_backup(operator, gamma)
         for host in (alpha, beta):
             gamma.run("ip", "route", "add", "blackhole", host.address)
-        operator.cluster.wait_corosync([1, 2])
-        operator.ctl(alpha, "-t 30 wait writable")
+        wait_stable(alpha, beta)
         operator.ctl(alpha, "cluster remove --yes node3")
         operator.ctl(alpha, "-t 30 wait redundant")
         if command == "restore":

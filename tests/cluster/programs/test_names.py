@@ -59,7 +59,6 @@ def test_failover_is_logged_briefly_with_the_name_of_the_lost_host():
         operator.ctl(alpha, "master move 1")
         known = len(beta.daemon.log_tail(0))
         lose_host(alpha, beta)
-        wait_for(lambda: beta.corosync_view() == (True, [2]), 30, "the new ring")
         log = "".join(beta.daemon.log_tail(0)[known:])
         print(log)
         assert log.count("node1 is offline") == 1 and log.count("\n") <= 15
@@ -121,7 +120,6 @@ def test_key_stays_in_use_if_an_address_replaces_the_name_of_an_arbiter():
 def test_backups_under_a_former_name_are_pruned_but_not_those_of_another_node():
     with Cluster(2) as cluster:
         cluster.start()
-        cluster.wait_settings()
 
         def back_up(node):
             directory = f"{cluster.directory}/shared"

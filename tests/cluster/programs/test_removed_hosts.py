@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from assentcluster import wait_for
+from assentcluster import wait_for, wait_stable
 from assentcluster.corosync_conf import OWNERSHIP_LINE
 from assentcluster.diagnostics import find_outage_risks
 from assentcluster.installer import boot, fresh_hosts, power_off, set_up_nodes, wait_no_findings
@@ -21,13 +21,8 @@ def wait_finding(host, name):
     )
 
 
-def wait_alone(host):
-    wait_for(lambda: host.corosync_view()[1] == [host.node], 30, "a ring without the others")
-    wait_for(lambda: host.status()["view"]["members"] == [host.node], 30, "the others to be lost")
-
-
 def recover(operator, host):
-    wait_alone(host)
+    wait_stable(host, is_quorate=False)
     operator.ctl(host, "repair recover --yes")
 
 
@@ -57,7 +52,7 @@ def test_lost_hosts_stay_closed_until_they_join_again(is_managed):
             host.write_conf(host.read_conf().replace(OWNERSHIP_LINE, ""))
         ledgers = operator.cluster.wait_voters()
         power_off(beta, gamma)
-        wait_alone(alpha)
+        wait_stable(alpha, is_quorate=False)
         # The repeated command no longer finds the lost voters in the ledger of the settings.
         assert operator.interrupt(alpha, "repair recover --yes", 2)
         recover(operator, alpha)
@@ -104,8 +99,7 @@ def test_node_that_was_removed_while_offline_is_closed_although_its_id_was_reuse
         set_up_nodes(operator, alpha, beta, gamma)
         power_off(gamma)
         save_disk(gamma)
-        operator.cluster.wait_corosync([1, 2])
-        operator.ctl(alpha, "-t 30 wait writable")
+        wait_stable(alpha, beta)
         assert operator.interrupt(alpha, "cluster remove node3 --yes", 2)
         operator.ctl(alpha, "cluster remove node3 --yes")
         for _ in range(2):

@@ -34,7 +34,6 @@ def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
         assert alpha.status()["tolerated_failures"] == 1
         assert "nothing-to-replace" in operator.join(spare, "--replace", 108)
         lose_host(beta, alpha)
-        wait_for(lambda: alpha.corosync_view() == (True, [1]), 30, "the device to give quorum")
         assert "--replace" in operator.join(spare, code=107)
         assert "takes the place of node2" in operator.join(spare, "--replace", 64)
         assert not os.listdir(f"{spare.directory}/etc")

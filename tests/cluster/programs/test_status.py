@@ -2,7 +2,7 @@
 
 import pytest
 
-from assentcluster import Cluster, wait_for
+from assentcluster import Cluster, wait_for, wait_stable
 from assentcluster.foreign_device import foreign_device
 
 pytestmark = pytest.mark.default_timeouts
@@ -85,7 +85,7 @@ def test_status_explains_why_writes_are_refused():
         text = master.ctl("status", as_json=False).out
         assert f"no TCP connection between node{path[0]} and node{path[1]}" in text, text
         cluster.switch.heal()
-        cluster.wait_corosync()
+        wait_stable(*cluster)
         wait_for(
             lambda: (master.status() or {"dead_paths": 1})["dead_paths"] == [],
             20,
