@@ -309,6 +309,10 @@ class Host:
 
         wait_for(try_reload, 20, "corosync to accept the reload", interval=0.2)
 
+    def run_without_waiting(self, *arguments, **options):
+        """Like ctl(), but fails if the command waits for its timeout instead of exiting."""
+        return self.ctl(*arguments, timeout=3600, limit=60, **options)
+
     def put(self, key, value, timeout=5):
         return self.ctl("put", key, value, timeout=timeout)
 

@@ -71,6 +71,10 @@ class Shim:
         self._disk[1] = int(seconds * 1e6)
         self._write()
 
+    def block_syncs(self):
+        """Makes every later sync outlast the test, so the process can only be killed."""
+        self.sync_delay(3600)
+
     def read_delay(self, seconds):
         """Delays every read of a ledger segment."""
         self._read_delay_us = int(seconds * 1e6)

@@ -191,9 +191,9 @@ def test_writes_succeed_despite_slow_syncs():
     with Cluster() as cluster:
         shims = {host.node: Shim(host) for host in cluster}
         master = cluster.start()
-        shims[master.node].sync_delay(30)
-        result = master.put("k", "hangs", timeout=10)
-        assert result.rc == 0 and result.seconds < 6, str(result)
+        shims[master.node].block_syncs()
+        result = master.put("k", "hangs", timeout=60)
+        assert result.rc == 0, str(result)
         print(f"# a write on a master whose disk hangs took {result.seconds:.1f} s")
 
         for shim in shims.values():
@@ -234,8 +234,6 @@ def test_master_with_slow_disk_is_replaced():
                 "another master",
             )
             load.wait_confirmed(100, deadline=20)
-            result = master.put("k", "quick", timeout=10)
-            assert result.rc == 0 and result.seconds < 0.3, str(result)
         wait_for(
             lambda: [
                 voter["node"] for voter in master.status()["voters"] if voter["disk"] == "slow"
@@ -246,7 +244,10 @@ def test_master_with_slow_disk_is_replaced():
         )
         output = master.ctl("check").out
         assert "disk-slow" in output and f"disk of node{slow.node} needs" in output, output
-        print(f"# a write takes {result.seconds:.2f} s on the new master")
+        # The new master's writes do not wait for that disk.
+        shims[slow.node].block_syncs()
+        result = master.put("k", "quick", timeout=60)
+        assert result.rc == 0, str(result)
 
 
 @pytest.mark.time_limit(150)

@@ -1,73 +1,62 @@
-"""Measures failover while 16 clients write and the master's daemon or host fails repeatedly."""
+"""Tests that a failover waits for no timeout that it can avoid. bench/outages measures its time."""
 
 import time
 
 import pytest
 
 from assentcluster import Cluster, Load
+from assentcluster.arbiters import Arbiters
+from assentcluster.diagnostics import count_log_lines
+from assentcluster.quorum import count_rings
 
 ROUNDS = 20
-# Target time in seconds from the kill to the first confirmed write through another node.
-TARGET_S = 1.0
-# corosync's default token timeout for three nodes. With it, corosync reports a lost node after
-# about 8 seconds.
-DEFAULT_TOKEN_MS = 3650
+# With this token timeout, corosync needs more than a minute to exclude a lost host.
+LONG_TOKEN_MS = 30_000
 
 
-@pytest.mark.time_limit(150)
-def test_failover_after_master_kill_meets_target():
+def test_killed_master_is_replaced_in_one_election_without_a_timeout():
+    def count_timeouts():
+        return sum(count_log_lines(host, "kv: no master: no message from") for host in cluster)
+
     with Cluster() as cluster:
         master = cluster.start()
-        durations = []
+        delayed_rounds = []
         with Load(cluster, clients=16, rate=50) as load:
-            for _ in range(ROUNDS):
+            for number in range(ROUNDS):
+                epoch, timeouts = master.status()["epoch"], count_timeouts()
                 others = [host.node for host in cluster.others(master.node)]
-                failed_at = master.daemon.kill()
-                durations.append(load.wait_confirmed(failed_at, others) - failed_at)
+                load.wait_confirmed(master.daemon.kill(), others)
+                if (
+                    cluster.wait_master().status()["epoch"] > epoch + 1
+                    or count_timeouts() > timeouts
+                ):
+                    delayed_rounds.append(number)
                 master.daemon.start()
                 master = cluster.wait_master()
                 load.wait_confirmed(time.monotonic())
-        confirmed_count = load.check()
-        durations_ms = " ".join(f"{seconds * 1000:.0f}" for seconds in durations)
-        ordered = sorted(durations)
-        print(f"# kill to first confirmed write through another node, ms: {durations_ms}")
-        print(
-            f"# median {ordered[ROUNDS // 2] * 1000:.0f} ms, worst {ordered[-1] * 1000:.0f} ms; "
-            "outcomes "
-            f"{load.counts()}; {confirmed_count} confirmed writes are on all nodes"
-        )
-        # One failover in twenty may have to wait for the master timeout.
-        assert (
-            ordered[-2] < TARGET_S and ordered[-1] < 3 * TARGET_S
-        ), f"the slowest failovers took {ordered[-2:]} s"
-
-
-@pytest.mark.time_limit(200)
-@pytest.mark.default_timeouts
-def test_writes_resume_before_corosync_detects_cut_off_host():
-    """A disconnected host can only be detected by a timeout. The other nodes must continue before
-    corosync detects the loss. The test cuts off the master twice, and then a follower.
-    """
-    with Cluster(token=DEFAULT_TOKEN_MS) as cluster:
-        master = cluster.start()
-        with Load(cluster, clients=16, rate=50) as load:
-            for lost in (master, master, None):
-                master = cluster.wait_master()
-                host = master if lost else cluster.others(master.node)[0]
-                survivors = cluster.others(host.node)
-                cluster.switch.cut(host.node)
-                failed_at = time.monotonic()
-                seconds = (
-                    load.wait_confirmed(failed_at, [other.node for other in survivors]) - failed_at
-                )
-                _, members = survivors[0].corosync_view()
-                print(
-                    f"# {'master' if lost else 'follower'} cut off: a write is confirmed "
-                    f"{seconds * 1000:.0f} ms later"
-                )
-                assert len(members) == 3, f"corosync detected the loss first: {members}"
-                cluster.wait_corosync([other.node for other in survivors])
-                cluster.switch.heal()
-                cluster.wait_corosync()
-                load.wait_confirmed(time.monotonic())
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on all nodes")
+        # One failover in twenty may have to wait for the master timeout.
+        assert len(delayed_rounds) <= 1, delayed_rounds
+
+
+@pytest.mark.default_timeouts
+@pytest.mark.parametrize("role", ["master", "follower"])
+@pytest.mark.parametrize("arbiter_count", [0, 1])
+def test_writes_resume_before_corosync_detects_cut_off_host(arbiter_count, role):
+    with (
+        Cluster(3 - arbiter_count, Arbiters.conf(arbiter_count), token=LONG_TOKEN_MS) as cluster,
+        Arbiters(cluster, arbiter_count) as arbiters,
+    ):
+        master = cluster.start()
+        if arbiter_count:
+            arbiters.start(master)
+            arbiters.wait_agreed()
+        with Load(cluster, clients=16, rate=50) as load:
+            master = cluster.wait_master()
+            lost = master if role == "master" else cluster.others(master.node)[0]
+            survivors = [host.node for host in cluster.others(lost.node)]
+            rings = [count_rings(cluster[node]) for node in survivors]
+            cluster.switch.cut(lost.node)
+            load.wait_confirmed(time.monotonic(), survivors)
+            assert rings == [count_rings(cluster[node]) for node in survivors]
+        load.check(survivors)

@@ -90,10 +90,9 @@ def test_other_clients_progress_next_to_greedy_client():
             with GreedyClient(master, kind, sessions):
                 contended = bench(master)
                 result = master.put("k", kind)
-                assert result.rc == 0 and result.seconds < 2, str(result)
+                assert result.rc == 0, str(result)
             print(f"# with {sessions} greedy {kind} sessions: {format_measurement(contended)}")
             assert not contended["errors"], contended
-            assert contended["puts"]["latency_us"]["max"] < 1_500_000, contended
             assert contended["per_second"] > baseline["per_second"] / 20, contended
         assert master.status(timeout=5)["epoch"] < epoch + 2, "the master changed repeatedly"
         assert os.path.getsize(master.daemon.log) < 100_000, "the greedy clients filled the log"

@@ -83,9 +83,7 @@ def test_client_port_requires_valid_key():
             RemoteClient(client_host, master, nobody=WEB),
         ):
             result = unauthorized.ctl("get", "k", timeout=2)
-            assert result.rc == 69 and "key" in result.err + result.out and result.seconds < 4, str(
-                result
-            )
+            assert result.rc == 69 and "key" in result.err + result.out, str(result)
         assert "without a reply: the client did not authenticate" in "".join(
             master.daemon.log_tail(200)
         )

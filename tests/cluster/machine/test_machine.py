@@ -291,10 +291,9 @@ def check_mistyped_group(service):
     directory = os.path.join(host.directory, "mistyped")
     replica = service.start_program(host, "mistyped", "serve", "vk", directory, "1")
     check_stops(replica, 1, "'vk'", "available: kv")
-    began = time.monotonic()
+    # A client that retried until this timeout would exceed the test's time limit.
     with pytest.raises(service.api.NotDone, match="'vk'.*available: kv"):
-        service.open_client(host, "vk").call("append", "x")
-    assert time.monotonic() - began < DEADLINE_S, "the client retried until its timeout"
+        service.open_client(host, "vk", timeout=3600).call("append", "x")
 
 
 def check_other_kinds_of_clients(service):

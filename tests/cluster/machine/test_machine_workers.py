@@ -1,8 +1,6 @@
 """Tests that the workers of a state machine neither hang nor spin."""
 
 import asyncio
-import itertools
-import statistics
 import time
 
 import pytest
@@ -91,21 +89,26 @@ def test_slow_watches_do_not_delay_a_cheap_one():
         async for _ in watch:
             pass
 
-    async def measure(api, address):
+    async def run_rounds(api, address):
         with api.AsyncClient(object, "kv", address=address, timeout=DEADLINE_S) as client:
-            slow = [client.watch("read_slowly", 0.1 + number / 1000) for number in range(10)]
+            slow = [client.watch("read_slowly", 0.3 + number / 1000) for number in range(10)]
+            for watch in slow:
+                await anext(watch)
             tasks = [asyncio.create_task(follow(watch)) for watch in slow]
-            delays, end = [], time.monotonic() + 5
-            for name in map(str, itertools.count()):
-                start = time.monotonic()
+            for name in map(str, range(rounds)):
                 await client.call("add", name)
                 await client.wait_until(bool, DEADLINE_S, "get", name)
-                delays.append(time.monotonic() - start)
-                if start > end:
-                    assert not any(task.done() for task in tasks)
-                    return delays
+            assert not any(task.done() for task in tasks)
 
+    def count_slow_queries():
+        calls = {m["name"]: m["calls"] for m in host.status()["application"]["methods"]}
+        return calls["add"] == rounds and calls["read_slowly"]
+
+    rounds = 5
     with start_tenants(release="Loaded", size=1) as tenants:
-        assert (
-            statistics.mean(asyncio.run(measure(tenants.api, tenants.cluster[1].unix_socket))) < 1
-        )
+        host = tenants.cluster[1]
+        asyncio.run(run_rounds(tenants.api, host.unix_socket))
+        # If the cheap watch waited for all slow ones, each round would repeat all ten.
+        repetitions = wait_for(count_slow_queries, DEADLINE_S, "the replica's counters") - 10
+        print(f"# {repetitions} slow queries in {rounds} rounds")
+        assert repetitions < 8 * rounds

@@ -96,8 +96,8 @@ def check_unknown_group(host):
     Checks that each command fails immediately for an unknown group and lists the valid groups.
     """
     for arguments in (("put", "k", "1"), ("get", "k"), ("status",)):
-        result = host.ctl("-g", "vk", *arguments, as_json=False)
-        assert result.rc != 0 and result.seconds < 4, str(result)
+        result = host.run_without_waiting("-g", "vk", *arguments, as_json=False)
+        assert result.rc != 0, str(result)
         assert "unknown group 'vk' (available: kv)" in result.err, str(result)
         assert "Select a group with -g" in result.err, str(result)
 

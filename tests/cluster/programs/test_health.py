@@ -164,7 +164,7 @@ def test_status_follows_a_drain_a_failover_and_a_change_of_address():
         operator.ctl(alpha, "node resume")
         power_off(beta)
         wait_shown(r"node2 has been offline for \d+ s")
-        wait_shown(r"node2 stopped responding; node1 became master after \d\.\d s")
+        wait_shown(r"node2 stopped responding; node1 became master after [\d.]+ s")
         wait_views([alpha], "voter-missing")
         assert "backup completed on node2" in alpha.ctl("status", as_json=False).out
         watch.kill()

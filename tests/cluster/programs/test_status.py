@@ -12,12 +12,12 @@ DEVICE = "expected_votes: 5\ndevice {\n    model: net\n    votes: 2\n    timeout
 JOBS = "groups: kv,jobs\njobs {\napplication: attached\n}"
 
 
-def refused_immediately(host, *command, **options):
-    """Returns the result if the command exits with code 106 well before its timeout, otherwise
-    None.
-    """
-    result = host.ctl(*command, timeout=4, **options)
-    return result if result.rc == 106 and result.seconds < 2 else None
+def wait_refusal(host, *command, **options):
+    """Waits until the host refuses the command without waiting, and returns the result."""
+    wait_for(lambda: host.ctl(*command, **options).rc == 106, 30, f"a refusal on node {host.node}")
+    result = host.run_without_waiting(*command, **options)
+    assert result.rc == 106, str(result)
+    return result
 
 
 def reports_cannot_write(host, part, group="kv"):
@@ -45,16 +45,10 @@ def test_status_explains_why_writes_are_refused():
                 10,
                 "the status to report that no application is attached",
             )
-            result = wait_for(
-                lambda host=host: refused_immediately(
-                    host, "debug", "write", group="jobs", input="x"
-                ),
-                20,
-                "a write without applications to be refused immediately",
-            )
+            result = wait_refusal(host, "debug", "write", group="jobs", input="x")
             assert result.json["outcome"] == "refused", str(result)
         last = master.ctl("status", group="jobs").json["index"]["last"]
-        assert refused_immediately(follower1, "debug", "write", group="jobs", input="x")
+        wait_refusal(follower1, "debug", "write", group="jobs", input="x")
         assert (
             master.ctl("status", group="jobs").json["index"]["last"] == last
         ), "a refused write was appended to the ledger"
@@ -65,11 +59,7 @@ def test_status_explains_why_writes_are_refused():
             10,
             "the follower without TCP to report that it cannot write",
         )
-        wait_for(
-            lambda: refused_immediately(follower1, "put", "k", "v"),
-            20,
-            "the follower to refuse writes immediately",
-        )
+        wait_refusal(follower1, "put", "k", "v")
         assert follower2.put("k", "v").rc == 0
         cluster.switch.heal()
         cluster.wait_master()

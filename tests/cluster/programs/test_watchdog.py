@@ -48,8 +48,8 @@ def check_requests_fail_without_corosync(host):
     # Members of the group assent must be able to reach the socket.
     assert os.stat(os.path.dirname(socket)).st_mode & 0o777 == WORLD_SEARCHABLE
     for command in (["status"], ["put", "k", "v"], ["get", "k"], ["master", "move"], ["watch"]):
-        result = host.ctl("-s", f"{run_dir}/assentd.sock", *command)
-        assert result.rc == 106 and "corosync" in result.err and result.seconds < 2, str(result)
+        result = host.run_without_waiting("-s", f"{run_dir}/assentd.sock", *command)
+        assert result.rc == 106 and "corosync" in result.err, str(result)
 
 
 def check_no_duplicate_journal_lines(host):
