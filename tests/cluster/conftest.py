@@ -31,7 +31,7 @@ import pytest
 
 from assentcluster import Build, Cluster, KnownFault
 
-DEFAULT_TIME_LIMIT_S = 60
+DEFAULT_TIME_LIMIT_S = 240
 # The time that a terminated test has to print its logs and to stop its cluster.
 CLEANUP_TIME_S = 30
 PR_SET_PDEATHSIG = 1

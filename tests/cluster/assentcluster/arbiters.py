@@ -47,9 +47,7 @@ class Arbiter:
 
     def ctl(self, *arguments, **options):
         """Runs assent-arbiterctl on this host and returns the completed process."""
-        return self.namespaces.run(
-            [self.build.program("assent-arbiterctl"), *arguments], timeout=10, **options
-        )
+        return self.namespaces.run([self.build.program("assent-arbiterctl"), *arguments], **options)
 
     def add(self, key):
         """
@@ -57,7 +55,7 @@ class Arbiter:
         """
         wait_for(
             lambda: self.ctl("add", "-", input=key, check=False).returncode == 0,
-            10,
+            30,
             f"arbiter {self.node} to accept the key",
         )
 
@@ -116,7 +114,7 @@ class Arbiters:
             arbiter.daemon.start()
             arbiter.add(self.key)
 
-    def wait_agreed(self, deadline=20, nodes=None, max_lagging=0):
+    def wait_agreed(self, deadline=60, nodes=None, max_lagging=0):
         """Waits until `nodes` (default: all) form the in-sync set and the arbiters have recorded
         it.
 

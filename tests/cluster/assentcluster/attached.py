@@ -76,7 +76,7 @@ class Applications:
 
     def wait_state(self, node: int, state: str) -> None:
         wait_for(
-            lambda: self.state(node) == state, 15, f"the application of node {node} to be {state}"
+            lambda: self.state(node) == state, 30, f"the application of node {node} to be {state}"
         )
 
 

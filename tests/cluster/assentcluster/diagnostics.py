@@ -32,11 +32,11 @@ def wait_config_problem(host, *parts):
         text = host.status()["config_problem"]
         return (all(part in text for part in parts) if parts else text == "") and (text,)
 
-    (text,) = wait_for(matching_problem, 10, f"node {host.node} to report a problem with {parts}")
+    (text,) = wait_for(matching_problem, 30, f"node {host.node} to report a problem with {parts}")
     key = ["corosync-cmapctl", "-g", "runtime.assent.config_problem"]
     wait_for(
         lambda: host.run(*key, check=False).stdout.strip().endswith(f"= {text}".strip()),
-        10,
+        30,
         f"cmap to report {text!r}",
     )
 

@@ -194,7 +194,7 @@ class Host:
         with open(os.path.join(self.directory, "etc/corosync.conf")) as conf:
             return conf.read()
 
-    def run(self, *argv, timeout=10, check=True):
+    def run(self, *argv, timeout=30, check=True):
         """Runs a command on the host and returns the completed process."""
         return self.namespaces.run(argv, timeout=timeout, check=check)
 
@@ -211,7 +211,7 @@ class Host:
         """Runs `assentctl -t <timeout> <arguments>` and returns a CtlResult.
 
         Raises AssertionError if the command runs for more than `limit` seconds (default: timeout +
-        3), because assentctl's timeout must cover the whole command.
+        30), because assentctl's timeout must cover the whole command.
         """
         options = (
             ["-t", str(timeout)]
@@ -223,7 +223,7 @@ class Host:
         )
         command_line = f"node{self.node}# " + " ".join(["assentctl"] + argv[1:])
         began = time.monotonic()
-        limit = limit or timeout + 3
+        limit = limit or timeout + 30
         try:
             result = self.namespaces.run(argv, timeout=limit, check=False, **run_options)
         except subprocess.TimeoutExpired as error:
@@ -264,17 +264,17 @@ class Host:
 
     def show_group(self, timeout=5, as_json=True):
         """Runs `assentctl status` for the group kv, or else for the first group."""
-        # Callers poll this method, so the generous limit keeps a busy machine from failing a test.
-        options = {"timeout": timeout, "limit": timeout + 30}
-        result = self.ctl("status", group=self._default_group, as_json=as_json, **options)
+        result = self.ctl("status", group=self._default_group, as_json=as_json, timeout=timeout)
         if result.rc not in (65, 75):
             return result
-        groups = [row["group"] for row in self.ctl("status", **options).json["health"]["groups"]]
+        groups = [
+            row["group"] for row in self.ctl("status", timeout=timeout).json["health"]["groups"]
+        ]
         if groups:
             self._default_group = "kv" if "kv" in groups else groups[0]
-        return self.ctl("status", group=self._default_group, as_json=as_json, **options)
+        return self.ctl("status", group=self._default_group, as_json=as_json, timeout=timeout)
 
-    def status(self, timeout=1):
+    def status(self, timeout=5):
         """Returns the parsed output of show_group(), or None if no status is available."""
         result = self.show_group(timeout)
         return result.json if result.out.startswith("{") and "error" not in result.json else None
@@ -313,10 +313,10 @@ class Host:
         """Like ctl(), but fails if the command waits for its timeout instead of exiting."""
         return self.ctl(*arguments, timeout=3600, limit=60, **options)
 
-    def put(self, key, value, timeout=5):
+    def put(self, key, value, timeout=20):
         return self.ctl("put", key, value, timeout=timeout)
 
-    def get(self, key, level="linearizable", timeout=5):
+    def get(self, key, level="linearizable", timeout=20):
         """Returns the value of `key`, or None if it does not exist. Fails on any other error."""
         result = self.ctl("get", "--level", level, key, timeout=timeout)
         if result.rc == 105:

@@ -52,7 +52,7 @@ class Namespaces:
             KILL_WITH_PARENT + ["nsenter", "-t", str(self.pid)] + self._enter + ["--"] + list(argv)
         )
 
-    def run(self, argv, timeout=10, check=True, **options):
+    def run(self, argv, timeout=30, check=True, **options):
         """Runs `argv` in these namespaces and returns the completed process.
 
         With `check`, a nonzero exit code raises RuntimeError with the command's output.

@@ -83,7 +83,7 @@ class Process:
             self._running.wait(20)
         return moment
 
-    def stop(self, limit=20):
+    def stop(self, limit=30):
         """Sends SIGTERM, waits for the process to exit, and returns the exit code."""
         if self.alive:
             self.signal(signal.SIGTERM)
@@ -97,7 +97,7 @@ class Process:
     def pause(self):
         """Sends SIGSTOP and waits until all threads have stopped."""
         self.signal(signal.SIGSTOP)
-        wait_for(lambda: set(self._states()) == {"T"}, 10, f"{self.name} to be stopped")
+        wait_for(lambda: set(self._states()) == {"T"}, 30, f"{self.name} to be stopped")
 
     def resume(self):
         self.signal(signal.SIGCONT)

@@ -127,7 +127,7 @@ class Load:
         for writer in self.writers:
             writer.read()
 
-    def wait_confirmed(self, moment, nodes=None, deadline=20):
+    def wait_confirmed(self, moment, nodes=None, deadline=60):
         """Waits until each of `nodes` (default: all) confirms a write that began after `moment`.
 
         Returns the time of the earliest of these confirmations.

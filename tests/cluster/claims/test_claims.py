@@ -25,7 +25,6 @@ def ctl_output(host, *arguments, **options):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(90)
 def test_claim_passes_to_waiters_in_order():
     """The next waiter acquires the claim with a greater fencing number when the holder releases it
     or is killed, even after all daemons were restarted.
@@ -45,7 +44,7 @@ def test_claim_passes_to_waiters_in_order():
         assert "number 3" in ctl_output(master, "claim", "--list") and not output_lines(waiting[1])
         refused = master.ctl("claim", "job", "--no-wait")
         assert refused.rc == 108 and "number 0" in refused.err, str(refused)
-        assert master.ctl("claim", "job", timeout=1, limit=20).rc == 124
+        assert master.ctl("claim", "job", timeout=1).rc == 124
         wait_holders(master, "job", names)
 
         assert waiting[0].stop() == 0
@@ -56,7 +55,7 @@ def test_claim_passes_to_waiters_in_order():
         for host in cluster:
             host.daemon.kill()
             host.daemon.start()
-            cluster.wait_master(deadline=30)
+            cluster.wait_master()
         wait_holders(master, "job", names[2:])
         waiting[2].kill()
         numbers.append(wait_fencing_number(waiting[3]))
@@ -69,7 +68,6 @@ def test_claim_passes_to_waiters_in_order():
         )
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 @pytest.mark.default_timeouts
 def test_lock_kills_command_before_next_holder_starts():
@@ -152,7 +150,6 @@ print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 """
 
 
-@pytest.mark.time_limit(90)
 def test_lock_handles_process_groups_terminals_and_pipes():
     with Cluster(1) as cluster, ProcessGroup() as processes:
         host = cluster.start()
@@ -232,7 +229,6 @@ while True:
 """
 
 
-@pytest.mark.time_limit(60)
 def test_claim_through_forwarder_ends_with_session():
     """The daemon sees only the PID of the socket forwarder, so it cannot tie the claim to the
     holder's process.
@@ -263,7 +259,6 @@ def test_claim_through_forwarder_ends_with_session():
         assert lease not in ctl_output(host, "lease", "list")
 
 
-@pytest.mark.time_limit(120)
 def test_claims_end_with_host_or_boot():
     with Cluster() as cluster:
         master = cluster.start()
@@ -291,7 +286,7 @@ def test_claims_end_with_host_or_boot():
         wait_for_ttl_to_pass()
         host.corosync.start()
         host.daemon.start()
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         wait_for_ttl_to_pass()
         assert list_holders(master, "boot") == [
             "it"
@@ -311,7 +306,6 @@ def test_claims_end_with_host_or_boot():
         wait_holders(master, "", [])
 
 
-@pytest.mark.time_limit(90)
 def test_transactions_and_leased_keys_work_on_follower():
     with Cluster(assent="kv {\nwrite: nobody\n}") as cluster, ProcessGroup() as processes:
         master = cluster.start()
@@ -383,7 +377,6 @@ def test_transactions_and_leased_keys_work_on_follower():
         ), status
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_fencing_numbers_grow_after_restore():
     """All nodes are restored from backups, one from before the first claim and one from after."""
@@ -412,7 +405,7 @@ def test_fencing_numbers_grow_after_restore():
                 while_stopped(host)
             for host in cluster:
                 host.daemon.start()
-            cluster.wait_master(deadline=30)
+            cluster.wait_master()
             cluster.wait_converged()
 
         def back_up(name):
@@ -440,7 +433,6 @@ def test_fencing_numbers_grow_after_restore():
         assert numbers == sorted(set(numbers)), numbers
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_holder_renews_claim_on_full_disks():
     """With 4 % free space on all disks new writes are refused, but a holder keeps its claim."""
@@ -462,11 +454,11 @@ def test_holder_renews_claim_on_full_disks():
             return all(
                 voter["disk"] == "nearly full"
                 for host in cluster
-                for voter in host.status(timeout=5)["voters"]
+                for voter in host.status()["voters"]
             )
 
         wait_for(is_full, 30, "all disks to be nearly full", interval=0.5)
-        wait_for(lambda: master.put("new", "x").rc == 75, 30, "writes to be refused")
+        wait_for(lambda: master.put("new", "x", timeout=5).rc == 75, 30, "writes to be refused")
         for host in cluster:
             ctl_output(host, "lease", "renew", lease, timeout=20)
         before = master.indexes()["confirmed"]
@@ -474,12 +466,11 @@ def test_holder_renews_claim_on_full_disks():
             lambda: master.indexes()["confirmed"] > before, 30, "the holder to renew its claim"
         )
         assert holder.alive and len(list_holders(master, "service")) == 1, output_lines(holder)
-        assert master.put("new", "x").rc == 75
+        assert master.put("new", "x", timeout=5).rc == 75
         refused = master.ctl("lock", "unused", "--", "true", as_json=False, timeout=2)
         assert refused.rc == 75 and "disk" in refused.err, str(refused)
 
 
-@pytest.mark.time_limit(90)
 def test_claims_work_from_cpp_and_python():
     with Cluster() as cluster, ProcessGroup() as processes:
         cluster.start()
@@ -495,7 +486,6 @@ def test_claims_work_from_cpp_and_python():
             assert program.wait_exit(40) == 0, output_lines(program)
 
 
-@pytest.mark.time_limit(150)
 def test_worker_example_completes_each_job_once():
     """Runs examples/worker.py with four workers on three hosts. The workers are killed repeatedly,
     and the master is killed once.

@@ -45,7 +45,6 @@ def stop_jobs(jobs):
         job.stop()
 
 
-@pytest.mark.time_limit(90)
 def test_remote_holder_leaves_unusable_server():
     """The server is unreachable for one holder. For a second holder it still responds, but it is
     cut off from the other nodes."""
@@ -68,7 +67,6 @@ def test_remote_holder_leaves_unusable_server():
         stop_jobs(jobs)
 
 
-@pytest.mark.time_limit(120)
 def test_claims_survive_rolling_restart_of_corosync():
     """The runbook's restart kills no job. The first node stays without corosync for longer than
     half a ttl, so that the result does not depend on how fast corosync starts."""
@@ -79,14 +77,13 @@ def test_claims_survive_rolling_restart_of_corosync():
         operator.systemctl(master, "stop", "corosync")
         assert_jobs_survive(jobs, 6)
         operator.systemctl(master, "start", "corosync")
-        cluster.wait_master(deadline=60)
+        cluster.wait_master()
         for host in cluster.others(master.node):
             restart(operator, host, "corosync")
         assert_jobs_survive(jobs, 1)
         stop_jobs(jobs)
 
 
-@pytest.mark.time_limit(90)
 def test_claim_survives_broken_connection_to_master():
     with Cluster(token=DEFAULT_TOKEN_MS) as cluster, ProcessGroup() as processes:
         master = cluster.start(deadline=60)
@@ -98,7 +95,6 @@ def test_claim_survives_broken_connection_to_master():
         stop_jobs([job])
 
 
-@pytest.mark.time_limit(90)
 def test_claims_survive_broken_link_between_master_and_follower():
     """All traffic between the two nodes is lost, so corosync excludes one of them."""
     with Cluster(token=DEFAULT_TOKEN_MS) as cluster, ProcessGroup() as processes:

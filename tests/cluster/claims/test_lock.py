@@ -8,8 +8,6 @@ import signal
 import sys
 import time
 
-import pytest
-
 from assentcluster import Cluster, wait_for
 from assentcluster.build import TOP
 from assentcluster.claims import list_holders, wait_fencing_number, wait_holders
@@ -53,7 +51,6 @@ def named_assentctl(root):
     return [pid for pid in family(root) if matches(pid)]
 
 
-@pytest.mark.time_limit(90)
 def test_guard_survives_signal_to_every_assentctl():
     with Cluster(1) as cluster, ProcessGroup() as processes:
         host = cluster.start()
@@ -68,7 +65,6 @@ def test_guard_survives_signal_to_every_assentctl():
             first.kill()
 
 
-@pytest.mark.time_limit(90)
 def test_sigterm_reaches_service_once():
     """The service is a child of the command, and takes longer to exit than the guard's grace
     period.
@@ -96,7 +92,7 @@ def test_sigterm_reaches_service_once():
                 30,
                 f"the signal that was sent to the {name}",
             )
-        assert host.ctl("claim", "process", timeout=2, limit=30).rc == 124
+        assert host.ctl("claim", "process", timeout=2).rc == 124
         for name, lock in locks.items():
             assert lock.alive and list_holders(
                 host, name
@@ -109,7 +105,6 @@ def test_sigterm_reaches_service_once():
             )
 
 
-@pytest.mark.time_limit(60)
 def test_lock_waits_for_descendants_of_command():
     with Cluster(1) as cluster, ProcessGroup() as processes:
         host = cluster.start()
@@ -132,7 +127,6 @@ def test_lock_waits_for_descendants_of_command():
         ), output_lines(stubborn)
 
 
-@pytest.mark.time_limit(60)
 def test_nested_lock_of_same_name_fails():
     with Cluster(1) as cluster, ProcessGroup() as processes:
         host = cluster.start()
@@ -146,7 +140,6 @@ def test_nested_lock_of_same_name_fails():
         assert list_holders(host, "") == []
 
 
-@pytest.mark.time_limit(90)
 def test_lock_waits_for_daemon():
     with Cluster(1) as cluster, ProcessGroup() as processes:
         host = cluster.start()
@@ -154,7 +147,7 @@ def test_lock_waits_for_daemon():
         host.daemon.kill()
         patient, interrupted = (processes.ctl(host, "lock", "x", "echo", "ran") for _ in range(2))
         assert host.ctl("lock", "--no-wait", "x", "true", timeout=600, limit=30).rc == 69
-        assert host.ctl("lock", "x", "true", timeout=0.5, limit=30).rc == 69
+        assert host.ctl("lock", "x", "true", timeout=0.5).rc == 69
         for lock in (patient, interrupted):
             wait_for(
                 lambda lock=lock: output_lines(lock), 30, "the notice about waiting for assentd"
@@ -165,7 +158,6 @@ def test_lock_waits_for_daemon():
         assert patient.wait_exit(40) == 0 and output_lines(patient)[1:] == ["ran"]
 
 
-@pytest.mark.time_limit(90)
 def test_once_per_runs_command_once_in_interval():
     with Cluster() as cluster, ProcessGroup() as processes:
         cluster.start()
@@ -200,7 +192,6 @@ def start_job(processes, host, *arguments):
     return shell, wait_fencing_number(shell)
 
 
-@pytest.mark.time_limit(90)
 def test_suspended_job_keeps_claim():
     """One job is continued. The other is terminated as by `kill %1`, and handles the signal."""
     with Cluster(1) as cluster, ProcessGroup() as processes:
@@ -213,7 +204,7 @@ def test_suspended_job_keeps_claim():
             wait_for(lambda shell=shell: len(output_lines(shell)) == 3, 30, "the job to stop")
         assert host.ctl("claim", "resumed", timeout=11, limit=40).rc == 124
         os.killpg(jobs["resumed"][1], signal.SIGCONT)
-        assert host.ctl("claim", "resumed", timeout=1, limit=30).rc == 124
+        assert host.ctl("claim", "resumed", timeout=1).rc == 124
         for name, (shell, group) in jobs.items():
             send([-group], signal.SIGTERM)
             send([-group], signal.SIGCONT)
@@ -224,7 +215,6 @@ def test_suspended_job_keeps_claim():
         assert list_holders(host, "") == []
 
 
-@pytest.mark.time_limit(60)
 def test_ctrl_c_ends_calling_script():
     """bash continues a script after Ctrl-C unless its child has terminated by SIGINT."""
     with Cluster(1) as cluster, ProcessGroup() as processes:
@@ -242,7 +232,6 @@ def test_ctrl_c_ends_calling_script():
         assert list_holders(host, "x") == []
 
 
-@pytest.mark.time_limit(60)
 def test_reports_command_that_ran_without_claim():
     """The command exits by itself while both assentctl and the guard are stopped."""
     with Cluster(1) as cluster, ProcessGroup() as processes:
@@ -281,7 +270,6 @@ def test_reports_command_that_ran_without_claim():
         ), output_lines(shell)
 
 
-@pytest.mark.time_limit(60)
 def test_claim_reports_death_of_lease_owner():
     """With this ttl, the next renewal would reveal the loss only after a minute."""
     with Cluster(1) as cluster, ProcessGroup() as processes:
@@ -292,7 +280,7 @@ def test_claim_reports_death_of_lease_owner():
         wait_for(lambda: len(list_holders(host, "x")) == 2, 30, "the second process to wait")
         for process in (waiter, holder):
             send(family(process.pid)[1:], signal.SIGKILL)
-            assert process.wait_exit(15) == 109 and "was killed" in " ".join(
+            assert process.wait_exit(30) == 109 and "was killed" in " ".join(
                 output_lines(process)
             ), output_lines(process)
 
@@ -312,7 +300,6 @@ def claim_agent(host, ttl_s):
     ).returncode
 
 
-@pytest.mark.time_limit(120)
 def test_half_ttl_remains_after_loss_is_reported():
     """The holders' daemon is unavailable until they report the loss, and then returns at once."""
     ttl_s = 8
@@ -345,7 +332,6 @@ def test_half_ttl_remains_after_loss_is_reported():
             ), f"the claim {name} was released early"
 
 
-@pytest.mark.time_limit(90)
 def test_killed_assentctl_does_not_release_for_agents():
     with Cluster(1) as cluster:
         host = cluster.start()
@@ -363,7 +349,7 @@ def test_killed_assentctl_does_not_release_for_agents():
             wait_for(lambda: agent("monitor") == 1, 30, "the monitor to fail", interval=0.1)
             for name in ("agent", number.name):
                 assert (
-                    host.ctl("claim", name, timeout=0.5, limit=30).rc == 124
+                    host.ctl("claim", name, timeout=0.5).rc == 124
                 ), f"{number.name} released {name}"
             assert agent("stop") == 0 and agent("monitor") == 7
             wait_holders(host, "agent", [])

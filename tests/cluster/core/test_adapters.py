@@ -10,7 +10,6 @@ from assentcluster.build import TEST_DIRECTORY
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(90)
 def test_adapters_survive_restarts_of_corosync():
     """Runs adapter_probe.sh. It starts the adapters before corosync, sends 10,000 messages in
     order, kills corosync twice, reloads and stops it, and publishes and removes cmap keys.

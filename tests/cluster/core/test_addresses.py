@@ -175,7 +175,6 @@ EXTRA_CHECKS = {
 assert set(EXTRA_CHECKS) <= set(list_files())
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.parametrize("file", list_files())
 def test_cluster_starts_from_generated_configuration(file):
     with NamedCluster(file) as cluster:

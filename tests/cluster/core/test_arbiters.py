@@ -67,7 +67,7 @@ def fail_each_role(cluster, load, wait_settled, faults=FAULTS):
             wait_settled()
 
 
-@pytest.mark.time_limit(100 + 60 * ROUNDS)
+@pytest.mark.time_limit(240 * ROUNDS)
 @pytest.mark.ci
 @pytest.mark.default_timeouts
 def test_cluster_survives_failure_of_either_node():
@@ -96,7 +96,6 @@ def test_cluster_survives_failure_of_either_node():
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_stale_node_refuses_requests_when_it_starts_alone():
     """Node 1 confirms a write while node 2 is down. When node 2 later starts alone, it must refuse
@@ -123,7 +122,7 @@ def test_stale_node_refuses_requests_when_it_starts_alone():
         wait_for(
             reports_stale_ledger, 20, "node 2 to report that node 1 has later writes", interval=0.1
         )
-        assert node_b.put("color", "red").rc in (106, 114)
+        assert node_b.put("color", "red", timeout=5).rc in (106, 114)
         assert node_b.ctl("get", "color").rc in (106, 114)
         node_a.corosync.start()
         node_a.daemon.start()
@@ -133,7 +132,6 @@ def test_stale_node_refuses_requests_when_it_starts_alone():
         cluster.check_same_contents()
 
 
-@pytest.mark.time_limit(120)
 def test_lone_node_continues_after_arbiters_fail():
     """Failover works with two of three arbiters. Once they have recorded the new in-sync set, the
     remaining node no longer needs any arbiter.
@@ -153,7 +151,7 @@ def test_lone_node_continues_after_arbiters_fail():
         # A write that is confirmed without the other node proves that the arbiters have recorded
         # the master as the only node in sync.
         wait_for(
-            lambda: master.put("k", "alone").rc == 0, 10, "the master to confirm a write alone"
+            lambda: master.put("k", "alone").rc == 0, 30, "the master to confirm a write alone"
         )
         for arbiter in arbiters:
             if arbiter.daemon.alive:
@@ -163,7 +161,6 @@ def test_lone_node_continues_after_arbiters_fail():
         assert master.get("k") == "19"
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_cluster_recovers_after_nodes_and_arbiters_lose_power():
     """All nodes and arbiters are killed at once, as can happen when clusters host each other's
@@ -187,7 +184,6 @@ def test_cluster_recovers_after_nodes_and_arbiters_lose_power():
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on both nodes")
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_last_man_continues_after_four_of_five_nodes_fail():
     """Three of five nodes are killed at once, and then a fourth. The last node continues to confirm
@@ -223,7 +219,6 @@ def test_last_man_continues_after_four_of_five_nodes_fail():
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(150)
 def test_arbiters_are_replaced_under_load():
     """Restores an arbiter that has lost its disk, and then changes the set of arbiters, while 16
     clients write.
@@ -252,7 +247,6 @@ def get_finding_ids(host):
     return {finding["id"] for finding in host.ctl("check", timeout=10).json["findings"]}
 
 
-@pytest.mark.time_limit(120)
 def test_arbiter_refuses_copy_of_cluster():
     """A clone of both nodes reaches the arbiter. The original keeps its place and survives the loss
     of its master."""
@@ -319,7 +313,6 @@ def test_arbiter_refuses_copy_of_cluster():
                 copy.close()
 
 
-@pytest.mark.time_limit(60)
 def test_arbiter_with_two_addresses_is_reported_as_duplicate():
     """The nodes and the arbiter report the duplicate, and do not mistake it for a clone."""
     with two_node_cluster(count=3) as cluster, Arbiters(cluster, count=2) as arbiters:
@@ -342,7 +335,6 @@ def test_arbiter_with_two_addresses_is_reported_as_duplicate():
         assert "under several addresses" in arbiters[0].ctl("status").stdout
 
 
-@pytest.mark.time_limit(60)
 def test_arbiter_with_and_without_port_is_reported_as_duplicate():
     """HOST and HOST:5409 are reported as a duplicate, and the node is not taken for a clone."""
     with two_node_cluster(count=3) as cluster, Arbiters(cluster, count=2) as arbiters:

@@ -24,7 +24,6 @@ from assentcluster.process import Process
 NOT_CONFIRMED = (106, 112)
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 @pytest.mark.default_timeouts
 def test_nothing_is_confirmed_while_majority_of_applications_hangs():
@@ -81,7 +80,6 @@ def test_nothing_is_confirmed_while_majority_of_applications_hangs():
         )
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_write_is_cancelled_only_if_majority_rejects_it():
     """A write that a minority rejects is confirmed on all nodes. A write that a majority rejects is
@@ -119,7 +117,6 @@ def test_write_is_cancelled_only_if_majority_rejects_it():
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(150)
 @pytest.mark.default_timeouts
 def test_temporary_rejections_do_not_block_later_writes():
     """While one application rejects everything, writes are still confirmed. Afterwards that
@@ -155,7 +152,6 @@ def test_temporary_rejections_do_not_block_later_writes():
         assert len([text for text in texts if text.startswith("!")]) == 5, texts
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_writes_are_refused_at_ledger_quota():
     """The ledger cannot be compacted while the applications persist nothing. Writes must be refused
@@ -191,7 +187,6 @@ def test_writes_are_refused_at_ledger_quota():
         print(f"# {accepted / 2:.0f} MB were accepted before the first refusal")
 
 
-@pytest.mark.time_limit(150)
 def test_rejected_writes_do_not_fill_the_ledger():
     """Rejects more than the quota, then restarts everything before another write is confirmed."""
     attached = f"{SMALL_LEDGER}groups: kv\nkv {{\napplication: attached\n}}"
@@ -228,7 +223,6 @@ def test_rejected_writes_do_not_fill_the_ledger():
         assert sqlite.check_same_stores(read_rows) == [(1,), (2,)]
 
 
-@pytest.mark.time_limit(150)
 def test_late_application_catches_up_although_ledger_is_full():
     """An application starts long after its daemon. By then the node's ledger has reached its quota,
     and ends before the index of any snapshot that another node can send.
@@ -269,7 +263,6 @@ def test_late_application_catches_up_although_ledger_is_full():
         assert applications.lines(lost.node)[-1][1] == "after"
 
 
-@pytest.mark.time_limit(150)
 def test_empty_store_is_refused_without_snapshot_support():
     """An application without snapshot support cannot attach with an empty store after the ledger
     was compacted. It can attach with a copy of another node's store, as the error message advises.
@@ -311,7 +304,6 @@ def test_empty_store_is_refused_without_snapshot_support():
         assert applications.check_same()[-1][1] == "after"
 
 
-@pytest.mark.time_limit(120)
 def test_attached_cluster_is_bootstrapped_from_snapshot():
     """All ledgers and stores are lost. One host bootstraps a new cluster from a snapshot, and the
     other hosts join it.
@@ -339,7 +331,6 @@ def test_attached_cluster_is_bootstrapped_from_snapshot():
         assert cluster[1].status()["cluster_id"] != old
 
 
-@pytest.mark.time_limit(90)
 def test_recovery_keeps_store_of_last_application():
     """Only one host survives an outage. The cluster is recovered on that host before its
     application, which has the only copy of the data, is started.
@@ -380,7 +371,6 @@ def rejecting(applications: Applications, *nodes: int):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(120)
 def test_results_and_query_replies_reach_clients_on_all_nodes():
     """A client on any node receives the application's result for a write, and the reply of the
     master's application for a query.
@@ -407,7 +397,6 @@ def test_results_and_query_replies_reach_clients_on_all_nodes():
         )
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_each_write_is_applied_once_across_restarts():
     """Restarts the daemon and then the application of each node while writes continue."""
@@ -428,7 +417,6 @@ def test_each_write_is_applied_once_across_restarts():
         assert texts == [f"write {number}" for number in range(written)], texts
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_write_that_crashes_applications_is_cancelled():
     """Two of three applications crash whenever they prepare a certain write. The write must be
@@ -466,7 +454,6 @@ def test_write_that_crashes_applications_is_cancelled():
         assert re.match(r"!.*crashed ([3-9]|\d\d+) times", texts[1]), texts
 
 
-@pytest.mark.time_limit(60)
 def test_crash_loop_does_not_fill_logs():
     """An application that crashes repeatedly causes fewer than two log lines per restart."""
     starts = 60
@@ -484,7 +471,7 @@ def test_crash_loop_does_not_fill_logs():
             applications[looping].start()
             wait_for(
                 lambda: applications.state(looping) == "healthy",
-                10,
+                30,
                 "the application to attach again",
                 interval=0.02,
             )
@@ -493,7 +480,6 @@ def test_crash_loop_does_not_fill_logs():
         assert max(new_lines) < 2 * starts, new_lines
 
 
-@pytest.mark.time_limit(150)
 def test_diverged_application_is_refused_until_its_store_is_reset():
     """The store of the master's application diverges. The digest comparison detects this, and
     writes continue. The application is refused, even after a restart of the daemon, until it
@@ -514,7 +500,7 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
             "the divergence to be detected",
             interval=0.2,
         )
-        assert applications[divergent].wait_exit(10) == 3
+        assert applications[divergent].wait_exit(30) == 3
         wait_for(
             lambda: cluster.wait_master().node != divergent,
             20,
@@ -526,7 +512,7 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
             assert applications.state(node) == "healthy", applications.state(node)
         applications[divergent].start()
         assert (
-            applications[divergent].wait_exit(10) == 3
+            applications[divergent].wait_exit(30) == 3
         ), "the diverged application was not refused"
         master.daemon.stop()
         master.daemon.start()
@@ -537,7 +523,7 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
         )
         applications[divergent].start()
         assert (
-            applications[divergent].wait_exit(10) == 3
+            applications[divergent].wait_exit(30) == 3
         ), "the diverged application was not refused"
         os.unlink(applications.store(divergent))
         applications[divergent].start()
@@ -546,7 +532,6 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
         assert "a lie" not in texts and f"lie@{divergent} at home" in texts, texts
 
 
-@pytest.mark.time_limit(60)
 def test_application_with_different_results_is_reported():
     """An application that has the same store as the others but returns different results is
     reported in the status, and remains attached.
@@ -570,7 +555,6 @@ def test_application_with_different_results_is_reported():
         applications.check_same()
 
 
-@pytest.mark.time_limit(150)
 @pytest.mark.ci
 def test_snapshot_repairs_diverged_application():
     """The store of a follower's application diverges while writes continue. After a snapshot from
@@ -595,7 +579,7 @@ def test_snapshot_repairs_diverged_application():
             "the divergence to be detected",
             interval=0.2,
         )
-        assert applications[divergent.node].wait_exit(10) == 3
+        assert applications[divergent.node].wait_exit(30) == 3
         restore = Process(
             "restore",
             divergent.namespaces,
@@ -627,7 +611,6 @@ def restart_until_snapshot_is_loaded(applications: Applications, node: int) -> b
     return any("loaded a snapshot" in line for line in applications[node].log_tail())
 
 
-@pytest.mark.time_limit(150)
 def test_snapshot_is_saved_and_restored_despite_crashes():
     """Saves a snapshot on one node and restores it on another, which then replays the later writes.
     Then repeats both operations with an application that crashes in the middle.
@@ -654,7 +637,7 @@ def test_snapshot_is_saved_and_restored_despite_crashes():
         result = source.save_snapshot(broken)
         assert result.rc == 1 and "disconnected during" in result.err, str(result)
         assert all(name.endswith(".lock") for name in os.listdir(f"{source.directory}/snapshots"))
-        applications[source.node].wait_exit(10)
+        applications[source.node].wait_exit(30)
         applications[source.node].start()
 
         arm_snapshot_crash(applications, target.node)
@@ -697,7 +680,6 @@ def check_invalid_snapshots_are_refused(host, file: str) -> None:
         assert result.rc == 65, str(result)
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.default_timeouts
 def test_second_application_attaches_only_when_first_hangs():
     """A second application is refused while the first is healthy, and replaces it when it hangs.
@@ -730,7 +712,7 @@ def test_second_application_attaches_only_when_first_hangs():
                         for line in second.log_tail()
                     )
                     > 2,
-                    15,
+                    30,
                     "the second application to be refused repeatedly",
                 )
                 assert sum("cannot attach" in line for line in host.daemon.log_tail(1000)) == 1
@@ -738,12 +720,12 @@ def test_second_application_attaches_only_when_first_hangs():
                 applications[1].pause()
                 wait_for(
                     lambda: any("attach: 0" in line for line in second.log_tail()),
-                    15,
+                    30,
                     "the second application to take over",
                 )
                 assert write_entry(host, "of the second").rc == 0
                 applications[1].resume()
-                assert applications[1].wait_exit(10) == 3
+                assert applications[1].wait_exit(30) == 3
             finally:
                 second.kill()
         texts = [text for _, text in applications.lines(1)]

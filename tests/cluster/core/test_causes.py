@@ -30,7 +30,6 @@ async def check_python_client(assent, host):
         assert (await client.read(b"\xff")).cause == "query_refused"
 
 
-@pytest.mark.time_limit(90)
 def test_errors_have_causes():
     with Cluster(3, assent=SETTINGS) as cluster:
         host = cluster.start()
@@ -50,7 +49,6 @@ def test_errors_have_causes():
         assert find_cause(host, "put", "task", "new") == "not_quorate"
 
 
-@pytest.mark.time_limit(60)
 def test_state_machine_refuses_control_requests_without_admin_permission():
     with start_tenants(size=1, group_settings="write: nobody\n") as tenants:
         host = tenants.cluster[1]

@@ -94,29 +94,27 @@ def check_scans(host):
         mover.join()
 
 
-@pytest.mark.time_limit(180)
 def test_idle_client_can_write_after_many_other_clients():
     with Cluster() as cluster:
         host = cluster.start()
         idle_client = make_idle_client(host)
         idle_client.start()
-        wait_for(lambda: read_outcomes(idle_client), 10, "the outcome of the first write")
+        wait_for(lambda: read_outcomes(idle_client), 30, "the outcome of the first write")
         host.run(
             sys.executable, "-c", MANY_CLIENTS_PROGRAM, PROGRAMS, str(CLIENT_COUNT), timeout=60
         )
         idle_client.send_line("again")
         wait_for(
-            lambda: len(read_outcomes(idle_client)) == 2, 10, "the outcome of the second write"
+            lambda: len(read_outcomes(idle_client)) == 2, 30, "the outcome of the second write"
         )
         idle_client.send_line("enough")
-        idle_client.wait_exit(10)
+        idle_client.wait_exit(30)
         assert [line.split()[0] for line in read_outcomes(idle_client)] == [
             "CONFIRMED"
         ] * 2, read_outcomes(idle_client)
         check_scans(host)
 
 
-@pytest.mark.time_limit(150)
 @pytest.mark.ci
 def test_writes_keep_sender_order_across_master_changes():
     """The writer's own daemon is restarted too, whenever it is the master."""

@@ -48,7 +48,6 @@ def has_loaded_snapshot(host):
     )
 
 
-@pytest.mark.time_limit(240)
 def test_node_behind_compacted_ledger_receives_snapshot():
     """A node misses entries that all other nodes have compacted, and later loses its disk. Both
     times it catches up from a snapshot while writes continue.
@@ -95,7 +94,6 @@ def test_node_behind_compacted_ledger_receives_snapshot():
         print(f"# {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_snapshot_transfer_resumes_after_link_failure():
     """The link fails for longer than the request timeout during a large snapshot transfer. The
@@ -166,7 +164,6 @@ def loaded_bytes(observer, host):
     return next((loading["bytes"] for loading in rows if loading and loading["bytes"]), None)
 
 
-@pytest.mark.time_limit(240)
 def test_minimum_quota_sustains_continuous_writes():
     """The smallest ledger quota that the configuration accepts is enough for unlimited writes."""
     quota = (1 + 6 + 64) << 20
@@ -191,7 +188,6 @@ def test_minimum_quota_sustains_continuous_writes():
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(150)
 def test_attached_application_with_lost_store_receives_snapshot():
     """An attached application restarts with an empty store after the ledger was compacted."""
     attached = SMALL_LEDGER + "\ngroups: kv\nkv {\napplication: attached\n}"

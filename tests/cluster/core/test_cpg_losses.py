@@ -56,7 +56,7 @@ def wait_until_writes_use_cpg(cluster):
     """Moves the master to SENDER and waits until it proposes over CPG."""
     sender = cluster[SENDER]
     wait_for(
-        lambda: cluster.wait_master(deadline=60) is sender
+        lambda: cluster.wait_master() is sender
         or sender.ctl("master", "move", SENDER, timeout=20).rc == 0,
         60,
         f"node {SENDER} to be master",

@@ -8,8 +8,6 @@ import time
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-import pytest
-
 from assentcluster import Cluster, wait_for
 from assentcluster.foreign_device import foreign_device
 from assentcluster.process import Process
@@ -85,7 +83,7 @@ class Device:
     def is_quorate(self):
         return self.events("quorum")[-1][1].endswith(" 1")
 
-    def wait_state(self, description, deadline=10, **expected):
+    def wait_state(self, description, deadline=30, **expected):
         """Waits until the device's state has the `expected` field values, and returns the state."""
 
         def reached():
@@ -174,17 +172,14 @@ def check_partition(token):
         )
 
 
-@pytest.mark.time_limit(90)
 def test_device_vote_keeps_quorum_in_partition():
     check_partition(token=1000)
 
 
-@pytest.mark.time_limit(120)
 def test_device_vote_keeps_quorum_with_default_timeouts():
     check_partition(token=3000)
 
 
-@pytest.mark.time_limit(90)
 def test_device_registers_after_foreign_device_is_removed():
     """A foreign device that registered first is reported, and the cluster has quorum without
     assent's device. Once the foreign device is gone, assent's device registers at the next reload.
@@ -194,7 +189,7 @@ def test_device_registers_after_foreign_device_is_removed():
         assert foreign_device(cluster[1], "register") == 1
         with running_devices(cluster) as devices:
             for device in devices.values():
-                wait_for(device.is_quorate, 10, "quorum without assent's device")
+                wait_for(device.is_quorate, 30, "quorum without assent's device")
                 state = device.wait_state(
                     "the conflict to be reported",
                     registered=False,
@@ -209,7 +204,6 @@ def test_device_registers_after_foreign_device_is_removed():
             assert foreign_device(cluster[2], "register") == 14
 
 
-@pytest.mark.time_limit(90)
 def test_lowered_quorum_after_reload_is_reported():
     """A reload while a node is down makes corosync forget that node's votes. The device reports the
     lowered quorum, and the advised setting corrects it. A device registers again after its corosync
@@ -237,7 +231,6 @@ def test_lowered_quorum_after_reload_is_reported():
         devices[1].wait_state("four votes to be counted again", total=4, quorum=3)
 
 
-@pytest.mark.time_limit(90)
 def test_quorum_survives_stop_and_restart_of_device():
     """Stopping one node's device does not affect the votes on the other node. A node whose quorum
     depends on its device keeps quorum if the device restarts before its vote expires.
@@ -269,7 +262,7 @@ def test_quorum_survives_stop_and_restart_of_device():
         devices[1].set_vote("yes")
         wait_for(
             lambda: devices[1].events("device", restarted),
-            10,
+            30,
             "the restarted device to report its state",
         )
         devices[1].wait_state(

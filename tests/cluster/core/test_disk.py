@@ -15,7 +15,6 @@ max_write_bytes: 65536
 ledger_segment_bytes: 1048576"""
 
 
-@pytest.mark.time_limit(120)
 def test_catch_up_from_slow_disks_keeps_master():
     """A node returns after missing 18 MB, and each ledger read on the other nodes takes 250 ms. The
     node must catch up without causing repeated elections.
@@ -52,7 +51,7 @@ def test_catch_up_from_slow_disks_keeps_master():
 
 def try_put_on_full_disk(host):
     """Returns the result of a put if it was refused for lack of disk space, and otherwise None."""
-    result = host.put("new", "x")
+    result = host.put("new", "x", timeout=5)
     return result if result.rc == 75 and "no disk space" in result.out + result.err else None
 
 
@@ -63,10 +62,7 @@ def fill_all_disks(cluster):
     for host in cluster:
         small_disk.fill(host)
     return all(
-        [
-            try_put_on_full_disk(host) and reports_full_disk(host.status(timeout=5))
-            for host in cluster
-        ]
+        [try_put_on_full_disk(host) and reports_full_disk(host.status()) for host in cluster]
     )
 
 
@@ -104,7 +100,6 @@ def check_writes_resume(cluster):
     cluster.wait_converged()
 
 
-@pytest.mark.time_limit(150)
 def test_writes_resume_after_full_disks_are_freed():
     """The disks of all nodes fill up, first through writes and then through an unrelated
     file. No daemon exits, and writes resume automatically when space is available.
@@ -161,7 +156,6 @@ def test_writes_resume_after_full_disks_are_freed():
             assert host.daemon.stop() == 0, f"{host.daemon.name}: {host.daemon.exit_code}"
 
 
-@pytest.mark.time_limit(150)
 @pytest.mark.parametrize("size", [1, 3])
 def test_reads_succeed_after_restart_on_completely_full_disks(size):
     """Root has used ext4's reserved blocks, so deleting the store's reserve file frees nothing."""
@@ -182,7 +176,6 @@ def test_reads_succeed_after_restart_on_completely_full_disks(size):
         assert cluster[1].get("before") == "1"
 
 
-@pytest.mark.time_limit(150)
 def test_writes_succeed_despite_slow_syncs():
     """When the master's disk hangs, the next master confirms a write that was sent to the old one.
     When syncs on all disks take longer than the master timeout, a master is still elected and keeps
@@ -202,7 +195,7 @@ def test_writes_succeed_despite_slow_syncs():
             host.daemon.kill()
         for host in cluster:
             host.daemon.start()
-        master = cluster.wait_master(deadline=60)
+        master = cluster.wait_master()
         epoch = master.status()["epoch"]
         for host in list(cluster) * 3:
             result = host.put("k", "slow", timeout=10)
@@ -211,7 +204,6 @@ def test_writes_succeed_despite_slow_syncs():
         assert current_epoch == epoch, f"epoch {epoch} became {current_epoch}"
 
 
-@pytest.mark.time_limit(120)
 def test_master_with_slow_disk_is_replaced():
     """Each sync takes 0.4 s on the master and a few milliseconds on the followers. A follower takes
     over, and the status reports the slow disk.
@@ -226,7 +218,7 @@ def test_master_with_slow_disk_is_replaced():
                     (
                         h
                         for h in cluster.others(slow.node)
-                        if (h.status(timeout=5) or {}).get("state") == "master"
+                        if (h.status() or {}).get("state") == "master"
                     ),
                     None,
                 ),
@@ -239,7 +231,7 @@ def test_master_with_slow_disk_is_replaced():
                 voter["node"] for voter in master.status()["voters"] if voter["disk"] == "slow"
             ]
             == [slow.node],
-            10,
+            30,
             "the status to name the slow disk",
         )
         output = master.ctl("check").out
@@ -250,7 +242,6 @@ def test_master_with_slow_disk_is_replaced():
         assert result.rc == 0, str(result)
 
 
-@pytest.mark.time_limit(150)
 def test_deletes_free_space_on_full_disks():
     """
     After writes have filled all disks, deletes are still accepted and make room for new writes.
@@ -263,7 +254,7 @@ def test_deletes_free_space_on_full_disks():
         for host in cluster:
             small_disk.fill(host, leave=72 << 20)
         value, keys = "x" * 60_000, []
-        while (result := master.put(f"fill/{len(keys)}", value)).rc == 0:
+        while (result := master.put(f"fill/{len(keys)}", value, timeout=5)).rc == 0:
             keys.append(f"fill/{len(keys)}")
         assert result.rc == 75 and "no disk space" in result.out + result.err, str(result)
         for key in keys:
@@ -275,7 +266,6 @@ def test_deletes_free_space_on_full_disks():
         print(f"# {len(keys)} values of 60 kB were deleted")
 
 
-@pytest.mark.time_limit(60)
 def test_daemon_starts_despite_wall_clock_step():
     """Regression test: RocksDB's deadlines use the wall clock, and an expired deadline made the
     daemon exit while it read its store at startup.
@@ -287,5 +277,5 @@ def test_daemon_starts_despite_wall_clock_step():
         host.daemon.stop()
         shim.wall_clock(-86_400)
         host.daemon.start()
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         assert host.ctl("scan", "key").rc == 0

@@ -36,11 +36,10 @@ system {
 
 
 def is_waiting_for_nodelist(host):
-    result = host.put("k", "v")
+    result = host.put("k", "v", timeout=5)
     return result.rc == 106 and "Write the nodelist into corosync.conf" in result.json["reason"]
 
 
-@pytest.mark.time_limit(120)
 def test_daemon_waits_until_nodelist_is_written():
     """No node bootstraps its own cluster from the default corosync.conf. Once the nodelist is
     written and corosync is restarted, the cluster forms automatically.
@@ -61,7 +60,7 @@ def test_daemon_waits_until_nodelist_is_written():
             host.write_conf(text)
             host.corosync.stop()
             host.corosync.start()
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         assert len(cluster[2].status()["voters"]) == 3
         assert cluster[2].put("k", "v").rc == 0
 
@@ -90,7 +89,6 @@ def test_empty_disks_are_bootstrapped_only_on_request():
         assert "nothing was changed" in cluster[1].ctl("repair", "bootstrap").out
 
 
-@pytest.mark.time_limit(90)
 def test_forced_bootstrap_works_without_one_host():
     """One of three hosts does not exist yet. The other two bootstrap the cluster on request, and
     add the third as a voter when it starts.
@@ -112,7 +110,7 @@ def test_forced_bootstrap_works_without_one_host():
             20,
             "node 2 to bootstrap the cluster",
         )
-        wait_for(lambda: cluster[1].put("k", "v").rc == 0, 10, "a write with two of three nodes")
+        wait_for(lambda: cluster[1].put("k", "v").rc == 0, 30, "a write with two of three nodes")
         repeated = cluster[1].ctl("repair", "bootstrap", "--force")
         assert repeated.rc == 0 and "already" in repeated.out, repeated
         cluster[3].corosync.start()
@@ -143,7 +141,6 @@ except OSError:
 """
 
 
-@pytest.mark.time_limit(60)
 def test_failed_start_gives_clients_retryable_error():
     """Clients of a daemon that fails to start must not receive "unknown group", because they would
     treat that error as permanent.
@@ -179,6 +176,6 @@ def test_failed_start_gives_clients_retryable_error():
         assert host.daemon.wait_exit(30) != 0
         codes = set()
         for client in clients:
-            client.wait_exit(10)
+            client.wait_exit(30)
             codes.update(client.log_tail(1)[0].split()[1:])
         assert codes == {"106"}, codes

@@ -8,8 +8,6 @@ import sys
 import threading
 import time
 
-import pytest
-
 from assentcluster import Cluster, wait_for
 from assentcluster.build import PROGRAMS
 from assentcluster.process import Process
@@ -71,7 +69,6 @@ def format_measurement(measured):
     )
 
 
-@pytest.mark.time_limit(180)
 def test_other_clients_progress_next_to_greedy_client():
     """Measures puts on the master while one greedy client of each kind is running."""
     with Cluster() as cluster:
@@ -94,7 +91,7 @@ def test_other_clients_progress_next_to_greedy_client():
             print(f"# with {sessions} greedy {kind} sessions: {format_measurement(contended)}")
             assert not contended["errors"], contended
             assert contended["per_second"] > baseline["per_second"] / 20, contended
-        assert master.status(timeout=5)["epoch"] < epoch + 2, "the master changed repeatedly"
+        assert master.status()["epoch"] < epoch + 2, "the master changed repeatedly"
         assert os.path.getsize(master.daemon.log) < 100_000, "the greedy clients filled the log"
         check_scans(cluster, master)
 
@@ -139,7 +136,6 @@ def check_scans(cluster, master):
     print(f"# {scans} scans while a key moved {moves} times")
 
 
-@pytest.mark.time_limit(120)
 def test_memory_and_session_count_stay_bounded():
     """With a low limit on file descriptors, opens sessions that never read their replies, and then
     more sessions than the daemon allows.

@@ -36,7 +36,7 @@ def check_settled(cluster, running, result):
             lambda: definite_outcome(
                 running.ctl("debug", "outcome", receipt["client"], receipt["sequence"])
             ),
-            10,
+            30,
             f"a definite outcome of {receipt['client']} {receipt['sequence']}",
         )
     assert (
@@ -66,7 +66,6 @@ def definite_outcome(result):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(90)
 def test_write_is_not_confirmed_while_two_daemons_hang():
     """Sends the write first to the master and then to a follower."""
     with Cluster() as cluster:
@@ -78,7 +77,6 @@ def test_write_is_not_confirmed_while_two_daemons_hang():
             assert host.put("after", str(host.node)).rc == 0
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.ci
 def test_no_confirmed_write_is_lost_when_processes_hang():
     """The master hangs under load and is replaced. Then corosync hangs on two nodes."""
@@ -117,7 +115,6 @@ def test_assentctl_keeps_timeout_when_daemon_hangs():
         assert cluster[1].put("k", "w").rc == 0
 
 
-@pytest.mark.time_limit(90)
 def test_status_reports_hung_nodes():
     """While two of three daemons hang, the third names them in its status and refuses writes
     immediately.

@@ -10,8 +10,6 @@ from assentcluster import Cluster, wait_for
 from assentcluster.arbiters import FIRST, Arbiters
 from assentcluster.cluster import move_master
 
-pytestmark = pytest.mark.time_limit(180)
-
 
 @contextmanager
 def run_pair():

@@ -2,7 +2,6 @@
 
 import pathlib
 
-import pytest
 from assentcluster import Cluster, wait_for
 
 GROUPS = ("kv", "jobs", "locks")
@@ -15,7 +14,6 @@ def has_group_threads(host):
     return sum(name in ("application", "scans", "ledger", "rocksdb:sweep") for name in names) > 1
 
 
-@pytest.mark.time_limit(120)
 def test_idle_groups_are_small_and_have_no_threads():
     conf = f"groups: {' '.join(GROUPS)}\n"
     conf += "".join(f"{group} {{\napplication: kv\n}}\n" for group in GROUPS)

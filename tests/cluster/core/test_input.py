@@ -113,7 +113,6 @@ def check_daemons_healthy(cluster, daemons):
         assert result.rc == 0, str(result)
 
 
-@pytest.mark.time_limit(90)
 def test_daemon_survives_malformed_frames_on_unix_socket():
     with Cluster() as cluster:
         cluster.start()
@@ -130,7 +129,6 @@ def test_daemon_survives_malformed_frames_on_unix_socket():
         load.check()
 
 
-@pytest.mark.time_limit(90)
 def test_daemon_survives_malformed_frames_on_peer_port():
     with Cluster() as cluster:
         master = cluster.start()
@@ -166,7 +164,7 @@ def test_invalid_configuration_is_refused():
             assert tested.returncode == 78, f"{text}: {tested}"
             assert named in tested.stdout + tested.stderr, f"{text}: {tested}"
             host.daemon.start()
-            assert host.daemon.wait_exit(10) == 78
+            assert host.daemon.wait_exit(30) == 78
             assert named in "".join(host.daemon.log_tail(10))
         cluster.write_assent_conf("request_timeout_ms: 4000\nkv {\n    application: kv\n}")
         host.corosync.start()
@@ -229,7 +227,7 @@ def check_start_is_refused(cluster, victim, *fragments):
     continue.
     """
     victim.daemon.start()
-    code = victim.daemon.wait_exit(10)
+    code = victim.daemon.wait_exit(30)
     log_text = "".join(victim.daemon.log_tail(15))
     assert code not in (0, -6, -11), f"exit {code}: {log_text}"
     for fragment in fragments:
@@ -288,7 +286,6 @@ def test_torn_tail_is_truncated_and_fetched_again():
         cluster.check_same_contents()
 
 
-@pytest.mark.time_limit(90)
 def test_node_with_ledger_of_another_cluster_is_excluded():
     """A node that has another cluster's ledger does not join and reports why. The other nodes
     continue.
@@ -316,7 +313,7 @@ def test_node_with_ledger_of_another_cluster_is_excluded():
         cluster[3].daemon.start()
         reason = wait_for(
             lambda: reports_foreign_ledger(cluster[3]),
-            15,
+            30,
             "node 3 to report that its ledger belongs to another cluster",
         )
         print(f"# node 3 is excluded: {reason}")

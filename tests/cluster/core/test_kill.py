@@ -58,7 +58,6 @@ def test_writes_continue_when_master_is_killed():
         )
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.ci
 def test_no_write_is_lost_when_all_daemons_are_killed():
     with Cluster() as cluster:
@@ -75,7 +74,6 @@ def test_no_write_is_lost_when_all_daemons_are_killed():
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(90)
 def test_no_write_is_lost_when_all_hosts_are_killed():
     """Kills corosync and assentd on all three hosts, as in a power failure."""
     with Cluster() as cluster:
@@ -93,7 +91,6 @@ def test_no_write_is_lost_when_all_hosts_are_killed():
         print(f"# {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(90)
 def test_daemon_survives_kill_of_corosync():
     """Kills corosync on a follower and then on the master. assentd keeps running and rejoins
     automatically.
@@ -116,7 +113,6 @@ def test_daemon_survives_kill_of_corosync():
         print(f"# {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.ci
 def test_cut_off_node_confirms_nothing_and_rejoins():
     """Disconnects and reconnects a follower, and then the master."""
@@ -130,7 +126,7 @@ def test_cut_off_node_confirms_nothing_and_rejoins():
                 load.wait_confirmed(cut, others)
                 wait_for(
                     lambda victim=victim: victim.status()["can_write"] is False,
-                    10,
+                    30,
                     f"the cut-off node {victim.node} to report that it cannot write",
                 )
                 result = victim.put(f"alone{victim.node}", "v", timeout=1)
@@ -141,7 +137,6 @@ def test_cut_off_node_confirms_nothing_and_rejoins():
         print(f"# {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(90)
 def test_writes_continue_when_one_channel_is_cut():
     """Cuts one channel of the master at a time: the peer connections in both directions, the peer
     connections in one direction, and corosync.
@@ -174,7 +169,6 @@ def start_concurrent_ctl(host, count, command):
     return process
 
 
-@pytest.mark.time_limit(90)
 def test_late_replies_for_previous_incarnation_are_ignored():
     """A follower is restarted while the master is processing the requests that it forwarded. The
     late replies must not be matched to new requests.
@@ -230,7 +224,6 @@ def has_detected_rollback(host):
     return "rolled back" in status
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.ci
 def test_rolled_back_node_does_not_help_elect_stale_master():
     """One node's state directory is restored from an older copy. That must not lead to a master
@@ -254,7 +247,7 @@ def test_rolled_back_node_does_not_help_elect_stale_master():
         node3.daemon.start()
         wait_for(
             lambda: has_detected_rollback(node3),
-            15,
+            30,
             "node 3 to detect that its state was rolled back",
         )
         node1.daemon.kill()

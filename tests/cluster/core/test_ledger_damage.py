@@ -51,7 +51,6 @@ def is_complete(host):
     return all(make_value(number).encode() in contents for number in range(KEYS))
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.parametrize("is_running", [True, False], ids=["running", "stopped"])
 def test_nodes_repair_each_other(is_running):
     with Cluster(assent=SETTINGS) as cluster:
@@ -69,7 +68,6 @@ def test_nodes_repair_each_other(is_running):
             assert not host.ctl("status", group="jobs").json["quarantined"]
 
 
-@pytest.mark.time_limit(180)
 def test_group_without_intact_copy_waits_for_operator_while_others_run():
     with Cluster(assent=SETTINGS) as cluster:
         fill_jobs(cluster)
@@ -126,7 +124,6 @@ def run_with_only_copy():
         yield holder, outdated
 
 
-@pytest.mark.time_limit(180)
 def test_other_groups_reach_arbiter_while_quorum_group_is_damaged():
     with run_with_only_copy() as (holder, _):
         holder.daemon.kill()
@@ -140,7 +137,6 @@ def test_other_groups_reach_arbiter_while_quorum_group_is_damaged():
         )
 
 
-@pytest.mark.time_limit(180)
 def test_group_keeps_running_if_peer_needs_damaged_entry():
     with run_with_only_copy() as (holder, outdated):
         # The restart removes the entries from the daemon's memory.
@@ -175,7 +171,6 @@ def check_stays_closed(host):
     assert {path: path.read_bytes() for path in list_used_segments(host)} == before
 
 
-@pytest.mark.time_limit(240)
 @pytest.mark.parametrize("size", [2, 3])
 def test_lost_segments_are_repaired(size):
     with Cluster(size, SETTINGS) as cluster:
@@ -191,7 +186,6 @@ def test_lost_segments_are_repaired(size):
                 wait_latest_value(host)
 
 
-@pytest.mark.time_limit(180)
 def test_only_copy_is_not_cut_when_its_last_segment_is_missing():
     with run_with_only_copy() as (holder, outdated):
         holder.daemon.kill()
@@ -204,7 +198,6 @@ def test_only_copy_is_not_cut_when_its_last_segment_is_missing():
         assert holder.get("key23") == make_value(23)
 
 
-@pytest.mark.time_limit(120)
 def test_segment_that_is_deleted_while_open_is_restored():
     with Cluster(1, SETTINGS) as cluster:
         host = cluster.start()
@@ -216,7 +209,6 @@ def test_segment_that_is_deleted_while_open_is_restored():
         wait_latest_value(host)
 
 
-@pytest.mark.time_limit(180)
 def test_lone_node_drops_damaged_entry_only_if_store_has_applied_it():
     with Cluster(1, SETTINGS) as cluster:
         host = cluster.start()

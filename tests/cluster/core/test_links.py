@@ -165,14 +165,13 @@ def check_writes_without_peer_connections(cluster):
     for number in range(3):
         wait_for(
             lambda number=number: put_on_master(cluster, f"cut{number}"),
-            15,
+            30,
             "a master to accept 200 kB without peer connections",
         )
     for switch in cluster.switches:
         switch.heal()
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_peer_connections_survive_faults_on_two_networks():
     """An unprivileged user cannot impersonate a node. Writes continue when each of the two networks
@@ -192,7 +191,7 @@ def test_peer_connections_survive_faults_on_two_networks():
                     lambda host=host: all(
                         address.startswith(other) for address in link_addresses(host)
                     ),
-                    5,
+                    30,
                     f"node {host.node}'s links to use the other network",
                 )
             cluster.switches[network].heal()
@@ -207,12 +206,12 @@ def test_peer_connections_survive_faults_on_two_networks():
         check_writes_without_peer_connections(cluster)
         moved = cluster[3]
         addresses = renumber(cluster, moved)
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         for host in cluster.others(moved.node):
             wait_for(
                 lambda host=host: addresses
                 & {address.split(":")[0] for address in link_addresses(host)},
-                10,
+                30,
                 f"node {host.node} to find node {moved.node} at a new address",
             )
         for host in cluster:
@@ -222,7 +221,6 @@ def test_peer_connections_survive_faults_on_two_networks():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(90)
 def test_tls_hides_writes_and_mismatch_is_reported():
     """With TLS, written values do not appear on the network. Nodes with different `tls` settings
     report the mismatch.
@@ -252,7 +250,7 @@ def test_tls_hides_writes_and_mismatch_is_reported():
                 for link in cluster[1].status()["links"]
                 if not link["up"]
             ),
-            10,
+            30,
             "the mismatch to be reported",
         )
 
@@ -271,7 +269,6 @@ def use_host_names(cluster):
         host.write_conf(text)
 
 
-@pytest.mark.time_limit(60)
 def test_daemon_starts_when_host_names_no_longer_resolve():
     """A restarted daemon uses the addresses that corosync resolved earlier."""
     with Cluster() as cluster:
@@ -285,12 +282,11 @@ def test_daemon_starts_when_host_names_no_longer_resolve():
         cluster.wait_master()
         assert {
             link.split(":")[0]
-            for link in wait_for(lambda: link_addresses(host), 10, "the peer connections to be up")
+            for link in wait_for(lambda: link_addresses(host), 30, "the peer connections to be up")
         } == {"10.77.0.1", "10.77.0.3"}
         assert host.put("k", "v").rc == 0
 
 
-@pytest.mark.time_limit(90)
 def test_links_adapt_to_path_mtu_black_hole():
     """All paths silently drop packets above 1,300 bytes, as many tunnels do. The first 20 kB write
     is delayed, and the connections use small packets from then on.

@@ -10,7 +10,6 @@ from assentcluster.cpg_members import Members, subscriber_cluster, wait_view
 from assentcluster.process import ProcessGroup, output_lines
 from assentcluster.state_backup import restore_state
 
-pytestmark = pytest.mark.time_limit(240)
 
 ALL = 3
 OK, INVALID, BAD_HANDLE, NO_SECTIONS = 1, 7, 9, 27

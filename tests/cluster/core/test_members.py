@@ -21,7 +21,6 @@ from assentcluster.cpg_members import (
 from assentcluster.process import Process, ProcessGroup, output_lines
 from assentcluster.state_backup import restore_state
 
-pytestmark = pytest.mark.time_limit(240)
 
 MAJORITY, LOCAL, ALL = 0, 1, 3
 CONFIRMED = 1

@@ -82,7 +82,6 @@ def check_keys(host):
     }
 
 
-@pytest.mark.time_limit(120)
 def test_backup_is_restored_with_its_settings():
     with fresh_hosts(1) as (operator, _, host), ProcessGroup() as processes:
         output = operator.ctl(host, f"cluster create --backup {BACKUP}")

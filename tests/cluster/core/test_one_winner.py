@@ -16,7 +16,6 @@ from assentcluster.quorum import wait_all_votes
 from assentcluster.runbook import Operator
 from assentcluster.shim import SYNC_FAILS, SYNC_NORMAL, Shim
 
-pytestmark = pytest.mark.time_limit(240)
 DEADLINE_S = 60
 
 
@@ -73,7 +72,7 @@ class Site:
         def write():
             if group in self.ports:
                 return etcd.Client(self.cluster[node], self.ports[group]).put("probe")
-            return self.cluster[node].ctl("put", "probe", "1", group=group, limit=30).rc == 0
+            return self.cluster[node].ctl("put", "probe", "1", group=group).rc == 0
 
         wait_for(write, 30, f"node {node} to write to group {group}", interval=0.2)
 

@@ -61,7 +61,6 @@ def check_partition(cluster, load, lost):
     ), f"node {survivor.node} lost quorum when the other node rejoined"
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.ci
 def test_quorum_follows_master_in_partition():
     """Cuts off the follower and then the master while 16 clients write."""
@@ -76,7 +75,6 @@ def test_quorum_follows_master_in_partition():
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on both nodes")
 
 
-@pytest.mark.time_limit(120)
 def test_votes_stay_correct_when_crmsh_changes_nodelist():
     """With the quorum section of doc/how-to/pcs.md, corosync counts the right votes after crmsh has
     removed a node, and after a reload while a node is down. crmsh does not prevent the next start.
@@ -130,7 +128,6 @@ def test_votes_stay_correct_when_crmsh_changes_nodelist():
 
 
 @pytest.mark.manual
-@pytest.mark.time_limit(90)
 def test_pacemaker_resource_follows_master():
     """The master's host, which runs the resource, is cut off. The resource moves to the new master
     and stays there. It runs on both hosts for about a second, which only fencing can prevent.
@@ -172,7 +169,6 @@ def test_pacemaker_resource_follows_master():
                 ), "the resource moved after the partition was repaired"
 
 
-@pytest.mark.time_limit(120)
 def test_cut_off_master_is_fenced_before_resource_moves():
     """The master's host is cut off. Pacemaker powers it off before it starts the resource on the
     new master's host, so the resource never runs twice.

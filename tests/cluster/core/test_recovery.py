@@ -24,7 +24,6 @@ def check_data_and_writes(hosts):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(120)
 def test_one_node_recovers_after_majority_is_lost():
     """Two of three hosts are lost, and the third is recovered as a new cluster. A host that returns
     with its old state is refused, and joins once that state is removed.
@@ -37,13 +36,13 @@ def test_one_node_recovers_after_majority_is_lost():
             wait_for(lambda: cluster[1].indexes()["last"] > 200, 30, "10 MB to be written")
         cluster.wait_converged()
         old = cluster[1].status()["cluster_id"]
-        needless = cluster[1].ctl("repair", "recover", "--yes", limit=30)
+        needless = cluster[1].ctl("repair", "recover", "--yes")
         assert "No group needs a recovery" in needless.out, str(needless)
         for node in (2, 3):
             cluster[node].daemon.kill()
             cluster[node].corosync.kill()
         wait_stable(cluster[1], is_quorate=False)
-        plan = cluster[1].ctl("repair", "recover", "--dry-run", as_json=False, limit=30)
+        plan = cluster[1].ctl("repair", "recover", "--dry-run", as_json=False)
         assert "node2" in plan.out + plan.err and "node3" in plan.out + plan.err, str(plan)
         recovered = cluster[1].ctl("repair", "recover", "--yes", timeout=60)
         assert recovered.rc == 0 and "with your cluster tool" in recovered.out, str(recovered)
@@ -72,7 +71,6 @@ def test_one_node_recovers_after_majority_is_lost():
         assert cluster[2].status()["ancestor"]["cluster_id"] == old
 
 
-@pytest.mark.time_limit(60)
 @pytest.mark.ci
 def test_restore_in_running_cluster_undoes_no_write():
     """Restoring a snapshot on one node of a running cluster undoes no write. A cluster that was
@@ -106,7 +104,6 @@ def local_keys(host) -> list[str]:
     )
 
 
-@pytest.mark.time_limit(150)
 def test_conflicting_backup_is_quarantined():
     """All nodes are restored from backups that were made at different times, with an election in
     between. Two nodes start first and confirm writes in an epoch that the third node's backup also
@@ -156,7 +153,6 @@ def test_conflicting_backup_is_quarantined():
         assert "quarantined it in" in last.ctl("check", as_json=False).out
 
 
-@pytest.mark.time_limit(150)
 def test_node_with_lost_writes_quarantines_its_data():
     """A node is restored from an older backup while the only node that could detect the rollback is
     down for longer than startup_wait_ms, so confirmed writes are lost. When the node that still has

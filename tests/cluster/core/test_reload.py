@@ -2,8 +2,6 @@
 ID and a removal.
 """
 
-import pytest
-
 from assentcluster import Cluster, wait_for, wait_stable
 from assentcluster.diagnostics import wait_config_problem
 
@@ -98,7 +96,6 @@ def test_node_that_missed_the_reload_reports_its_removal():
         check_removed_node(cluster)
 
 
-@pytest.mark.time_limit(120)
 def test_running_daemon_survives_configuration_changes():
     with Cluster() as cluster:
         cluster.start()

@@ -63,7 +63,6 @@ def check_undisturbed(cluster, load, epoch):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(240)
 def test_writes_use_cpg_unless_they_exceed_the_budget():
     with Cluster(token=None, replication="auto") as cluster:
         master = cluster.start()
@@ -79,7 +78,6 @@ def test_writes_use_cpg_unless_they_exceed_the_budget():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(240)
 @pytest.mark.parametrize("fault", [{"delay": 30}, {"drop": 0.05}], ids=["distant", "lossy"])
 def test_writes_avoid_ring_with_bad_minority_until_probes_succeed(fault):
     with Cluster(token=None, replication="auto", make_switch=TapSwitch) as cluster:
@@ -98,7 +96,6 @@ def test_writes_avoid_ring_with_bad_minority_until_probes_succeed(fault):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(240)
 def test_stall_leaves_room_in_corosync_for_other_programs():
     with Cluster(token=10_000, replication="auto") as cluster:
         master = cluster.start()
@@ -150,7 +147,6 @@ def is_seen_on_ring(cluster, command):
     return capture.found > 0
 
 
-@pytest.mark.time_limit(180)
 def test_rolling_change_moves_writes_to_cpg():
     """Changes the mode one node at a time under load. corosync's own counters confirm the path."""
     with Cluster(token=None, replication="tcp") as cluster:
@@ -166,7 +162,7 @@ def test_rolling_change_moves_writes_to_cpg():
                 assert wait_for(host.status, 30, "a status")["replication"]["mode"] == "tcp"
                 host.daemon.stop()
                 host.daemon.start()
-                cluster.wait_master(deadline=30)
+                cluster.wait_master()
                 load.wait_confirmed(time.monotonic())
         load.check()
         wait_until_write_uses_cpg(cluster)
@@ -175,7 +171,6 @@ def test_rolling_change_moves_writes_to_cpg():
             assert "(mode cpg)" in host.show_group(as_json=False).out
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_falls_back_to_tcp_and_returns():
     with Cluster(token=None, replication="cpg") as cluster:
@@ -222,7 +217,6 @@ def find_master(hosts):
     return wait_for(confirmed_master, 30, "a master", interval=0.1)
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.parametrize("mode", ["auto", "cpg"])
 @pytest.mark.default_timeouts
 def test_without_tcp_only_the_master_serves_clients(mode):
@@ -242,7 +236,7 @@ def test_without_tcp_only_the_master_serves_clients(mode):
             follower.ctl("get", "k", timeout=1),
         ):
             assert result.rc != 0, str(result)
-        assert "no-link" in master.ctl("check", limit=30).out
+        assert "no-link" in master.ctl("check").out
 
         master.daemon.kill()
         successor = find_master(cluster.others(master.node))

@@ -18,7 +18,7 @@ LOCAL_READ = ("get", "--level", "local", "k")
 EXIT_UNCONFIRMED = 113
 # These options of setpriv let a program load its libraries from a private build directory.
 READ_ALL_FILES = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
-pytestmark = [pytest.mark.default_timeouts, pytest.mark.time_limit(240)]
+pytestmark = pytest.mark.default_timeouts
 
 
 def as_nobody(host):
@@ -133,7 +133,7 @@ def test_lost_version_locks_no_node_out_and_confirms_no_revocation():
                 change(host.state_directory, f"{host.directory}/saved")
                 host.erase_watermarks()
                 host.daemon.start()
-            wait_for(lambda: first.ctl("config", "export", limit=20).rc == 0, 90, "a quorum")
+            wait_for(lambda: first.ctl("config", "export").rc == 0, 90, "a quorum")
 
         def save(state, saved):
             shutil.copytree(f"{state}/_settings", f"{saved}/_settings")

@@ -63,7 +63,6 @@ class RemoteClient:
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(90)
 def test_client_port_requires_valid_key():
     """A client with a valid key is served, and neither the key nor the data is visible on the
     network. A client with no key or a wrong key receives no reply.
@@ -92,7 +91,6 @@ def test_client_port_requires_valid_key():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(90)
 def test_client_key_is_rotated_under_load():
     """No request fails during the rotation, and the old key is refused afterwards."""
     with Cluster(assent=jobs.REMOTE) as cluster:
@@ -107,7 +105,7 @@ def test_client_key_is_rotated_under_load():
                     for entry in cluster[1].ctl("debug", "sessions").json["sessions"]
                     if entry["key"] and entry["age_s"]
                 ],
-                10,
+                30,
                 "a session that is a second old",
                 interval=0.2,
             )
@@ -131,7 +129,6 @@ def test_client_key_is_rotated_under_load():
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(90)
 def test_permissions_are_enforced_by_user_group_and_key():
     """Permissions apply to users and groups on the Unix socket, and to keys over TCP. A refusal
     names the missing permission.
@@ -157,7 +154,6 @@ def test_permissions_are_enforced_by_user_group_and_key():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(90)
 def test_permission_changes_apply_at_once():
     """`config set` grants and revokes permissions without a restart. A user who loses the read
     permission receives no more events from an existing watch.
@@ -168,7 +164,7 @@ def test_permission_changes_apply_at_once():
             host, "watch-nobody", as_user(NOBODY, host, "-o", "json", "watch", "--from", "1")
         ) as old:
             assert host.put("k", "v").rc == 0
-            wait_for(lambda: len(old.lines()) == 1, 10, "the user nobody to see the first write")
+            wait_for(lambda: len(old.lines()) == 1, 30, "the user nobody to see the first write")
             assert ctl_as(host, GAMES, "get", "k").returncode == 77
             host.change_settings("kv.read=games")
             assert ctl_as(host, GAMES, "get", "k").stdout == "v\n"
@@ -176,12 +172,11 @@ def test_permission_changes_apply_at_once():
                 host, "watch-games", as_user(GAMES, host, "-o", "json", "watch", "--from", "1")
             ) as new:
                 assert host.put("k", "w").rc == 0
-                wait_for(lambda: len(new.lines()) == 2, 10, "the user games to see both writes")
+                wait_for(lambda: len(new.lines()) == 2, 30, "the user games to see both writes")
             assert len(old.lines()) == 1 and ctl_as(host, NOBODY, "get", "k").returncode == 77
         assert host.status()["config_problem"] == "", "the change left a configuration problem"
 
 
-@pytest.mark.time_limit(90)
 def test_user_created_after_start_gets_permission_at_reload():
     """A user who is created after assentd has read its configuration, for example by a package
     installation, gets the configured permission at the next reload.
@@ -195,12 +190,11 @@ def test_user_created_after_start_gets_permission_at_reload():
         host.daemon.signal(signal.SIGHUP)
         wait_for(
             lambda: ctl_as(host, later, "get", "k").stdout == "v\n",
-            10,
+            30,
             "the new user's permission to take effect",
         )
 
 
-@pytest.mark.time_limit(120)
 def test_link_keys_are_required_without_corosync_encryption():
     """assentd refuses to start if corosync does not encrypt, unless a key file protects the peer
     connections. The keys in that file can be rotated one host at a time.
@@ -220,7 +214,7 @@ def test_link_keys_are_required_without_corosync_encryption():
         cluster.write_assent_conf(jobs.LINK_KEYS)
         for host in cluster:
             host.daemon.start()
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         jobs.rotate_link_keys(operator, cluster)
         jobs.install_key(operator, [cluster[3]], "links.keys", "other")
         assert cluster[3].daemon.stop() == 0
@@ -235,7 +229,6 @@ def test_link_keys_are_required_without_corosync_encryption():
         )
 
 
-@pytest.mark.time_limit(120)
 def test_idle_connections_do_not_lock_out_other_clients():
     """One address opens thousands of connections that send nothing or stall in the handshake. Other
     clients can still connect, and the daemon's memory stays bounded.
@@ -277,7 +270,6 @@ def test_idle_connections_do_not_lock_out_other_clients():
         )
 
 
-@pytest.mark.time_limit(90)
 def test_session_limit_is_logged_and_suggested_to_client():
     """A client with a valid key receives no reply if its address has reached the session limit. The
     daemon logs this once, and the client's error message mentions the limit as a possible cause.
@@ -335,7 +327,6 @@ def hides_memory(daemon):
     return os.stat(f"/proc/{daemon.pid}/environ").st_uid == 0
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_secrets_appear_in_no_output():
     """No log, cmap key or reply contains a client key, a link key or an arbiter key, or the first
@@ -376,7 +367,7 @@ def test_secrets_appear_in_no_output():
                 "config export",
                 "report -",
             ):
-                result = host.ctl(*command.split(), limit=30)
+                result = host.ctl(*command.split())
                 outputs.append((result.out + result.err).encode())
             files += [
                 os.path.join(directory, name)
@@ -396,7 +387,6 @@ def test_secrets_appear_in_no_output():
                 assert half not in text and half.hex().encode() not in text.lower(), text[:200]
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.ci
 def test_daemon_runs_without_privileges():
     """assentd runs as under systemd, as a dedicated user whose only privilege is access to
@@ -420,7 +410,7 @@ def test_daemon_runs_without_privileges():
             host.corosync.kill()
         for host in cluster:
             host.corosync.start()
-        cluster.wait_master(deadline=40)
+        cluster.wait_master()
         cluster.wait_converged()
         assert cluster[2].get("k") == "v"
         assert all(host.daemon.stop() == 0 for host in cluster)

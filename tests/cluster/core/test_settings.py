@@ -15,7 +15,6 @@ from assentcluster.corosync_conf import assent_conf
 from assentcluster.diagnostics import count_log_lines, wait_config_problem
 
 EXIT_CONFIG = 78
-pytestmark = pytest.mark.time_limit(150)
 
 
 def wait_group(host, group):
@@ -80,7 +79,7 @@ def test_settings_change_on_all_nodes_and_need_a_quorum():
 
         first.daemon.kill()
         second.daemon.kill()
-        refused = master.ctl("config", "set", "jobs.read=games", timeout=2, limit=20)
+        refused = master.ctl("config", "set", "jobs.read=games", timeout=2)
         assert refused.rc == 106 and "settings-quorum" in refused.err, str(refused)
 
 
@@ -156,12 +155,12 @@ def test_groups_start_and_fail_over_without_the_quorum_of_the_settings():
         for host in cluster:
             host.write_assent_conf("")
             host.daemon.start()
-        master = cluster.wait_master(deadline=40)
+        master = cluster.wait_master()
         master.daemon.kill()
         assert cluster.wait_master().get("k") == "v"
         master.daemon.start()
         cluster.wait_master()
-        assert cluster[1].ctl("config", "set", "jobs.read=games", limit=20).rc == 106
+        assert cluster[1].ctl("config", "set", "jobs.read=games").rc == 106
 
 
 @pytest.mark.default_timeouts
@@ -219,7 +218,7 @@ def test_nodes_with_different_initial_settings_report_the_difference():
         cluster.start_corosync()
         for host in cluster:
             host.daemon.start()
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         wait_config_problem(cluster[1], "initial settings", "differ")
         cluster[2].write_assent_conf(assent_conf("request_timeout_ms: 4000"))
         cluster[2].daemon.signal(signal.SIGHUP)
@@ -232,7 +231,7 @@ def test_reload_applies_valid_settings_of_the_host_and_rejects_others():
         host = cluster.start()
         cluster.write_assent_conf("log_level: debug")
         host.daemon.signal(signal.SIGHUP)
-        wait_for(lambda: count_log_lines(host, "log level: debug"), 10, "the new log level")
+        wait_for(lambda: count_log_lines(host, "log level: debug"), 30, "the new log level")
 
         for lines, error in (("port: soon", "port"), ("groups", "line 2")):
             cluster.write_assent_conf(lines)

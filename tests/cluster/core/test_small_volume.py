@@ -236,7 +236,6 @@ def test_one_request_deletes_the_long_keys_that_have_filled_the_volume():
             wait_for(lambda host=host: measure_database(host, store) < 24 * MIB, 120, "free space")
 
 
-@pytest.mark.time_limit(180)
 def test_short_absence_on_nearly_full_volumes_needs_no_snapshot():
     with start_store(KvStore) as (cluster, store):
         for host in cluster:

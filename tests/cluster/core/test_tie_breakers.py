@@ -162,7 +162,6 @@ def migrate_and_split(cluster, arbiters, devices):
         assert quorum_changes(node2) == quorum_before[1], "node 2 lost quorum"
 
 
-@pytest.mark.time_limit(240)
 def test_qdevice_is_replaced_without_losing_quorum():
     with Cluster(2, token=DEFAULT_TOKEN_MS, quorum=QDEVICE) as cluster, Arbiters(
         cluster, 1
@@ -173,7 +172,6 @@ def test_qdevice_is_replaced_without_losing_quorum():
 
 
 @pytest.mark.manual
-@pytest.mark.time_limit(240)
 def test_two_node_is_replaced_without_losing_quorum():
     with Cluster(2, token=DEFAULT_TOKEN_MS, quorum="two_node: 1") as cluster, Arbiters(
         cluster, 1
@@ -183,7 +181,6 @@ def test_two_node_is_replaced_without_losing_quorum():
 
 
 @pytest.mark.manual
-@pytest.mark.time_limit(180)
 def test_qdevice_and_arbiter_choose_different_sides():
     """`check` reports the combination, and a split shows that the report is right."""
     with Cluster(

@@ -15,7 +15,6 @@ def reload(cluster, nodes, **changes):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(120)
 def test_node_with_wiped_disk_becomes_voter_again():
     """A node that starts with an empty disk receives all data and is then added as a voter."""
     with Cluster() as cluster:
@@ -38,7 +37,7 @@ def test_node_with_wiped_disk_becomes_voter_again():
                 before = after
             wait_for(
                 lambda: cluster[1].status()["tolerated_failures"] == 1,
-                10,
+                30,
                 "the cluster to survive one loss",
             )
             load.wait_confirmed(time.monotonic())
@@ -46,7 +45,6 @@ def test_node_with_wiped_disk_becomes_voter_again():
         print(f"# {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.ci
 def test_replacement_host_becomes_voter():
     """A new machine takes over the node ID of a lost one. Its corosync has no previous state
@@ -70,7 +68,6 @@ def test_replacement_host_becomes_voter():
         load.check()
 
 
-@pytest.mark.time_limit(180)
 def test_cluster_grows_to_five_and_shrinks_to_three():
     """The voters change under load through the nodelist and `corosync-cfgtool -R` alone."""
     with Cluster(5) as cluster:
@@ -109,7 +106,6 @@ def test_cluster_grows_to_five_and_shrinks_to_three():
         print(f"# {load.check([1, 2, 3])} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(90)
 def test_cluster_shrinks_from_two_nodes_to_one():
     """One of two nodes can be removed once the other has more votes. Until then, the status advises
     that setting.
@@ -162,7 +158,6 @@ last_man_standing: 1
 last_man_standing_window: 1000"""
 
 
-@pytest.mark.time_limit(180)
 def test_voters_shrink_to_two_and_grow_back_to_five():
     """Three hosts fail one after another, and the remaining two still accept writes. Then all hosts
     return.

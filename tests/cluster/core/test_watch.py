@@ -17,7 +17,6 @@ ATTACHED_WATCH = LIBRARY_WATCH.replace("if seen.id:", "if seen.id and seen.data:
 )
 
 
-@pytest.mark.time_limit(150)
 @pytest.mark.ci
 def test_watch_misses_no_write_when_daemon_is_killed():
     """assentctl and the library each watch the master, whose daemon is killed while clients write.
@@ -63,7 +62,6 @@ def test_watch_misses_no_write_when_daemon_is_killed():
             print(f"# {len(seen)} writes seen, {len(confirmed)} of them confirmed to their clients")
 
 
-@pytest.mark.time_limit(90)
 def test_remote_watch_resumes_after_silent_disconnect():
     """The watchers' host is disconnected until the daemons have closed the sessions, so the
     watchers never receive a packet that reports the close.
@@ -107,7 +105,6 @@ def test_remote_watch_resumes_after_silent_disconnect():
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(90)
 def test_watch_filters_by_prefix_and_ends_at_limit_or_timeout():
     """Also checks the text format of `assentctl watch`."""
     with Cluster(size=1) as cluster:
@@ -142,7 +139,6 @@ def watch_rows(host, *arguments: str) -> list[list[str]]:
     return [line.split("\t") for line in result.out.splitlines()]
 
 
-@pytest.mark.time_limit(120)
 def test_watch_reports_keys_deleted_with_their_lease():
     """A follower reports the keys of an expired and of an ended lease, both live and in a replay.
     After a restart, a replay reports that the keys are unknown."""
@@ -202,7 +198,6 @@ def test_watch_reports_keys_deleted_with_their_lease():
             ], rest
 
 
-@pytest.mark.time_limit(120)
 def test_watch_on_attached_group_reports_only_confirmed_writes():
     """The watch continues although the application of the watched node has been killed."""
     with attached_cluster() as cluster, Applications(cluster) as applications:

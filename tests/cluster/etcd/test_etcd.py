@@ -226,7 +226,6 @@ def test_watches_and_leases_survive_kills():
         ), "the replicas differ"
 
 
-@pytest.mark.time_limit(200)
 @pytest.mark.default_timeouts
 def test_master_follows_the_leader_and_no_watch_goes_stale():
     with Pair() as pair:
@@ -350,7 +349,6 @@ def test_leases_end_after_pacemaker_fences_host():
             )
 
 
-@pytest.mark.time_limit(180)
 def test_survivor_keeps_corosyncs_quorum_during_restore_and_without_its_application():
     with Pair(quorum=QUORUM_DEVICE) as pair:
         survivor, lost = pair.cluster
@@ -383,7 +381,6 @@ def running_process_as(host, uid):
         process.kill()
 
 
-@pytest.mark.time_limit(200)
 @pytest.mark.default_timeouts
 def test_orderly_shutdown_ends_leases_of_exited_users():
     """The UIDs are derived from this process's PID, because all hosts and concurrent test runs
@@ -446,7 +443,6 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
         ]
 
 
-@pytest.mark.time_limit(200)
 @pytest.mark.ci
 def test_other_daemons_serve_requests_while_assentd_is_down():
     def config(host):
@@ -555,7 +551,6 @@ def check_passwords(pair, host, remote):
     assert_refused(16, remote(token=writer.token).get, "/a/k")
 
 
-@pytest.mark.time_limit(200)
 @pytest.mark.ci
 def test_permissions_and_tls_are_enforced():
     local = LONG_TIMEOUT + "listen: 127.0.0.1:2379 [::1]:2379\nlocal_users: root 4711\n"

@@ -291,7 +291,6 @@ def test_remote_clients_authenticate_and_fail_over():
         check_clients_leave_node_without_daemon(pair)
 
 
-@pytest.mark.time_limit(120)
 def test_certificate_that_must_not_sign_is_refused_with_the_cause():
     with Pair(lambda host: configure_tls(host) + f"tls_max_version: 1.{host.node + 1}") as pair:
         context = ssl.create_default_context(cafile=f"{pair.cluster.directory}/ca.crt")

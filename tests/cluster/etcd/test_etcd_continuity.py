@@ -25,7 +25,6 @@ def isolate(pair, host):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(120)
 def test_restarted_follower_reports_the_same_ttl_as_the_master():
     with Pair(lambda _: LONG_TIMEOUT) as pair:
         master, follower = find_roles(pair)
@@ -43,7 +42,6 @@ def test_restarted_follower_reports_the_same_ttl_as_the_master():
             assert read_ttl(master) + 1 >= read_ttl(follower) >= read_ttl(master) - 1
 
 
-@pytest.mark.time_limit(120)
 def test_isolated_master_fails_a_renewal_while_the_lease_is_alive():
     with Pair(lambda _: "grpc_timeout_ms: 25000\n") as pair:
         master, follower = find_roles(pair)
@@ -56,7 +54,6 @@ def test_isolated_master_fails_a_renewal_while_the_lease_is_alive():
         assert wait_for(lambda: [Client(follower).renew(lease)], 30, "a renewal") == [True]
 
 
-@pytest.mark.time_limit(120)
 def test_watch_survives_a_compaction_while_its_node_is_cut_off():
     with Pair() as pair:
         master, follower = find_roles(pair)
@@ -73,7 +70,6 @@ def test_watch_survives_a_compaction_while_its_node_is_cut_off():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(120)
 def test_only_a_watch_with_a_password_survives_changes_of_the_authentication():
     with Pair(lambda _: LONG_TIMEOUT) as pair, ExitStack() as stack:
         master, follower = find_roles(pair)

@@ -49,7 +49,6 @@ def put(host, key, value=""):
     return int(reply["header"]["revision"])
 
 
-@pytest.mark.time_limit(240)
 def test_store_from_an_abandoned_history_answers_no_linearizable_read():
     with start_three_nodes("startup_wait_ms: 2000\n") as (cluster, servers):
         restored, returning = cluster.others(3), cluster[3]
@@ -87,7 +86,6 @@ def test_store_from_an_abandoned_history_answers_no_linearizable_read():
         assert wait_for(read_on_returning_node, 90, "a read", interval=0.01) == "current"
 
 
-@pytest.mark.time_limit(180)
 def test_time_without_a_majority_does_not_count_against_a_lease():
     with start_three_nodes() as (cluster, servers):
         master = cluster.wait_master()

@@ -41,7 +41,6 @@ def configured_servers(cluster):
             print(f"==== {server.name}\n" + "".join(server.log_tail(25)))
 
 
-@pytest.mark.time_limit(200)
 def test_new_group_offers_the_whole_api_with_a_majority():
     with Cluster(3, assent=GROUP) as cluster, configured_servers(cluster) as servers:
         for server in servers[:2]:
@@ -85,7 +84,6 @@ def test_old_ledger_entry_is_never_skipped():
             assert logged(server).count("the write has format 2") == attempt
 
 
-@pytest.mark.time_limit(200)
 def test_old_data_moves_only_through_export_and_import():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
         host = pair.cluster.wait_master()

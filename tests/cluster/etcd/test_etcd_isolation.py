@@ -217,7 +217,6 @@ def test_lease_and_watch_survive_abusive_clients():
         print(f"completed rounds: {load.counts}")
 
 
-@pytest.mark.time_limit(200)
 def test_other_clients_overtake_queued_scans():
     scan_count = 4000
 

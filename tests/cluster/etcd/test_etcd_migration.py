@@ -265,7 +265,6 @@ def test_keys_fit_the_same_quota_and_more_keys_are_refused():
             assert len(read_keys(etcd)) == 1
 
 
-@pytest.mark.time_limit(120)
 def test_import_checks_the_free_space():
     def mount_small_database(host):
         host.run("sh", "-c", "mkdir /var/lib/db && mount -t tmpfs -o size=32m none /var/lib/db")

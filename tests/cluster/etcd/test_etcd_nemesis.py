@@ -179,7 +179,7 @@ def test_history_is_linearizable_and_watches_have_no_gaps():
             for round_number in range(ROUNDS):
                 for fault in make_faults(pair, workload):
                     workload.wait_for_progress(futures)
-                    master = pair.cluster.wait_master(deadline=60).node
+                    master = pair.cluster.wait_master().node
                     fault(pair.cluster[3 - master if round_number % 2 else master])
                     pair.wait_healthy()
             workload.wait_for_progress(futures)

@@ -58,7 +58,6 @@ def check_socket_activation(pair, host):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(120)
 def test_keys_leases_and_watches_work_across_nodes():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
         first, second = map(Client, pair.cluster)
@@ -143,7 +142,6 @@ def test_restore_raises_the_revision():
         check_restore(pair)
 
 
-@pytest.mark.time_limit(200)
 def test_new_master_keeps_writes_and_expires_leases():
     with Pair(lambda host: LONG_TIMEOUT) as pair:
         master = pair.cluster.wait_master()
@@ -169,7 +167,6 @@ def test_new_master_keeps_writes_and_expires_leases():
         assert read_everything(Client(master)) == read_everything(reader)
 
 
-@pytest.mark.time_limit(200)
 @pytest.mark.default_timeouts
 def test_fencing_waits_for_the_default_delay():
     def config(host):

@@ -50,7 +50,6 @@ def create_node():
         yield cluster, cluster[1], server
 
 
-@pytest.mark.time_limit(180)
 def test_node_with_outdated_permissions_serves_only_root():
     settings = SETTINGS + "assent-etcd.local_users: root,4711,4712\n"
     with Cluster(assent=settings) as cluster, ExitStack() as stack:

@@ -134,7 +134,6 @@ def test_requests_probes_and_routine_jobs():
         check_node_without_master(pair)
 
 
-@pytest.mark.time_limit(200)
 @pytest.mark.default_timeouts
 def test_lock_that_is_repeated_on_another_node_has_one_holder():
     with Pair(lambda host: "timeout_ms: 20000\n") as pair:
@@ -231,7 +230,6 @@ def test_deleting_many_watched_keys_keeps_the_master_and_the_leases():
         assert pair.cluster.wait_master().status()["epoch"] == epoch
 
 
-@pytest.mark.time_limit(200)
 def test_clients_without_credentials_cannot_displace_renewals():
     renewals = "{}" * 2000
     floods = [

@@ -25,7 +25,6 @@ SHORT_TIMERS = {
 }
 
 
-@pytest.mark.time_limit(120)
 def test_helper_follows_ctdb_protocol():
     with Cluster(1) as cluster:
         host = cluster.start()
@@ -61,7 +60,6 @@ def test_helper_follows_ctdb_protocol():
         )
 
 
-@pytest.mark.time_limit(120)
 def test_helper_status_while_assent_is_unavailable():
     """While assent is unavailable, CTDB's lock test passes (2) except on the holder's node (3)."""
     with Cluster(2, quorum="two_node: 0") as cluster:

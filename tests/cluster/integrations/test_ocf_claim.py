@@ -45,7 +45,6 @@ def wait_group_running(pacemakers, above):
     )
 
 
-@pytest.mark.time_limit(240)
 def test_group_follows_the_claim():
     """With two_node and no fencing, both sides of a partition have quorum. Only the claim prevents
     both from running the dummy.

@@ -101,7 +101,7 @@ class Instance:
         self.sql(f"ALTER SYSTEM SET primary_conninfo = '{conninfo}'", "SELECT pg_reload_conf()")
 
     def recorded_nodes(self):
-        result = self.host.ctl("get", KEY, as_json=False, limit=30)
+        result = self.host.ctl("get", KEY, as_json=False)
         if result.rc != 0:
             raise ValueError(str(result))
         return [word.split("@")[0] for word in result.out.split()[:2] if word != "-"]

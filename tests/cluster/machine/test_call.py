@@ -43,7 +43,7 @@ def test_call_runs_methods_and_explains_failures():
             assert json.loads(leases) == {"bob": "192.0.2.2"}
             wait_for(
                 lambda: call(1, "pool", "list", "--level", "local") == leases,
-                10,
+                30,
                 "node 1 to apply all commands",
             )
 

@@ -147,7 +147,6 @@ def test_ordinary_user_follows_the_settings_and_the_keys():
         assert gateway.request("total", user="bob")[0] == 200
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.parametrize("user", [(), NOBODY], ids=["root", "nobody"])
 def test_node_with_outdated_permissions_accepts_no_key(user):
     with start_tenants() as tenants:
@@ -176,7 +175,6 @@ def test_node_with_outdated_permissions_accepts_no_key(user):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_calls_errors_watches_and_credentials():
     with start_tenants() as tenants:
         gateway = Gateway(tenants, tenants.find_follower().node, "--timeout", "3")
@@ -245,7 +243,6 @@ def test_calls_errors_watches_and_credentials():
         assert gateway.process.stop() == 0
 
 
-@pytest.mark.time_limit(180)
 def test_tls_and_slow_clients():
     with start_tenants() as tenants:
         host = tenants.cluster[1]
@@ -379,7 +376,6 @@ def test_closed_watches_release_their_connections_and_reads():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_watches_and_health_report_a_node_that_is_cut_off():
     with start_tenants() as tenants:
@@ -443,7 +439,6 @@ PAGE_SCRIPT = """
 """
 
 
-@pytest.mark.time_limit(150)
 def test_browser_calls_and_watches_only_from_a_configured_origin():
     with start_tenants(size=1) as tenants, Browser(tenants.cluster[1]) as browser:
         gateway = Gateway(tenants, 1)
@@ -530,7 +525,6 @@ def test_json_body_has_one_interpretation():
         assert "Any JSON value" in str(gateway.request("openapi.json")[1]["paths"]["/v1/kv/select"])
 
 
-@pytest.mark.time_limit(180)
 def test_calls_keep_their_meaning_across_a_switch():
     with start_tenants(release="Sizes") as tenants:
         gateway, key = Gateway(tenants, 1), ("-H", "Idempotency-Key: one")

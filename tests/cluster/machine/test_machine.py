@@ -171,7 +171,6 @@ def hold_for(seconds, condition):
 # ---- Calls, events and timers
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_calls_events_and_timers():
     def install_keys(cluster):
@@ -193,7 +192,6 @@ def test_calls_events_and_timers():
         assert all(count_logged(replica, " start: ") == 1 for replica in service.replicas.values())
 
 
-@pytest.mark.time_limit(180)
 def test_cpp_watches_are_shared_and_report_contact():
     with start_service() as service:
         host = service.cluster.others(service.wait_settled().node)[0]
@@ -379,7 +377,6 @@ def find_departures(lines):
     return [line for line in lines if line.startswith("left")]
 
 
-@pytest.mark.time_limit(180)
 def test_restore_ends_memberships_and_waits_for_a_majority():
     with start_service() as service:
         host, others = service.cluster[1], service.cluster.others(1)
@@ -409,7 +406,6 @@ def test_restore_ends_memberships_and_waits_for_a_majority():
 # ---- Failovers
 
 
-@pytest.mark.time_limit(180)
 def test_time_tasks_and_members_across_failures():
     shims = {}
 
@@ -501,7 +497,6 @@ def check_task_ends_with_stopped_daemon(service):
 # ---- Versions, checkpoints and snapshots
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.ci
 def test_upgrade_checkpoints_and_snapshots():
     with start_service(SMALL_LEDGER) as service:

@@ -18,7 +18,6 @@ YEAR_S = 365 * 86400
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_query_costs_at_most_one_replica():
     with start_faulty_service() as service:
@@ -36,7 +35,6 @@ def test_query_costs_at_most_one_replica():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
     def mount_disks(cluster):
@@ -80,7 +78,6 @@ def test_marked_commands_timers_and_departures_work_on_nearly_full_disks():
 
 
 @pytest.mark.parametrize("has_arbiter", [False, True])
-@pytest.mark.time_limit(180)
 def test_task_ends_with_its_mastership_and_reports_its_faults(has_arbiter):
     with start_faulty_service(has_arbiter=has_arbiter) as service:
         old, new, client = (
@@ -102,7 +99,6 @@ def test_task_ends_with_its_mastership_and_reports_its_faults(has_arbiter):
         wait_for(lambda: "has not returned" in new.ctl("check").out, 30, "the finding")
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_time_without_a_majority_does_not_count_against_a_member():
     with start_faulty_service() as service:
@@ -129,7 +125,6 @@ def test_time_without_a_majority_does_not_count_against_a_member():
         wait_for(lambda: not client.call("has_member", member.id), 30, "the removal", 0.2)
 
 
-@pytest.mark.time_limit(120)
 def test_local_query_sees_no_state_from_the_middle_of_a_replay():
     with start_faulty_service() as service:
         follower = service.find_follower()
@@ -149,7 +144,6 @@ def test_local_query_sees_no_state_from_the_middle_of_a_replay():
             assert other.call_local("get_count") == 200
 
 
-@pytest.mark.time_limit(180)
 def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state():
     with start_faulty_service() as service:
         follower = service.find_follower()
@@ -157,7 +151,7 @@ def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state(
         service.clients[1].call("add_in_process", process.pid)
         assert process.wait_exit(120) != 0
         assert follower.status()["application"]["state"] == "diverged"
-        assert follower.ctl("check", limit=30).rc == 1
+        assert follower.ctl("check").rc == 1
         assert any(
             name.startswith("checkpoint")
             for name in os.listdir(service.replicas.store[follower.node])
@@ -165,7 +159,6 @@ def test_replica_that_diverges_in_a_quiet_group_is_reported_and_keeps_its_state(
         assert service.clients[follower.node].call("get_count") == 0
 
 
-@pytest.mark.time_limit(120)
 def test_diverged_replica_saves_its_unsaved_state_for_inspection():
     with start_faulty_service(group_settings="digest_every: 1\n") as service:
         follower = service.find_follower()
@@ -179,7 +172,6 @@ def test_diverged_replica_saves_its_unsaved_state_for_inspection():
             assert b"\xa5count\x01" in file.read()
 
 
-@pytest.mark.time_limit(150)
 def test_new_replica_does_not_settle_a_mismatch_in_place_of_the_operator():
     with start_faulty_service(group_settings="digest_every: 1\n") as service:
         cluster, replicas = service.cluster, service.replicas.by_node
@@ -205,7 +197,6 @@ def test_new_replica_does_not_settle_a_mismatch_in_place_of_the_operator():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(120)
 def test_wrong_clock_is_reported_and_moves_no_timer():
     clocks = {}
 

@@ -79,7 +79,6 @@ def check_key_limits(tenants):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_shared_watches_and_limits_of_keys():
     with start_tenants(release="Loaded", assent=REMOTE) as tenants:
         check_shared_watches(tenants)
@@ -87,7 +86,6 @@ def test_shared_watches_and_limits_of_keys():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_watch_on_cut_off_node_reports_contact_or_moves():
     with start_tenants() as tenants:
@@ -111,7 +109,6 @@ def test_watch_on_cut_off_node_reports_contact_or_moves():
         assert not fixed.get(DEADLINE_S).is_contact_regained
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.parametrize("method", ["read_slowly", "add_slowly"])
 @pytest.mark.default_timeouts
 def test_overloaded_group_refuses_work_and_keeps_its_master(method):
@@ -144,7 +141,6 @@ def test_overloaded_group_refuses_work_and_keeps_its_master(method):
             assert "application is not responding" not in log
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_master_that_alone_is_slow_hands_over():
     async def call_until_handover(api, host):

@@ -11,7 +11,6 @@ import pytest
 from assentcluster import wait_for
 from assentcluster.tenants import DEADLINE_S, start_tenants
 
-pytestmark = pytest.mark.time_limit(240)
 
 NODES = (1, 2, 3)
 

@@ -64,7 +64,6 @@ def read_log(process):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(180)
 def test_service_survives_restart_lost_checkpoint_and_failover():
     with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)
@@ -153,7 +152,6 @@ def test_service_survives_restart_lost_checkpoint_and_failover():
             assert "Exception ignored" not in read_log(process)
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.ci
 def test_allocators_in_both_languages_call_each_other():
     with Cluster(assent=TWO_GROUPS) as cluster:
@@ -193,7 +191,6 @@ def test_allocators_in_both_languages_call_each_other():
                 )
 
 
-@pytest.mark.time_limit(120)
 def test_command_waits_for_all_replicas_and_events_name_the_process():
     with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)
@@ -218,7 +215,6 @@ def test_command_waits_for_all_replicas_and_events_name_the_process():
             assert client.call(Store.get, "key") == b"most"
 
 
-@pytest.mark.time_limit(120)
 def test_second_join_and_command_that_stops_every_replica():
     with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)
@@ -269,7 +265,6 @@ os._exit(0)"""
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_mistakes_survive_snapshot_and_restore():
     with Cluster(assent=SETTINGS) as cluster, start_service(cluster) as service:
         am, module = import_modules(cluster)

@@ -34,7 +34,6 @@ def dump(tenants, *source):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(240)
 def test_trial_rollback_and_migration():
     with start_tenants() as tenants:
         classes, client = tenants.classes, tenants.open_client(1)
@@ -101,7 +100,6 @@ def test_trial_rollback_and_migration():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_new_code_never_gives_old_commands_another_meaning():
     with start_tenants() as tenants:
         client = tenants.open_client(1)
@@ -136,7 +134,6 @@ def wait_digest(tenants, node):
     wait_for(is_recorded, DEADLINE_S, f"the digest of node {node}")
 
 
-@pytest.mark.time_limit(180)
 def test_replay_that_changes_only_the_state_is_detected():
     with start_tenants() as tenants:
         for node in NODES:

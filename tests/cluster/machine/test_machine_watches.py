@@ -30,7 +30,6 @@ def follow(watch, last):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(240)
 def test_watch_survives_failures_and_reports_a_restore():
     with start_tenants() as tenants:
         cluster, api = tenants.cluster, tenants.api
@@ -107,7 +106,6 @@ def test_watch_survives_failures_and_reports_a_restore():
             client.wait_until(bool, DEADLINE_S, "absent")
 
 
-@pytest.mark.time_limit(240)
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_watch_costs_at_most_one_replica(is_restarted):
     with start_tenants() as tenants:
@@ -131,7 +129,6 @@ def test_watch_costs_at_most_one_replica(is_restarted):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_handlers_readiness_and_idempotency_keys():
     with tempfile.TemporaryDirectory() as directory, socket.socket(
         socket.AF_UNIX, socket.SOCK_DGRAM
@@ -166,7 +163,6 @@ def test_handlers_readiness_and_idempotency_keys():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_idle_and_closed_watches_do_not_hinder_their_client():
     async def churn(api, address):
         async with api.AsyncClient(object, "kv", address=address) as client:

@@ -55,7 +55,6 @@ def test_watch_repeats_its_result_after_own_command():
             asyncio.run(check_asyncio(tenants.api, host.unix_socket))
 
 
-@pytest.mark.time_limit(180)
 def test_watches_report_the_end_of_the_membership():
     with start_tenants(release="Loaded") as tenants:
         master, follower = tenants.cluster.wait_master(), tenants.find_follower()
@@ -83,7 +82,6 @@ def test_watches_report_the_end_of_the_membership():
         assert client.call("add", "a") == client.wait_until(bool, DEADLINE_S, "total")
 
 
-@pytest.mark.time_limit(180)
 def test_slow_watches_do_not_delay_a_cheap_one():
     async def follow(watch):
         async for _ in watch:

@@ -12,7 +12,7 @@ from assentcluster import wait_for
 from assentcluster.etcd import logged
 from assentcluster.faulty_replicas import start_faulty_service
 
-pytestmark = [pytest.mark.default_timeouts, pytest.mark.time_limit(150)]
+pytestmark = pytest.mark.default_timeouts
 
 NEEDS_FORCE = 107
 

@@ -18,7 +18,6 @@ from assentcluster.runbook import Operator
 from assentcluster.shim import SYNC_FAILS, Shim
 from assentcluster.writer import Load
 
-pytestmark = pytest.mark.time_limit(180)
 
 DEVICE = "device {\nmodel: assent\ntimeout: 3000\nsync_timeout: 3000\n}"
 TWO_GROUPS = "groups: kv,jobs\n"
@@ -260,7 +259,7 @@ def test_absent_node_cannot_continue_with_the_arbiter():
         cluster.switch.cut(1, peer=2)
         cluster[2].daemon.start()
         wait_for(lambda: cluster[2].status()["arbiters"][0]["reachable"], 30, "the arbiter")
-        assert cluster[2].put("k", "old history").rc != 0
+        assert cluster[2].put("k", "old history", timeout=5).rc != 0
         cluster.switch.heal()
         wait_redundant(cluster)
         assert cluster[2].get("k") == "saved" and not cluster[2].status()["quarantined"]
@@ -278,7 +277,7 @@ def test_master_that_continues_alone_stops_after_a_forced_restore():
         wait_alone(cluster[1])
         assert cluster[1].try_restore(backup, "--force").rc == 0
         wait_for(lambda: not cluster[2].status()["can_read"], 20, "the old master to stop")
-        assert cluster[2].put("k", "later").rc != 0
+        assert cluster[2].put("k", "later", timeout=5).rc != 0
 
 
 def test_backup_saves_the_other_groups_if_an_application_is_absent():

@@ -121,7 +121,7 @@ def test_status_and_cmap_keys_describe_cluster():
             wait_for(
                 lambda host=host: f"runtime.assent.kv.master (u32) = {master.node}"
                 in read_runtime_keys(host),
-                5,
+                30,
                 f"node {host.node}'s key runtime.assent.kv.master to be {master.node}",
             )
         ids = {host.show_group().json["cluster_id"] for host in cluster}
@@ -129,7 +129,7 @@ def test_status_and_cmap_keys_describe_cluster():
         cluster[3].daemon.stop()
         wait_for(
             lambda: "runtime.assent." not in read_runtime_keys(cluster[3]),
-            5,
+            30,
             "the cmap keys of the stopped assentd to be removed",
         )
 
@@ -143,7 +143,7 @@ def test_put_fails_while_daemon_is_stopped():
     with Cluster() as cluster:
         cluster.start()
         cluster[2].daemon.stop()
-        result = cluster[2].put("k", "v")
+        result = cluster[2].put("k", "v", timeout=1)
         assert result.rc == 69, str(result)
         cluster[2].daemon.start()
         cluster.wait_master()

@@ -36,7 +36,6 @@ def reload(host, accepted=True):
 
 
 @pytest.mark.quick
-@pytest.mark.time_limit(120)
 def test_check_reports_configuration_problems():
     with Cluster(assent="port: 5407") as cluster:
         cluster.start()

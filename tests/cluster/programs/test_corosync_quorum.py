@@ -15,7 +15,6 @@ from assentcluster.installer import Installer, fresh_hosts, lose_host, power_off
 from assentcluster.quorum import expect_steady_quorum, quorum_changes
 from assentcluster.shim import Shim
 
-pytestmark = pytest.mark.time_limit(240)
 
 # For each step of a restore, the text that announces it in the log of assentctl or of an assentd.
 STEPS = {
@@ -186,7 +185,7 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
         with expect_steady_quorum(beta):
             operator.systemctl(beta, "restart", "assentd")
             wait_for(beta.status, 20, "assentd to restart")
-            assert beta.put("k", "stale").rc != 0 and not beta.status()["quorate"]
+            assert beta.put("k", "stale", timeout=5).rc != 0 and not beta.status()["quorate"]
         operator.systemctl(beta, "restart", "corosync")
         cluster.wait_corosync([2])
         end(beta, words=confirmed)

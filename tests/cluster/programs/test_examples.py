@@ -80,7 +80,6 @@ def test_jobqueue_requeues_jobs_of_failed_workers_and_survives_hangs():
         assert queue.client(master, "list").stdout == expected
 
 
-@pytest.mark.time_limit(120)
 def test_jobqueue_workers_wait_for_jobs():
     with example.attached_cluster() as cluster, example.jobqueue(cluster) as queue:
         master = cluster.start()

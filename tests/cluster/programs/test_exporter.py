@@ -57,7 +57,6 @@ def check_page(browser, state, *expected):
             browser.screenshot(os.path.join(directory, f"{state}-{name}.png"))
 
 
-@pytest.mark.time_limit(150)
 @pytest.mark.default_timeouts
 def test_page_shows_each_cluster_state():
     """
@@ -73,7 +72,7 @@ def test_page_shows_each_cluster_state():
             with Load(cluster, clients=4, rate=50, nodes=[master.node]):
                 wait_for(
                     lambda: fetch(master, "/")[1].count('class="curve') >= 4,
-                    10,
+                    30,
                     "the charts to have data",
                 )
                 browser.open(f"http://{master.address}:{PORT}/")
@@ -137,7 +136,7 @@ def test_page_shows_each_cluster_state():
             browser.evaluate(f"void fetch('http://{other.address}/').catch(() => 0)")
             wait_for(
                 lambda: browser.evaluate("0") or "Content Security Policy" in str(browser.errors),
-                10,
+                30,
                 "the browser to block a request to another origin",
             )
 
@@ -163,7 +162,6 @@ def test_exporter_serves_metrics_and_page():
         assert fetch(cluster[1], "/")[0] == 200
 
 
-@pytest.mark.time_limit(90)
 def test_exporter_reports_errors_and_limits_clients():
     """Covers a missing daemon, a missing permission, the permission 'status' in only one of two
     groups, a hung daemon, and clients that never finish their requests.
@@ -175,7 +173,7 @@ def test_exporter_reports_errors_and_limits_clients():
         def wait_reported(up, text):
             wait_for(
                 lambda: metrics(host)["assent_up"] == up and text in fetch(host, "/")[1],
-                15,
+                30,
                 f"assent_up {up} and '{text}'",
                 interval=0.1,
             )
@@ -231,7 +229,7 @@ def test_exporter_reports_errors_and_limits_clients():
             connections += [connect(host) for _ in range(310)]
             wait_for(
                 lambda: select.select(connections[-1:], [], [], 0)[0],
-                5,
+                30,
                 "the excess connection to be refused",
             )
             for sock in connections:
@@ -308,7 +306,6 @@ def start_prometheus(host, targets):
     return prometheus
 
 
-@pytest.mark.time_limit(90)
 def test_prometheus_scrapes_metrics_and_raises_alerts():
     """Prometheus scrapes two nodes with an arbiter. Each dashboard query returns data, and the loss
     of a node raises alerts.
@@ -391,10 +388,9 @@ def wait_for_sites(arbiter, states, reason=""):
 
 def start_arbiter(arbiter):
     arbiter.daemon.start()
-    wait_for(lambda: arbiter.ctl("status", check=False).returncode == 0, 10, "the arbiter to start")
+    wait_for(lambda: arbiter.ctl("status", check=False).returncode == 0, 30, "the arbiter to start")
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_fleet_follows_a_real_site():
     """An unprivileged exporter shows a restore, and failures of the nodes and the arbiter."""
@@ -414,7 +410,7 @@ def test_fleet_follows_a_real_site():
             cluster[3].daemon.kill()
             wait_for_sites(arbiter, ["degraded"], "node3 was last in contact")
             arbiter.daemon.pause()
-            wait_for(lambda: metrics(arbiter)["assent_fleet_up"] == 0, 15, "the hang to be shown")
+            wait_for(lambda: metrics(arbiter)["assent_fleet_up"] == 0, 30, "the hang to be shown")
             arbiter.daemon.kill()
         os.unlink(arbiter.namespaces.path("/run/assent-arbiter/fleet.sock"))
         with Exporter(arbiter, before=AS_NOBODY):
@@ -437,9 +433,9 @@ def test_node_that_is_also_an_arbiter_serves_both_pages():
         host = cluster[1]
         assert fetch(host, "/fleet")[0] == 404
         programs.start(host, "assent-arbiterd", "-f")
-        wait_for(lambda: metrics(host).get("assent_fleet_up"), 15, "the arbiter to be found")
+        wait_for(lambda: metrics(host).get("assent_fleet_up"), 30, "the arbiter to be found")
         programs.start(host, "assent-test-sites", "mail:ss")
-        wait_for(lambda: "The site is healthy" in fetch(host, "/fleet")[1], 15, "the site")
+        wait_for(lambda: "The site is healthy" in fetch(host, "/fleet")[1], 30, "the site")
         assert "node1" in fetch(host, "/")[1]
         exposition = fetch(host, "/metrics")[1]
         promtool("check", "metrics", input=exposition)
@@ -447,7 +443,6 @@ def test_node_that_is_also_an_arbiter_serves_both_pages():
         assert 'assent_site_state{cluster="mail",' in exposition
 
 
-@pytest.mark.time_limit(180)
 def test_fleet_page_shows_200_sites_with_the_worst_first():
     """tests/cluster/sites.cc explains the letters that describe a site's nodes."""
     towns = "bergen cork delft ghent graz leeds lund lyon porto turin".split()

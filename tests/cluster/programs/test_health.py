@@ -35,8 +35,8 @@ def read_views(host):
         return [finding["id"] for finding in findings if finding["severity"] != "advice"]
 
     serious = "(?:outage|danger|warning)"
-    status = host.ctl("status", as_json=False, limit=30).out
-    check = host.ctl("check", limit=30)
+    status = host.ctl("status", as_json=False).out
+    check = host.ctl("check")
     cmap = host.run("corosync-cmapctl", "-g", "runtime.assent.health.findings", check=False)
     code, health = fetch(host, "/health")
     views = {
@@ -87,7 +87,6 @@ def run_site():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(240)
 def test_hazards_of_the_hosts_appear_in_all_views():
     with run_site() as (operator, _, alpha, beta):
         cluster = operator.cluster
@@ -178,7 +177,6 @@ def test_status_follows_a_drain_a_failover_and_a_change_of_address():
         wait_views([beta], "address-missing")
 
 
-@pytest.mark.time_limit(240)
 def test_site_whose_group_cannot_be_opened_is_not_healthy():
     with run_site() as (operator, arbiter, *hosts):
         for host in hosts:
@@ -189,7 +187,6 @@ def test_site_whose_group_cannot_be_opened_is_not_healthy():
         wait_for(lambda: text in arbiter.ctl("status").stdout, 30, text, interval=0.3)
 
 
-@pytest.mark.time_limit(240)
 def test_new_host_missing_key_and_hung_disk_are_named():
     with Cluster(3) as cluster:
         disk = Shim(cluster[3])

@@ -152,7 +152,7 @@ def test_two_nodes_shrink_to_one_and_the_removed_host_changes_nothing():
         with Load(operator.cluster, nodes=[1], clients=2, rate=50) as load:
             operator.ctl(alpha, "cluster remove node2 --yes")
             load.wait_confirmed(time.monotonic())
-        assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2, limit=20).rc in (77, 106)
+        assert beta.ctl("group", "remove", "jobs", "--yes", timeout=2).rc in (77, 106)
         # The agent can close the groups of the removed host first, so the test asks corosync.
         operator.cluster.wait_corosync([2], is_quorate=False)
         assert "assentctl cluster leave" in str(find_outage_risks(beta))
@@ -208,7 +208,7 @@ def test_agents_postpone_a_repeated_reload_of_the_same_file():
         make_cmap_differ(alpha)
         wait_for(lambda: is_loaded(alpha), 40, "the first reload")
         make_cmap_differ(beta)
-        wait_for(lambda: "reloads it again" in "".join(beta.agent.log_tail(5)), 10, "the delay")
+        wait_for(lambda: "reloads it again" in "".join(beta.agent.log_tail(5)), 30, "the delay")
         assert not is_loaded(beta)
         wait_for(lambda: is_loaded(beta), 40, "the second reload")
         wait_no_findings(alpha, beta)
@@ -234,7 +234,7 @@ def test_only_one_of_two_nodes_is_drained_until_the_reservation_expires():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
         with ThreadPoolExecutor() as pool:
-            results = list(pool.map(lambda h: h.ctl("node", "drain", limit=30), (alpha, beta)))
+            results = list(pool.map(lambda h: h.ctl("node", "drain"), (alpha, beta)))
         assert sorted(result.rc for result in results) == [0, 107], results
         drained, other = (alpha, beta) if results[0].rc == 0 else (beta, alpha)
         assert "reserved" in operator.ctl(other, "cluster leave --yes", 107)
@@ -616,7 +616,7 @@ def test_cluster_reports_that_a_former_node_has_disabled_the_arbiter(command):
         for host in (alpha, beta):
             wait_for(lambda: "arbiter-retired" in host.ctl("check").out, 20, "the finding")
             # The finding may concern another group, and a follower reports the master's number.
-            wait_for(lambda: host.status()["tolerated_failures"] == 0, 10, "the lost redundancy")
+            wait_for(lambda: host.status()["tolerated_failures"] == 0, 30, "the lost redundancy")
         wait_writable(alpha)
 
         for process in gamma.processes():

@@ -32,7 +32,6 @@ def save(host, name, *options):
     return host.ctl("backup", "--quarantined", f"{host.directory}/{name}", *options, timeout=60)
 
 
-@pytest.mark.time_limit(180)
 def test_saves_unflushed_writes_and_leaves_directory_unchanged():
     with Cluster() as cluster:
         host = cluster.start()

@@ -57,7 +57,7 @@ def test_lost_hosts_stay_closed_until_they_join_again(is_managed):
         assert operator.interrupt(alpha, "repair recover --yes", 2)
         recover(operator, alpha)
         boot(operator, beta, gamma)
-        assert beta.put("color", "red").rc != 0
+        assert beta.put("color", "red", timeout=5).rc != 0
         assert ledgers[2] in wait_finding(beta, "host-removed")["cause"]
         wait_finding(alpha, "removed-host-running")
 

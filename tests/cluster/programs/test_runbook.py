@@ -50,7 +50,6 @@ def test_every_runbook_procedure_has_a_test():
     assert links and links <= anchors, links - anchors
 
 
-@pytest.mark.time_limit(90)
 def test_setting_and_client_key_change_on_all_nodes():
     """Remote clients are enabled without a restart, and a key is rotated under their load."""
     with Cluster() as cluster:
@@ -117,7 +116,6 @@ def rotate_authkey_and_wait(operator):
     wait_for(has_second_reload_arrived, 30, "all nodes to share a ring", interval=0.5)
 
 
-@pytest.mark.time_limit(180)
 @pytest.mark.default_timeouts
 def test_node_procedures_lose_no_writes():
     """Under load, a third node is added, removed and added again. The node is
@@ -145,11 +143,10 @@ def test_node_procedures_lose_no_writes():
         cluster.write_conf()
         for host in cluster:
             start(host)
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         print(f"# {load.check()} confirmed writes are on all nodes")
 
 
-@pytest.mark.time_limit(120)
 def test_host_that_missed_its_removal_can_be_reused():
     with Cluster() as cluster:
         operator, lost = Operator(cluster), cluster[3]
@@ -178,12 +175,10 @@ def check_restarts_with_device(size, quorum, arbiter_votes=""):
         load.check()
 
 
-@pytest.mark.time_limit(180)
 def test_restarts_keep_quorum_with_two_nodes():
     check_restarts_with_device(2, QUORUM_DEVICE)
 
 
-@pytest.mark.time_limit(180)
 def test_restarts_keep_quorum_with_three_nodes():
     """With last_man two nodes have no quorum without the device's votes. The votes are set
     explicitly."""
@@ -254,7 +249,6 @@ def starved(process):
         thread.join()
 
 
-@pytest.mark.time_limit(150)
 def test_slow_disk_is_reported_when_it_delays_writes():
     """Every node shows the latency of the slow disk, but reports the slow node as the cause of
     delays only once the majority depends on it.
@@ -302,7 +296,6 @@ def test_slow_disk_is_reported_when_it_delays_writes():
             assert cluster.wait_master() is third
 
 
-@pytest.mark.time_limit(90)
 @pytest.mark.default_timeouts
 def test_slow_application_is_reported():
     """In a two-node cluster every write needs both applications."""
@@ -317,7 +310,6 @@ def test_slow_application_is_reported():
             wait_reported_slow(cluster, slow, "check its application")
 
 
-@pytest.mark.time_limit(120)
 @pytest.mark.default_timeouts
 def test_host_short_of_cpu_is_reported():
     """The starved node's own latencies look normal, because requests wait before it reads them. The
@@ -366,7 +358,6 @@ def collect_report(operator, host):
     return files
 
 
-@pytest.mark.time_limit(150)
 def test_support_report_is_complete_and_has_no_secrets():
     """
     Creates reports on a healthy node, while assentd and corosync hang, and while both are down.

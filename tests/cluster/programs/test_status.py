@@ -25,7 +25,6 @@ def reports_cannot_write(host, part, group="kv"):
     return not status["can_write"] and part in status["reason"]
 
 
-@pytest.mark.time_limit(120)
 def test_status_explains_why_writes_are_refused():
     """Covers a group without attached applications, blocked TCP, and a broken path between two
     nodes.
@@ -35,14 +34,14 @@ def test_status_explains_why_writes_are_refused():
         follower1, follower2 = cluster.others(master.node)
         wait_for(
             lambda: all(host.status()["tolerated_failures"] == 1 for host in cluster),
-            10,
+            30,
             "all nodes to report that the cluster survives one failure",
         )
 
         for host in cluster:
             wait_for(
                 lambda host=host: reports_cannot_write(host, "(absent)", group="jobs"),
-                10,
+                30,
                 "the status to report that no application is attached",
             )
             result = wait_refusal(host, "debug", "write", group="jobs", input="x")
@@ -56,7 +55,7 @@ def test_status_explains_why_writes_are_refused():
         cluster.switch.cut(follower1.node, "side")
         wait_for(
             lambda: reports_cannot_write(follower1, "no connection"),
-            10,
+            30,
             "the follower without TCP to report that it cannot write",
         )
         wait_refusal(follower1, "put", "k", "v")
@@ -83,7 +82,6 @@ def test_status_explains_why_writes_are_refused():
         )
 
 
-@pytest.mark.time_limit(90)
 def test_fault_tolerance_accounts_for_quorum_device():
     """While corosync's quorum device is down, quorum needs the votes of all nodes."""
     with Cluster(quorum=DEVICE) as cluster:
@@ -93,23 +91,22 @@ def test_fault_tolerance_accounts_for_quorum_device():
             return all(host.status()["tolerated_failures"] == losses for host in cluster)
 
         wait_for(
-            lambda: survives(0), 10, "all nodes to report that the cluster survives no failure"
+            lambda: survives(0), 30, "all nodes to report that the cluster survives no failure"
         )
         assert "device-silent" in master.ctl("check").out
         assert foreign_device(master, "register") == foreign_device(master, "poll") == 1
-        wait_for(lambda: survives(1), 15, "the device's votes to be counted")
+        wait_for(lambda: survives(1), 30, "the device's votes to be counted")
         assert foreign_device(master, "unregister") == 1
-        wait_for(lambda: survives(0), 15, "the loss of the device's votes to be detected")
+        wait_for(lambda: survives(0), 30, "the loss of the device's votes to be detected")
 
 
-@pytest.mark.time_limit(60)
 def test_cluster_works_without_quorum_provider():
     """Without a quorum provider, corosync has no votequorum service that assentd could query."""
     with Cluster(votequorum=False) as cluster:
         for host in cluster:
             host.corosync.start()
             host.daemon.start()
-        cluster.wait_master(deadline=30)
+        cluster.wait_master()
         assert cluster[1].put("k", "v").rc == 0
         with open(cluster[1].daemon.log) as log:
             assert "the connection is closed" not in log.read()

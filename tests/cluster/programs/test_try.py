@@ -131,7 +131,6 @@ def check_single_node(installation, user, expected_isolation, *options):
 
 @pytest.mark.quick
 @pytest.mark.unprivileged
-@pytest.mark.time_limit(180)
 def test_installation_works_for_ordinary_user():
     with temporary_installation() as installation:
         check_python_counter(installation, "loopback")
@@ -144,7 +143,6 @@ def test_installation_works_for_ordinary_user():
 
 
 @pytest.mark.unprivileged
-@pytest.mark.time_limit(180)
 def test_counter_in_user_namespaces():
     require_user_namespaces()
     with temporary_installation() as installation:
@@ -152,7 +150,6 @@ def test_counter_in_user_namespaces():
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_printed_command_reaches_the_gateway():
     with temporary_installation() as installation, socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -171,7 +168,6 @@ def test_printed_command_reaches_the_gateway():
 
 
 @pytest.mark.parametrize("isolation", ["namespaces", "loopback"])
-@pytest.mark.time_limit(240)
 def test_reset_deletes_the_data_and_keeps_the_addresses(isolation):
     with temporary_installation() as installation:
         with socket.create_server(("127.0.0.1", 0)) as probe:
@@ -192,7 +188,6 @@ def test_reset_deletes_the_data_and_keeps_the_addresses(isolation):
         installation.wait_until_no_process_is_left()
 
 
-@pytest.mark.time_limit(240)
 def test_selects_the_first_mode_that_works_for_one_node():
     require_user_namespaces()
     with temporary_installation() as installation:
@@ -204,7 +199,6 @@ def test_selects_the_first_mode_that_works_for_one_node():
 
 
 @pytest.mark.unprivileged
-@pytest.mark.time_limit(180)
 def test_loopback_clusters_are_independent():
     with temporary_installation() as installation:
         argv = ("assent-try", "--isolation", "loopback", "--nodes", "2")
@@ -227,7 +221,6 @@ def test_loopback_clusters_are_independent():
         check_single_node(installation, ORDINARY_USER, "loopback", "--isolation", "loopback")
 
 
-@pytest.mark.time_limit(180)
 def test_root_leaves_the_machine_unchanged():
     before = describe_machine()
     with temporary_installation() as installation:
@@ -293,7 +286,6 @@ def prepare_demo(installation):
 
 
 @pytest.mark.ci
-@pytest.mark.time_limit(180)
 def test_demo_without_root_or_namespaces():
     with temporary_installation() as installation:
         result = installation.run(CONFINED_USER, *prepare_demo(installation), timeout=150)
@@ -307,7 +299,6 @@ def test_demo_without_root_or_namespaces():
 
 
 @pytest.mark.unprivileged
-@pytest.mark.time_limit(180)
 def test_two_demos_at_once_use_separate_clusters():
     with temporary_installation() as installation, concurrent.futures.ThreadPoolExecutor() as pool:
         demo = prepare_demo(installation)
@@ -319,7 +310,6 @@ def test_two_demos_at_once_use_separate_clusters():
 
 @pytest.mark.ci
 @pytest.mark.unprivileged
-@pytest.mark.time_limit(180)
 def test_demo_keeps_and_stops_its_cluster():
     with temporary_installation() as installation:
         demo = prepare_demo(installation)

@@ -24,7 +24,7 @@ from assentcluster.installation import ORDINARY_USER, TrialCluster, temporary_in
 BLOCK = re.compile(r"^((?:[^\n]+\n)+)\n(<!-- repeat -->\n)?```(\w+)\n(.*?)^```$", re.M | re.S)
 FENCE = re.compile(r"^```\w+$", re.M)
 REPEAT_TIMEOUT_S = 30
-pytestmark = [pytest.mark.unprivileged, pytest.mark.time_limit(240)]
+pytestmark = pytest.mark.unprivileged
 
 
 def read_document(path):

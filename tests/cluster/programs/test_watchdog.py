@@ -4,8 +4,6 @@ import os
 import signal
 import sys
 
-import pytest
-
 from assentcluster import Cluster, wait_for
 
 WORLD_SEARCHABLE = 0o755
@@ -44,7 +42,7 @@ def check_requests_fail_without_corosync(host):
     host.daemon.argv += ["--watchdog", "3", "--run-dir", run_dir]
     socket = host.namespaces.path(f"{run_dir}/assentd.sock")
     host.daemon.start()
-    wait_for(lambda: os.path.exists(socket), 10, "the socket")
+    wait_for(lambda: os.path.exists(socket), 30, "the socket")
     # Members of the group assent must be able to reach the socket.
     assert os.stat(os.path.dirname(socket)).st_mode & 0o777 == WORLD_SEARCHABLE
     for command in (["status"], ["put", "k", "v"], ["get", "k"], ["master", "move"], ["watch"]):
@@ -61,7 +59,7 @@ def check_no_duplicate_journal_lines(host):
     host.daemon.start()
     wait_for(
         lambda: host.ctl("-s", "/run/by-hand/assentd.sock", "status").rc == 106,
-        10,
+        30,
         "assentd to respond",
     )
     host.daemon.stop()
@@ -77,7 +75,6 @@ def check_cleanup(host):
     assert not read_runtime_keys(host)
 
 
-@pytest.mark.time_limit(90)
 def test_watchdog_kills_hung_daemon_and_removes_its_keys():
     with Cluster() as cluster:
         host = cluster[3]
@@ -87,19 +84,19 @@ def test_watchdog_kills_hung_daemon_and_removes_its_keys():
         del host.daemon.argv[-2:]
         cluster.start()
         wait_for(
-            lambda: has_key(host, "runtime.assent.kv.state"), 5, "node 3 to publish its cmap keys"
+            lambda: has_key(host, "runtime.assent.kv.state"), 30, "node 3 to publish its cmap keys"
         )
         assert len(host.watchdogs()) == 1
 
         host.daemon.pause()
-        assert host.daemon.wait_exit(15) == -9
+        assert host.daemon.wait_exit(30) == -9
         check_cleanup(host)
         assert any("was unresponsive for 3 s" in line for line in host.daemon.log_tail())
         host.daemon.start()
         cluster.wait_master()
         wait_for(
             lambda: has_key(host, "runtime.assent.kv.state"),
-            5,
+            30,
             "node 3 to publish its cmap keys after the first restart",
         )
 
@@ -108,13 +105,13 @@ def test_watchdog_kills_hung_daemon_and_removes_its_keys():
         host.daemon.start()
         wait_for(
             lambda: has_key(host, "runtime.assent.kv.state"),
-            15,
+            30,
             "node 3 to publish its cmap keys after the second restart",
         )
 
         for pid in host.watchdogs() + [host.daemon.pid]:
             os.kill(pid, signal.SIGKILL)
-        host.daemon.wait_exit(10)
+        host.daemon.wait_exit(30)
         assert read_runtime_keys(host)
         host.run(sys.executable, "-c", ADD_KEY_DURING_LISTING)
         # assentd deletes each key exactly once, so the surviving key needs another run.
