@@ -51,7 +51,7 @@ def wait_for_write(system, node):
         with contextlib.suppress(RuntimeError):
             return write(system, node, 0.1)
 
-    wait_for(try_write, 120, f"node {node} of {system.name} to confirm a write")
+    wait_for(try_write, 120, f"node {node} of {system.name} to confirm a write", interval=0.02)
 
 
 def wait_until_healthy(system):

@@ -13,10 +13,11 @@ run_pytest() {
         "${PYTHON:-/usr/bin/python3}" -B -m pytest "${@#tests/cluster/}"
 }
 
-# The cluster tests mostly wait, so two of them run at the same time.
+# The cluster tests mostly wait, so several of them run at the same time. With "loadgroup", a worker
+# takes one test at a time, so that all workers finish together.
 run_marked_tests() {
     build all
-    run_pytest --numprocesses 2 --durations 0 -m "$@"
+    run_pytest --numprocesses "${workers:-2}" --dist loadgroup --durations 0 -m "$@"
 }
 
 run_cluster_script() {
@@ -150,7 +151,8 @@ stage_long-sim() {
 stage "long-cluster ..." "all cluster tests that are not marked nemesis, matrix or manual [root]"
 stage_long-cluster() {
     use release
-    time_limit=7200 run_marked_tests 'not nemesis and not manual and not matrix' "$@"
+    workers=$((3 * $(nproc))) time_limit=7200 \
+        run_marked_tests 'not nemesis and not manual and not matrix' "$@"
 }
 
 stage long-nemesis "all tests with random faults, and the seeds that once failed [root]"

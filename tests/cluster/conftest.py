@@ -162,6 +162,22 @@ def pytest_pycollect_makemodule(module_path, parent):
     return None
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """In a parallel run, gives all heavy tests to one worker, and starts the long tests first."""
+    if not hasattr(config, "workerinput"):
+        return
+    for item in items:
+        if item.get_closest_marker("heavy"):
+            item.add_marker(pytest.mark.xdist_group("heavy"))
+    items.sort(key=lambda item: (not item.get_closest_marker("heavy"), -get_time_limit_s(item)))
+
+
+def get_time_limit_s(item):
+    marker = item.get_closest_marker("time_limit")
+    return marker.args[0] if marker else DEFAULT_TIME_LIMIT_S
+
+
 def pytest_runtest_setup(item):
     if not item.get_closest_marker("unprivileged") and (problem := find_namespace_problem()):
         pytest.skip(problem)
@@ -169,11 +185,9 @@ def pytest_runtest_setup(item):
 
 def pytest_pyfunc_call(pyfuncitem):
     Cluster.is_steady = not pyfuncitem.get_closest_marker("default_timeouts")
-    marker = pyfuncitem.get_closest_marker("time_limit")
     parameters = pyfuncitem.callspec.params if hasattr(pyfuncitem, "callspec") else {}
     outcome, message = run_isolated(
-        functools.partial(pyfuncitem.obj, **parameters),
-        marker.args[0] if marker else DEFAULT_TIME_LIMIT_S,
+        functools.partial(pyfuncitem.obj, **parameters), get_time_limit_s(pyfuncitem)
     )
     if outcome == "skipped":
         pytest.skip(message)
@@ -228,5 +242,6 @@ def pytest_terminal_summary(terminalreporter, config):
         if os.environ.get(name)
     )
     for report in failed + errors:
-        write(f"again: {settings}{sys.executable} -m pytest '{TEST_DIRECTORY}/{report.nodeid}'")
+        test = report.nodeid.removesuffix("@heavy")
+        write(f"again: {settings}{sys.executable} -m pytest '{TEST_DIRECTORY}/{test}'")
     write(f"{len(passed)} passed, {len(failed + errors)} failed, {len(skipped)} skipped")

@@ -130,9 +130,7 @@ class Arbiters:
                 and sum(not arbiter["up_to_date"] for arbiter in status["arbiters"]) <= max_lagging
             )
 
-        wait_for(
-            have_agreed, deadline, "the arbiters to record all nodes as in sync", interval=0.05
-        )
+        wait_for(have_agreed, deadline, "the arbiters to record all nodes as in sync")
 
     def replace_disk(self, arbiter):
         """Restarts the arbiter with an empty state directory and waits until it counts again."""

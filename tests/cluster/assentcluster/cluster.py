@@ -306,9 +306,7 @@ class Cluster:
                 raise ValueError(f"members are {views}")
             return voters[0]
 
-        return wait_for(
-            find_stable_voters, deadline, f"nodes {nodes} to be the voters", interval=0.1
-        )
+        return wait_for(find_stable_voters, deadline, f"nodes {nodes} to be the voters")
 
     def wait_converged(self, nodes=None, deadline=30):
         """Waits until `nodes` (default: all) have confirmed and applied the same last entry.
@@ -327,10 +325,7 @@ class Cluster:
             return numbers.pop()
 
         return wait_for(
-            find_common_index,
-            deadline,
-            "all nodes to have applied the same last index",
-            interval=0.05,
+            find_common_index, deadline, "all nodes to have applied the same last index"
         )
 
     def check_same_contents(self, nodes=None):

@@ -328,12 +328,10 @@ class Host:
         """
         Returns (quorate, member IDs) from votequorum, or (False, []) if corosync is unavailable.
         """
-        result = self.run("corosync-quorumtool", "-l", "-i", check=False)
-        if result.returncode not in (0, 2):
-            return False, []
-        first_words = [line.split()[0] for line in result.stdout.splitlines() if line.strip()]
-        status = self.run("corosync-quorumtool", "-s", check=False).stdout
-        quorate = any(line.split() == ["Quorate:", "Yes"] for line in status.splitlines())
+        output = self.run("corosync-quorumtool", "-s", "-i", check=False, timeout=10).stdout
+        rows = [line.split() for line in output.splitlines() if line.strip()]
+        first_words = [row[0] for row in rows]
+        quorate = ["Quorate:", "Yes"] in rows
         # Node ID 0 is the quorum device.
         return quorate, sorted(int(word) for word in first_words if word.isdigit() and int(word))
 

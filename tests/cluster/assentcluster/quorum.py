@@ -49,4 +49,4 @@ def wait_all_votes(cluster):
             raise ValueError(output)
         return master.status()["in_sync"] == [host.node for host in cluster]
 
-    wait_for(are_votes_counted, 30, "all votes to be counted", interval=0.1)
+    wait_for(are_votes_counted, 30, "all votes to be counted")

@@ -12,13 +12,16 @@ class TimedOut(Exception):
     """A condition did not hold in time. The message includes the last value or exception."""
 
 
-def wait_for(condition, deadline, what, interval=0.02):
+def wait_for(condition, deadline, what, interval=None):
     """Calls `condition()` until it returns a true value, and returns that value.
 
     Raises TimedOut after `deadline` seconds. `what` completes the message "still waiting for ...".
+    Without an `interval`, an expensive condition is polled less often, so that waiting tests leave
+    the CPU to the programs under test.
     """
     began = time.monotonic()
     while True:
+        attempt_began = time.monotonic()
         try:
             last_result = condition()
             if last_result:
@@ -30,4 +33,7 @@ def wait_for(condition, deadline, what, interval=0.02):
             raise TimedOut(
                 f"after {waited:.1f} s still waiting for {what}; last seen: {last_result!r}"
             )
-        time.sleep(min(interval, deadline - waited))
+        pause = interval
+        if pause is None:
+            pause = min(max(3 * (time.monotonic() - attempt_began), 0.02), 0.25)
+        time.sleep(min(pause, deadline - waited))

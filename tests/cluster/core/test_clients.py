@@ -94,6 +94,7 @@ def check_scans(host):
         mover.join()
 
 
+@pytest.mark.heavy
 def test_idle_client_can_write_after_many_other_clients():
     with Cluster() as cluster:
         host = cluster.start()

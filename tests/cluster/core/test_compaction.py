@@ -48,6 +48,7 @@ def has_loaded_snapshot(host):
     )
 
 
+@pytest.mark.heavy
 def test_node_behind_compacted_ledger_receives_snapshot():
     """A node misses entries that all other nodes have compacted, and later loses its disk. Both
     times it catches up from a snapshot while writes continue.
@@ -95,6 +96,7 @@ def test_node_behind_compacted_ledger_receives_snapshot():
 
 
 @pytest.mark.default_timeouts
+@pytest.mark.heavy
 def test_snapshot_transfer_resumes_after_link_failure():
     """The link fails for longer than the request timeout during a large snapshot transfer. The
     transfer must resume and not start again.
@@ -164,6 +166,7 @@ def loaded_bytes(observer, host):
     return next((loading["bytes"] for loading in rows if loading and loading["bytes"]), None)
 
 
+@pytest.mark.heavy
 def test_minimum_quota_sustains_continuous_writes():
     """The smallest ledger quota that the configuration accepts is enough for unlimited writes."""
     quota = (1 + 6 + 64) << 20

@@ -15,6 +15,7 @@ max_write_bytes: 65536
 ledger_segment_bytes: 1048576"""
 
 
+@pytest.mark.heavy
 def test_catch_up_from_slow_disks_keeps_master():
     """A node returns after missing 18 MB, and each ledger read on the other nodes takes 250 ms. The
     node must catch up without causing repeated elections.
@@ -100,6 +101,7 @@ def check_writes_resume(cluster):
     cluster.wait_converged()
 
 
+@pytest.mark.heavy
 def test_writes_resume_after_full_disks_are_freed():
     """The disks of all nodes fill up, first through writes and then through an unrelated
     file. No daemon exits, and writes resume automatically when space is available.

@@ -8,6 +8,8 @@ import sys
 import threading
 import time
 
+import pytest
+
 from assentcluster import Cluster, wait_for
 from assentcluster.build import PROGRAMS
 from assentcluster.process import Process
@@ -69,6 +71,7 @@ def format_measurement(measured):
     )
 
 
+@pytest.mark.heavy
 def test_other_clients_progress_next_to_greedy_client():
     """Measures puts on the master while one greedy client of each kind is running."""
     with Cluster() as cluster:
@@ -136,6 +139,7 @@ def check_scans(cluster, master):
     print(f"# {scans} scans while a key moved {moves} times")
 
 
+@pytest.mark.heavy
 def test_memory_and_session_count_stay_bounded():
     """With a low limit on file descriptors, opens sessions that never read their replies, and then
     more sessions than the daemon allows.

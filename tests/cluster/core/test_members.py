@@ -136,7 +136,7 @@ def test_successor_receives_what_was_not_acknowledged():
             cluster[1].ctl("send", "--acks", "none", "-", input="x" * 200_000)
             return cluster[2].indexes()["first"] > missed + 60
 
-        wait_for(write_ballast, 120, "the ledger to drop the message")
+        wait_for(write_ballast, 120, "the ledger to drop the message", interval=0)
         cluster[2].daemon.stop()
         cluster[2].daemon.start()
         cluster.wait_master()
@@ -430,7 +430,7 @@ def test_member_on_a_full_disk_stays_and_catches_up():
             cluster[1].ctl("send", "--acks", "none", "-", input="x" * 250_000)
             return len(healthy.messages()) > len(starved.messages()) + 3
 
-        wait_for(fill_disk, 120, "node 3 to fall behind")
+        wait_for(fill_disk, 120, "node 3 to fall behind", interval=0)
         # The wait outlasts the timeout that such a member used to have.
         assert healthy.ask(f"acked {ALL} 7000 last", "receipts")["code"] == 113
         small_disk.empty(cluster[3])
@@ -498,7 +498,7 @@ def test_member_that_has_missed_changes_gets_the_current_members():
             cluster[2].ctl("send", "--acks", "none", "-", input="x" * 200_000)
             return all(host.indexes()["first"] > missed + 20 for host in cluster.others(1))
 
-        wait_for(write_ballast, 120, "the ledgers to drop the changes")
+        wait_for(write_ballast, 120, "the ledgers to drop the changes", interval=0)
         cluster[1].daemon.start()
         sleeper.resume()
         wait_view([sleeper, newcomer])

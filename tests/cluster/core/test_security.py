@@ -229,6 +229,7 @@ def test_link_keys_are_required_without_corosync_encryption():
         )
 
 
+@pytest.mark.heavy
 def test_idle_connections_do_not_lock_out_other_clients():
     """One address opens thousands of connections that send nothing or stall in the handshake. Other
     clients can still connect, and the daemon's memory stays bounded.

@@ -141,6 +141,7 @@ def assert_flat(name, samples):
 
 @pytest.mark.parametrize("kind", [KvStore, EtcdStore])
 @pytest.mark.time_limit(CHURN_S + 400)
+@pytest.mark.heavy
 def test_churn_with_kills_keeps_disk_and_memory_use_flat(kind):
     """Rewrites 10 MiB continually. Each batch also has a value that stays for 2,000 batches.
 
@@ -187,6 +188,7 @@ def test_churn_with_kills_keeps_disk_and_memory_use_flat(kind):
 
 @pytest.mark.parametrize("kind", [KvStore, EtcdStore])
 @pytest.mark.time_limit(600)
+@pytest.mark.heavy
 def test_full_volume_recovers_after_deletes_and_a_restart(kind):
     with start_store(kind) as (cluster, store):
         for host in cluster:
@@ -219,6 +221,7 @@ def test_full_volume_recovers_after_deletes_and_a_restart(kind):
 
 
 @pytest.mark.time_limit(600)
+@pytest.mark.heavy
 def test_one_request_deletes_the_long_keys_that_have_filled_the_volume():
     """The history of the deletions is larger than the ledger's reserve."""
     with start_store(EtcdStore) as (cluster, store):

@@ -168,6 +168,7 @@ class Workload:
             future.result()
 
 
+@pytest.mark.heavy
 def test_lease_and_watch_survive_abusive_clients():
     with Pair() as pair, ExitStack() as stack:
         host = pair.cluster.wait_master()
@@ -217,6 +218,7 @@ def test_lease_and_watch_survive_abusive_clients():
         print(f"completed rounds: {load.counts}")
 
 
+@pytest.mark.heavy
 def test_other_clients_overtake_queued_scans():
     scan_count = 4000
 

@@ -210,6 +210,7 @@ def test_values_on_the_disk_are_served_and_verified():
 
 
 @pytest.mark.time_limit(600)
+@pytest.mark.heavy
 def test_deleting_many_watched_keys_keeps_the_master_and_the_leases():
     count, batch = 500_000, 1000
     keys = {"key": text("k/"), "range_end": text("k0")}

@@ -439,6 +439,7 @@ PAGE_SCRIPT = """
 """
 
 
+@pytest.mark.heavy
 def test_browser_calls_and_watches_only_from_a_configured_origin():
     with start_tenants(size=1) as tenants, Browser(tenants.cluster[1]) as browser:
         gateway = Gateway(tenants, 1)

@@ -58,6 +58,7 @@ def check_page(browser, state, *expected):
 
 
 @pytest.mark.default_timeouts
+@pytest.mark.heavy
 def test_page_shows_each_cluster_state():
     """
     The states are: healthy, one node lost, catching up, no majority, no daemon and no exporter.
@@ -443,6 +444,7 @@ def test_node_that_is_also_an_arbiter_serves_both_pages():
         assert 'assent_site_state{cluster="mail",' in exposition
 
 
+@pytest.mark.heavy
 def test_fleet_page_shows_200_sites_with_the_worst_first():
     """tests/cluster/sites.cc explains the letters that describe a site's nodes."""
     towns = "bergen cork delft ghent graz leeds lund lyon porto turin".split()
