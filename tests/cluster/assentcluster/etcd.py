@@ -191,6 +191,19 @@ class Client:
         )
         return self
 
+    def wait_node_known(self):
+        """Waits until the server knows its node, because earlier leases belong to no host.
+
+        test_lease_granted_during_the_start_belongs_to_its_host shows that fault.
+        """
+        # A server learns its node's ID together with the master's.
+        wait_for(
+            lambda: "leader" in self.call("maintenance/status"),
+            60,
+            f"assent-etcd of node {self.host.node} to know the master",
+        )
+        return self
+
 
 def logged(process):
     with open(process.log, errors="replace") as log:
@@ -297,13 +310,6 @@ class Pair:
                 lambda host=host: Client(host).call("kv/range", key=text("ready")),
                 60,
                 f"a read on node {host.node}",
-                0.1,
-            )
-            # A server learns its node's ID together with the master's. Earlier leases have no host.
-            wait_for(
-                lambda host=host: int(Client(host).call("maintenance/status").get("leader", 0)),
-                60,
-                f"assent-etcd of node {host.node} to know the master",
                 0.1,
             )
 

@@ -1,13 +1,15 @@
 """Tests ordered membership, subscribers, acknowledgements and libassent-cpg (rules R28 and R29)."""
 
 import asyncio
+import contextlib
 import json
 import pathlib
 import shutil
 
 import pytest
 
-from assentcluster import Cluster, example, small_disk, wait_for, wait_stable
+from assentcluster import Cluster, example, small_disk, wait_for, wait_stable, KnownFault, TimedOut
+from assentcluster.cluster import move_master
 from assentcluster.cpg_members import (
     LEAVE,
     NODEDOWN,
@@ -241,18 +243,14 @@ def test_master_with_a_hung_corosync_does_not_readmit_its_members():
         assert list_departures(others[0]) == [lost.address + [NODEDOWN]]
 
 
-# A peer connection carries the report of the loss. If that connection is cut too, the report can be
-# late, and the lost process then sees the loss twice; see the limits of rule R28.
-@pytest.mark.parametrize("traffic, max_departures", [("corosync", 1), ("all", 2)])
-def test_loss_that_is_recorded_after_the_return_is_seen_by_both_sides(traffic, max_departures):
+def test_loss_that_is_recorded_after_the_return_is_seen_once_by_both_sides():
     with subscriber_cluster() as cluster, Members() as members:
         cluster.start()
         witness, lost = members.start_joined(cluster.others(1))
         cluster[1].daemon.stop()
         for count in (1, 2, 3):
             cluster.wait_master([2, 3])
-            previous_count = len(list_departures(lost))
-            cluster.switch.cut(3, traffic)
+            cluster.switch.cut(3, "corosync")
             wait_view([lost])
             cluster.wait_corosync([1, 2])
             cluster.switch.heal()
@@ -261,9 +259,44 @@ def test_loss_that_is_recorded_after_the_return_is_seen_by_both_sides(traffic, m
             witness.send_line(f"send round {count}")
             lost.wait_message(f"round {count}")
             assert list_departures(witness) == [lost.address + [NODEDOWN]] * count
-            departures = list_departures(lost)[previous_count:]
-            assert 1 <= len(departures) <= max_departures
-            assert all(item == witness.address + [NODEDOWN] for item in departures)
+            assert list_departures(lost) == [witness.address + [NODEDOWN]] * count
+
+
+@pytest.mark.xfail(
+    strict=True, raises=KnownFault, reason="a late report of a loss repeats a departure (rule R28)"
+)
+def test_loss_that_is_reported_late_is_seen_once_by_both_sides():
+    """Only the witness's node sees the loss in a ring with a majority. The lost node returns as the
+    master, and the report needs a peer connection, which returns later than the ring.
+    """
+    with subscriber_cluster(
+        "master_timeout_ms: 60000\nreplication: cpg\n"
+    ) as cluster, Members() as members:
+        cluster.start()
+        move_master(cluster, 3)
+        witness, lost = members.start_joined(cluster.others(1))
+        cluster[1].daemon.stop()
+        rules = "type filter hook input priority 0; tcp dport 5407 drop; tcp sport 5407 drop;"
+        cluster[3].run("nft", f"table ip t {{ chain c {{ {rules} }}; }}")
+        cluster.switch.cut(3)
+        wait_view([lost])
+        cluster.wait_corosync([1, 2])
+        cluster.switch.heal()
+        cluster.wait_corosync()
+        # A node without the fault may delay the return until it has the report.
+        with contextlib.suppress(TimedOut):
+            wait_for(lambda: len(lost.read("members")[-1]["members"]) == 2, 30, "the return")
+        cluster[3].run("nft", "delete table ip t")
+
+        wait_for(lambda: list_departures(witness), 60, "the departure")
+        wait_view([witness, lost])
+        witness.send_line("send last")
+        lost.wait_message("last")
+        assert list_departures(witness) == [lost.address + [NODEDOWN]]
+        departure = witness.address + [NODEDOWN]
+        if list_departures(lost) == [departure] * 2:
+            raise KnownFault("the lost process saw the witness leave twice")
+        assert list_departures(lost) == [departure]
 
 
 def test_removed_member_that_is_behind_cannot_send_without_an_error():

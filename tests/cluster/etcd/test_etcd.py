@@ -5,6 +5,7 @@ tests/cluster/patroni tests it with real Patroni and PostgreSQL.
 import json
 import os
 import random
+import re
 import socket
 import ssl
 import subprocess
@@ -15,7 +16,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from assentcluster import wait_for
+from assentcluster import wait_for, KnownFault
 from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.etcd import (
     EVERYTHING,
@@ -37,6 +38,15 @@ from assentcluster.quorum import expect_steady_quorum
 # A lease with this TTL cannot expire during a test, so its removal has another cause.
 LONG_TTL_S = 3600
 TIMED_OUT, DENIED = 4, 7
+CLIENT_PORT = "client_port: 5408\ninitial_keys: /etc/corosync/clients.keys"
+
+
+def configure_other_daemon(host):
+    host.write_secret("clients.keys", b"etcd:" + b"5a" * 32 + b"\n")
+    return LONG_TIMEOUT + (
+        f"other_daemons: 10.77.0.{3 - host.node}:5408\n"
+        "other_daemons_key: /etc/corosync/clients.keys\n"
+    )
 
 
 def assert_refused(code, call, *arguments, **options):
@@ -231,7 +241,7 @@ def test_master_follows_the_leader_and_no_watch_goes_stale():
     with Pair() as pair:
         other = pair.cluster.wait_master()
         [leader] = pair.cluster.others(other.node)
-        lease = Client(leader).wait_ready().hold("/service/main/leader", LONG_TTL_S)
+        lease = Client(leader).wait_node_known().hold("/service/main/leader", LONG_TTL_S)
         pair.wait_master_is(leader.node)
         watch = Client(other).watch(**EVERYTHING)
         assert next(watch)["created"]
@@ -243,6 +253,38 @@ def test_master_follows_the_leader_and_no_watch_goes_stale():
         assert_refused(TIMED_OUT, Client(other).get, "/service/main/leader")
         assert_refused(TIMED_OUT, next, Client(other).watch(**EVERYTHING))
         wait_for(lambda: Client(leader).renew(lease), 30, "the leader to renew its lease")
+
+
+@pytest.mark.xfail(
+    strict=True, raises=KnownFault, reason="a lease that is granted during the start has no host"
+)
+def test_lease_granted_during_the_start_belongs_to_its_host():
+    """A server that can use another daemon accepts calls before its own assentd has responded."""
+    with Pair(configure_other_daemon, assent=CLIENT_PORT) as pair:
+        [host] = pair.cluster.others(pair.cluster.wait_master().node)
+        server, body = pair.servers[host.node], json.dumps({"ID": 1, "TTL": LONG_TTL_S})
+        server.kill()
+        host.daemon.pause()
+        server.start()
+        with wait_for(Client(host).connect, 30, "the server to listen") as connection:
+            head = (
+                f"POST /v3/lease/grant HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n"
+            )
+            connection.sendall((head + body).encode())
+            # The server has one thread, so it has read the grant when it answers a later request.
+            assert Client(host).get_page("/version")[0] == 200
+            host.daemon.resume()
+            assert connection.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 200"
+
+        client = Client(host).wait_ready().wait_node_known()
+        client.call("lease/grant", ID=2, TTL=LONG_TTL_S)
+        puts = [{"request_put": {"key": text(f"{n}/leader"), "lease": n}} for n in (1, 2)]
+        client.call("kv/txn", success=puts)
+        pattern = r"leader keys held on this host: (\d+)"
+        [count] = wait_for(lambda: re.findall(pattern, logged(server)), 30, "the count")
+        if count == "1":
+            raise KnownFault("only the later lease belongs to the host")
+        assert count == "2"
 
 
 def read_fence_request(host):
@@ -262,7 +304,7 @@ def test_leases_end_after_fence_agent_succeeds():
 
     with Pair(config) as pair:
         lost, survivor = pair.cluster
-        lost_client, kept_client = Client(lost).wait_ready(), Client(survivor).wait_ready()
+        lost_client, kept_client = (Client(host).wait_node_known() for host in pair.cluster)
         lost_client.hold("a/leader", LONG_TTL_S)
         lost_client.hold("lock", LONG_TTL_S)
         kept_client.renew(lost_client.hold("shared/leader", LONG_TTL_S))
@@ -322,7 +364,7 @@ def test_leases_end_after_pacemaker_fences_host():
     with Pair(config, quorum=quorum, token=3000) as pair:
         lost, survivor = pair.cluster
         with Pacemaker(lost, fencing=True) as old, Pacemaker(survivor, fencing=True) as new:
-            Client(lost).wait_ready().hold("a/leader", LONG_TTL_S)
+            Client(lost).wait_node_known().hold("a/leader", LONG_TTL_S)
             pair.wait_master_is(lost.node)
             wait_for(
                 lambda: "Online: [ node1 node2 ]"
@@ -399,10 +441,9 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
             "leader_keys: 1*\n"
         )
 
-    with Pair(
-        config, assent="client_port: 5408\ninitial_keys: /etc/corosync/clients.keys"
-    ) as pair, ExitStack() as stack:
+    with Pair(config, assent=CLIENT_PORT) as pair, ExitStack() as stack:
         leaving, survivor = pair.cluster
+        Client(leaving).wait_node_known()
         kept_client = Client(survivor).wait_ready()
         processes = {
             uid: stack.enter_context(running_process_as(leaving, uid))
@@ -445,14 +486,7 @@ def test_orderly_shutdown_ends_leases_of_exited_users():
 
 @pytest.mark.ci
 def test_other_daemons_serve_requests_while_assentd_is_down():
-    def config(host):
-        host.write_secret("clients.keys", b"etcd:" + b"5a" * 32 + b"\n")
-        return LONG_TIMEOUT + (
-            f"other_daemons: 10.77.0.{3 - host.node}:5408\n"
-            "other_daemons_key: /etc/corosync/clients.keys\n"
-        )
-
-    with Pair(config, assent="client_port: 5408\ninitial_keys: /etc/corosync/clients.keys") as pair:
+    with Pair(configure_other_daemon, assent=CLIENT_PORT) as pair:
         host, other = pair.cluster
         lease = Client(host).wait_ready().hold("held", LONG_TTL_S)
         host.daemon.kill()

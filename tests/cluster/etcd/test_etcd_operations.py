@@ -175,7 +175,7 @@ def test_fencing_waits_for_the_default_delay():
     with Pair(config) as pair:
         leader, other = pair.cluster
         request = f"{other.directory}/log/fence-asked"
-        Client(leader).hold("a/leader", LONG_TTL_S)
+        Client(leader).wait_node_known().hold("a/leader", LONG_TTL_S)
         pair.wait_master_is(leader.node)
         began = time.monotonic()
         pair.cluster.switch.cut(leader.node)

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from assentcluster import Cluster, jobs, wait_for, wait_stable
+from assentcluster import Cluster, jobs, wait_for, wait_stable, KnownFault
 from assentcluster.arbiters import Arbiters
 from assentcluster.build import TOP
 from assentcluster.cluster import move_master
@@ -28,9 +28,9 @@ STEPS = {
 
 
 @contextmanager
-def start_site(size=2):
+def start_site(size=2, **options):
     """Yields a cluster with the quorum device, its arbiter, and the disk of node 1."""
-    with Cluster(size, Arbiters.conf(1), quorum=QUORUM_DEVICE) as cluster:
+    with Cluster(size, Arbiters.conf(1), quorum=QUORUM_DEVICE, **options) as cluster:
         with Arbiters(cluster, 1) as arbiters:
             disk = Shim(cluster[1])
             arbiters.start(cluster.start())
@@ -70,6 +70,28 @@ def test_survivor_keeps_quorum_during_restore(fault):
             result = alpha.try_restore(backup, *options)
             assert result.rc == 0, str(result)
             assert alpha.put("k", "v", timeout=30).rc == 0
+
+
+@pytest.mark.xfail(
+    strict=True, raises=KnownFault, reason="a new ring during a restore pauses the vote (rule R31)"
+)
+def test_survivor_keeps_quorum_if_the_ring_changes_during_a_restore():
+    """assentd continues alone as soon as its peer leaves the CPG group. With this token timeout,
+    corosync notices the loss only after the restore has retired the old data.
+    """
+    with start_site(token=6000) as (cluster, _, _):
+        alpha, beta = cluster
+        backup = back_up_with_lease(alpha)
+        beta.daemon.kill()
+        wait_for(lambda: alpha.status()["view"]["members"] == [1], 30, "the peer to leave")
+        cluster.wait_master()
+        changes = quorum_changes(alpha)
+        beta.corosync.kill()
+        result = alpha.try_restore(backup)
+        assert result.rc == 0, str(result)
+        wait_stable(alpha)
+        if quorum_changes(alpha) != changes:
+            raise KnownFault("the survivor lost corosync's quorum")
 
 
 def test_survivor_keeps_quorum_during_repairs():
