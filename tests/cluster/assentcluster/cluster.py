@@ -86,7 +86,7 @@ def wait_stable(*hosts, is_quorate=True, has_master=True, deadline=60):
 
     Each of these layers notices a change at its own time. If the hosts are quorate and should have
     a master, the function also waits until they can write and have saved the cluster's settings,
-    and returns the master's host.
+    and returns the master's host. If they are not quorate, it waits until none of them is master.
     """
 
     def check_layers():
@@ -95,6 +95,8 @@ def wait_stable(*hosts, is_quorate=True, has_master=True, deadline=60):
             raise LookupError(f"assentd of the nodes {silent} does not respond")
         nodes = sorted(status["node"] for status in statuses.values())
         master = find_agreed_master(statuses) if is_quorate and has_master else None
+        if not is_quorate and any(status["state"] == "master" for status in statuses.values()):
+            raise LookupError("the master has not stepped down")
         for host, status in statuses.items():
             # A node that is cut off before it has received an entry does not know the voters.
             is_ready = not master or (status["index"]["last"] and host.has_settings())

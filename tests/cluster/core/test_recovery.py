@@ -7,8 +7,9 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for, wait_stable
+from assentcluster import Cluster, Load, wait_for, wait_stable, KnownFault
 from assentcluster.arbiters import Arbiters
+from assentcluster.installer import power_off
 from assentcluster.state_backup import back_up_state, restore_state
 
 SHORT_STARTUP_WAIT = "startup_wait_ms: 2000\n"
@@ -69,6 +70,21 @@ def test_one_node_recovers_after_majority_is_lost():
         cluster.wait_voters([1, 2])
         check_data_and_writes([cluster[1], cluster[2]])
         assert cluster[2].status()["ancestor"]["cluster_id"] == old
+
+
+@pytest.mark.xfail(
+    strict=True, raises=KnownFault, reason="a recovery skips a group whose master is timing out"
+)
+def test_recovery_succeeds_before_the_master_has_stepped_down():
+    """corosync notices the loss long before the master timeout ends."""
+    with Cluster(assent="master_timeout_ms: 20000") as cluster:
+        master = cluster.start()
+        power_off(*cluster.others(master.node))
+        cluster.wait_corosync([master.node], is_quorate=False)
+        result = master.ctl("repair", "recover", "--yes", timeout=60)
+        if result.rc == 106 and "Recovering" not in result.err:
+            raise KnownFault(str(result))
+        assert result.rc == 0, str(result)
 
 
 @pytest.mark.ci
