@@ -88,12 +88,15 @@ def test_other_clients_progress_next_to_greedy_client():
             ("watch", 200),
         ):
             with GreedyClient(master, kind, sessions):
+                cpu_before_ns = master.daemon.main_thread_cpu_ns()
                 contended = bench(master)
+                cpu_s = (master.daemon.main_thread_cpu_ns() - cpu_before_ns) / 1e9
                 result = master.put("k", kind)
                 assert result.rc == 0, str(result)
             print(f"# with {sessions} greedy {kind} sessions: {format_measurement(contended)}")
             assert not contended["errors"], contended
-            assert contended["per_second"] > baseline["per_second"] / 20, contended
+            # Unlike the rate, the puts' share of the daemon's work does not depend on other load.
+            assert contended["per_second"] * SECONDS > 50 * cpu_s, (contended, cpu_s)
         assert master.status()["epoch"] < epoch + 2, "the master changed repeatedly"
         assert os.path.getsize(master.daemon.log) < 100_000, "the greedy clients filled the log"
         check_scans(cluster, master)
