@@ -415,9 +415,7 @@ class TestManual(unittest.TestCase):
                 self.assertEqual(code, 0, f"{name}: {text}")
                 # The users and groups of an example may not exist on this host.
                 self.assertNotRegex(
-                    text,
-                    "warning: (?!.*(user: the user|unknown user|unknown Unix group|cannot read) )",
-                    name,
+                    text, "warning: (?!.*(unknown user|unknown Unix group|cannot read) )", name
                 )
                 tested += 1
         self.assertGreater(tested, 1)

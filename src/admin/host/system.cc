@@ -97,8 +97,8 @@ void wait_until(const std::string& goal, Seconds timeout,
 }
 
 void write_file(const HostFile& file) {
-    const auto user = uid_of(file.owner);
-    const auto group = gid_of(file.group);
+    const auto user = look_up_id(file.owner);
+    const auto group = look_up_id("@" + file.group);
     if (!user || !group)
         fail(fmt::format("cannot write {}: its owner {}:{} is unknown on this host", file.path,
                          file.owner, file.group));

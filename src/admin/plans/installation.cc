@@ -157,7 +157,7 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                    list_local_data(),
                    is_corosync_running(),
                    copy.settings().version() > 1,
-                   uid_of(kEtcdUser).has_value()};
+                   find_local_id(kEtcdUser).has_value()};
     host.is_removed = settings::is_host_removed();
     settings::validate_settings(host.settings, kAssentConfPath);
     if (host.settings.contains("initial_keys") && !host.has_confirmed_settings) {
@@ -242,7 +242,7 @@ void check_installation(const Installation& installation) {
                              text.error()));
     }
     for (const HostFile& file : installation.files) {
-        if (!uid_of(file.owner) || !gid_of(file.group))
+        if (!look_up_id(file.owner) || !look_up_id("@" + file.group))
             fail(fmt::format("{} must belong to {}:{}. Create that user and group on this host",
                              file.path, file.owner, file.group));
     }

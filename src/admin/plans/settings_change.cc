@@ -264,9 +264,7 @@ std::set<std::string> find_unknown_names(const Section& before, const Section& a
         if (setting.type != settings::Type::principals && setting.name != "*.user") continue;
         for (const std::string& name :
              subtract(split_list(value), settings::Values(before).list(key))) {
-            if (name != "*" && !name.starts_with("key:") &&
-                !(name.starts_with('@') ? gid_of(name.substr(1)) : uid_of(name)))
-                names.insert(name);
+            if (name != "*" && !name.starts_with("key:") && !look_up_id(name)) names.insert(name);
         }
     }
     return names;

@@ -11,43 +11,58 @@
 namespace assent {
 namespace {
 
-// Calls getpwnam_r() or getgrnam_r(). Retries with a larger buffer on ERANGE, because a group can
-// have thousands of members.
-template <typename Entry, typename LookupFn>
-std::optional<Entry> look_up_entry(const LookupFn& lookup, const std::string& name) {
-    constexpr size_t kMaxBufferBytes = 16 << 20;
-    for (std::vector<char> buffer(16'384); buffer.size() <= kMaxBufferBytes;
-         buffer.resize(4 * buffer.size())) {
-        Entry entry{};
-        Entry* result = nullptr;
-        const int error = lookup(name.c_str(), &entry, buffer.data(), buffer.size(), &result);
-        if (error == ERANGE) continue;
-        if (error != 0 || !result) break;
-        // Only the numeric fields remain valid, because the strings point into `buffer`.
-        return entry;
+// Calls a function like getpwnam_r(). Retries with a larger buffer on ERANGE, because a group can
+// have thousands of members. The strings of the result point into `buffer`.
+template <typename Entry, typename Key>
+std::optional<Entry> read_entry(int (*read)(Key, Entry*, char*, size_t, Entry**), Key key,
+                                std::vector<char>& buffer) {
+    constexpr size_t kMinBufferBytes = 16 << 10, kMaxBufferBytes = 16 << 20;
+    Entry entry{};
+    Entry* result = nullptr;
+    if (buffer.empty()) buffer.resize(kMinBufferBytes);
+    while (read(key, &entry, buffer.data(), buffer.size(), &result) == ERANGE &&
+           buffer.size() < kMaxBufferBytes)
+        buffer.resize(4 * buffer.size());
+    return result ? std::optional(entry) : std::nullopt;
+}
+
+using AccountFile = std::unique_ptr<FILE, int (*)(FILE*)>;
+
+AccountFile open_account_file(const char* path) { return {std::fopen(path, "re"), std::fclose}; }
+
+}  // namespace
+
+std::optional<id_t> find_local_id(const std::string& name) {
+    const bool is_group = name.starts_with('@');
+    const AccountFile file = open_account_file(is_group ? "/etc/group" : "/etc/passwd");
+    if (!file) return {};
+    std::vector<char> buffer;
+    if (is_group) {
+        while (const auto entry = read_entry(::fgetgrent_r, file.get(), buffer))
+            if (name.substr(1) == entry->gr_name) return entry->gr_gid;
+    } else {
+        while (const auto entry = read_entry(::fgetpwent_r, file.get(), buffer))
+            if (name == entry->pw_name) return entry->pw_uid;
     }
     return {};
 }
 
-}  // namespace
-
-std::optional<uid_t> uid_of(const std::string& user) {
-    const auto entry = look_up_entry<passwd>(::getpwnam_r, user);
+std::optional<id_t> look_up_id(const std::string& name) {
+    if (const auto id = find_local_id(name)) return id;
+    std::vector<char> buffer;
+    if (name.starts_with('@')) {
+        const auto entry = read_entry(::getgrnam_r, name.c_str() + 1, buffer);
+        return entry ? std::optional(entry->gr_gid) : std::nullopt;
+    }
+    const auto entry = read_entry(::getpwnam_r, name.c_str(), buffer);
     return entry ? std::optional(entry->pw_uid) : std::nullopt;
 }
 
-std::optional<gid_t> gid_of(const std::string& name) {
-    const auto entry = look_up_entry<group>(::getgrnam_r, name);
-    return entry ? std::optional(entry->gr_gid) : std::nullopt;
-}
-
 std::string make_user_principal(uid_t uid) {
-    const std::unique_ptr<FILE, int (*)(FILE*)> file(std::fopen("/etc/passwd", "re"), std::fclose);
-    std::vector<char> buffer(16u << 10);
-    passwd entry{};
-    passwd* found = nullptr;
-    while (file && ::fgetpwent_r(file.get(), &entry, buffer.data(), buffer.size(), &found) == 0) {
-        if (entry.pw_uid == uid) return std::string("user:") + entry.pw_name;
+    std::vector<char> buffer;
+    if (const AccountFile file = open_account_file("/etc/passwd")) {
+        while (const auto entry = read_entry(::fgetpwent_r, file.get(), buffer))
+            if (entry->pw_uid == uid) return std::string("user:") + entry->pw_name;
     }
     return "uid:" + std::to_string(uid);
 }

@@ -68,11 +68,11 @@ void remove_stale_socket(const std::string& path, const sockaddr_un& address) {
 }
 
 std::optional<gid_t> find_group(const std::string& path, const std::string& name) {
-    const std::optional<gid_t> gid = gid_of(name);
+    const std::optional<gid_t> gid = find_local_id("@" + name);
     if (!gid)
         ASSENT_NOTICE(
-            "group {} does not exist, so only the owner can use {}; run 'groupadd --system {}' and "
-            "restart the daemon",
+            "/etc/group lacks the group {}, so {} belongs to the daemon's own group; run 'groupadd "
+            "--system {}' and restart the daemon",
             name, path, name);
     return gid;
 }

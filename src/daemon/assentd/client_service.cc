@@ -43,12 +43,6 @@ pb::Reply make_refusal(pb::Code code, assent_cause_t cause, const std::string& r
     return reply;
 }
 
-pb::Reply refuse_permission(const net::SessionInfo& session, Permission needed,
-                            const std::string& group) {
-    return make_refusal(pb::NOT_PERMITTED, ASSENT_CAUSE_NOT_PERMITTED,
-                        describe_missing_permission(session, needed, group));
-}
-
 pb::Reply refuse_locked_out_client() {
     return make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT, kOutdatedPermissions);
 }
@@ -119,11 +113,7 @@ ClientService::ClientService(Loop& loop, const std::string& socket, SettingsKeep
                              GroupSet& groups, Hooks hooks)
     : loop_(loop), keeper_(keeper), groups_(groups), hooks_(std::move(hooks)),
       server_(loop, make_server_options(socket), make_handlers()),
-      granted_(list_grants(keeper.config())),
-      run_directory_(std::filesystem::path(socket).parent_path()) {
-    accounts_watch_.take_change();
-    apply_permissions(ResolvedPermissions(granted_));
-}
+      run_directory_(std::filesystem::path(socket).parent_path()) {}
 
 // ---- Keys and permissions
 
@@ -139,18 +129,10 @@ void ClientService::apply_settings() {
         server_.close_if([](const auto& session) { return !session.local; }, pb::BUSY,
                          "this node no longer accepts remote clients");
     const auto previous = std::exchange(granted_, list_grants(keeper_.config()));
-    if (previous == granted_) {
-        // The reload may follow the creation of a user.
-        next_lookup_us_ = 0;
-        return retry_unknown_names();
-    }
-    for (const GroupConfig& group : granted_)
-        if (!std::ranges::count(previous, group.name, &GroupConfig::name))
-            permissions_.reset_group(group.name);
-    permissions_changed_ = true;
-    const bool is_polling = permission_lookup_.is_running();
-    permission_lookup_.start(granted_);
-    if (!is_polling) poll_permission_lookup();
+    if (previous != granted_) apply_permissions();
+    follow_accounts();
+    // A reload may follow the creation of a user.
+    user_lookup_.start_round();
 }
 
 // The user of a group's application is exempt in that group, because it has all of the data anyway,
@@ -164,7 +146,7 @@ bool ClientService::is_locked_out(const net::SessionInfo& session, const std::st
 }
 
 void ClientService::review_permissions(const pb::Hosts& hosts) {
-    keeper_.review_permissions(hosts, has_applied_permissions());
+    keeper_.review_permissions(hosts);
     if (!keeper_.has_outdated_permissions()) return;
     const auto is_refused = [this](const net::SessionInfo& session) {
         for (auto& [name, group] : groups_)
@@ -174,43 +156,28 @@ void ClientService::review_permissions(const pb::Hosts& hosts) {
     server_.close_if(is_refused, pb::BUSY, kOutdatedPermissions, ASSENT_CAUSE_SETTINGS_NOT_CURRENT);
 }
 
-// A package may create a user later, and a directory service may be unreachable during a boot.
-void ClientService::retry_unknown_names() {
-    if (permission_lookup_.is_running()) return;
-    const bool has_new_accounts = accounts_watch_.take_change();
-    if (!has_new_accounts && (unknown_names_.empty() || raw_now_us() < next_lookup_us_)) return;
-    permission_lookup_.start(granted_);
-    poll_permission_lookup();
+// A package may create a user later.
+void ClientService::follow_accounts() {
+    const bool has_new_users = users_watch_.take_change();
+    if (unix_groups_watch_.take_change() || has_new_users) apply_permissions();
 }
 
-void ClientService::poll_permission_lookup() {
-    loop_.timer_once(10'000, [this] {
-        auto resolved = permission_lookup_.take_result();
-        if (!resolved) return poll_permission_lookup();
-        constexpr int64_t kRetryIntervalUs = 30'000'000;
-        next_lookup_us_ = raw_now_us() + kRetryIntervalUs;
-        // Unless the settings have changed, use the result only if it resolves more names. A user
-        // must not lose permissions because the directory service is temporarily unreachable.
-        if (std::exchange(permissions_changed_, false) ||
-            resolved->unknown_names.size() < unknown_names_.size() ||
-            (resolved->exporter != exporter_ && resolved->unknown_names == unknown_names_))
-            apply_permissions(std::move(*resolved));
-        hooks_.on_permissions_applied();
-    });
-}
-
-void ClientService::apply_permissions(ResolvedPermissions resolved) {
-    const Permissions previous = std::exchange(permissions_, std::move(resolved.permissions));
-    for (const std::string& text : resolved.unknown_names) {
-        if (std::find(unknown_names_.begin(), unknown_names_.end(), text) == unknown_names_.end())
-            ASSENT_WARNING("configuration: {}", text);
+void ClientService::apply_permissions() {
+    std::set<std::string> names = list_unix_names(granted_);
+    const UnixIds ids = user_lookup_.resolve(names);
+    const Permissions previous = std::exchange(permissions_, Permissions(granted_, ids));
+    if (!user_lookup_.has_pending_names()) {
+        std::erase_if(names, [&ids](const std::string& name) { return ids.contains(name); });
+        for (const std::string& name : names)
+            if (!unknown_names_.contains(name))
+                ASSENT_WARNING("configuration: {}", describe_unknown_name(name));
+        if (names.empty() && !unknown_names_.empty())
+            ASSENT_NOTICE(
+                "all users and Unix groups in the permission settings now exist on this host");
+        unknown_names_ = std::move(names);
     }
-    if (resolved.unknown_names.empty() && !unknown_names_.empty())
-        ASSENT_NOTICE(
-            "all users and Unix groups in the permission settings now exist on this host");
-    unknown_names_ = std::move(resolved.unknown_names);
-    exporter_ = resolved.exporter;
-    server_.set_world_accessible(permissions_.has_additional_local_users());
+    server_.set_world_accessible(permissions_.has_additional_local_users() ||
+                                 user_lookup_.has_pending_names());
     // Close the sessions that lost a permission, so that long-running operations such as
     // watches end too. Sessions of attached applications are exempt, because they need no
     // permission.
@@ -222,6 +189,22 @@ void ClientService::apply_permissions(ResolvedPermissions resolved) {
         pb::NOT_PERMITTED,
         "the client's permissions were reduced by a change to the settings or to the user "
         "accounts on this host");
+}
+
+// A client retries if the permission may be about to take effect.
+pb::Reply ClientService::refuse_access(const net::SessionInfo& session,
+                                       const std::string& reason) const {
+    if (!session.local || !user_lookup_.has_pending_names())
+        return make_refusal(pb::NOT_PERMITTED, ASSENT_CAUSE_NOT_PERMITTED, reason);
+    return make_refusal(
+        pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
+        "this host's directory service has not resolved all users of the settings yet, and " +
+            reason);
+}
+
+pb::Reply ClientService::refuse_permission(const net::SessionInfo& session, Permission needed,
+                                           const std::string& group) const {
+    return refuse_access(session, describe_missing_permission(session, needed, group));
 }
 
 // ---- Sessions
@@ -299,16 +282,14 @@ void ClientService::on_hello(const net::SessionInfo& session, const pb::Hello& h
     if (const std::string delay = explain_closed_group(hello.group()); !delay.empty())
         return reply.set_reason(delay);
     if (permissions_.highest_permission_of(session) == Permission::none) {
-        const bool is_pending = keeper_.settings().is_provisional || permissions_changed_;
-        return copy_refusal(
-            make_refusal(is_pending ? pb::BUSY : pb::NOT_PERMITTED,
-                         is_pending ? ASSENT_CAUSE_SETTINGS_NOT_CURRENT
-                                    : ASSENT_CAUSE_NOT_PERMITTED,
-                         fmt::format("{} has no permission in any group. Grant access with the "
-                                     "'status', 'read', 'write' or 'admin' setting; see "
-                                     "assent.conf(5)",
-                                     session.peer_description)),
-            reply);
+        const std::string reason = fmt::format(
+            "{} has no permission in any group. Grant access with the 'status', 'read', 'write' or "
+            "'admin' setting; see assent.conf(5)",
+            session.peer_description);
+        return copy_refusal(keeper_.settings().is_provisional
+                                ? make_refusal(pb::BUSY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT, reason)
+                                : refuse_access(session, reason),
+                            reply);
     }
     if (session.local) {
         reply.set_boot(current_boot().id);

@@ -11,7 +11,7 @@
 
 #include "common/base/file_watch.h"
 #include "daemon/assentd/group_set.h"
-#include "daemon/assentd/permission_lookup.h"
+#include "daemon/assentd/permissions.h"
 #include "daemon/assentd/settings_keeper.h"
 #include "daemon/network/client_server.h"
 
@@ -25,25 +25,22 @@ class ClientService : public ports::Clients {
         // Returns this node's ID, or 0 before the groups are open.
         std::function<NodeId()> get_node;
         std::function<pb::Hosts()> list_hosts;
-        // Called when has_applied_permissions() has become true.
-        std::function<void()> on_permissions_applied;
         // Called before a group receives an administrator's request to perform a recovery.
         std::function<void()> on_recovery;
     };
 
-    // Resolves the names in the permissions, which can block. Throws Failure if the socket cannot
-    // be created.
+    // Throws Failure if the socket cannot be created.
     ClientService(Loop& loop, const std::string& socket, SettingsKeeper& keeper, GroupSet& groups,
                   Hooks hooks);
 
     net::ClientServer& server() { return server_; }
-    // Applies the keeper's keys at once, and its permissions when their names have been resolved.
+    // Applies the keeper's keys and permissions at once. Only a user or group that has yet to be
+    // found in a directory service gets its permissions later.
     void apply_settings();
-    bool has_applied_permissions() const { return !permissions_changed_; }
     // Calls SettingsKeeper::review_permissions(), and closes the sessions that are then refused.
     void review_permissions(const pb::Hosts& hosts);
-    // Retries the names that are unknown on this host. Must be called periodically.
-    void retry_unknown_names();
+    // Applies changes of the host's users and groups. Must be called periodically.
+    void follow_accounts();
 
     void reply(uint64_t session, const pb::Reply& reply) override {
         if (session == SettingsKeeper::kSession) return keeper_.handle_reply(reply);
@@ -89,26 +86,23 @@ class ClientService : public ports::Clients {
     void on_closed(net::SessionId session);
     std::string explain_closed_group(const std::string& name) const;
     pb::Reply reject_unknown_group(const std::string& name) const;
-    void poll_permission_lookup();
-    void apply_permissions(ResolvedPermissions resolved);
+    pb::Reply refuse_permission(const net::SessionInfo& session, Permission needed,
+                                const std::string& group) const;
+    pb::Reply refuse_access(const net::SessionInfo& session, const std::string& reason) const;
+    void apply_permissions();
 
     Loop& loop_;
     SettingsKeeper& keeper_;
     GroupSet& groups_;
     const Hooks hooks_;
     net::ClientServer server_;
-    // The groups whose permissions are in effect or are being resolved.
+    // The groups whose permissions are in effect.
     std::vector<GroupConfig> granted_;
     Permissions permissions_;
-    // A warning for each user or Unix group in the settings that is unknown on this host.
-    std::vector<std::string> unknown_names_;
-    std::optional<uid_t> exporter_;
-    FileWatch accounts_watch_{"/etc/passwd"};
-    PermissionLookup permission_lookup_;
-    // True while the names in changed permission settings are being resolved.
-    bool permissions_changed_ = false;
-    // The earliest time for the next lookup of `unknown_names_`.
-    int64_t next_lookup_us_ = 0;
+    // The users and Unix groups in the settings that have been reported as unknown on this host.
+    std::set<std::string> unknown_names_;
+    FileWatch users_watch_{"/etc/passwd"}, unix_groups_watch_{"/etc/group"};
+    UserLookup user_lookup_{loop_, [this] { apply_permissions(); }};
     // The group of each session that belongs to an attached application.
     std::map<net::SessionId, LocalGroup*> applications_;
     // The principal of each session that has asked to be named.

@@ -278,11 +278,6 @@ ClientService::Hooks Daemon::make_client_hooks() {
                 return host_reports_->report_with_history();
             },
             [this] {
-                if (!report_count_) return;
-                clients_.review_permissions(host_reports_->current_reports());
-                report_groups();
-            },
-            [this] {
                 voter_.begin_recovery();
                 keeper_.prepare_recovery();
             }};
@@ -477,8 +472,7 @@ pb::HostState Daemon::describe_host_state() {
     state.set_settings_level(settings::kSupportedLevel);
     state.set_settings_digest(keeper_.digest());
     state.set_permissions_digest(keeper_.permissions_digest());
-    state.set_has_applied_settings(keeper_.is_current() && !keeper_.is_in_doubt() &&
-                                   clients_.has_applied_permissions());
+    state.set_has_applied_settings(keeper_.is_current() && !keeper_.is_in_doubt());
     std::map<std::string, uint32_t> counts;
     for (const net::SessionInfo* session : clients_.server().established_sessions())
         if (!session->identity.empty()) ++counts[session->identity];
@@ -513,7 +507,7 @@ void Daemon::run_periodic_tasks() {
     announce_cpu_wait();
     report_groups();
     keeper_.save_copy();
-    clients_.retry_unknown_names();
+    clients_.follow_accounts();
     // The local address may have changed.
     peers_->update_addresses();
     listen_for_clients();

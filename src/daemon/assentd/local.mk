@@ -23,7 +23,6 @@ daemon_sources = \
 	src/daemon/assentd/processes.cc src/daemon/assentd/processes.h \
 	src/daemon/assentd/program.cc src/daemon/assentd/program.h \
 	src/daemon/assentd/permissions.cc src/daemon/assentd/permissions.h \
-	src/daemon/assentd/permission_lookup.cc src/daemon/assentd/permission_lookup.h \
 	src/daemon/assentd/reader_thread.cc src/daemon/assentd/reader_thread.h \
 	src/daemon/assentd/sessions.cc src/daemon/assentd/sessions.h \
 	src/daemon/assentd/store_rescue.cc src/daemon/assentd/store_rescue.h \

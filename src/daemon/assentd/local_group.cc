@@ -178,7 +178,7 @@ class InvariantChecker : public StepChecker {
 
 std::optional<uid_t> LocalGroupOptions::find_application_user() const {
     if (!is_attached()) return {};
-    return user.empty() ? ::geteuid() : uid_of(user);
+    return user.empty() ? ::geteuid() : look_up_id(user);
 }
 
 StoreProgress read_store_progress(ledger::Env& env, const LocalGroupOptions& options) try {

@@ -12,6 +12,7 @@ namespace assent {
 namespace {
 
 constexpr std::string_view kKeyPrefix = "key:";
+constexpr char kExporterUser[] = "assent-exporter";
 
 bool contains(const auto& items, const auto& item) {
     return std::find(items.begin(), items.end(), item) != items.end();
@@ -42,44 +43,33 @@ Permission required_permission(const pb::Request& request) {
     }
 }
 
-GroupPermissions::GroupPermissions(const GroupConfig& group, std::vector<std::string>& warnings) {
+GroupPermissions::GroupPermissions(const GroupConfig& group, const UnixIds& ids) {
     Grant built_in_admins{Permission::admin};
     built_in_admins.uids = {0, ::geteuid()};
     // This is the Unix group that owns the client socket.
-    built_in_admins.gids = {gid_of("assent").value_or(::getegid())};
+    built_in_admins.gids = {find_local_id("@assent").value_or(::getegid())};
     grants_.push_back(std::move(built_in_admins));
-    grants_.push_back(resolve_grant(Permission::admin, group.admin, warnings));
-    grants_.push_back(resolve_grant(Permission::write, group.write, warnings));
-    if (group.application != ApplicationKind::kv && !group.user.empty()) {
-        std::vector<std::string> duplicate_warnings;
-        grants_.push_back(resolve_grant(Permission::write, {group.user}, duplicate_warnings));
-    }
-    grants_.push_back(resolve_grant(Permission::read, group.read, warnings));
-    grants_.push_back(resolve_grant(Permission::status, group.status, warnings));
-    if (const auto exporter = uid_of(kExporterUser)) grants_.back().uids.push_back(*exporter);
+    grants_.push_back(resolve_grant(Permission::admin, group.admin, ids));
+    grants_.push_back(resolve_grant(Permission::write, group.write, ids));
+    if (group.application != ApplicationKind::kv)
+        grants_.push_back(resolve_grant(Permission::write, {group.user}, ids));
+    grants_.push_back(resolve_grant(Permission::read, group.read, ids));
+    grants_.push_back(resolve_grant(Permission::status, group.status, ids));
+    if (const auto exporter = find_local_id(kExporterUser))
+        grants_.back().uids.push_back(*exporter);
 }
 
 GroupPermissions::Grant GroupPermissions::resolve_grant(Permission permission,
                                                         const std::vector<std::string>& names,
-                                                        std::vector<std::string>& warnings) {
+                                                        const UnixIds& ids) {
     Grant grant{permission};
     for (const std::string& name : names) {
         if (name == "*") {
             grant.matches_all = true;
         } else if (name.starts_with(kKeyPrefix)) {
             grant.identities.push_back(name.substr(kKeyPrefix.size()));
-        } else if (name.starts_with('@')) {
-            if (const auto gid = gid_of(name.substr(1)))
-                grant.gids.push_back(*gid);
-            else
-                warnings.push_back(
-                    fmt::format("unknown Unix group {}: its permissions are ignored on this host",
-                                name.substr(1)));
-        } else if (const auto uid = uid_of(name)) {
-            grant.uids.push_back(*uid);
-        } else {
-            warnings.push_back(
-                fmt::format("unknown user {}: its permissions are ignored on this host", name));
+        } else if (ids.contains(name)) {
+            (name.starts_with('@') ? grant.gids : grant.uids).push_back(ids.at(name));
         }
     }
     return grant;
@@ -107,10 +97,9 @@ bool GroupPermissions::has_additional_local_users() const {
     });
 }
 
-Permissions::Permissions(const std::vector<GroupConfig>& groups,
-                         std::vector<std::string>& warnings) {
+Permissions::Permissions(const std::vector<GroupConfig>& groups, const UnixIds& ids) {
     for (const GroupConfig& group : groups)
-        groups_.emplace(group.name, GroupPermissions(group, warnings));
+        groups_.emplace(group.name, GroupPermissions(group, ids));
 }
 
 Permission Permissions::permission_of(const net::SessionInfo& session,
@@ -132,10 +121,6 @@ std::map<std::string, Permission> Permissions::permissions_by_group(
             by_group[group] = permission;
     }
     return by_group;
-}
-
-void Permissions::reset_group(const std::string& group) {
-    groups_.try_emplace(group, groups_.begin()->second).first->second.keep_only_administrators();
 }
 
 Permission Permissions::highest_permission_of(const net::SessionInfo& session) const {
@@ -163,6 +148,24 @@ std::vector<GroupConfig> list_grants(const DaemonConfig& config) {
     for (GroupConfig& group : groups)
         group.admin.insert(group.admin.end(), config.admins.begin(), config.admins.end());
     return groups;
+}
+
+std::set<std::string> list_unix_names(const std::vector<GroupConfig>& groups) {
+    std::set<std::string> names;
+    for (const GroupConfig& group : groups) {
+        names.insert(group.user);
+        for (const auto* list : {&group.admin, &group.write, &group.read, &group.status})
+            names.insert(list->begin(), list->end());
+    }
+    std::erase_if(names, [](const std::string& name) {
+        return name.empty() || name == "*" || name.starts_with(kKeyPrefix);
+    });
+    return names;
+}
+
+std::string describe_unknown_name(const std::string& name) {
+    return fmt::format("unknown {}: its permissions are ignored on this host until it is created",
+                       name.starts_with('@') ? "Unix group " + name.substr(1) : "user " + name);
 }
 
 std::string describe_missing_permission(const net::SessionInfo& session, Permission needed,

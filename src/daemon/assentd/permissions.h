@@ -6,17 +6,16 @@
 #include <sys/types.h>
 
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
+#include "common/base/user_lookup.h"
 #include "common/settings/config.h"
 #include "daemon/network/client_server.h"
 #include "proto/client.pb.h"
 
 namespace assent {
-
-// The user of the packaged exporter, who has the permission `status` in every group.
-inline constexpr char kExporterUser[] = "assent-exporter";
 
 // Each permission includes all those before it.
 enum class Permission : uint8_t { none, status, read, write, admin };
@@ -29,14 +28,13 @@ Permission required_permission(const pb::Request& request);
 // The permissions in one group.
 class GroupPermissions {
   public:
-    // Resolves the names in `group`, and appends a message to `warnings` for each unknown name.
-    // Root, the daemon's user and members of the 'assent' Unix group always have admin permission.
-    GroupPermissions(const GroupConfig& group, std::vector<std::string>& warnings);
+    // A name that `ids` lacks gets no permission. Root, the daemon's user and members of the
+    // 'assent' Unix group always have admin permission, and the user of the exporter has `status`.
+    GroupPermissions(const GroupConfig& group, const UnixIds& ids);
 
     Permission permission_of(const net::SessionInfo& session) const;
     // Returns true if a local user other than the built-in administrators has any permission.
     bool has_additional_local_users() const;
-    void keep_only_administrators() { grants_.resize(1); }
 
   private:
     struct Grant {
@@ -48,7 +46,7 @@ class GroupPermissions {
         std::vector<std::string> identities = {};
     };
     static Grant resolve_grant(Permission permission, const std::vector<std::string>& names,
-                               std::vector<std::string>& warnings);
+                               const UnixIds& ids);
     static bool matches(const Grant& grant, const net::SessionInfo& session);
 
     // Ordered from the highest permission to the lowest.
@@ -59,12 +57,9 @@ class GroupPermissions {
 class Permissions {
   public:
     Permissions() = default;
-    Permissions(const std::vector<GroupConfig>& groups, std::vector<std::string>& warnings);
+    Permissions(const std::vector<GroupConfig>& groups, const UnixIds& ids);
 
     Permission permission_of(const net::SessionInfo& session, const std::string& group) const;
-    // Admits only the built-in administrators to a new group, whose names are not resolved yet.
-    // There must already be a group.
-    void reset_group(const std::string& group);
     // Returns the session's permission for each group in which it has one.
     std::map<std::string, Permission> permissions_by_group(const net::SessionInfo& session) const;
     Permission highest_permission_of(const net::SessionInfo& session) const;
@@ -78,6 +73,10 @@ class Permissions {
 
 // Returns all groups, including that of the settings, with `admins` among their administrators.
 std::vector<GroupConfig> list_grants(const DaemonConfig& config);
+// Returns the Unix users and groups that the permissions of `groups` name.
+std::set<std::string> list_unix_names(const std::vector<GroupConfig>& groups);
+// Returns the warning for such a name that is unknown on this host.
+std::string describe_unknown_name(const std::string& name);
 // Returns the error message for a session that lacks the `needed` permission.
 std::string describe_missing_permission(const net::SessionInfo& session, Permission needed,
                                         const std::string& group);

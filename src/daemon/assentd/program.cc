@@ -18,11 +18,12 @@
 
 #include "common/base/descriptors.h"
 #include "common/base/log.h"
+#include "common/base/users.h"
 #include "common/base/version.h"
 #include "common/settings/keys.h"
 #include "corosync/cmap_adapter.h"
 #include "daemon/assentd/daemon.h"
-#include "daemon/assentd/permission_lookup.h"
+#include "daemon/assentd/permissions.h"
 
 namespace assent {
 namespace {
@@ -116,8 +117,8 @@ Arguments parse_arguments(int argc, char** argv) {
 int test_configuration(const DaemonOptions& options) {
     const NodeSettings settings = read_node_settings(options);
     const DaemonConfig& config = settings.config;
-    for (const std::string& warning : ResolvedPermissions(list_grants(config)).unknown_names)
-        print_error("assentd: warning: {}\n", warning);
+    for (const std::string& name : list_unix_names(list_grants(config)))
+        if (!look_up_id(name)) print_error("assentd: warning: {}\n", describe_unknown_name(name));
     const Section keys = parse_corosync_conf(read_conf_text(options.conf), options.conf);
     // A file without a totem section is only a fragment, so its encryption cannot be checked.
     const Section totem = section_of(keys, "totem");

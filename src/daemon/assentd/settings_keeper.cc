@@ -119,7 +119,7 @@ void SettingsKeeper::reload() try {
     on_change_();
 }
 
-void SettingsKeeper::review_permissions(const pb::Hosts& hosts, bool are_applied) {
+void SettingsKeeper::review_permissions(const pb::Hosts& hosts) {
     if (settings_.is_provisional) return;
     const int64_t now_us = raw_now_us();
     const uint64_t version = settings_.document.version();
@@ -131,10 +131,7 @@ void SettingsKeeper::review_permissions(const pb::Hosts& hosts, bool are_applied
     // The read either delivers the peer's permissions, or proves that they are obsolete.
     if (pending_since_us != kNever && step_ == Step::done) step_ = Step::read_current;
     is_in_doubt_ |= pending_since_us != kNever;
-    if (are_applied) reduction_since_us_ = kNever;
-    has_outdated_permissions_ =
-        std::min(pending_since_us, reduction_since_us_) < now_us - kPermissionsGraceUs ||
-        (has_outdated_permissions_ && reduction_since_us_ != kNever);
+    has_outdated_permissions_ = pending_since_us < now_us - kPermissionsGraceUs;
 }
 
 bool SettingsKeeper::trust_local_copy() {
@@ -142,7 +139,6 @@ bool SettingsKeeper::trust_local_copy() {
     if (!accepts_keys()) ASSENT_WARNING("accepting keys that may be outdated, as requested");
     is_trusted_ = true;
     peer_permissions_.dismiss_before(raw_now_us());
-    reduction_since_us_ = kNever;
     has_outdated_permissions_ = false;
     return true;
 }
@@ -248,11 +244,9 @@ void SettingsKeeper::adopt(pb::ClusterSettings document, bool is_current) try {
     if (!is_new && !is_current) return;
     is_in_doubt_ = false;
     if (!is_new && is_current_) return peer_permissions_.dismiss_before(last_request_us_);
-    const bool is_reduction = settings::reduces_access(settings_.document, document);
     settings_ = combine_settings(settings_.values, std::move(document), false,
                                  "the cluster's settings and " + options_.assent_conf);
     permissions_digest_ = digest_permissions(settings_.document);
-    if (is_reduction) reduction_since_us_ = std::min(reduction_since_us_, raw_now_us());
     if (is_current) peer_permissions_.dismiss_before(last_request_us_);
     ASSENT_INFO("using version {} of the cluster's settings", settings_.document.version());
     cluster_problem_.clear();

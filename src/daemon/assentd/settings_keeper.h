@@ -38,7 +38,7 @@ NodeSettings read_node_settings(const DaemonOptions& options);
 // Explains SettingsKeeper::has_outdated_permissions() to clients and to the operator.
 inline constexpr char kOutdatedPermissions[] =
     "this node serves only local root, because it cannot apply the cluster's newer permissions. "
-    "Use another node. On this node, check the disk, the lookup of users and 'assentctl status'";
+    "Use another node. On this node, check the disk and 'assentctl status'";
 
 class SettingsKeeper {
   public:
@@ -68,9 +68,8 @@ class SettingsKeeper {
     // Reads assent.conf again. If the file is invalid, the previous settings stay in effect.
     void reload();
     // Updates has_outdated_permissions() from `hosts`, whose first report is this host's.
-    // `are_applied` states whether the permissions of settings() are in effect. Must be called
-    // every second, and when the settings or `are_applied` have changed.
-    void review_permissions(const pb::Hosts& hosts, bool are_applied);
+    // Must be called every second, and when the settings have changed.
+    void review_permissions(const pb::Hosts& hosts);
     // Overrides the wait for current settings, and for the newer permissions that are known so far.
     // Returns false if the node has no copy.
     bool trust_local_copy();
@@ -104,8 +103,6 @@ class SettingsKeeper {
 
     std::string permissions_digest_;
     PeerPermissions peer_permissions_;
-    // The time since which a reduction of access has been adopted, but is not in effect.
-    int64_t reduction_since_us_ = kNever;
     bool is_in_doubt_ = false;
     bool has_outdated_permissions_ = false;
 

@@ -9,7 +9,7 @@
 #include "client/services/local_settings.h"
 #include "common/base/log.h"
 #include "common/base/service_manager.h"
-#include "common/base/users.h"
+#include "common/base/user_lookup.h"
 #include "common/base/version.h"
 #include "common/settings/document.h"
 #include "etcd/api/etcd_service.h"
@@ -26,33 +26,44 @@ constexpr int64_t kAnnouncementTimeoutUs = 2'000'000;
 constexpr int64_t kWatchdogIntervalUs = 2'000'000;
 constexpr int64_t kStopTimeoutUs = 5'000'000;
 
-// Unknown users are skipped, because PostgreSQL may be installed later.
-std::set<uid_t> look_up_local_users(const Config& config) {
-    std::set<uid_t> uids;
-    for (const std::string& name : config.local_users) {
-        uid_t number = 0;
-        const auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), number);
-        if (const auto uid = error == std::errc() && !*end ? number : uid_of(name))
-            uids.insert(*uid);
-    }
-    return uids;
-}
+// An access policy whose users have not been resolved.
+struct AccessRules {
+    std::vector<std::string> local_users;
+    AccessPolicy policy;
+};
 
-AccessPolicy make_access_policy(const Config& config) {
-    return {look_up_local_users(config),
-            {config.tls_client_names.begin(), config.tls_client_names.end()},
-            config.trusted_networks};
+AccessRules make_access_rules(const Config& config) {
+    return {config.local_users,
+            {{},
+             {config.tls_client_names.begin(), config.tls_client_names.end()},
+             config.trusted_networks}};
 }
 
 // Blocks. Returns nothing if assentd cannot provide the cluster's settings.
-std::optional<AccessPolicy> fetch_access_policy(const Config& config) {
-    if (!config.follows_cluster) return make_access_policy(config);
+std::optional<AccessRules> fetch_access_rules(const Config& config) {
+    if (!config.follows_cluster) return make_access_rules(config);
     const auto local = lib::fetch_local_settings(config.socket);
     if (!local || (local->is_provisional() && !local->has_outdated_permissions()))
         return std::nullopt;
-    AccessPolicy policy =
-        make_access_policy(convert_settings(settings::get_values(local->settings())));
-    policy.is_outdated = local->has_outdated_permissions();
+    AccessRules rules =
+        make_access_rules(convert_settings(settings::get_values(local->settings())));
+    rules.policy.is_outdated = local->has_outdated_permissions();
+    return rules;
+}
+
+// Unknown users are skipped, because PostgreSQL may be installed later.
+AccessPolicy make_access_policy(const AccessRules& rules, UserLookup& lookup) {
+    AccessPolicy policy = rules.policy;
+    std::set<std::string> names;
+    for (const std::string& name : rules.local_users) {
+        uid_t number = 0;
+        const auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), number);
+        if (error == std::errc() && !*end)
+            policy.local_uids.insert(number);
+        else if (!name.starts_with('@'))
+            names.insert(name);
+    }
+    for (const auto& [name, uid] : lookup.resolve(names)) policy.local_uids.insert(uid);
     return policy;
 }
 
@@ -68,16 +79,17 @@ TlsFiles select_tls_files(const Config& config) {
     return files;
 }
 
-// Reads the access rules and looks up their users regularly, on `worker`, because assentd and a
-// directory service can block.
-void keep_access_policy_current(Loop& loop, Worker& worker, const Config& config,
-                                EtcdService& service) {
+// Reads the access rules regularly, on `worker`, because assentd can block. Calls `apply` after it
+// has replaced `rules`.
+void keep_access_rules_current(Loop& loop, Worker& worker, const Config& config, AccessRules& rules,
+                               const std::function<void()>& apply) {
     loop.timer_once(kReloadIntervalUs, [&] {
-        const auto policy = std::make_shared<std::optional<AccessPolicy>>();
-        worker.submit([&config, policy] { *policy = fetch_access_policy(config); },
-                      [&, policy] {
-                          if (*policy) service.set_access_policy(std::move(**policy));
-                          keep_access_policy_current(loop, worker, config, service);
+        const auto fetched = std::make_shared<std::optional<AccessRules>>();
+        worker.submit([&config, fetched] { *fetched = fetch_access_rules(config); },
+                      [&, fetched] {
+                          if (*fetched) rules = std::move(**fetched);
+                          apply();
+                          keep_access_rules_current(loop, worker, config, rules, apply);
                       });
     });
 }
@@ -173,7 +185,7 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
     }
     std::vector<Fd> listeners = open_listeners(endpoints, std::move(inherited_sockets));
 
-    const std::optional<AccessPolicy> policy = fetch_access_policy(config);
+    AccessRules rules = fetch_access_rules(config).value_or(make_access_rules(config));
     Loop loop;
     std::optional<Failure> fatal_error;
     const auto replica = load_replica(loop, config, [&](const Failure& failure) {
@@ -191,10 +203,13 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
                              timeout_us);
 
     const ServiceOptions options = make_service_options(config, abandoned_leases);
-    const auto service = EtcdService::create(loop, *replica, *replica, options,
-                                             policy ? *policy : make_access_policy(config));
-    Worker user_worker(loop);
-    keep_access_policy_current(loop, user_worker, config, *service);
+    const auto service = EtcdService::create(loop, *replica, *replica, options, AccessPolicy());
+    std::function<void()> apply_rules;
+    UserLookup user_lookup(loop, [&apply_rules] { apply_rules(); });
+    apply_rules = [&] { service->set_access_policy(make_access_policy(rules, user_lookup)); };
+    apply_rules();
+    Worker rules_worker(loop);
+    keep_access_rules_current(loop, rules_worker, config, rules, apply_rules);
     keep_urls_announced(loop, *replica, config);
     Server server(loop, *service, tls_files, {options.limits, options.statistics});
     std::string addresses;

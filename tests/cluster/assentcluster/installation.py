@@ -145,3 +145,19 @@ class TrialCluster:
         assert self.process.wait(30) == 0, self.read_log()
         cluster_directory = os.path.dirname(os.path.dirname(self.sockets[0]))
         assert not os.path.exists(cluster_directory), "the cluster's directory remains"
+
+
+def hang_user_directory(host):
+    """Blocks every lookup of a user or group that the host's files lack, including assent's."""
+    # glibc's Hesiod backend opens its configuration file first, which blocks if that is a FIFO.
+    script = """
+        sed -i -E '/^(assent[a-z-]*|postgres):/d' /etc/passwd /etc/group
+        # setpriv looks up the numbers in NOBODY as names first.
+        echo 65534:x:65534:65534::/: >>/etc/passwd
+        echo 65534:x:65534: >>/etc/group
+        rm -f /etc/hesiod.conf /etc/nsswitch.conf
+        mkfifo /etc/hesiod.conf
+        printf '%s\\n' 'passwd: files hesiod' 'group: files hesiod' >/etc/nsswitch.conf
+        timeout 1 getent passwd remote || test $? = 124
+    """
+    host.run("sh", "-ec", script)

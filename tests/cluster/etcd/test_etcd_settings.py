@@ -7,7 +7,7 @@ import pytest
 from assentcluster import Cluster, wait_for
 from assentcluster.etcd import Client, Server, logged, text
 from assentcluster.etcd_grpc import GrpcClient
-from assentcluster.installation import NOBODY
+from assentcluster.installation import NOBODY, hang_user_directory
 
 SETTINGS = """\
 groups: kv,etcd
@@ -82,6 +82,26 @@ def test_node_with_outdated_permissions_serves_only_root():
             assert try_put(revoked) == 504 and try_put(root) == 200
         wait_for(lambda: try_put(kept) == 200, 30, "the new permissions", 0.2)
         assert try_put(revoked) == 403
+
+
+@pytest.mark.time_limit(120)
+def test_start_and_revocation_do_not_wait_for_the_directory_of_users():
+    """The default of local_users names postgres, which the host's files lack."""
+    with create_node() as (cluster, host, server):
+        cluster.start()
+        hang_user_directory(host)
+        server.start()
+        Client(host, PORT).wait_ready().put("k")
+        user = Client(host, PORT, uid=4711)
+        for users, status in (("root,remote,4711", 200), ("root,remote", 403)):
+            change = f"assent-etcd.local_users={users}"
+            assert host.ctl("config", "set", "--yes", change, timeout=20).rc == 0
+            wait_for(
+                lambda status=status: user.request("kv/put", {"key": text("k")})[0] == status,
+                20,
+                f"the status {status}",
+                0.2,
+            )
 
 
 @pytest.mark.ci

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 #include <pwd.h>
 
+#include "common/base/users.h"
 #include "daemon/assentd/permissions.h"
 
 namespace assent {
@@ -23,10 +24,10 @@ net::SessionInfo remote_session(const std::string& identity) {
 }
 
 GroupPermissions resolve_permissions(const GroupConfig& group) {
-    std::vector<std::string> warnings;
-    GroupPermissions permissions(group, warnings);
-    EXPECT_TRUE(warnings.empty()) << warnings.front();
-    return permissions;
+    UnixIds ids;
+    for (const std::string& name : list_unix_names({group}))
+        ids[name] = find_local_id(name).value();
+    return GroupPermissions(group, ids);
 }
 
 constexpr uid_t kUnlistedUid = 54'321;
@@ -86,27 +87,24 @@ TEST(GroupPermissions, ApplicationUserCanWrite) {
         << "the application's user must be able to open the socket";
 }
 
-TEST(GroupPermissions, WarnsAboutUnknownNames) {
+TEST(GroupPermissions, IgnoresUnknownNames) {
     GroupConfig group_config;
-    group_config.read = {"no_such_user", "@no_such_group"};
-    std::vector<std::string> warnings;
-    const GroupPermissions permissions(group_config, warnings);
-    EXPECT_EQ(warnings.size(), 2u);
-    EXPECT_FALSE(permissions.has_additional_local_users());
+    group_config.read = {"no_such_user", "@no_such_group", "key:web"};
+    EXPECT_EQ(list_unix_names({group_config}).size(), 2u);
+    EXPECT_FALSE(GroupPermissions(group_config, {}).has_additional_local_users());
 }
 
 TEST(GroupPermissions, FollowsChangedSettings) {
-    std::vector<std::string> warnings;
     std::vector<GroupConfig> groups(2), now(2);
     groups[0].name = now[1].name = "one";
     groups[1].name = now[0].name = "two";
     groups[0].read = {"*"};
-    const Permissions before(groups, warnings);
+    const Permissions before(groups, {});
     EXPECT_EQ(before.permission_of(local_session(kUnlistedUid), "one"), Permission::read);
     EXPECT_EQ(before.highest_permission_of(local_session(kUnlistedUid)), Permission::read);
     EXPECT_TRUE(before.has_additional_local_users());
     now[0].read = now[0].write = {"*"};
-    const Permissions after(now, warnings);
+    const Permissions after(now, {});
     EXPECT_EQ(after.permission_of(local_session(kUnlistedUid), "one"), Permission::none);
     EXPECT_EQ(after.permission_of(local_session(kUnlistedUid), "two"), Permission::write);
     EXPECT_TRUE(before.is_reduced_by(after, local_session(kUnlistedUid)))
@@ -114,29 +112,21 @@ TEST(GroupPermissions, FollowsChangedSettings) {
     EXPECT_FALSE(before.is_reduced_by(after, local_session(0)));
 }
 
-TEST(GroupPermissions, NewGroupAdmitsOnlyAdministratorsAndRemovalClosesNoOtherSession) {
-    std::vector<std::string> warnings;
-    std::vector<GroupConfig> groups(1);
-    groups[0].name = "old";
-    groups[0].read = {"*"};
-    const Permissions original(groups, warnings);
-    Permissions changed = original;
-    for (const char* group : {"new", "old"}) {
-        changed.reset_group(group);
-        EXPECT_EQ(changed.permission_of(local_session(kUnlistedUid), group), Permission::none);
-        EXPECT_EQ(changed.permission_of(local_session(0), group), Permission::admin);
-    }
-    EXPECT_FALSE(changed.is_reduced_by(original, local_session(0)));
+TEST(GroupPermissions, RemovalOfGroupClosesNoOtherSession) {
+    std::vector<GroupConfig> groups(2);
+    groups[0].name = "kept";
+    groups[1].name = "removed";
+    EXPECT_FALSE(
+        Permissions(groups, {}).is_reduced_by(Permissions({groups[0]}, {}), local_session(0)));
 }
 
 TEST(GroupPermissions, KeyHasOnlyItsOwnRightsAndOnlyAdministratorsReadTheSettings) {
     using enum Permission;
-    std::vector<std::string> warnings;
     const Permissions permissions(list_grants(parse_config({{"groups", "kv,etcd"},
                                                             {"admins", "key:ops"},
                                                             {"kv.read", "key:web"},
                                                             {"kv.admin", "key:owner"}})),
-                                  warnings);
+                                  {});
     const struct {
         const char* identity;
         Permission kv, etcd, settings;
