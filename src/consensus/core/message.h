@@ -115,6 +115,8 @@ struct Status {
     bool has_waiting_readers = false;  // see event::WaitingReaders
     // The sender takes part in no quorum yet (rule R23).
     bool is_silent = false;
+    // See NodeState::unverified.
+    bool is_unverified = false;
     // The voters of the sender's newest configuration, sorted. The sender itself is listed only if
     // it has the recorded ledger.
     std::vector<NodeId> voters{};

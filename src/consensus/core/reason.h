@@ -97,10 +97,12 @@ enum class ReasonCode : uint8_t {
     all_writes_rejected = 36,
     // problems: the state of the master's application.
     master_application_unavailable = 37,
-    // Reasons why the arbiters would not let the group survive a failure.
+    // Reasons why the group would not survive a failure, although its voters are healthy.
     // nodes: the nodes that do not reach a majority of working arbiters.
     arbiters_not_usable = 40,
     in_sync_set_not_recorded = 41,
+    // nodes: the voters whose votes are restricted until they have caught up.
+    votes_restricted = 42,
     // Changes of the voters, and what they are waiting for.
     adding_voter = 50,
     replacing_ledger = 51,

@@ -35,7 +35,7 @@ struct WriteAvailability {
     // The nodes that are single points of failure for writes.
     std::vector<NodeId> critical_nodes;
     std::vector<VoterChange> voter_changes{};
-    // Explains why the arbiters do not count fully towards `tolerated_failures`; otherwise empty.
+    // If not empty, why arbiters or healthy voters do not count towards `tolerated_failures`.
     Reason tolerance_reason{};
     // The voters of the in-sync set that the arbiters have recorded in this epoch, if any.
     std::vector<NodeId> in_sync{};

@@ -186,6 +186,7 @@ struct BodyEncoder {
         for (Incarnation incarnation : message.dropped_incarnations)
             body.add_dropped_incarnations(incarnation.value);
         body.set_is_silent(message.is_silent);
+        body.set_is_unverified(message.is_unverified);
         for (NodeId node : message.voters) body.add_voters(node.value);
         fill(message.outline, body.mutable_outline());
         if (message.confirmed) fill(message.confirmed, body.mutable_confirmed());
@@ -353,6 +354,7 @@ Result<Message> status_of(const pb::Status& body) {
     for (uint64_t incarnation : body.dropped_incarnations())
         message.dropped_incarnations.emplace_back(incarnation);
     message.is_silent = body.is_silent();
+    message.is_unverified = body.is_unverified();
     for (uint32_t node : body.voters()) message.voters.emplace_back(node);
     std::optional<LedgerOutline> outline = outline_of(body.outline());
     if (!outline) return list_too_long("epochs or losses");

@@ -184,6 +184,30 @@ def test_cluster_recovers_after_nodes_and_arbiters_lose_power():
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on both nodes")
 
 
+def test_restarted_arbiter_is_up_to_date_only_when_it_would_decide_a_cut_link():
+    """The wait after the arbiter's start exceeds the test's time limit."""
+    settings = Arbiters.conf(1) + "\nstartup_wait_ms: 600000"
+    cluster = Cluster(size=2, assent=settings, token=DEFAULT_TOKEN_MS, quorum="two_node: 0")
+    with cluster, Arbiters(cluster, 1) as arbiters:
+        arbiters.start(cluster.start())
+        arbiters.wait_agreed()
+        master = cluster.wait_master()
+        [follower] = cluster.others(master.node)
+        arbiters[0].daemon.kill()
+        # Without the follower, the master cannot verify the arbiter's record.
+        follower.daemon.pause()
+        wait_for(lambda: not master.status()["arbiters"][0]["reachable"], 20, "the disconnection")
+        arbiters[0].daemon.start()
+        wait_for(lambda: master.status()["arbiters"][0]["can_store"], 20, "the connection")
+        status = master.status()
+        assert not status["arbiters"][0]["up_to_date"] and not status["tolerated_failures"]
+
+        follower.daemon.resume()
+        arbiters.wait_agreed(60)
+        cluster.switch.cut(1, peer=2)
+        wait_for(lambda: any(host.put("k", "v").rc == 0 for host in cluster), 60, "a write")
+
+
 @pytest.mark.default_timeouts
 def test_last_man_continues_after_four_of_five_nodes_fail():
     """Three of five nodes are killed at once, and then a fourth. The last node continues to confirm

@@ -43,7 +43,7 @@ bool ArbiterClient::is_majority_connected() const {
 bool ArbiterClient::is_majority_working() const {
     return is_arbiter_majority(log_.config(), [this](ArbiterId id) {
         const ArbiterSession* session = find_connected(id);
-        return session && session->problem.empty() && !session->is_waiting;
+        return session && session->is_working();
     });
 }
 

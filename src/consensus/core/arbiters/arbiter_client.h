@@ -37,7 +37,7 @@ class ArbiterClient {
     }
     // Returns whether a majority of the arbiters is connected. This is true if there are none.
     bool is_majority_connected() const;
-    // Like is_majority_connected(), but counts only arbiters that report a working disk.
+    // Like is_majority_connected(), but counts only arbiters that could grant a request now.
     bool is_majority_working() const;
     // Returns whether the arbiter `id` is connected and its record is less than `max_age_us` old.
     bool has_recent_record(ArbiterId id, int64_t max_age_us) const;

@@ -33,6 +33,7 @@ bool ArbiterSessions::set_connection(const std::string& address, ArbiterId id, i
     if (connected_id == id) return false;
     session.is_connected = bool(id);
     session.connected_us = now_us;
+    session.is_waiting = true;
     // A reformatted arbiter has a new ID. It must not count as its predecessor, because it has
     // forgotten that arbiter's votes and in-sync set (rule R12).
     if (id) session.id = id;
@@ -100,6 +101,7 @@ void ArbiterSessions::forget_records() {
     for (auto& [address, session] : sessions_) {
         session.record = ArbiterRecord();
         session.record_received_us = 0;
+        session.is_waiting = true;
         session.last_request.reset();
     }
 }

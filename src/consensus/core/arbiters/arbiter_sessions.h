@@ -30,8 +30,9 @@ struct ArbiterSession {
     // arbiter has not responded yet).
     ArbiterRecord record;
     int64_t record_received_us = 0;
-    // The last response stated that the arbiter does not trust its record yet (rule R23).
-    bool is_waiting = false;
+    // The arbiter may not trust its record yet (rule R23). This is assumed until it has responded
+    // on the current connection, because it may have restarted.
+    bool is_waiting = true;
     // The last request, when it was last sent, and whether a response has arrived.
     std::optional<OutgoingArbiterRequest> last_request;
     int64_t request_sent_us = 0;
@@ -40,6 +41,9 @@ struct ArbiterSession {
     // retirement request.
     ClusterId retired_cluster;
     int64_t retirement_requested_us = 0;
+
+    // Returns whether the arbiter could grant a vote or record a set now.
+    bool is_working() const { return is_connected && problem.empty() && !is_waiting; }
 };
 
 class ArbiterSessions {

@@ -417,7 +417,28 @@ bool AvailabilityMonitor::has_working_arbiters(NodeId node) const {
     return status && status->reaches_arbiters;
 }
 
-Reason AvailabilityMonitor::explain_unusable_arbiters(const std::vector<Voter>& healthy) const {
+bool AvailabilityMonitor::can_rely_on_arbiters() const {
+    const auto is_reliable = [this](ArbiterId id) {
+        const ArbiterSession* session = arbiters_.find_connected(id);
+        const auto is_recorded = [id](const auto& set) { return set.recorded_by.contains(id); };
+        return session && session->is_working() &&
+               std::ranges::any_of(in_sync_.proposed_sets(), is_recorded);
+    };
+    return !in_sync_.required_voters().empty() && is_arbiter_majority(log_.config(), is_reliable);
+}
+
+bool AvailabilityMonitor::has_restricted_vote(const Voter& voter) const {
+    if (voter.node == options_.node) return false;
+    const Status* status = peers_.latest_status(voter.node);
+    return !status || status->rolled_back || status->is_unverified;
+}
+
+Reason AvailabilityMonitor::explain_reduced_tolerance(const std::vector<Voter>& healthy) const {
+    const std::vector<VoterId> restricted = select_voters(log_.config(), [&](const Voter& voter) {
+        return is_one_of(healthy)(voter) && has_restricted_vote(voter);
+    });
+    if (!restricted.empty())
+        return {.code = ReasonCode::votes_restricted, .nodes = node_ids_of(restricted)};
     if (!log_.has_arbiters()) return {};
     const std::vector<VoterId> without_arbiters =
         select_voters(log_.config(), [&](const Voter& voter) {
@@ -425,42 +446,46 @@ Reason AvailabilityMonitor::explain_unusable_arbiters(const std::vector<Voter>& 
         });
     if (!without_arbiters.empty())
         return {.code = ReasonCode::arbiters_not_usable, .nodes = node_ids_of(without_arbiters)};
-    if (in_sync_.required_voters().empty()) return {ReasonCode::in_sync_set_not_recorded};
+    if (!can_rely_on_arbiters()) return {ReasonCode::in_sync_set_not_recorded};
     return {};
 }
 
-// Writes depend on several majorities, and the result is the smallest margin among them. A majority
-// that is currently missing is ignored, because writes evidently succeed without it. For example, a
-// tie breaker can make corosync quorate without a majority.
+// Writes depend on several majorities, and the result is the smallest margin among them.
 void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& healthy,
                                                   WriteAvailability& availability) const {
     std::vector<NodeId>& critical = availability.critical_nodes;
     std::vector<uint32_t> margins;
     const auto add_margin = [&](const auto& nodes, const auto& is_available, int64_t extra_votes) {
-        if (const auto margin =
-                count_tolerated_failures(nodes, is_available, extra_votes, critical))
-            margins.push_back(*margin);
+        const auto margin = count_tolerated_failures(nodes, is_available, extra_votes, critical);
+        if (margin) margins.push_back(*margin);
+        return margin.has_value();
     };
 
     // Each voter set needs a majority of healthy voters and a majority of voters with disk space.
-    const auto is_healthy = is_one_of(healthy);
+    const auto is_healthy = [&](const Voter& voter) {
+        return is_one_of(healthy)(voter) && !has_restricted_vote(voter);
+    };
     const auto is_writable = [this](const Voter& voter) {
         return view_.contains(voter.node) && voter_health_.has_space(voter.node);
     };
-    availability.tolerance_reason = explain_unusable_arbiters(healthy);
-    const bool arbiters_count =
-        arbiters_.is_majority_working() && !in_sync_.required_voters().empty();
+    availability.tolerance_reason = explain_reduced_tolerance(healthy);
+    const bool arbiters_count = can_rely_on_arbiters();
     const auto add_voter_set = [&](const std::vector<Voter>& voters, int64_t arbiter_votes) {
         const int64_t extra_votes = arbiters_count ? -arbiter_votes : arbiter_votes;
-        add_margin(voters, is_healthy, extra_votes);
-        add_margin(voters, is_writable, extra_votes);
+        if (add_margin(voters, is_healthy, extra_votes) &&
+            add_margin(voters, is_writable, extra_votes))
+            return;
+        // Writes rely on an in-sync set or on restricted voters, so any failure may stop them.
+        margins.push_back(0);
+        for (const Voter& voter : healthy) critical.push_back(voter.node);
     };
     const Config& config = log_.config();
     add_voter_set(config.voters, config.arbitration.votes);
     if (!config.outgoing.empty()) add_voter_set(config.outgoing, config.outgoing_arbitration.votes);
 
     if (!log_.has_arbiters()) {
-        // Proposals also need corosync's quorum.
+        // Proposals also need corosync's quorum. If that majority is missing, it is ignored,
+        // because a tie breaker has evidently made corosync quorate.
         const auto is_in_view = [this](const ListedNode& listed) {
             return view_.contains(listed.node);
         };
@@ -469,9 +494,13 @@ void AvailabilityMonitor::compute_fault_tolerance(const std::vector<Voter>& heal
         // The arbiters vote for a candidate only if a voter of the recorded in-sync set does. One
         // of them must therefore survive, unless the other voters are a majority by themselves
         // (rule R13). That in-sync voter must also reach the arbiters.
-        const auto is_in_set = is_one_of(in_sync_.proposed_sets().front().set.voter_ids);
         const auto is_included = [&](const Voter& voter) {
-            return is_in_set(voter) && has_working_arbiters(voter.node);
+            // An arbiter may already have a set that it has not acknowledged.
+            const auto has_voter = [&voter](const auto& proposed) {
+                return is_one_of(proposed.set.voter_ids)(voter);
+            };
+            return std::ranges::all_of(in_sync_.proposed_sets(), has_voter) &&
+                   has_working_arbiters(voter.node);
         };
         const auto is_healthy_outsider = [&](const Voter& voter) {
             return is_healthy(voter) && !is_included(voter);

@@ -72,8 +72,13 @@ class AvailabilityMonitor {
     bool is_rejecting_everything(const Voter& voter) const;
     // Returns whether `node` is known to reach a majority of the arbiters with working disks.
     bool has_working_arbiters(NodeId node) const;
-    // Returns why a `healthy` voter could not rely on the arbiters, or an empty reason.
-    Reason explain_unusable_arbiters(const std::vector<Voter>& healthy) const;
+    // Returns whether a majority of the arbiters is working and has an in-sync set of this master.
+    bool can_rely_on_arbiters() const;
+    // Returns whether `voter` may refuse to elect a successor, because it distrusts its own disk
+    // (rules R15 and R23).
+    bool has_restricted_vote(const Voter& voter) const;
+    // Returns why a `healthy` voter could not help to replace a failed node, or an empty reason.
+    Reason explain_reduced_tolerance(const std::vector<Voter>& healthy) const;
     // Sets the fields of `availability` that describe how many nodes may fail and which nodes are
     // critical. `healthy` lists the voters that have no problem.
     void compute_fault_tolerance(const std::vector<Voter>& healthy,

@@ -256,7 +256,7 @@ void Reporter::fill_arbiters(status::Status& out) const {
         arbiter.is_reachable = session.is_connected;
         arbiter.can_store = session.is_connected && session.problem.empty();
         arbiter.problem = session.problem;
-        arbiter.is_up_to_date = is_in_config && has_newest_set;
+        arbiter.is_up_to_date = is_in_config && has_newest_set && !session.is_waiting;
         status::Arbiter& first = *std::ranges::find(out.arbiters, arbiter.id, &status::Arbiter::id);
         if (!session.id || &first == &arbiter) continue;
         arbiter.duplicate_of = first.address;

@@ -59,6 +59,7 @@ Status StatusSender::make_status() const {
     if (!log_.runs().empty()) status.epoch_digest = log_.runs().back().digest;
     status.rolled_back = hard_state_.is_rolled_back();
     status.is_silent = trust_.is_silent();
+    status.is_unverified = hard_state_.is_unverified();
     status.missing = trust_.missing();
     status.diverged_nodes = trust_.list_diverged_nodes();
     status.disk_low = storage_.disk_space() != DiskSpace::sufficient;

@@ -168,6 +168,9 @@ std::string describe_cluster_reason(const Reason& reason) {
             return fmt::format("{} cannot reach enough usable arbiters", describe(reason.nodes));
         case ReasonCode::in_sync_set_not_recorded:
             return "the arbiters have not recorded the in-sync set yet";
+        case ReasonCode::votes_restricted:
+            return fmt::format("{} must first catch up after a boot or a rollback",
+                               describe(reason.nodes));
         case ReasonCode::arbiters_unreachable:
             return "too few arbiters are reachable, and too few nodes are present to continue "
                    "without the arbiters. Start or reconnect the missing hosts";

@@ -52,6 +52,22 @@ TEST_F(AvailabilityTest, ReportsToleratedFailuresAndCriticalNodes) {
     EXPECT_EQ(get_voter(3).health, status::Health::absent);
 }
 
+// Such a voter acknowledges writes, but may refuse to elect a successor (rules R15 and R23).
+TEST_F(AvailabilityTest, VoterThatDistrustsItsDiskDoesNotCount) {
+    for (bool Status::*doubt : {&Status::rolled_back, &Status::is_unverified}) {
+        Status status = status_with_application(AppState::healthy);
+        for (const bool is_doubted : {true, false}) {
+            status.*doubt = is_doubted;
+            bench_.receive(3, status);
+            EXPECT_EQ(bench_.availability().tolerated_failures, 0u);
+            EXPECT_NE(describe(bench_.availability().tolerance_reason), "");
+            bench_.receive(2, status);
+            EXPECT_TRUE(bench_.availability().can_write);
+            EXPECT_EQ(bench_.availability().tolerated_failures, is_doubted ? 0u : 1u);
+        }
+    }
+}
+
 // The quorum is three of five votes, and two of the votes belong to corosync's quorum device.
 TEST_F(AvailabilityTest, AllNodesAreCriticalWhileQuorumDeviceIsDown) {
     event::NodeList list{{{NodeId(1), 1}, {NodeId(2), 1}, {NodeId(3), 1}}, 2};

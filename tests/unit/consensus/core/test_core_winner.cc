@@ -261,6 +261,35 @@ TEST_F(BiddingMasterTest, SurvivesNoFailureWhileArbiterCannotStore) {
     EXPECT_EQ(bench.availability().tolerated_failures, 1u);
 }
 
+TEST_F(BiddingMasterTest, RestartedArbiterCountsOnlyWhenItsRecordIsVerified) {
+    const auto expect_counted = [this](bool is_counted, const char* moment) {
+        EXPECT_EQ(bench.status().arbiters.at(0).is_up_to_date, is_counted) << moment;
+        EXPECT_EQ(bench.availability().tolerated_failures, is_counted ? 1u : 0u) << moment;
+    };
+    bench.deliver(event::ArbiterConnection{"a", ArbiterId()});
+    expect_counted(false, "while it is down");
+    bench.deliver(event::ArbiterConnection{"a", ArbiterId(7)});
+    expect_counted(false, "before its first response");
+    const uint64_t query = bench.take_arbiter_requests().back().id;
+    bench.deliver(event::ArbiterResponse{"a", query, true, record, /*is_waiting=*/true});
+    expect_counted(false, "while it waits");
+    run_for(300'000, {2});
+    expect_counted(true, "after the verification");
+}
+
+// The arbiter has recorded the set without node 2, but its response is lost.
+TEST_F(BiddingMasterTest, SurvivesNoFailureWhileExclusionMayHaveBeenRecorded) {
+    admits = [this](const ArbiterRequest& request) {
+        is_deaf = is_deaf || is_exclusion(request);
+        return true;
+    };
+    run_for(700'000, {});
+    ASSERT_EQ(record.in_sync.voter_ids, std::vector{kVoter1});
+    bench.run_as_master(200'000, {2});
+    EXPECT_TRUE(bench.availability().can_write);
+    EXPECT_EQ(bench.availability().tolerated_failures, 0u);
+}
+
 TEST_F(BiddingMasterTest, IsNeededWhileFollowerCannotReachArbiter) {
     receive_status(/*reaches_arbiters=*/false);
     EXPECT_EQ(bench.availability().tolerated_failures, 0u);
