@@ -148,7 +148,7 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier,
             std::ranges::count(node_keys, connection.identity(), &net::TlsKey::identity) > 0;
         if (has_node_key && request.has_removal_state()) {
             removals.compare(request.removal_state(), from.ip(), is_listed_address(from));
-            *reply.mutable_removal_state() = read_removal_state();
+            *reply.mutable_removal_state() = removals.read_state();
         } else if (has_node_key) {
             if (!is_listed_address(from) && !(request.has_sync() && applier.learn_from(from.ip())))
                 fail(from.ip() + " is not in the nodelist");
@@ -231,6 +231,11 @@ void publish_inspection(const std::string& error, RemovalWatch& removals, Monito
     }
 }
 
+// This has its own thread, because it reads whole ledgers and waits for masters.
+[[noreturn]] void report_abandoned_writes_periodically(RemovalWatch& removals) {
+    for (;; std::this_thread::sleep_for(Seconds(2))) removals.report_abandoned_writes();
+}
+
 // Serves each connection on its own thread. A burst waits for its turn instead of being dropped.
 class SessionPool {
   public:
@@ -306,6 +311,7 @@ class SessionPool {
                 std::ref(first_poll))
         .detach();
     std::thread(poll_removals_periodically, std::ref(removals), std::ref(first_poll)).detach();
+    std::thread(report_abandoned_writes_periodically, std::ref(removals)).detach();
     std::thread(&Monitor::run, &monitor).detach();
     std::thread(notify_periodically).detach();
     for (;;) loop.run();

@@ -11,6 +11,7 @@
 #include "common/base/files.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "consensus/ledger/offline_ledger.h"
 #include "consensus/ledger/state_file.h"
 
 namespace assent::agent {
@@ -20,6 +21,8 @@ namespace {
 constexpr Seconds kConflictLifetime(15);
 // A state file has one block, which is padded to a page.
 constexpr size_t kMaxStateFileBytes = 1u << 20;
+// Limits the memory and the requests that a removed host can cause.
+constexpr size_t kMaxAbandonedWrites = 256;
 
 // Returns 0 if the group has no readable ledger.
 uint64_t read_ledger_id(const std::string& group) {
@@ -54,7 +57,29 @@ void close_host(const pb::NodeIntent& removal, const std::string& address) {
     print_progress("Closing this host, because " + notice);
 }
 
-}  // namespace
+pb::AbandonedWrite read_abandoned_write(const std::string& group, const std::string& directory) {
+    const ledger::OfflineLedger offline(ledger::posix_env(), directory);
+    const EntryId entry = offline.find_last_confirmed_write();
+    pb::AbandonedWrite write;
+    write.set_group(group);
+    write.set_cluster_high(offline.cluster().high);
+    write.set_cluster_low(offline.cluster().low);
+    write.set_epoch(entry.position.epoch.value);
+    write.set_index(entry.position.index.value);
+    write.set_digest(entry.position.digest);
+    write.set_epoch_digest(entry.epoch_digest);
+    write.set_holder(find_own_id());
+    return write;
+}
+
+// Returns false if the report must be repeated.
+bool send_abandoned_write(const std::string& encoded) {
+    pb::Request request;
+    pb::AbandonedWrite& write = *request.mutable_new_history()->mutable_abandoned_write();
+    if (!write.ParseFromString(encoded)) return true;
+    const pb::Reply reply = Session().send_once(write.group(), request, deadline_after(Seconds(2)));
+    return reply.code() == pb::DONE || reply.cause() == ASSENT_CAUSE_UNKNOWN_GROUP;
+}
 
 pb::RemovalState read_removal_state() {
     pb::SettingsFile copy;
@@ -72,9 +97,58 @@ pb::RemovalState read_removal_state() {
     return state;
 }
 
+}  // namespace
+
+pb::RemovalState RemovalWatch::read_state() {
+    pb::RemovalState state = read_removal_state();
+    const std::lock_guard lock(mutex_);
+    if (state.is_closed())
+        for (const std::string& write : abandoned_writes_) state.add_abandoned_writes(write);
+    return state;
+}
+
+// The renamed ledgers count too, because this host may have joined again before a master had
+// received its report.
+void RemovalWatch::read_abandoned_ledgers(bool is_closed) {
+    std::error_code error;
+    const auto parent = std::filesystem::path(kSettingsCopyPath).parent_path();
+    for (std::filesystem::directory_iterator entry(parent, error), end; !error && entry != end;
+         entry.increment(error)) {
+        const std::string name = entry->path().filename();
+        const std::string group = name.substr(0, name.find(kReplacedSuffix));
+        if ((group == name && !is_closed) || read_directories_.contains(name) ||
+            !read_ledger_id(name))
+            continue;
+        try {
+            const pb::AbandonedWrite write = read_abandoned_write(group, entry->path());
+            const std::lock_guard lock(mutex_);
+            abandoned_writes_.insert(write.SerializeAsString());
+        } catch (const Failure& failure) {
+            // assentd may not have closed the group yet.
+            if (failure.exit_code() == ledger::OfflineLedger::kExitLocked) continue;
+            print_progress(fmt::format("Cannot check {} for writes that the cluster lacks: {}",
+                                       entry->path().string(), failure.what()));
+        }
+        read_directories_.insert(name);
+    }
+}
+
+void RemovalWatch::report_abandoned_writes() {
+    const bool is_closed = settings::is_host_removed();
+    read_abandoned_ledgers(is_closed);
+    if (is_closed) return;
+    std::unique_lock lock(mutex_);
+    for (const std::string& write : std::set(abandoned_writes_)) {
+        lock.unlock();
+        const bool is_done = send_abandoned_write(write);
+        lock.lock();
+        if (is_done) abandoned_writes_.erase(write);
+    }
+}
+
 void RemovalWatch::poll() {
     pb::AgentRequest request;
-    const pb::RemovalState& own = *request.mutable_removal_state() = read_removal_state();
+    const pb::RemovalState& own = *request.mutable_removal_state() = read_state();
     Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
     for (const pb::NodeIntent& removal : own.removals()) {
         settings::validate_intent(removal);
@@ -105,6 +179,9 @@ void RemovalWatch::compare(const pb::RemovalState& other, const std::string& add
         close_host(*result.proof, address);
         return conflicts_.clear();
     }
+    if (result.conflict == pb::RemovalConflict::OTHER_CLOSED)
+        for (const std::string& write : other.abandoned_writes())
+            if (abandoned_writes_.size() < kMaxAbandonedWrites) abandoned_writes_.insert(write);
     const auto previous = conflicts_.extract(other.self().id());
     if (!result.conflict || conflicts_.size() >= settings::kMaxRemovals) return;
     auto& [conflict, expiry] = conflicts_[other.self().id()];

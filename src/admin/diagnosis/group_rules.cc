@@ -81,8 +81,8 @@ class GroupRules {
                  "Start every node that may have them, or see \"Lost writes\" in the runbook"});
         for (const Status::Loss& loss : status_.losses)
             add({"data-lost", danger,
-                 fmt::format("A disk was reverted or damaged, and $GROUPS continued without the "
-                             "confirmed writes up to index {} of epoch {}{}",
+                 fmt::format("After a forced recovery or a fault of a disk, $GROUPS continued "
+                             "without the confirmed writes up to index {} of epoch {}{}",
                              loss.index, loss.epoch,
                              loss.holder
                                  ? ", of which " + names_.describe(loss.holder) + " has a copy"

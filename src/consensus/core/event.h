@@ -304,6 +304,15 @@ struct NewHistory {
     uint64_t min_fencing_number = 0;
 };
 
+// Reports the last confirmed write in a ledger of `cluster` that is no longer used. If a forced
+// recovery has lost that write, the master records the loss (rule R24). The responses are the same
+// as for NewHistory, and `done` if there is nothing to record.
+struct AbandonedWrite {
+    Token token;
+    ClusterId cluster;
+    Loss loss;
+};
+
 // Accepts the loss of confirmed entries (rule R24). A node that is behind gives them up and becomes
 // master, and a master acknowledges the recorded losses. The response is `done` once the
 // acknowledgement is stored, `needs_force` unless `is_confirmed` is set, `refused`, `not_master` or
@@ -348,15 +357,17 @@ struct Tick {};
 
 namespace assent {
 
-using Event = std::variant<
-    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
-    event::TransportReport, event::ApplicationStateChanged, event::SnapshotProgress,
-    event::DiskSpaceChanged, event::MessageReceived, event::Persisted, event::PrepareResults,
-    event::ApplicationAttached, event::Applied, event::EntriesRead, event::ClientRequests,
-    event::QueryOutcome, event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-    event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference, event::CpuWait,
-    event::ApplicationVersion, event::NewHistory, event::Skip, event::WaitingReaders,
-    event::AcceptLoss, event::ProposeMembers, event::AnnounceConfirm, event::EndWait>;
+using Event =
+    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
+                 event::Connections, event::TransportReport, event::ApplicationStateChanged,
+                 event::SnapshotProgress, event::DiskSpaceChanged, event::MessageReceived,
+                 event::Persisted, event::PrepareResults, event::ApplicationAttached,
+                 event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
+                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
+                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
+                 event::CpuWait, event::ApplicationVersion, event::NewHistory,
+                 event::AbandonedWrite, event::Skip, event::WaitingReaders, event::AcceptLoss,
+                 event::ProposeMembers, event::AnnounceConfirm, event::EndWait>;
 
 }  // namespace assent

@@ -200,6 +200,7 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::Bootstrap& request) { bootstrap.handle_bootstrap_request(request); },
         [&](event::Recover& request) { bootstrap.handle_recover_request(request); },
         [&](event::NewHistory& request) { directive_proposer.handle_new_history(request); },
+        [&](event::AbandonedWrite& report) { directive_proposer.handle_abandoned_write(report); },
         [&](event::Skip& request) { directive_proposer.handle_skip(request); },
         [&](event::ProposeMembers& request) { proposer.handle_members(request); },
         [&](event::AcceptLoss& request) { directive_proposer.handle_accept_loss(request); },

@@ -32,8 +32,13 @@ OfflineLedger::OfflineLedger(Env& env, std::string dir, const std::function<void
     StateBlock state;
     StateFile(env_, dir_).load(state, Env::Access::read);
     id_ = state.state.ledger;
+    known_confirmed_ = state.state.known_confirmed;
+    if (replayed.confirmation.sequence == state.sequence &&
+        replayed.confirmation.entry.position.index > known_confirmed_.position.index)
+        known_confirmed_ = replayed.confirmation.entry;
 
     decided_ = point->position.index;
+    runs_ = point->runs;
     configs_ = point->configs;
     directives_ = point->directives;
     history_.epoch = point->position.epoch.value;
@@ -47,7 +52,10 @@ OfflineLedger::OfflineLedger(Env& env, std::string dir, const std::function<void
         decided_ = std::max(decided_, entry->announced.confirm);
         if (entry->kind == EntryKind::config) configs_.push_back(entry);
         if (is_directive(entry->kind)) directives_.push_back(entry);
-        if (entry->epoch.value != history_.epoch) history_.epoch_digest = entry->digest;
+        if (entry->epoch.value != history_.epoch) {
+            history_.epoch_digest = entry->digest;
+            runs_.push_back({entry->epoch, entry->index, entry->digest});
+        }
         history_.epoch = entry->epoch.value;
         history_.digest = entry->digest;
         history_.fencing_number = entry->fencing_number;
@@ -56,6 +64,28 @@ OfflineLedger::OfflineLedger(Env& env, std::string dir, const std::function<void
 
 ClusterId OfflineLedger::cluster() const {
     return configs_.empty() ? ClusterId() : configs_.back()->config->cluster;
+}
+
+EntryId OfflineLedger::find_last_confirmed_write() const {
+    const auto identify = [this](const Position& position) -> EntryId {
+        const auto run = std::find_if(runs_.rbegin(), runs_.rend(), [&](const EpochRun& other) {
+            return other.first <= position.index;
+        });
+        return run == runs_.rend()
+                   ? EntryId()
+                   : EntryId{{run->epoch, position.index, position.digest}, run->digest};
+    };
+    Index confirmed = decided_;
+    const Position& known = known_confirmed_.position;
+    if (known.index <= last() && identify(known) == known_confirmed_)
+        confirmed = std::max(confirmed, known.index);
+    Position write{Epoch(), prior(first())};
+    read_entries(Index(), [&](const EntryPtr& entry) {
+        if (entry->kind == EntryKind::write && entry->index <= confirmed &&
+            !is_cancelled(entry->index))
+            write = entry->position();
+    });
+    return identify(write);
 }
 
 // The files also contain truncated entries, which the table of locations excludes.

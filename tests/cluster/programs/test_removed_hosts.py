@@ -8,7 +8,14 @@ import pytest
 from assentcluster import wait_for, wait_stable
 from assentcluster.corosync_conf import OWNERSHIP_LINE
 from assentcluster.diagnostics import find_outage_risks
-from assentcluster.installer import boot, fresh_hosts, power_off, set_up_nodes, wait_no_findings
+from assentcluster.installer import (
+    boot,
+    fresh_hosts,
+    power_off,
+    set_up_nodes,
+    set_up_pair,
+    wait_no_findings,
+)
 
 pytestmark = pytest.mark.time_limit(400)
 
@@ -33,6 +40,15 @@ def is_closed(host):
 
 def wait_closed(*hosts):
     wait_for(lambda: all(map(is_closed, hosts)), 40, "the hosts to close", interval=0.3)
+
+
+def wait_loss(host, group):
+    """Returns the first loss that the group reports."""
+
+    def list_losses():
+        return host.ctl("status", group=group).json["losses"]
+
+    return wait_for(list_losses, 40, f"a loss in {group}", interval=0.3)[0]
 
 
 def save_disk(host):
@@ -89,9 +105,55 @@ def test_second_cluster_with_newer_settings_closes_when_it_reaches_the_survivor(
         operator.systemctl(alpha, "start", "assentd")
         operator.ctl(alpha, "-t 60 wait writable")
         assert alpha.read_conf() == conf
+        wait_loss(alpha, "_settings")
         operator.ctl(gamma, "cluster leave --yes")
         operator.join(beta, "--yes")
+        assert not alpha.status()["losses"], "the second cluster has only held an election in kv"
+        operator.ctl(alpha, "repair accept-loss --yes")
         wait_no_findings(alpha, beta)
+
+
+@pytest.mark.parametrize("count", [2, 3, 5])
+def test_writes_on_the_other_side_of_a_partition_are_reported_as_lost(count):
+    """The operator recovers node 1, while the other nodes continue. Two nodes have an arbiter."""
+    with fresh_hosts(count) as (operator, arbiter, alpha, *others):
+        if count == 2:
+            set_up_pair(operator, arbiter)
+            operator.ctl(alpha, "-t 60 wait redundant")
+        else:
+            set_up_nodes(operator, alpha, *others)
+        operator.cluster.switch.cut(1)
+        recover(operator, alpha)
+        operator.ctl(others[0], "-t 60 wait writable")
+        index = others[0].put("color", "red").json["index"]
+        operator.cluster.switch.heal()
+        wait_closed(*others)
+        assert wait_loss(alpha, "kv")["index"] == index
+        assert wait_finding(alpha, "data-lost")["severity"] == "danger"
+
+        for host in others:
+            operator.join(host, "--yes")
+            assert glob.glob(f"{host.state_directory}/kv.replaced-*/segment-*")
+        wait_finding(others[0], "data-lost")
+        operator.ctl(alpha, "repair accept-loss --yes")
+        wait_no_findings(alpha, *others)
+
+
+def test_host_that_joins_again_reports_the_lost_writes_of_its_renamed_ledger():
+    with fresh_hosts(3) as (operator, _, alpha, beta, gamma):
+        set_up_nodes(operator, alpha, beta, gamma)
+        operator.cluster.switch.cut(1)
+        recover(operator, alpha)
+        operator.ctl(beta, "-t 60 wait writable")
+        # The second write takes the confirmation of the first one to the disk.
+        for color in ("red", "blue"):
+            assert beta.put("color", color).rc == 0
+        power_off(beta, gamma)
+        operator.cluster.switch.heal()
+        # This host's agent never learns of the removal.
+        operator.ctl(beta, "cluster leave --yes --force=still-member")
+        operator.join(beta, "--yes")
+        wait_loss(alpha, "kv")
 
 
 def test_node_that_was_removed_while_offline_is_closed_although_its_id_was_reused():

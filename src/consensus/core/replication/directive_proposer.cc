@@ -23,6 +23,7 @@ namespace {
 Reason describe_directive(const Entry& entry) {
     if (entry.kind == EntryKind::history)
         return {.code = ReasonCode::history_started, .number = entry.fencing_number};
+    if (entry.kind == EntryKind::loss) return {};
     return {.code = ReasonCode::skip_stored, .names = {to_string(entry.skip)}};
 }
 
@@ -104,22 +105,33 @@ void DirectiveProposer::cancel_request(Token token) {
 
 // Losses
 
+EntryPtr DirectiveProposer::propose_losses(const std::vector<Loss>& losses, int64_t wall_ms) {
+    // Clients may have seen the lost writes and their fencing numbers (rule R19).
+    std::vector batch{make_history_entry(wall_ms, 0)};
+    for (const Loss& loss : losses) {
+        update_.log(
+            "ALARM: the confirmed entries up to {} are lost, because of a reverted or damaged disk "
+            "or a forced recovery. The group starts a new history. Run 'assentctl check'",
+            loss.last.position);
+        batch.push_back(proposer_.make_entry(EntryKind::loss, batch.size()));
+        batch.back()->loss = std::make_shared<Loss>(loss);
+    }
+    proposer_.propose(batch);
+    return batch.back();
+}
+
+void DirectiveProposer::handle_abandoned_write(const event::AbandonedWrite& report) {
+    if (!can_propose()) return update_.reply(report.token, ResponseKind::not_master);
+    if (!trust_.has_recovery_lost(report.cluster, report.loss.last))
+        return update_.reply(report.token, ResponseKind::done);
+    pending_requests_[report.token] = propose_losses({report.loss}, report.loss.time_ms);
+}
+
 void DirectiveProposer::record_losses() {
     const std::vector<Loss> losses = trust_.list_unrecorded_losses();
     // The wall clock is provided from the step after the one that found the loss.
-    if (!losses.empty() && !trust_.missing() && can_propose() && context_.wall_ms()) {
-        // Clients may have seen the lost writes and their fencing numbers (rule R19).
-        std::vector batch{make_history_entry(context_.wall_ms(), 0)};
-        for (const Loss& loss : losses) {
-            update_.log(
-                "ALARM: the confirmed entries up to {} are lost, because a disk was reverted or "
-                "damaged. The group starts a new history. Run 'assentctl check'",
-                loss.last.position);
-            batch.push_back(proposer_.make_entry(EntryKind::loss, batch.size()));
-            batch.back()->loss = std::make_shared<Loss>(loss);
-        }
-        proposer_.propose(batch);
-    }
+    if (!losses.empty() && !trust_.missing() && can_propose() && context_.wall_ms())
+        propose_losses(losses, context_.wall_ms());
     if (accept_request_) advance_accept_request();
 }
 

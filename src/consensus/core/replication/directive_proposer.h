@@ -18,6 +18,7 @@ class DirectiveProposer {
     explicit DirectiveProposer(const Components& components);
 
     void handle_new_history(const event::NewHistory& request);
+    void handle_abandoned_write(const event::AbandonedWrite& report);
     void handle_skip(const event::Skip& request);
     void handle_accept_loss(const event::AcceptLoss& request);
     // Appends the losses that LedgerTrust has found, and their acknowledgement if an operator has
@@ -36,6 +37,8 @@ class DirectiveProposer {
     // Explains why no election would follow the acceptance of a loss, or returns an empty reason.
     Reason explain_lasting_obstacle() const;
     std::shared_ptr<Entry> make_history_entry(int64_t wall_ms, uint64_t min_fencing_number);
+    // Appends a HISTORY entry and a LOSS entry for each loss. Returns the last of these entries.
+    EntryPtr propose_losses(const std::vector<Loss>& losses, int64_t wall_ms);
     void advance_accept_request();
 
     // Components that this class reads but does not modify.

@@ -82,6 +82,9 @@ class LedgerTrust {
     Reason explain_missing() const;
     // Returns the entries that this node has given up, and whose loss it must record as master.
     std::vector<Loss> list_unrecorded_losses() const;
+    // Returns whether a forced recovery has continued `cluster` without its confirmed `entry`, and
+    // no LOSS entry names that entry yet.
+    bool has_recovery_lost(const ClusterId& cluster, const EntryId& entry) const;
     // Describes this ledger with all losses, including those that are not recorded yet.
     LedgerOutline make_outline() const;
     // Adds this ledger's outline and the evidence for other nodes to a STATUS.

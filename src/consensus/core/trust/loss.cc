@@ -204,6 +204,17 @@ std::vector<Loss> LedgerTrust::list_unrecorded_losses() const {
     return losses;
 }
 
+// A recovery keeps the CONFIG entries of the old cluster. A restore, which undoes writes on
+// purpose, starts without them.
+bool LedgerTrust::has_recovery_lost(const ClusterId& cluster, const EntryId& entry) const {
+    const bool is_recovered_cluster =
+        cluster != hard_state_.cluster() &&
+        std::ranges::any_of(log_.configs(), [&cluster](const EntryPtr& config_entry) {
+            return config_entry->config->cluster == cluster;
+        });
+    return is_recovered_cluster && entry && !contains(entry) && !is_recorded_as_lost(entry);
+}
+
 void LedgerTrust::set_loss_accepted(bool is_accepted) {
     for (Evidence& evidence : evidence_) evidence.is_accepted_by_operator = is_accepted;
     stale_.invalidate_status();

@@ -22,6 +22,18 @@ Result<void> validate_operator_request(const pb::Request& request, bool can_skip
     return {};
 }
 
+static Event make_history_event(const pb::NewHistoryRequest& request, Token token,
+                                int64_t wall_ms) {
+    if (!request.has_abandoned_write())
+        return event::NewHistory{token, wall_ms, request.min_fencing_number()};
+    const pb::AbandonedWrite& write = request.abandoned_write();
+    const EntryId entry{{Epoch(write.epoch()), Index(write.index()), write.digest()},
+                        write.epoch_digest()};
+    return event::AbandonedWrite{token,
+                                 {write.cluster_high(), write.cluster_low()},
+                                 {entry, NodeId(write.holder()), wall_ms}};
+}
+
 Event make_operator_event(const pb::Request& request, Token token, int64_t wall_ms) {
     switch (request.what_case()) {
         case pb::Request::kBootstrap: return event::Bootstrap{token, request.bootstrap().force()};
@@ -29,7 +41,7 @@ Event make_operator_event(const pb::Request& request, Token token, int64_t wall_
             return event::Recover{token, request.recover().force(),
                                   request.recover().min_fencing_number()};
         case pb::Request::kNewHistory:
-            return event::NewHistory{token, wall_ms, request.new_history().min_fencing_number()};
+            return make_history_event(request.new_history(), token, wall_ms);
         case pb::Request::kAcceptLoss:
             return event::AcceptLoss{token, request.accept_loss().is_confirmed()};
         case pb::Request::kEndWait: return event::EndWait{token, request.end_wait().is_confirmed()};

@@ -397,7 +397,13 @@ def recover_and_boot_lost_hosts(deployment, host):
             deployment.create_impatient_client().put(other, "refused", "value")
             raise AssertionError(f"the removed node {other.node} has confirmed a write")
     deployment.wait_reported(host, "removed-host-running")
+    deployment.wait_reported(host, "data-lost")
     deployment.cut_power(*others)
+    # The agent may still have the second host's report, which can name a later write.
+    deployment.operator.systemctl(host, "stop", "assent-agent")
+    [accept_loss] = deployment.operator.steps("Lost writes", 1)
+    accept_loss(host)
+    deployment.start(host)
     add_other_nodes(deployment, host)
 
 

@@ -67,6 +67,49 @@ TEST(Recovery, ForcedRecoveryCreatesSingleVoterClusterFromLocalLedger) {
         << "the old cluster may have decided entry 4 differently";
 }
 
+// Reports a confirmed write of `cluster` to a lone master, and returns the number of its losses.
+size_t report_abandoned_write(Bench& bench, const ClusterId& cluster, Position position,
+                              uint64_t epoch_digest = 0) {
+    bench.take_responses();
+    bench.deliver(
+        event::AbandonedWrite{Token(9), cluster, {{position, epoch_digest}, NodeId(2), 1}});
+    bench.sync();
+    EXPECT_EQ(take_only_response(bench).kind, ResponseKind::done);
+    return bench.status().losses.size();
+}
+
+void elect_lone_node(Bench& bench) {
+    bench.sync();
+    bench.sleep(2'000'000);
+    bench.sync();
+    ASSERT_EQ(bench.view().role, Role::master);
+}
+
+TEST(Recovery, RecordsEachWriteThatOnlyTheOldClusterHasOnce) {
+    Bench bench(3, voter_state(), ledger_with_three_writes());
+    set_quorate_view(bench, {NodeId(1)});
+    bench.deliver(event::Recover{Token(1), true});
+    elect_lone_node(bench);
+    EXPECT_EQ(report_abandoned_write(bench, kOldClusterId, {Epoch(1), Index(4)}), 0u) << "kept";
+    EXPECT_EQ(report_abandoned_write(bench, {5, 5}, {Epoch(1), Index(6)}), 0u) << "unrelated";
+    EXPECT_EQ(report_abandoned_write(bench, kOldClusterId, {Epoch(1), Index(6)}), 1u);
+    EXPECT_EQ(report_abandoned_write(bench, kOldClusterId, {Epoch(1), Index(5)}), 1u) << "known";
+    EXPECT_EQ(report_abandoned_write(bench, kOldClusterId, {Epoch(2), Index(5)}, 99), 2u)
+        << "both clusters have used epoch 2";
+    bench.deliver(event::AcceptLoss{Token(2), true});
+    bench.run_as_master(200'000, {});
+    EXPECT_EQ(report_abandoned_write(bench, kOldClusterId, {Epoch(1), Index(6)}), 0u) << "accepted";
+}
+
+TEST(Recovery, WritesThatRestoreHasUndoneAreNoLoss) {
+    Bench bench(3);
+    set_quorate_view(bench, {NodeId(1)});
+    bench.deliver(
+        event::Bootstrap{.token = Token(1), .ancestor = {{5, 5}, Index(500)}, .cluster = {6, 6}});
+    elect_lone_node(bench);
+    EXPECT_EQ(report_abandoned_write(bench, {5, 5}, {Epoch(3), Index(900)}), 0u);
+}
+
 // Bug: the only surviving node refused a store that was last written two recoveries earlier.
 TEST(Recovery, LineageSpansSeveralRecoveries) {
     const ClusterId second{8, 8}, third{9, 9};

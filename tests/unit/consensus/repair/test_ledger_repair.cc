@@ -676,5 +676,34 @@ TEST_F(LedgerRepairs, IntactRecordWithInvalidContentsIsRefused) {
     EXPECT_FAILURE(OfflineLedger(*env_, "/empty"), "there is no ledger");
 }
 
+TEST(OfflineLedger, FindsLastWriteThatIsProvablyConfirmed) {
+    // The ledger has writes at 1, 2 and 5. The first entry of epoch 2 announces that 2 is decided.
+    const auto find_write = [](const EntryId& known_confirmed) {
+        FaultEnv env;
+        RecoveryInfo recovery;
+        auto store = Store::open(env, test_options(), recovery);
+        Persist unit = make_append_unit(1, 2);
+        for (const EntryKind kind : {EntryKind::epoch, EntryKind::history}) {
+            auto entry = std::make_shared<Entry>();
+            entry->index = Index(entry->fencing_number = unit.append.size() + 1);
+            entry->epoch = Epoch(2);
+            entry->kind = kind;
+            entry->announced = {Index(2), Index(2)};
+            unit.append.push_back(entry);
+        }
+        unit.append.push_back(test_entry(5, 2));
+        unit.state = store->state();
+        unit.state->known_confirmed = known_confirmed;
+        write_and_sync(*store, unit);
+        store.reset();
+        return OfflineLedger(env, kDir).find_last_confirmed_write().position;
+    };
+    const Position second{Epoch(1), Index(2)}, last{Epoch(2), Index(5)};
+    EXPECT_EQ(find_write({}), second);
+    EXPECT_EQ(find_write({{Epoch(2), Index(4)}}), second) << "entry 4 is no write";
+    EXPECT_EQ(find_write({last}), last);
+    EXPECT_EQ(find_write({{Epoch(3), Index(5)}}), second) << "the ledger has another entry 5";
+}
+
 }  // namespace
 }  // namespace assent::ledger
