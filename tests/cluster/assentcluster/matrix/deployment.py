@@ -299,7 +299,7 @@ class Deployment:
 
     def read(self, host):
         """Performs a linearizable read, checks its result, and returns it."""
-        found = self.application.read(host, "master")
+        found = self.application.read(host, "linearizable")
         self.contents.check(found, f"a linearizable read on node {host.node}")
         return found
 
@@ -391,7 +391,7 @@ class Deployment:
         """
 
         def read_linearizable(host, client):
-            self.contents.check(client.read(host, "master"), f"an early read on node {host.node}")
+            self.contents.check(client.read(host, "linearizable"), f"an early read on node {host.node}")
 
         def read_local(host, client):
             if missing_keys := self._initial_keys - client.read(host, "local").keys():
