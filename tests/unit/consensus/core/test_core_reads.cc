@@ -88,8 +88,7 @@ TEST_F(MasterReads, PeriodicHeartbeatServesReadsWithoutConnections) {
     bench.deliver(event::Connections{});
     bench.run_as_master(50'000, {2, 3});
     submit_read(1);
-    EXPECT_TRUE(bench.take_sent<ReadRound>().empty());
-    EXPECT_TRUE(bench.take_sent<Heartbeat>().empty());
+    EXPECT_TRUE(bench.take_all_sent().empty());
     EXPECT_EQ(take_released_reads(), Numbers{});
     bench.run_as_master(100'000, {2});
     EXPECT_EQ(take_released_reads(), Numbers{1});
@@ -100,8 +99,7 @@ struct FollowerRounds : testing::Test {
         bench.connect_all_nodes();
         bench.receive(2, Heartbeat{Epoch(1), 1, {Epoch(0), Index(1)}, {}});
         bench.sync();
-        bench.take_sent<Ack>();
-        bench.take_sent<HeartbeatResponse>();
+        bench.take_all_sent();
     }
 
     Bench bench{3, Bench::voter_state(3), Bench::bootstrapped_ledger(3)};
@@ -109,15 +107,16 @@ struct FollowerRounds : testing::Test {
 
 TEST_F(FollowerRounds, ResponseNeverUsesCpg) {
     bench.receive(2, ReadRound{Epoch(1), 2}, 0, /*by_cpg=*/false);
-    for (const auto& sent : {bench.take_sent<Ack>(), bench.take_sent<HeartbeatResponse>()}) {
-        ASSERT_EQ(sent.size(), 1u);
-        EXPECT_FALSE(sent[0].route.cpg);
-    }
+    const auto sent = bench.take_all_sent();
+    ASSERT_EQ(sent.size(), 2u);
+    EXPECT_TRUE(std::holds_alternative<Ack>(sent[0].message));
+    EXPECT_TRUE(std::holds_alternative<HeartbeatResponse>(sent[1].message));
+    EXPECT_FALSE(sent[0].route.cpg || sent[1].route.cpg);
+
     bench.deliver(event::Connections{});
-    bench.take_sent<Ack>();
+    bench.take_all_sent();
     bench.receive(2, ReadRound{Epoch(1), 3}, 0, /*by_cpg=*/false);
-    EXPECT_TRUE(bench.take_sent<Ack>().empty());
-    EXPECT_TRUE(bench.take_sent<HeartbeatResponse>().empty());
+    EXPECT_TRUE(bench.take_all_sent().empty());
 }
 
 TEST_F(FollowerRounds, RoundOfADeposedMasterIsNotAnswered) {
