@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from assentcluster import Cluster, Load, wait_for, wait_stable, KnownFault
+from assentcluster import Cluster, Load, wait_for, wait_stable
 from assentcluster.arbiters import Arbiters
 from assentcluster.installer import power_off
 from assentcluster.state_backup import back_up_state, restore_state
@@ -72,9 +72,6 @@ def test_one_node_recovers_after_majority_is_lost():
         assert cluster[2].status()["ancestor"]["cluster_id"] == old
 
 
-@pytest.mark.xfail(
-    strict=True, raises=KnownFault, reason="a recovery skips a group whose master is timing out"
-)
 def test_recovery_succeeds_before_the_master_has_stepped_down():
     """corosync notices the loss long before the master timeout ends."""
     with Cluster(assent="master_timeout_ms: 20000") as cluster:
@@ -82,8 +79,6 @@ def test_recovery_succeeds_before_the_master_has_stepped_down():
         power_off(*cluster.others(master.node))
         cluster.wait_corosync([master.node], is_quorate=False)
         result = master.ctl("repair", "recover", "--yes", timeout=60)
-        if result.rc == 106 and "Recovering" not in result.err:
-            raise KnownFault(str(result))
         assert result.rc == 0, str(result)
 
 

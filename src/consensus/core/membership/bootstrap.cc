@@ -344,7 +344,10 @@ Reason Bootstrap::explain_recovery_refusal() const {
     if (!hard_state_.cluster() || !log_.config_index()) return {ReasonCode::no_ledger};
     if (view_.online_nodes().empty()) return {ReasonCode::no_view};
     if (voter_health_.is_master_blocked_by_other_history()) return find_surviving_voter();
-    const bool has_master = master_state_.has_live_master();
+    // A master that has lost its quorum is only waiting for its timeout.
+    const auto is_present = [this](const Voter& voter) { return peers_.is_present(voter); };
+    const bool has_master = master_state_.is_master() ? voter_health_.can_form_quorum(is_present)
+                                                      : master_state_.has_live_master();
     if (!has_master) {
         if (Reason reason = find_better_recovery_node()) return reason;
         // The newest CONFIG cannot be used to predict an election if it belongs to an interrupted
