@@ -148,11 +148,11 @@ stage_long-sim() {
     run_campaigns "${1:-10001}"
 }
 
-stage "long-cluster ..." "all cluster tests that are not marked nemesis, matrix or manual [root]"
+stage "long-cluster ..." "all cluster tests not marked nemesis, matrix, vm or manual [root]"
 stage_long-cluster() {
     use release
     workers=$((3 * $(nproc))) time_limit=7200 \
-        run_marked_tests 'not nemesis and not manual and not matrix' "$@"
+        run_marked_tests 'not nemesis and not manual and not matrix and not vm' "$@"
 }
 
 stage long-nemesis "all tests with random faults, and the seeds that once failed [root]"
@@ -253,6 +253,9 @@ stage_pip() {
 
 stage "day ..." "the runbook's procedures under load [root]"
 stage_day() { run_cluster_script day "$@"; }
+
+stage "vm ..." "pauses and power cuts of a virtual machine [root, amd64, a Debian mirror]"
+stage_vm() { build all && run_pytest -m vm "$@"; }
 
 stage "patroni ..." "the failures in the Patroni guide [root, patroni, python3-etcd, jq]"
 stage_patroni() { run_cluster_script patroni "$@"; }

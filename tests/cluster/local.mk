@@ -40,7 +40,7 @@ tests_cluster_test_fabric_SOURCES = tests/cluster/switch/test_fabric.cc \
 tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
 EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
-	tests/cluster/integrations tests/cluster/machine tests/cluster/programs
+	tests/cluster/integrations tests/cluster/machine tests/cluster/programs tests/cluster/vm
 # Without this rule, make would try to build these directories from claims.cc and machine.cc.
 tests/cluster/claims tests/cluster/machine: ;
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
