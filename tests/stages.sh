@@ -30,13 +30,13 @@ run_simulator() {
         within "$build_dir/tests/sim/sim" --jobs "$JOBS" "$@"
 }
 
-# run_campaigns FIRST-SEED
+# run_campaigns [SIMULATOR-OPTION...]
 run_campaigns() {
     local ledger_test=tests/unit/consensus/ledger/test_ledger
     build tests/sim/sim "$ledger_test"
     LEDGER_SEEDS=2000 in_build "$ledger_test" --gtest_filter='LedgerCrash.*'
     grep '^[^#]' "$top/tests/sim/regression-seeds" | in_build xargs -r -L 1 -P "$JOBS" tests/sim/sim
-    run_simulator --start "$1" --campaigns "$top/tests/sim/campaigns"
+    run_simulator --campaigns "$top/tests/sim/campaigns" "$@"
 }
 
 # run_fuzzers "MODE [SECONDS]" [TARGET...]
@@ -101,9 +101,9 @@ stage_paths() { within "$top/tools/check-paths"; }
 
 section ci "./check ci adds [tools/install-deps ci]"
 
-stage "sim ..." "2,530 simulated clusters, or those that the options select"
+stage "sim ..." "2,560 simulated clusters, or those that the options select"
 stage_sim() {
-    if (($#)); then make_in tests/sim/sim && run_simulator "$@"; else run_campaigns 1; fi
+    if (($#)); then make_in tests/sim/sim && run_simulator "$@"; else run_campaigns; fi
 }
 
 stage "mutants ..." "the simulator against deliberate bugs; --record finds new seeds"
@@ -141,11 +141,11 @@ stage_release() { use release && stage_build; }
 stage release-unit "the unit tests; also compiles the benchmarks"
 stage_release-unit() { use release && build bench-programs && make_in check-TESTS; }
 
-stage "long-sim [FIRST-SEED]" "the stages mutants and sim, the latter with other seeds"
+stage "long-sim [FIRST-SEED]" "the stage mutants, and 2,500 other seeds inside the contract"
 stage_long-sim() {
     use release
     stage_mutants
-    run_campaigns "${1:-10001}"
+    run_campaigns --start "${1:-10001}" --total 2500
 }
 
 stage "long-cluster ..." "all cluster tests not marked nemesis, matrix, vm or manual [root]"
@@ -231,6 +231,14 @@ stage_search() {
     use fuzz
     build fuzz-programs
     time_limit=$((60 * $1 + 1800)) show_steps within "$top/tools/search" "$1" "$ASSENT_CHECKOUT"
+}
+
+stage "contract SEEDS FIRST" "that many simulated clusters inside the contract, from seed FIRST"
+stage_contract() {
+    (($# == 2)) || fail_usage "the stage contract needs the number of seeds and the first seed"
+    use release
+    build tests/sim/sim
+    run_simulator --campaigns "$top/tests/sim/campaigns" --total "$1" --start "$2" --keep-going
 }
 
 stage "fuzz [SECS [TARGET...]]" "run each fuzz target for that time (default: 60)"

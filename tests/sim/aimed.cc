@@ -42,6 +42,19 @@ bool Nemesis::is_aim(const std::string& name) {
     return kAims.contains(name) || is_two_machine_aim(name);
 }
 
+bool Nemesis::aims_at_one_disk(const std::string& name) {
+    return std::set<std::string>{"forgetful-voter",   "older-voter", "older-ballot",
+                                 "older-incarnation", "first-start", "damaged-ballot",
+                                 "arbiter-replaced",  "bad-disks"}
+        .contains(name);
+}
+
+bool Nemesis::aims_outside_contract(const std::string& name) {
+    return std::set<std::string>{"reverted-arbiter",  "new-arbiters-lost", "last-resort",
+                                 "forgotten-accepts", "idle-restore",      "resumed-master"}
+        .contains(name);
+}
+
 void Nemesis::change_voters(Random& random) {
     std::vector<ListedNode> voters;
     for (uint32_t m = 1; m <= world_.size(); ++m) {
@@ -392,7 +405,9 @@ void Nemesis::aim_replaced_arbiter(NodeId, Random&) {
     if (arbiters.size() < 3 || !world_.master() || std::exchange(wiped_arbiter_, true)) return;
     arbiters.stop(0);
     move_master(NodeId());
-    schedule(1'000'000, [&arbiters] { arbiters.wipe(1), arbiters.start(1); });
+    schedule(1'000'000, [this, &arbiters] {
+        if (world_.contract().permits_arbiter_loss()) arbiters.wipe(1), arbiters.start(1);
+    });
     schedule(6'000'000, [&arbiters] { arbiters.start(0); });
 }
 

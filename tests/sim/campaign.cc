@@ -36,7 +36,7 @@ const char* commit() {
 
 void print_coverage(const Counts& c) {
     for (size_t i = 0; i < kExceptions; ++i) {
-        if (c.forks[i] || c.lost_writes[i] || c.runs > 1)
+        if (c.forks[i] || c.lost_writes[i])
             fmt::print("exception \"{}\": {} runs forked, {} confirmed writes lost\n",
                        name(Exception(i)), c.forks[i], c.lost_writes[i]);
     }
@@ -44,6 +44,7 @@ void print_coverage(const Counts& c) {
         if (c.recoveries[i] || c.runs > 1)
             fmt::print("recovery \"{}\": {} runs\n", kRecoveryPathNames[i], c.recoveries[i]);
     }
+    fmt::print("a host lost synced data in {} of {} runs\n", c.lost_data, c.runs);
     fmt::print("{} of {} runs ({:.1f} %) were not fully checked, and {} of those ended early\n",
                c.partly_checked, c.runs,
                100.0 * double(c.partly_checked) / double(std::max<uint64_t>(c.runs, 1)), c.excused);
@@ -211,27 +212,56 @@ class Campaign {
     int64_t last_progress_us_ = now_us();
 };
 
-int run_campaign_file(const Command& defaults) {
+// Returns each campaign of the file with the options from its line.
+std::vector<std::pair<Command, std::string>> read_campaigns(const Command& defaults) {
     std::ifstream file(defaults.campaign_file);
     if (!file) throw std::runtime_error("cannot open " + defaults.campaign_file);
-    Counts totals;
-    int code = 0;
-    for (std::string line; std::getline(file, line) && (!code || defaults.keep_going);) {
+    std::vector<std::pair<Command, std::string>> campaigns;
+    for (std::string line; std::getline(file, line);) {
         if (line.empty() || line.starts_with('#')) continue;
         std::istringstream words("--seeds " + line);
         const auto command =
             parse_command({std::istream_iterator<std::string>(words), {}}, defaults);
         if (!command) throw std::runtime_error("invalid campaign: " + line);
-        fmt::print("sim --start {} --seeds {}\n", command->run.seed, line);
+        if (!defaults.total_seeds || !command->run.outside_contract)
+            campaigns.emplace_back(*command, line.substr(std::min(line.find(' '), line.size())));
+    }
+    return campaigns;
+}
+
+// Divides `total` consecutive seeds among the campaigns, in proportion to their sizes.
+void share_seeds(std::vector<std::pair<Command, std::string>>& campaigns, uint64_t first_seed,
+                 uint64_t total) {
+    uint64_t remaining_weight = 0;
+    for (const auto& [command, options] : campaigns) remaining_weight += command.seeds;
+    for (auto& [command, options] : campaigns) {
+        const uint64_t weight = command.seeds;
+        command.run.seed = first_seed;
+        command.seeds = total * weight / remaining_weight;
+        first_seed += command.seeds;
+        total -= command.seeds;
+        remaining_weight -= weight;
+    }
+}
+
+int run_campaign_file(const Command& defaults) {
+    auto campaigns = read_campaigns(defaults);
+    if (defaults.total_seeds) share_seeds(campaigns, defaults.run.seed, defaults.total_seeds);
+    Counts totals;
+    int code = 0;
+    for (const auto& [command, options] : campaigns) {
+        if (code && !defaults.keep_going) break;
+        fmt::print("sim --start {} --seeds {}{}\n", command.run.seed, command.seeds, options);
         std::fflush(stdout);
-        Campaign campaign(*command);
+        Campaign campaign(command);
         code = std::max(code, campaign.execute());
         totals.add(campaign.counts());
     }
     print_coverage(totals);
     if (code) return code;
     // Other seeds than the standard ones may miss a path by chance.
-    if (defaults.run.seed == 1 && std::ranges::count(totals.recoveries, 0u)) {
+    if (defaults.run.seed == 1 && !defaults.total_seeds &&
+        std::ranges::count(totals.recoveries, 0u)) {
         fmt::print("FAIL: no run took one of the recovery paths above. Add a campaign that does\n");
         return exit_code(Outcome::liveness);
     }

@@ -84,13 +84,23 @@ void ClusterInvariants::record_vote(NodeId node, const NodeState& state) {
             "node {} belongs to a different cluster", node);
 }
 
-void ClusterInvariants::on_rollback(NodeId node) { rolled_back_nodes_.insert(node); }
+void ClusterInvariants::on_rollback(NodeId node) {
+    rolled_back_nodes_.insert(node);
+    Epoch known = decided_in_.empty() ? Epoch() : decided_in_.back();
+    for (const auto& [other, record] : node_records_) {
+        if (other != node) known = std::max(known, record.durable.state.ballot);
+    }
+    for (auto& [epoch, master] : masters_) {
+        if (master.node == node && epoch > known)
+            master.is_forgotten = master.may_reuse_positions = true;
+    }
+}
 
 void ClusterInvariants::on_resume(NodeId node) {
     NodeRecord& record = node_records_[node];
     const auto master = masters_.find(record.durable.state.ballot);
     if (master == masters_.end() || master->second.incarnation != record.incarnation) return;
-    master->second.was_resumed = true;
+    master->second.may_reuse_positions = true;
     record.master_epoch = master->first;
 }
 
@@ -155,8 +165,12 @@ void ClusterInvariants::check_master(NodeId node, const ReplicaView& after) {
     record.master_epoch = after.master_epoch;
     auto [it, inserted] =
         masters_.try_emplace(after.master_epoch, Master{node, record.incarnation});
-    require(inserted, "I1", "epoch {} has two elected masters: nodes {} and {}", after.master_epoch,
-            it->second.node, node);
+    if (it->second.is_forgotten) {
+        it->second = {node, record.incarnation, /*may_reuse_positions=*/true};
+    } else {
+        require(inserted, "I1", "epoch {} has two elected masters: nodes {} and {}",
+                after.master_epoch, it->second.node, node);
+    }
     check_election(node, after);
     // A master may complete its election late, so it need not have entries that a later epoch
     // confirmed.
@@ -262,10 +276,10 @@ void ClusterInvariants::check_log_matching(NodeId node, const EntryPtr& entry,
     auto [it, inserted] =
         known_entries_.try_emplace(entry->position(), KnownEntry{entry, previous});
     if (inserted) return;
-    // The digests distinguish the entries of a resumed master (R16). I3 fails if both are
+    // The digests distinguish the entries at a reused position (R16). I3 fails if both are
     // confirmed.
     const auto master = masters_.find(entry->epoch);
-    if (master != masters_.end() && master->second.was_resumed) return;
+    if (master != masters_.end() && master->second.may_reuse_positions) return;
     bool same = it->second.entry == entry || is_same_entry(*it->second.entry, *entry);
     require(same, "I2", "two different entries exist at {}, one of them on node {}",
             entry->position(), node);
@@ -486,7 +500,7 @@ void ClusterInvariants::check_ack(NodeId node, const Ack& ack) {
             ack.epoch);
     if (master == masters_.end()) return;
     const NodeRecord& record = node_records_[master->second.node];
-    if (record.master_epoch != ack.epoch || master->second.was_resumed) return;
+    if (record.master_epoch != ack.epoch || master->second.may_reuse_positions) return;
     const Entry* local_entry = durable.at(ack.durable);
     const Entry* master_entry = record.requested.at(ack.durable);
     require(!ack.durable ||

@@ -90,7 +90,12 @@ class ClusterInvariants {
     struct Master {
         NodeId node;
         Incarnation incarnation;
-        bool was_resumed = false;
+        // The epoch may have two different entries at one position, because its master was resumed
+        // with its memory, or because `is_forgotten` was set.
+        bool may_reuse_positions = false;
+        // The master was rolled back before another node learned of its epoch, so the epoch has
+        // decided nothing and may get a second master.
+        bool is_forgotten = false;
     };
     struct KnownEntry {
         EntryPtr entry;

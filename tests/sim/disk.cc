@@ -273,6 +273,7 @@ std::string Disk::check_recovered(const DiskContent& found) const {
 }
 
 void Disk::discard_process_state() {
+    first_at_close_ = first();
     ++incarnation_;
     scrubber_.reset();
     damaged_ledger_.reset();

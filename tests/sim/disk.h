@@ -79,7 +79,8 @@ class Disk {
     void retain_backlog(std::optional<Index> after) { store_->retain_backlog(after); }
     uint64_t measure_backlog(Index after) const { return store_->measure_backlog(after); }
     CompactionPointPtr read_backlog_point() const { return store_->read_backlog_point(); }
-    Index first() const { return store_->first(); }
+    // Returns the first index of the ledger. If it is closed, that is the last known value.
+    Index first() const { return store_ ? store_->first() : first_at_close_; }
     Index compaction_point() const { return store_->outline().compaction_point.index; }
     // Reads entries like the real ledger. The daemon exits if an existing entry is unreadable.
     Result<std::vector<EntryPtr>> read(Index from, Index last_index, uint64_t max_bytes);
@@ -223,6 +224,7 @@ class Disk {
     std::set<uint64_t> stale_records_;
     uint64_t end_at_start_ = 0;
     bool damaged_ = false;
+    Index first_at_close_;
     bool has_endangered_backlog_ = false;
     // The damaged file is not a segment that had a successor with records.
     bool is_damage_near_tail_ = false;

@@ -190,6 +190,9 @@ void DurabilityOracle::record_writes_without_copy(Digest epoch_entry) {
 void DurabilityOracle::record_loss(NodeId master, const Entry& entry) {
     const EntryId& lost = recorded_losses_.emplace_back(entry.loss->last);
     world_.count_recovery(RecoveryPath::loss_recorded);
+    if (!world_.setup().is_outside_contract)
+        return world_.fail_divergence(
+            fmt::format("I11: node {} reports the loss of {}", master, lost.position));
     // A resumed master also reports the writes that it can no longer compare.
     const bool is_in_doubt = resumed_node_ && entry.loss->holder == resumed_node_;
     if (!has_injected_loss_ || (is_unaffected(lost.position.digest, entry.digest) && !is_in_doubt))
@@ -314,13 +317,12 @@ std::optional<Exception> DurabilityOracle::find_excuse(Digest write, bool was_ca
 
 void DurabilityOracle::record_lost_write(NodeId n, Digest write,
                                          std::optional<Exception> exception) {
-    if (exception) {
+    if (exception && world_.setup().is_outside_contract) {
         lost_writes_.try_emplace(write, *exception);
         return;
     }
-    world_.fail_divergence(fmt::format(
-        "I11: node {} continues without the confirmed write {}, and no exception applies", n,
-        links_.at(write).entry->position()));
+    world_.fail_divergence(fmt::format("I11: node {} continues without the confirmed write {}", n,
+                                       links_.at(write).entry->position()));
 }
 
 // A finite wait excuses only the writes of which the new master has no record.
@@ -411,13 +413,10 @@ void DurabilityOracle::on_arbiter_revert(size_t arbiter, int64_t copied_us) {
     has_injected_loss_ = true;
 }
 
-int64_t DurabilityOracle::startup_wait_us() const {
-    return was_wait_ended_ ? kEndedWaitUs : world_.setup().options.startup_wait_us;
-}
-
 void DurabilityOracle::on_arbiter_grant(size_t arbiter, int64_t uptime_us) {
     const auto reverted = reverted_arbiters_.find(arbiter);
-    if (reverted == reverted_arbiters_.end() || uptime_us < startup_wait_us()) return;
+    if (reverted == reverted_arbiters_.end() || uptime_us < world_.setup().options.startup_wait_us)
+        return;
     add_blind_action(kFirstArbiter + arbiter,
                      {Exception::arbiter_wait_expired, 0, {}, reverted->second.first});
 }
@@ -428,7 +427,7 @@ void DurabilityOracle::on_loss_accepted() {
 
 void DurabilityOracle::record_promise(Node& node) {
     Host& host = hosts_[node.id()];
-    const int64_t wait_us = startup_wait_us();
+    const int64_t wait_us = world_.setup().options.startup_wait_us;
     const int64_t now_us = node.clock().raw_us;
     const Config& config = node.replica().config();
     std::optional<Exception> exception;
@@ -507,7 +506,7 @@ void DurabilityOracle::end_repaired_faults() {
 }
 
 std::optional<Exception> DurabilityOracle::find_exception() const {
-    if (!disk_loss_us_) return std::nullopt;
+    if (!world_.setup().is_outside_contract || !disk_loss_us_) return std::nullopt;
     // The entries that a master has decided count even if no node has delivered them.
     const ClusterInvariants& cluster = world_.cluster();
     std::vector<Digest> last_entries;

@@ -1,10 +1,10 @@
-// Checks that a confirmed write survives while one intact copy exists (invariant I11).
+// Checks that no confirmed write is lost (invariant I11).
 //
 // The oracle keeps a tree of all entries that any node has appended, so it continues to work when
-// the histories fork. Whenever a history is confirmed that lacks a confirmed write, that write must
-// fall under one of the exceptions in doc/explanation/durability.md. The oracle decides this from
-// the injected faults and from the messages that hosts have received, never from what a node has
-// noticed.
+// the histories fork. Inside the contract, a confirmed history that lacks a confirmed write always
+// fails the run. Outside it, the loss must fall under an Exception, and must be reported. The
+// oracle decides this from the injected faults and from the messages that hosts have received,
+// never from what a node has noticed.
 #pragma once
 
 #include <array>
@@ -22,11 +22,14 @@ namespace assent::sim {
 class Node;
 class World;
 
-// The rows of the table in doc/explanation/durability.md, in the same order.
+// The causes for which a run outside the contract may lose a confirmed write.
 enum class Exception : uint8_t {
+    // Every disk that had the write was wiped, damaged or reverted.
     no_intact_copy,
+    // A host lost data, and the hosts that knew better stayed unreachable for its whole wait.
     node_wait_expired,
     arbiter_wait_expired,
+    // A node was reverted to a time before the other voters joined, and reached none of them.
     unknown_voters,
     resumed_with_memory,
     accepted_by_operator,
@@ -48,7 +51,11 @@ class DurabilityOracle {
     bool has_all_confirmed_entries(NodeId n) const {
         return history_.empty() || is_in_history(history_.back(), durable_end(n));
     }
-    // Returns the exception under which the cluster may now contradict its own past, if any.
+    // Returns whether a fault has erased data, and some disk has no entry from after that fault.
+    bool has_unrepaired_loss() const { return bool(disk_loss_us_); }
+    bool has_injected_loss() const { return has_injected_loss_; }
+    // Returns the exception under which the cluster may now contradict its own past, if any. There
+    // is none inside the contract.
     std::optional<Exception> find_exception() const;
     // Returns the number of confirmed writes that are missing from the surviving history.
     ExceptionCounts count_lost_writes() const;
@@ -73,7 +80,6 @@ class DurabilityOracle {
     // Records that an arbiter that has run for `uptime_us` has granted a vote or a set.
     void on_arbiter_grant(size_t arbiter, int64_t uptime_us);
     void on_loss_accepted();
-    void on_wait_ended() { was_wait_ended_ = true; }
     // Ends all checks, because an operator replaces the cluster.
     void stop() { is_stopped_ = true; }
     bool is_stopped() const { return is_stopped_; }
@@ -138,7 +144,6 @@ class DurabilityOracle {
     // Returns the digest of the entry at `index` in the history that ends with `end`, or 0.
     Digest find_ancestor(Digest end, Index index) const;
     bool is_in_history(Digest entry, Digest end) const;
-    int64_t startup_wait_us() const;
     bool is_confirmed_write(Digest entry) const;
     // Returns whether a voter's intact disk has the entry, and its acceptance if that is required.
     bool has_intact_copy(Digest entry, bool needs_acceptance) const;
@@ -162,7 +167,6 @@ class DurabilityOracle {
 
     World& world_;
     bool is_stopped_ = false;
-    bool was_wait_ended_ = false;
     std::unordered_map<Digest, Link> links_;
     // The history that was confirmed last, starting at index 1.
     std::vector<Digest> history_;

@@ -48,6 +48,7 @@ constexpr KindRow kKinds[] = {
     {"arbiter", 0},
     {"orderly stop", 0},
     {"packet loss", 0},
+    {"clock step", 0},
     {"aimed", 0},
 };
 static_assert(std::size(kKinds) == kFaultKinds);
@@ -107,6 +108,20 @@ std::vector<Fault> draw_stops_and_packet_loss(uint64_t seed, uint32_t nodes, int
         const FaultKind kind = random.one_in(2) ? FaultKind::orderly_stop : FaultKind::packet_loss;
         const NodeId node(uint32_t(1 + random.below(nodes)));
         faults.push_back({number, at, kind, node, random.next()});
+    }
+    return faults;
+}
+
+std::vector<Fault> draw_clock_steps(uint64_t seed, uint32_t nodes, int64_t duration_us) {
+    constexpr uint32_t kNumbersFrom = 175'000;
+    Random random(seed ^ 0xc10c);
+    std::vector<Fault> faults;
+    if (random.one_in(2)) return faults;
+    const Span pace = kPaces[1 + random.below(2)];
+    for (int64_t at = random.pick(pace); at < duration_us; at += random.pick(pace)) {
+        const auto number = uint32_t(kNumbersFrom + faults.size());
+        const NodeId node(uint32_t(1 + random.below(nodes)));
+        faults.push_back({number, at, FaultKind::clock_step, node, random.next()});
     }
     return faults;
 }

@@ -81,6 +81,8 @@ enum class FaultKind : uint8_t {
     orderly_stop,
     // A host loses a part of its packets.
     packet_loss,
+    // A host's wall clock is set forwards or backwards.
+    clock_step,
     // A targeted sequence of faults, used only with --aim.
     aimed,
     count
@@ -107,6 +109,8 @@ std::vector<Fault> draw_faults(uint64_t seed, uint32_t nodes, int64_t duration_u
 // Returns the arbiter faults, in which `node` is the number of an arbiter. They use a separate
 // random stream, so they do not affect the other faults.
 std::vector<Fault> draw_arbiter_faults(uint64_t seed, uint32_t arbiters, int64_t duration_us);
+// Returns steps of the wall clocks for half of the seeds, from another stream.
+std::vector<Fault> draw_clock_steps(uint64_t seed, uint32_t nodes, int64_t duration_us);
 // Returns orderly stops and periods of packet loss for a third of the seeds, from another stream.
 std::vector<Fault> draw_stops_and_packet_loss(uint64_t seed, uint32_t nodes, int64_t duration_us);
 

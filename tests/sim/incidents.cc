@@ -78,7 +78,9 @@ void Incidents::run_barriers() {
     });
 }
 
+// A skip discards the effect of a confirmed write, so it is outside the contract.
 void Incidents::run_crashing_write() {
+    if (!world_.setup().is_outside_contract) return;
     const bool are_all_fragile = world_.random().one_in(2);
     fragile_nodes_ = {world_.any_node()};
     for (NodeId node : world_.all_nodes()) {

@@ -90,6 +90,7 @@ sim_world = \
 	tests/sim/built_in_app.cc tests/sim/built_in_app.h \
 	tests/sim/checks.cc tests/sim/checks.h \
 	tests/sim/cluster_invariants.cc tests/sim/cluster_invariants.h \
+	tests/sim/contract.cc tests/sim/contract.h \
 	tests/sim/cpg.cc tests/sim/cpg.h \
 	tests/sim/disk.cc tests/sim/disk.h \
 	tests/sim/disk_faults.cc tests/sim/disk_faults.h \

@@ -215,7 +215,8 @@ bool Nemesis::inject_arbiter_fault(const Fault& fault, Random& random) {
         case 2: arbiters.pause(arbiter_index, duration_us); return true;
         case 3:
             // The other faults must remain frequent, so a run wipes at most one arbiter.
-            if (!wiped_arbiter_ && random.one_in(arbiters.size() < 3 ? 8 : 2)) {
+            if (!wiped_arbiter_ && random.one_in(arbiters.size() < 3 ? 8 : 2) &&
+                world_.contract().permits_arbiter_loss()) {
                 wiped_arbiter_ = true;
                 note(fmt::format("arbiter {} has a new disk", arbiter_index + 1));
                 arbiters.wipe(arbiter_index);
@@ -243,7 +244,8 @@ void Nemesis::harm_arbiter_disk(size_t arbiter_index, int64_t delay_us, Random& 
                         copy = arbiters.state_directory(arbiter_index),
                         copied_us = world_.schedule().now()]() mutable {
         if (id != arbiters.id(arbiter_index)) return;
-        if (random.one_in(3)) {
+        // A damaged block costs no record, so the contract always permits it.
+        if (random.one_in(3) || !world_.contract().permits_arbiter_loss()) {
             note(fmt::format("a block of arbiter {} is damaged", arbiter_index + 1));
             if (!arbiters.damage(arbiter_index, random))
                 world_.fail_divergence("I9: one damaged block has erased an arbiter's record");
@@ -280,12 +282,14 @@ void Nemesis::schedule_rollback(NodeId n, int64_t age_us, int64_t off_us) {
     schedule(age_us, [this, n, copy, age_us, off_us] { roll_back(n, *copy, age_us, off_us); });
 }
 
-// Rolls the node back to `copy`. Returns false if the copy is empty or from another disk.
+// Rolls the node back to `copy`. Returns false if the copy is empty or from another disk, or if the
+// contract does not permit the loss.
 bool Nemesis::roll_back(NodeId n, const Node::Copy& copy, int64_t age_us, int64_t off_us) {
     Node& node = world_.node(n);
     const bool is_same_ledger = copy.disk.synced.state.ledger &&
                                 copy.disk.synced.state.ledger == node.disk().synced().state.ledger;
     if (!is_same_ledger || node.disk().is_damaged() || !copy.durable_end) return false;
+    if (!world_.contract().permits_node_loss(n)) return false;
     note(fmt::format("node {} is rolled back by {}", n, ms(age_us)));
     world_.power_off(n);
     node.restore(copy);
@@ -338,7 +342,7 @@ bool Nemesis::inject_corosync_fault(const Fault& fault, Random& random) {
     }
 }
 
-// Administrative changes and clock drift.
+// Administrative changes and clocks.
 
 bool Nemesis::inject_environment_change(const Fault& fault, Random& random) {
     switch (fault.kind) {
@@ -353,6 +357,11 @@ bool Nemesis::inject_environment_change(const Fault& fault, Random& random) {
         case FaultKind::clock_drift: {
             int64_t max_ppm = world_.setup().clock_ppm;
             world_.node(fault.node).drift(random.between(-max_ppm, max_ppm));
+            return true;
+        }
+        case FaultKind::clock_step: {
+            const int64_t max_us = random.one_in(2) ? 5'000'000 : 86'400'000'000;
+            world_.node(fault.node).step_wall_clock(random.between(-max_us, max_us));
             return true;
         }
         default: return false;
@@ -414,8 +423,8 @@ void Nemesis::isolate_master(Node& master, Random& random) {
     const NodeId n = master.id();
     const int64_t duration_us = random.between(100'000, 3'000'000);
     switch (random.below(4)) {
-        case 0:
-        case 1: master.pause(duration_us); break;
+        case 0: master.pause(duration_us); break;
+        case 1: master.freeze(duration_us); break;
         case 2: master.suspend(duration_us); break;
         case 3:
             master.slow_down(random.between(100, 5'000));
@@ -479,6 +488,13 @@ void Nemesis::replace_disk_unless_repaired(NodeId n) {
     world_.schedule().after(kRepairUs, [this, n] {
         Node& node = world_.node(n);
         if (!node.disk().is_damaged() || node.is_running() || !stopped_) return;
+        // Inside the contract, the operator never discards the only copy of a write.
+        const auto has_other_copy = [&](NodeId other) {
+            return other != n && world_.durability().has_all_confirmed_entries(other);
+        };
+        if (!world_.setup().is_outside_contract &&
+            std::ranges::none_of(world_.all_nodes(), has_other_copy))
+            return replace_disk_unless_repaired(n);
         replace_disk(n);
         world_.boot(n);
     });

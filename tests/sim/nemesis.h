@@ -10,6 +10,9 @@ class Nemesis {
   public:
     Nemesis(World& world, std::vector<Fault> faults, std::string aim = {});
     static bool is_aim(const std::string& name);
+    // Returns whether the aim makes one host lose synced data, as the contract permits.
+    static bool aims_at_one_disk(const std::string& name);
+    static bool aims_outside_contract(const std::string& name);
 
     void start();
     // Stops injecting faults and repairs everything, except that the nodes in `stay_off` are

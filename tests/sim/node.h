@@ -132,6 +132,8 @@ class Node : private ports::Clients,
     void end_process(uint32_t pid);
     // Returns the total time for which the clocks have been frozen since the last boot.
     int64_t frozen_us() const;
+    // Sets the wall clock forwards, or backwards if `by_us` is negative.
+    void step_wall_clock(int64_t by_us) { wall_offset_us_ += by_us; }
 
     // Queues a call to the group, or drops it if the daemon is stopped. Calls from one source stay
     // in order.
@@ -288,6 +290,8 @@ class Node : private ports::Clients,
     // 0 if the host is not frozen.
     int64_t frozen_since_ = 0;
     int64_t frozen_until_ = 0;
+    // The sum of all steps of the wall clock.
+    int64_t wall_offset_us_ = 0;
     // The duration of the pause that pause_within_step() requested.
     int64_t step_pause_us_ = 0;
     // The clock reading from before a pause within a step.

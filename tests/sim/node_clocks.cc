@@ -88,14 +88,19 @@ Now Node::clock() const {
                         current_suspend_us * rates_.raw_ppm / 1'000'000};
 }
 
-// Fencing numbers must increase even if a master's clock is behind (R19). Runs with claims have
-// exact clocks, because they also compare those numbers across a restore.
+// Fencing numbers must increase even if a master's clock is behind (R19). Runs with claims start
+// with exact clocks, because they may compare those numbers across a restore.
 int64_t Node::wall_ms() const {
     constexpr int64_t kHourMs = 3'600'000;
     return wall_us() / 1000 - (options_.application_version ? 0 : id_.value * kHourMs);
 }
 
-int64_t Node::wall_us() const { return kWallClockStartUs + world_.schedule().now(); }
+// Outside the contract, the clock keeps its time, because the fencing numbers rely on it after a
+// loss of confirmed entries (R19).
+int64_t Node::wall_us() const {
+    const int64_t true_us = kWallClockStartUs + world_.schedule().now();
+    return world_.setup().is_outside_contract ? true_us : true_us + wall_offset_us_ - frozen_us();
+}
 
 int64_t Node::until_raw(int64_t raw_us) const {
     int64_t remaining_us = raw_us - clock().raw_us;

@@ -10,7 +10,6 @@ constexpr int64_t kOperatorIntervalUs = 10'000'000;
 constexpr Token kAcceptToken{~uint64_t(0)};
 constexpr Token kPlanToken{kAcceptToken.value - 1};
 constexpr Token kRecoverToken{kAcceptToken.value - 2};
-constexpr Token kIgnoredToken{kAcceptToken.value - 3};
 
 // The text is used instead of the code, because the text is under test.
 bool advises(const Reason& reason, std::string_view command) {
@@ -62,13 +61,6 @@ void Operator::read_statuses() {
         const auto is_advised = [&](std::string_view command) {
             return advises(reason, command) || advises(responses_[n], command);
         };
-        if (is_advised("repair end-wait' on each running node")) {
-            for (const NodeId other : world_.all_nodes()) {
-                if (world_.node(other).is_running()) end_wait(world_.node(other));
-            }
-        } else if (is_advised("repair end-wait")) {
-            end_wait(node);
-        }
         if (advises(reason, "repair accept-loss") &&
             (!behind || node.replica().last() > behind->replica().last()))
             behind = &node;
@@ -83,18 +75,6 @@ void Operator::read_statuses() {
     if (is_recovery_advised) request_recovery_plans();
     if (behind)
         accept_loss(behind->replica().master() ? world_.node(behind->replica().master()) : *behind);
-}
-
-// A limited wait must end by itself, and so must any wait while all hosts run with their disks.
-void Operator::end_wait(Node& node) {
-    const auto is_running = [this](NodeId n) { return world_.node(n).is_running(); };
-    if (world_.setup().options.startup_wait_us != kNever ||
-        (!may_discard_data_ && std::ranges::all_of(world_.all_nodes(), is_running)))
-        return;
-    world_.log(fmt::format("the operator ends the wait on node {}", node.id()));
-    world_.durability().on_wait_ended();
-    world_.count_recovery(RecoveryPath::wait_ended);
-    node.enqueue(event::EndWait{kIgnoredToken, /*is_confirmed=*/true});
 }
 
 void Operator::accept_loss(Node& node) {

@@ -1,5 +1,6 @@
 // An operator who reads the status of each node every ten seconds, and follows its advice. A group
-// therefore stays down, and fails the run, if its status gives no advice that works.
+// therefore stays down, and fails the run, if its status gives no advice that works. All of the
+// commands can discard data, so only runs outside the contract have an operator.
 #pragma once
 
 #include <map>
@@ -12,8 +13,7 @@ class Operator {
   public:
     explicit Operator(World& world) : world_(world) {}
 
-    // From now on, ends unlimited waits for offline nodes, and accepts the losses that an exception
-    // of DurabilityOracle explains.
+    // From now on, accepts the losses that an exception of DurabilityOracle explains.
     void start();
     // From now on, also follows the advice that discards data. All hosts must be running.
     void permit_all_remedies();
@@ -25,7 +25,6 @@ class Operator {
   private:
     void read_statuses();
     void handle_response(Node& node, const Response& response);
-    void end_wait(Node& node);
     void accept_loss(Node& node);
     // The steps of `assentctl repair recover`.
     void request_recovery_plans();

@@ -52,6 +52,8 @@ bool apply_flag(Command& command, const std::string& arg) {
         command.run.trace = true;
     else if (arg == "--fingerprint")
         command.run.fingerprint = true;
+    else if (arg == "--outside-contract")
+        command.run.outside_contract = true;
     else if (arg == "--attached")
         command.run.attached = true;
     else if (arg == "--stamps")
@@ -100,6 +102,8 @@ bool apply_option(Command& command, const std::string& arg, const std::string& t
         command.run.seed = value;
     else if (arg == "--seeds")
         command.seeds = value;
+    else if (arg == "--total" && value >= 1)
+        command.total_seeds = value;
     else if (arg == "--jobs" && value >= 1 && value <= 256)
         command.jobs = uint32_t(value);
     else if (arg == "--nodes" && value >= 1 && value <= 7)
@@ -123,6 +127,7 @@ Selecting runs:
   --seeds N           run N seeds
   --start N           start with seed N (default: 1)
   --campaigns FILE    run each line of FILE, such as tests/sim/campaigns
+  --total N           with --campaigns, share N seeds among the lines inside the contract
   --jobs N            use N processes
   --keep-going        continue after a failure
   --no-shrink         do not search for a smaller failing run
@@ -133,13 +138,14 @@ Configuring the cluster (the seed chooses anything that you omit):
   --attached          use attached applications, which can reject writes
   --stamps            like --attached, with stamped writes and application versions
   --backups           end each run with restores of a backup under further faults
-  --incidents         like --stamps, followed by crashing requests, a skip and a new history
+  --incidents         like --stamps, followed by crashing requests and a new history
   --arbiters          use a small cluster with arbiters
   --claims            add processes that compete for claims
   --subscribers       add processes that join the group and subscribe
   --replication MODE  auto (default), cpg, tcp or mixed
 
 Selecting faults:
+  --outside-contract  let any disks lose data, and let the operator discard data
   --seconds N         inject faults for N simulated seconds
   --faults LIST       inject only these comma-separated fault numbers, or "none"
   --salt N            vary the delays while keeping the setup and the faults
@@ -160,12 +166,19 @@ std::optional<Command> parse_command(const std::vector<std::string>& words, Comm
         if (arg != "--help") fmt::print(stderr, "sim: unknown option, or invalid value: {}\n", arg);
         return std::nullopt;
     }
+    const RunOptions& run = command.run;
+    if (!run.outside_contract && (run.backups || Nemesis::aims_outside_contract(run.aim))) {
+        fmt::print(stderr, "sim: {} can lose confirmed writes. Add --outside-contract\n",
+                   run.backups ? "--backups" : "--aim=" + run.aim);
+        return std::nullopt;
+    }
     if (!command.seeds) command.seeds = kDefaultSeeds;
     return command;
 }
 
 std::string replay_command(const Command& command, const RunOptions& run) {
     std::string line = fmt::format("./check sim --seed {}", run.seed);
+    if (run.outside_contract) line += " --outside-contract";
     if (run.nodes) line += fmt::format(" --nodes {}", run.nodes);
     if (run.backups) line += " --backups";
     if (run.stamps) line += run.incidents ? " --incidents" : " --stamps";

@@ -18,6 +18,8 @@ struct Command {
     bool verbose = false;
     // A file in the format of tests/sim/campaigns, or an empty string.
     std::string campaign_file;
+    // If not 0, only the file's campaigns inside the contract run, and they share this many seeds.
+    uint64_t total_seeds = 0;
     std::string mutant;
     bool list_mutants = false;
 };

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "nemesis.h"
+
 namespace assent::sim {
 namespace {
 
@@ -26,6 +28,20 @@ void choose_options(Options& options, TransportOptions& transport, Random& rando
     options.compaction_point_bytes = choose<uint64_t>(random, {64 << 20, 3'000, 400});
     options.max_outcomes = choose<uint32_t>(random, {4'096, 4'096, 3});
     if (transport.cpg_inline_entry_bytes == 2'000) transport.cpg_max_entry_bytes = 8'000;
+}
+
+// Inside the contract, a short wait excludes a loss of data, but lets the wait expire during the
+// faults.
+int64_t choose_startup_wait_us(const RunOptions& options) {
+    if (!options.outside_contract && Nemesis::aims_at_one_disk(options.aim))
+        return kLongStartupWaitUs;
+    // Incidents reboot the nodes every few seconds, so they make progress only with a short wait. A
+    // salt varies a run that is known to suit a mutant, which a long wait would hide.
+    if (options.incidents || options.salt) return 500'000;
+    // A separate generator leaves the other choices of each seed unchanged.
+    Random random(options.seed ^ 0xb007);
+    return choose<int64_t>(random, {500'000, 500'000, 3'000'000, 30'000'000, kLongStartupWaitUs,
+                                    kLongStartupWaitUs});
 }
 
 }  // namespace
@@ -88,14 +104,8 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.clock_ppm = 300'000;
         setup.clocks_at_bounds = !random.one_in(3);
     }
-    // A separate generator leaves the other choices of each seed unchanged. Incidents reboot the
-    // nodes every few seconds, so they make progress only with a short wait. A salt varies a run
-    // that is known to suit a mutant, which a long wait would hide.
-    Random waits(options.seed ^ 0xb007);
-    setup.options.startup_wait_us =
-        options.incidents || options.salt
-            ? 500'000
-            : choose<int64_t>(waits, {500'000, 500'000, 3'000'000, 30'000'000, kNever, kNever});
+    setup.options.startup_wait_us = choose_startup_wait_us(options);
+    setup.is_outside_contract = options.outside_contract;
     setup.trace = options.trace;
     setup.has_incidents = options.incidents && setup.stamps;
     setup.fingerprint = options.fingerprint;

@@ -16,7 +16,6 @@ enum class RecoveryPath : uint8_t {
     rejoin,
     loss_recorded,
     loss_accepted,
-    wait_ended,
     forced_recovery,
     recovery_after_advice,
     count
@@ -30,7 +29,6 @@ constexpr std::array kRecoveryPathNames{"rollback detected",
                                         "rejoined as the same voter",
                                         "loss recorded",
                                         "loss accepted",
-                                        "wait ended by the operator",
                                         "recovery of a sole survivor",
                                         "recovery as the status advised"};
 static_assert(kRecoveryPathNames.size() == size_t(RecoveryPath::count));

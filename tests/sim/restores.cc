@@ -8,7 +8,7 @@ namespace assent::sim {
 
 Restores::Restores(World& world, Nemesis& nemesis, Clients& clients, const RunOptions& options)
     : world_(world), nemesis_(nemesis), clients_(clients), random_(options.seed ^ 0xc0b1e5),
-      plan_(draw_plan(options.aim)),
+      plan_(options.outside_contract ? draw_plan(options.aim) : Plan::none),
       is_aimed_(options.aim == "idle-restore" || options.aim == "resumed-master") {}
 
 Restores::Plan Restores::draw_plan(const std::string& aim) {

@@ -1,6 +1,6 @@
-// Restores entire machines from backups or hypervisor snapshots after the fault phase. This may
-// lose confirmed writes, but nodes with different data must still detect the difference (see
-// World::allow_data_loss()).
+// Restores entire machines from backups or hypervisor snapshots after the fault phase. That is
+// outside the contract and may lose confirmed writes, but nodes with different data must still
+// detect the difference.
 #pragma once
 
 #include <functional>

@@ -67,15 +67,19 @@ class Run {
         restores_.schedule_copies(faults_us_);
         run_fault_phase();
         restores_.execute();
-        if (!world_.is_interrupted() && !options_.backups &&
+        if (options_.outside_contract && !world_.is_interrupted() && !options_.backups &&
             (recovery_random_.one_in(6) || options_.aim == "last-resort"))
             run_forced_recovery();
         if (!world_.is_interrupted()) run_recovery_phase();
-        if (setup_.has_incidents && !world_.is_interrupted() && !needs_operator_) run_incidents();
+        if (setup_.has_incidents && !world_.is_interrupted() && !is_outage_permitted_)
+            run_incidents();
         if (!world_.has_forked()) clients_.check_history();
-        const bool is_partly_checked = world_.has_forked() || needs_operator_;
+        const bool is_partly_checked = world_.has_forked() || is_outage_permitted_;
         if (is_partly_checked && !world_.is_over()) {
-            check_convergence();
+            if (options_.outside_contract)
+                check_convergence();
+            else
+                check_writes_survive_outage();
         } else if (options_.backups && !world_.is_over()) {
             run_backup_restores();
         }
@@ -98,6 +102,7 @@ class Run {
         result.counts.reads = clients_.reads();
         result.counts.claims = claimants_.grant_count();
         result.counts.simulated_us = uint64_t(world_.schedule().now());
+        result.counts.lost_data = has_lost_data();
         result.counts.partly_checked = is_partly_checked || world_.is_excused();
         result.counts.excused = world_.is_excused();
         if (const auto exception = world_.fork_exception())
@@ -130,6 +135,10 @@ class Run {
         if (options_.aim.empty()) {
             std::ranges::copy(draw_stops_and_packet_loss(options_.seed + options_.salt,
                                                          setup_.nodes, faults_us_),
+                              std::back_inserter(all));
+        }
+        if (!options_.outside_contract) {
+            std::ranges::copy(draw_clock_steps(options_.seed, setup_.nodes, faults_us_),
                               std::back_inserter(all));
         }
         return filter_selected(std::move(all));
@@ -166,6 +175,7 @@ class Run {
         if (!early_faults_)
             world_.run(5'000'000, [this] { return world_.cluster().decided().value > 1; });
         faults_from_ = world_.schedule().now();
+        world_.contract().set_end_of_faults(faults_from_ + faults_us_);
         nemesis_.start();
         world_.run(faults_from_ + faults_us_, [this] { return world_.check_step_limit(); });
     }
@@ -175,6 +185,15 @@ class Run {
         world_.node(world_.any_node()).enqueue(event::Preference{uint32_t(random.below(3))});
         if (online_.empty())
             world_.schedule().after(random.between(0, 4'000'000), [this] { change_preference(); });
+    }
+
+    // No master can show that the writes have survived, so some disk must still have all of them.
+    void check_writes_survive_outage() {
+        const auto has_all_writes = [this](NodeId n) {
+            return world_.durability().has_all_confirmed_entries(n);
+        };
+        if (std::ranges::none_of(world_.all_nodes(), has_all_writes))
+            world_.require("I11: no disk has all confirmed writes:" + describe_nodes());
     }
 
     // After an unavoidable loss or outage, checks that all nodes reach the same state and accept
@@ -289,16 +308,13 @@ class Run {
                                     [this, n] { world_.boot(n); });
         }
         const Index before = world_.cluster().decided();
+        // If the survivor has booted again, it waits for the nodes of the old cluster (R23).
+        limit_ += setup_.options.startup_wait_us;
         int64_t probe_at = 0;
         const auto has_progressed = [&] {
             probe_again(survivor, probe_at);
             return world_.cluster().decided().value > before.value + 5;
         };
-        // If the survivor has booted again, it waits for the nodes of the old cluster (R23).
-        if (setup_.options.startup_wait_us == kNever && !wait_until(has_progressed)) {
-            for (NodeId n : others) forced_recovery_.wipe_abandoned_node(n);
-            limit_ += kRecoveryUs;
-        }
         if (!wait_until(has_progressed))
             return world_.fail(FailureKind::liveness, "the recovered cluster makes no progress:" +
                                                           clients_.describe_pending());
@@ -345,7 +361,7 @@ class Run {
     }
 
     // Chooses nodes that stay off so that the rest form a quorum with the arbiters. That suffices
-    // only if the rest are in sync; see is_in_sync_set_offline().
+    // only if the rest are in sync; see Contract::promises_service().
     std::vector<NodeId> choose_offline_with_arbiters() {
         const Config* config = world_.cluster().config();
         std::vector<NodeId> off;
@@ -389,99 +405,6 @@ class Run {
         return std::find(online_.begin(), online_.end(), n) != online_.end();
     }
 
-    // Returns whether an arbiter's in-sync set contains only offline nodes, so the other nodes must
-    // wait.
-    bool is_in_sync_set_offline() {
-        const Arbiters& arbiters = world_.arbiters();
-        for (size_t i = 0; i < arbiters.size(); ++i) {
-            const InSyncSet& set = arbiters.durable(i, world_.cluster_id()).in_sync;
-            const bool here = std::any_of(set.voter_ids.begin(), set.voter_ids.end(),
-                                          [this](const VoterId& m) { return is_online(m.node); });
-            const bool later = options_.aim == "old-set" &&
-                               std::any_of(online_.begin(), online_.end(), [&](NodeId n) {
-                                   return world_.node(n).is_running() &&
-                                          world_.node(n).replica().last().epoch > set.epoch;
-                               });
-            if (set.epoch && !here && !later) return true;
-        }
-        return false;
-    }
-
-    // Returns whether a pending change of the voters needs an offline node. A paused master can
-    // start such a change when it resumes, before it knows which nodes are off.
-    bool voter_change_needs_offline_node() {
-        if (setup_.arbiters) return false;
-        const auto on = [this](const Voter& v) { return is_online(v.node); };
-        return std::any_of(online_.begin(), online_.end(), [&](NodeId n) {
-            const Node& node = world_.node(n);
-            return node.is_running() && !node.replica().configs().empty() &&
-                   node.replica().configs().back()->index > world_.cluster().decided() &&
-                   !is_majority(node.replica().config(), on);
-        });
-    }
-
-    // Returns whether a pending CONFIG entry adds arbiters of which most are lost, while there is
-    // no master. No later master may revert it (R9), and without those arbiters an election needs
-    // an offline node.
-    bool new_arbiters_lost() {
-        const auto on = [this](const Voter& v) { return is_online(v.node); };
-        const auto exists = [this](ArbiterId id) { return world_.arbiters().has_arbiter(id); };
-        bool needs_more = false;
-        for (NodeId n : online_) {
-            if (!world_.node(n).is_running()) continue;
-            const Replica& replica = world_.node(n).replica();
-            if (replica.is_master()) return false;
-            const Config& config = replica.config();
-            needs_more |= config.arbitration && !config.outgoing.empty() &&
-                          replica.configs().back()->index > world_.cluster().decided() &&
-                          !is_election_quorum(config, on, exists);
-        }
-        return needs_more;
-    }
-
-    // Returns whether the injected faults have destroyed so many disks that only a forced recovery
-    // can help.
-    bool has_lost_quorum() {
-        const auto is_intact = [this](const Voter& v) {
-            const Disk& disk = world_.node(v.node).disk();
-            return disk.synced().state.ledger == v.ledger && !disk.is_damaged();
-        };
-        const auto is_available = [&](const Voter& v) { return is_online(v.node) && is_intact(v); };
-        // A node that knows of its rollback votes only when all recorded ledgers are present.
-        const bool needs_all_voters = std::ranges::any_of(online_, [this](NodeId n) {
-            return world_.rollbacks().was_ever_rolled_back(n) &&
-                   world_.node(n).disk().synced().state.rolled_back;
-        });
-        const auto can_elect = [&](ArbiterId id) {
-            // A reverted configuration can name an arbiter whose disk has since been replaced.
-            if (!world_.arbiters().has_arbiter(id)) return false;
-            InSyncSet set = record_of(id).in_sync;
-            // A node does not use a reverted arbiter if another one has a newer set.
-            for (size_t i = 0; i < world_.arbiters().size(); ++i) {
-                const InSyncSet other = record_of(world_.arbiters().id(i)).in_sync;
-                if (std::pair(other.epoch, other.generation) > std::pair(set.epoch, set.generation))
-                    set = other;
-            }
-            return set.epoch && std::ranges::any_of(set.voter_ids, [&](const VoterId& member) {
-                       return is_available({member.node, member.ledger});
-                   });
-        };
-        return std::ranges::any_of(online_, [&](NodeId n) {
-            if (!world_.node(n).is_running()) return false;
-            const Config& config = world_.node(n).replica().config();
-            if (config.voters.empty()) return false;
-            if (needs_all_voters) return !holds_for_all_voters(config, is_available);
-            // With an unlimited wait, an arbiter that has restarted helps only the last ledger.
-            const auto is_lost = [&](const Voter& v) { return !is_intact(v); };
-            const auto lost = size_t(std::ranges::count_if(config.voters, is_lost));
-            if (setup_.options.startup_wait_us == kNever && lost &&
-                lost + 1 < config.voters.size() && !is_majority(config, is_available))
-                return true;
-            return !is_election_quorum(config, is_available, can_elect) &&
-                   (!holds_for_all_voters(config, is_intact) || world_.arbiters().has_new_disk());
-        });
-    }
-
     bool is_only_copy_offline() {
         const auto has_copy = [this](NodeId n) {
             return world_.durability().has_all_confirmed_entries(n);
@@ -490,14 +413,19 @@ class Run {
                std::ranges::any_of(world_.all_nodes(), has_copy);
     }
 
-    // The offline nodes were chosen for the newest voters and arbiters. Returns whether all other
-    // nodes were rolled back to a configuration that needs one of them.
-    bool reverted_config_needs_offline_node() {
-        const auto on = [this](const Voter& v) { return is_online(v.node); };
-        return std::ranges::all_of(online_, [&](NodeId n) {
-            return world_.node(n).is_running() && world_.rollbacks().was_ever_rolled_back(n) &&
-                   !can_reach_quorum(world_.node(n).replica().config(), on);
-        });
+    bool has_lost_data() {
+        return world_.arbiters().has_new_disk() || world_.durability().has_injected_loss();
+    }
+
+    // Returns whether a fault has left a node with an earlier configuration, whose voters or
+    // arbiters are offline or have new disks.
+    bool has_outdated_config_without_quorum() {
+        return has_lost_data() && std::ranges::any_of(online_, [this](NodeId n) {
+                   if (!world_.node(n).is_running()) return false;
+                   const Config& config = world_.node(n).replica().config();
+                   return !config.voters.empty() &&
+                          !world_.contract().has_healthy_quorum(config, online_);
+               });
     }
 
     // Returns whether the voters have lost entries that a non-voter still has. The group must then
@@ -534,23 +462,31 @@ class Run {
 
     void run_recovery_phase() {
         std::vector<NodeId> off;
-        if (setup_.has_incidents || options_.backups) {
+        if (setup_.has_incidents || options_.backups || world_.contract().is_repair_pending()) {
             world_.restore_nodelist();
         } else {
             off = choose_offline_nodes(choose_removed_nodes());
         }
-        for (const NodeId n : world_.all_nodes()) {
-            if (std::find(off.begin(), off.end(), n) == off.end()) online_.push_back(n);
-        }
+        check_service_without(off);
+        if (options_.outside_contract || !is_outage_permitted_ || off.empty()) return;
+        // The group needs the offline nodes, so their return must end the outage.
+        is_outage_permitted_ = false;
+        world_.restore_nodelist();
+        check_service_without({});
+    }
+
+    // Ends all faults, except that the nodes in `off` stay off, and checks that the group recovers.
+    void check_service_without(const std::vector<NodeId>& off) {
+        online_ = world_.all_nodes();
+        std::erase_if(online_, [&off](NodeId n) { return std::ranges::count(off, n); });
         nemesis_.stop(off);
         clients_.stop();
         claimants_.stop();
         subscribers_.stop();
         watchers_.use_full_window();
-        operator_.start();
+        if (options_.outside_contract) operator_.start();
         // A node and then the arbiters may each wait for the nodes that stay off (R23).
-        limit_ = world_.schedule().now() + kRecoveryUs +
-                 2 * std::min(setup_.options.startup_wait_us, kRecoveryUs);
+        limit_ = world_.schedule().now() + kRecoveryUs + 2 * setup_.options.startup_wait_us;
         limit_ += slow_read_allowance_us(world_.had_forced_recovery() ? world_.size() : 1);
         if (!wait_until([this] { return clients_.is_idle() && has_master(); })) {
             fail_liveness("operations are still pending or there is no master:" +
@@ -648,14 +584,18 @@ class Run {
         }) || world_.is_interrupted();
     }
 
+    // Returns whether faults outside the contract keep the group down despite a healthy quorum.
+    bool has_loss_caused_outage() {
+        return is_only_copy_offline() || is_newest_copy_on_non_voter() || has_lost_all_states() ||
+               has_lost_all_entries() || has_outdated_config_without_quorum() ||
+               operator_.must_choose_history();
+    }
+
     void fail_liveness(const std::string& description) {
         if (world_.is_interrupted()) return;
-        needs_operator_ =
-            has_lost_quorum() || is_only_copy_offline() || is_newest_copy_on_non_voter() ||
-            has_lost_all_states() || has_lost_all_entries() || is_in_sync_set_offline() ||
-            voter_change_needs_offline_node() || reverted_config_needs_offline_node() ||
-            new_arbiters_lost() || operator_.must_choose_history();
-        if (needs_operator_) return world_.log("the faults explain why " + description);
+        is_outage_permitted_ = !world_.contract().promises_service(online_) ||
+                               (options_.outside_contract && has_loss_caused_outage());
+        if (is_outage_permitted_) return world_.log("the faults explain why " + description);
         world_.fail(FailureKind::liveness, description + describe_nodes());
     }
 
@@ -786,8 +726,8 @@ class Run {
     Incidents incidents_{world_, sessions_};
     BackupRestores backup_restores_{world_, sessions_, options_.claims ? 4u : 0u};
     Operator operator_{world_};
-    // The faults have left a state that needs the offline nodes or an operator.
-    bool needs_operator_ = false;
+    // The group is down, and the contract does not promise service.
+    bool is_outage_permitted_ = false;
     // Whether a confirmed write had no intact copy before the operator could discard any data.
     bool has_lost_last_copy_ = false;
     int64_t faults_from_ = 0;
@@ -808,6 +748,7 @@ void Counts::add(const Counts& other) {
     confirmed += other.confirmed;
     cancelled += other.cancelled;
     unknown += other.unknown;
+    lost_data += other.lost_data;
     partly_checked += other.partly_checked;
     excused += other.excused;
     for (size_t i = 0; i < kExceptions; ++i) {

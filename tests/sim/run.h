@@ -30,6 +30,8 @@ struct RunOptions {
     bool trace = false;
     // Print World::fingerprint() at the end of the run.
     bool fingerprint = false;
+    // Permit faults and commands that the contract does not cover.
+    bool outside_contract = false;
     // Use attached applications, which must accept each write.
     bool attached = false;
     // Like `attached`, but the clients ask for stamps and the applications have versions.
@@ -60,7 +62,9 @@ struct Counts {
     uint64_t confirmed = 0;
     uint64_t cancelled = 0;
     uint64_t unknown = 0;
-    // Runs that skipped some checks, because of a fork or because the group needed an operator.
+    // Runs in which a node or an arbiter lost synced data.
+    uint64_t lost_data = 0;
+    // Runs that skipped some checks, because of a fork or an outage that the contract permits.
     uint64_t partly_checked = 0;
     // Those of them that did not have to converge either, because no remedy exists.
     uint64_t excused = 0;

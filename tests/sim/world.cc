@@ -173,6 +173,7 @@ std::vector<NodeId> World::ever_rolled_back_nodes() const {
 }
 
 bool World::can_wipe(NodeId n) const {
+    if (!contract_.permits_node_loss(n)) return false;
     return cluster_.config() && std::ranges::all_of(possible_nodelists_, [&](const auto& list) {
                return std::ranges::any_of(list, [&](const ListedNode& listed) {
                    const Node& other = *nodes_[listed.node.value - 1];
@@ -199,7 +200,7 @@ void World::change_nodelist(NodeId n, uint32_t votes) {
 
 // Nodes that have lost data may be affected too, provided that no majority depends on them.
 void World::change_nodelist(std::vector<ListedNode> changed) {
-    if (!cluster_.config()) return;
+    if (!cluster_.config() || !contract_.permits_nodelist(changed)) return;
     possible_nodelists_.push_back(changed);
     const bool is_tolerable = has_majority_without({});
     possible_nodelists_.pop_back();

@@ -11,6 +11,7 @@
 
 #include "arbiters.h"
 #include "cluster_invariants.h"
+#include "contract.h"
 #include "cpg.h"
 #include "durability_oracle.h"
 #include "failure_kind.h"
@@ -26,6 +27,8 @@ struct Setup {
     std::function<void(bool)> small_writes;  // see Disk::Hooks
     uint64_t seed = 1;
     uint32_t nodes = 3;
+    // The faults and the operator may exceed the contract, so some losses are excused.
+    bool is_outside_contract = false;
     // The votes of each node, starting with node 1. If it is empty, each node has one vote.
     std::vector<uint32_t> votes;
     bool always_quorate = false;
@@ -97,6 +100,7 @@ class World {
     TableCheck& tables() { return tables_; }
     RollbackTracker& rollbacks() { return rollbacks_; }
     DurabilityOracle& durability() { return durability_; }
+    Contract& contract() { return contract_; }
     uint32_t size() const { return setup_.nodes; }
     Node& node(NodeId n) { return *nodes_[n.value - 1]; }
     std::vector<NodeId> all_nodes() const;
@@ -142,8 +146,8 @@ class World {
     // Returns the nodes that have ever been rolled back. Even a node that has caught up may learn
     // of its rollback late, and then votes only if all nodes are present.
     std::vector<NodeId> ever_rolled_back_nodes() const;
-    // Returns whether wiping this node would leave a listed node with data. Otherwise the nodes
-    // would bootstrap a new cluster.
+    // Returns whether the node may lose its data now. Even outside the contract, a listed node must
+    // keep its data, because the nodes would otherwise bootstrap a new cluster.
     bool can_wipe(NodeId n) const;
     // Changes corosync's nodelist as an administrator would. With 0 votes, the node is removed.
     void change_nodelist(NodeId n, uint32_t votes);
@@ -209,7 +213,7 @@ class World {
     void require(const std::string& violation) {
         if (!violation.empty()) fail(FailureKind::safety, violation);
     }
-    // A safety violation that an exception explains only sets has_forked().
+    // Outside the contract, a safety violation that an exception explains only sets has_forked().
     void fail(FailureKind kind, const std::string& description);
     bool has_failed() const { return failure_ != FailureKind::none; }
     // Ends the run without a failure, because the protocol makes no guarantees from here on.
@@ -250,6 +254,7 @@ class World {
     TableCheck tables_;
     RollbackTracker rollbacks_;
     DurabilityOracle durability_{*this};
+    Contract contract_{*this};
     std::optional<Exception> fork_exception_;
     RecoveryCounts recoveries_{};
     bool excused_ = false;
