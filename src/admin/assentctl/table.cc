@@ -114,7 +114,6 @@ const CommandTable& get_command_table() {
         {"repair", "resume service after data or nodes were lost"},
         {"repair recover", "continue after the permanent loss of a majority", make_repair_recover},
         {"repair new-history", "declare that all disks were rolled back", make_repair_new_history},
-        {"repair end-wait", "stop waiting for absent nodes after a boot", make_repair_end_wait},
         {"repair force-quorum", "give corosync quorum without the other nodes", make_force_quorum},
         {"repair accept-loss", "give up confirmed writes that were lost", make_repair_accept_loss},
         {"repair skip", "make all replicas omit a command that crashes them", make_repair_skip},

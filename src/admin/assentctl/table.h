@@ -28,7 +28,7 @@ CommandFactory make_machine_log, make_machine_dump, make_machine_diff, make_mach
 CommandFactory make_master_show, make_handover;
 CommandFactory make_put, make_get, make_del, make_cas, make_scan;
 CommandFactory make_repair_bootstrap, make_repair_new_history, make_repair_accept_loss,
-    make_repair_end_wait, make_repair_skip;
+    make_repair_skip;
 CommandFactory make_repair_replica;
 CommandFactory make_report;
 CommandFactory make_restore, make_group_import;

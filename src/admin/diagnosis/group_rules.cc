@@ -440,10 +440,7 @@ class GroupRules {
             case ASSENT_CAUSE_VOTERS_BOOTING:
             case ASSENT_CAUSE_ARBITERS_BOOTING:
                 detail = ", and a host that has just booted first waits for all nodes";
-                remedy =
-                    "Start $NODES, or wait until startup_wait_ms has passed. If the running hosts "
-                    "have intact disks, you can instead run 'assentctl repair end-wait' on each "
-                    "running node";
+                remedy = "Start $NODES, or wait until startup_wait_ms has passed";
                 break;
             case ASSENT_CAUSE_IN_SYNC_NODES_MISSING:
                 detail = ", and no reachable node has the latest writes";

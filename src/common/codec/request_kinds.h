@@ -9,8 +9,7 @@ namespace assent {
 // Returns whether the request moves the master or repairs the group.
 inline bool is_operator_request(const pb::Request& request) {
     return request.has_move_master() || request.has_bootstrap() || request.has_recover() ||
-           request.has_new_history() || request.has_skip() || request.has_accept_loss() ||
-           request.has_end_wait();
+           request.has_new_history() || request.has_skip() || request.has_accept_loss();
 }
 
 inline bool can_change_group(const pb::Request& request) {

@@ -33,8 +33,7 @@ void read_timers(const settings::Values& values, DaemonConfig& config, Problems&
     config.master_timeout_ms = values.number("master_timeout_ms");
     config.request_timeout_ms = values.number("request_timeout_ms");
     config.remove_voter_after_ms = values.number("remove_voter_after_ms");
-    if (values.text("startup_wait_ms") != "forever")
-        config.startup_wait_ms = values.number("startup_wait_ms");
+    config.startup_wait_ms = values.number("startup_wait_ms");
     if (config.master_timeout_ms < 2 * config.heartbeat_ms)
         problems.push_back(
             fmt::format("master_timeout_ms ({}) must be at least twice heartbeat_ms ({})",

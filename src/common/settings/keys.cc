@@ -42,7 +42,7 @@ constexpr Setting kSettings[] = {
     {"master_timeout_ms", number, kCluster, kRestart, "1000", 100, 120'000},   // tuning
     {"request_timeout_ms", number, kCluster, kRestart, "5000", 100, 600'000},  // tuning
     {"remove_voter_after_ms", number, kCluster, kRestart, "0", 0, kDayMs},
-    {"startup_wait_ms", number, kCluster, kRestart, "30000", 0, kDayMs, "forever"},
+    {"startup_wait_ms", number, kCluster, kRestart, "30000", 0, 600'000},
     {"max_write_bytes", size, kCluster, kRestart, "1M", kKiB, 2 * kMiB},
     {"ledger_segment_bytes", size, kCluster, kRestart, "64M", kMiB, kGiB},         // tuning
     {"ledger_retain_bytes", size, kCluster, kRestart, "256M", kMiB, 1024 * kGiB},  // tuning
@@ -182,14 +182,13 @@ Result<void> check_value(const Setting& setting, const std::string& value) {
     if (std::ranges::count(choices, value)) return {};
     std::string alternatives = fmt::format("{}", fmt::join(choices, " or "));
     if (setting.type == choice) return Error{alternatives};
-    const std::string suffix = choices.empty() ? "" : ", or " + alternatives;
     if (setting.type == number || setting.type == size) {
         const auto parsed = parse_number(value, setting.type == size);
         if (parsed && *parsed >= setting.minimum && *parsed <= setting.maximum) return {};
-        return Error{
-            fmt::format("a number from {} to {}{}", setting.minimum, setting.maximum,
-                        setting.type == size ? " with an optional suffix k, M or G" : suffix)};
+        return Error{fmt::format("a number from {} to {}{}", setting.minimum, setting.maximum,
+                                 setting.type == size ? " with an optional suffix k, M or G" : "")};
     }
+    const std::string suffix = choices.empty() ? "" : ", or " + alternatives;
     const std::vector<std::string> items =
         setting.is_list() ? split_list(value) : std::vector{value};
     for (const std::string& item : items)

@@ -322,13 +322,6 @@ struct AcceptLoss {
     bool is_confirmed = false;
 };
 
-// Ends the waits after a boot (rule R23) that keep this node from serving. The response is `done`,
-// or `needs_force` with the current outage if there is such a wait and `is_confirmed` is not set.
-struct EndWait {
-    Token token;
-    bool is_confirmed = false;
-};
-
 // Appends a SKIP entry, unless an equal one exists (rule R20). The responses are the same as for
 // NewHistory, and `refused` if the target is not decided.
 struct Skip {
@@ -357,17 +350,15 @@ struct Tick {};
 
 namespace assent {
 
-using Event =
-    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
-                 event::Connections, event::TransportReport, event::ApplicationStateChanged,
-                 event::SnapshotProgress, event::DiskSpaceChanged, event::MessageReceived,
-                 event::Persisted, event::PrepareResults, event::ApplicationAttached,
-                 event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
-                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference,
-                 event::CpuWait, event::ApplicationVersion, event::NewHistory,
-                 event::AbandonedWrite, event::Skip, event::WaitingReaders, event::AcceptLoss,
-                 event::ProposeMembers, event::AnnounceConfirm, event::EndWait>;
+using Event = std::variant<
+    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
+    event::TransportReport, event::ApplicationStateChanged, event::SnapshotProgress,
+    event::DiskSpaceChanged, event::MessageReceived, event::Persisted, event::PrepareResults,
+    event::ApplicationAttached, event::Applied, event::EntriesRead, event::ClientRequests,
+    event::QueryOutcome, event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
+    event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference, event::CpuWait,
+    event::ApplicationVersion, event::NewHistory, event::AbandonedWrite, event::Skip,
+    event::WaitingReaders, event::AcceptLoss, event::ProposeMembers, event::AnnounceConfirm>;
 
 }  // namespace assent

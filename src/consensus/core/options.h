@@ -7,10 +7,6 @@
 
 namespace assent {
 
-// The wait after a boot once an operator has ended it (rule R23). It is not 0, because a peer that
-// is running must not count as absent between two of its reports.
-constexpr int64_t kEndedWaitUs = 3'000'000;
-
 struct Options {
     NodeId node;
     // Identifies this run of the process. It must increase with each start on the same ledger.
@@ -40,8 +36,7 @@ struct Options {
     int64_t master_timeout_us = 1'000'000;
     // Voters that are offline for longer than this are removed until they return. 0 disables this.
     int64_t remove_voter_after_us = 0;
-    // How long a node or an arbiter that has booted waits for the other voters (rule R23), or
-    // INT64_MAX for no limit.
+    // How long a node or an arbiter that has booted waits for the other voters (rule R23).
     int64_t startup_wait_us = 30'000'000;
     // How long the master waits for a PROPOSE to carry a new confirm index before it sends a
     // heartbeat instead.

@@ -77,7 +77,7 @@ enum class ReasonCode : uint8_t {
     non_voter_is_ahead = 23,  // node
     election_in_progress = 24,
     no_master = 25,
-    // nodes: the voters that have not reported; number: the remaining seconds, or 0 for no limit.
+    // nodes: the voters that have not reported; number: the remaining seconds.
     awaiting_voters_after_boot = 26,
     // nodes: the voters that are still waiting for other voters.
     voters_booting = 27,

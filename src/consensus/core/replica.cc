@@ -75,7 +75,6 @@ class Replica::Impl {
     void handle_tick();
     void handle_persisted(PersistSeq seq);
     void handle_abandon_request(Token token);
-    void handle_end_wait(const event::EndWait& request);
     void handle_status(const Header& header, const Status& status);
     void handle_view(const event::View& new_view);
     void handle_cpg_lost();
@@ -204,7 +203,6 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::Skip& request) { directive_proposer.handle_skip(request); },
         [&](event::ProposeMembers& request) { proposer.handle_members(request); },
         [&](event::AcceptLoss& request) { directive_proposer.handle_accept_loss(request); },
-        [&](event::EndWait& request) { handle_end_wait(request); },
 
         // The ledger
         [&](event::Persisted& persisted) { handle_persisted(persisted.seq); },
@@ -339,19 +337,6 @@ void Replica::Impl::handle_abandon_request(Token token) {
     if (!proposer.cancel_queued_write(token)) reads.cancel_read(token);
 }
 
-void Replica::Impl::handle_end_wait(const event::EndWait& request) {
-    if (availability.is_waiting_after_boot()) {
-        if (!request.is_confirmed)
-            return update.reply_with_reason(request.token, ResponseKind::needs_force,
-                                            trust.is_silent() ? trust.explain_wait()
-                                                              : availability.evaluate().reason);
-        update.log("an operator has ended the wait for the absent nodes");
-        trust.end_wait();
-        stale.invalidate_availability();
-    }
-    update.reply(request.token, ResponseKind::done);
-}
-
 void Replica::Impl::handle_status(const Header& header, const Status& status) {
     if (!peers.record_status(header, status)) return;
     election.record_report(header, status);
@@ -446,7 +431,6 @@ void Replica::Impl::finish_step() {
     if (trust.maybe_quarantine_ledger()) arbiters.refresh_records(options.heartbeat_us);
     status_sender.check_diverged_nodes();
     availability.refresh();
-    if (availability.current().can_write) trust.handle_outage_ended();
     outbox.flush();
     // A change to the hard state after issue_persist() would not be written in this step.
     ASSENT_ASSERT(!hard_state.is_dirty());

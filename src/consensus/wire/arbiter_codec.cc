@@ -218,7 +218,7 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
     std::optional<LedgerOutline> outline = outline_of(encoded.outline());
     if (!outline) return malformed_arbiter_message("the ledger's outline is too long");
     frame.requester = {std::move(*outline), encoded.has_proved_quorum(),
-                       int64_t(std::min<uint64_t>(encoded.startup_wait_us(), INT64_MAX))};
+                       int64_t(std::min<uint64_t>(encoded.startup_wait_us(), kMaxStartupWaitUs))};
     if (encoded.has_vote()) {
         const pb::ArbiterVoteRequest& v = encoded.vote();
         if (size_t(v.voters_size()) > kMaxArbiterVoters)

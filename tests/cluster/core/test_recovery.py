@@ -205,8 +205,8 @@ def test_node_with_lost_writes_quarantines_its_data():
 
 
 @pytest.mark.parametrize("arbiter_count", [0, 1])
-def test_operator_ends_unlimited_wait_without_removing_a_node(arbiter_count):
-    settings = Arbiters.conf(arbiter_count) + "\nstartup_wait_ms: forever\n"
+def test_booted_node_resumes_after_the_wait_without_removing_a_node(arbiter_count):
+    settings = Arbiters.conf(arbiter_count) + "\n" + SHORT_STARTUP_WAIT
     with (
         Cluster(3 - arbiter_count, assent=settings) as cluster,
         Arbiters(cluster, arbiter_count) as arbiters,
@@ -221,34 +221,20 @@ def test_operator_ends_unlimited_wait_without_removing_a_node(arbiter_count):
                 "the settings to use the arbiter",
             )
         booted, dead = cluster[1], cluster[2]
-        assert "No group" in booted.ctl("repair", "end-wait", as_json=False).out
         dead.daemon.stop()
-        # The second round shows that the command does not change the setting.
-        for value in "12":
-            for process in [booted.daemon] + [arbiter.daemon for arbiter in arbiters]:
-                process.stop()
-                booted.erase_watermarks()
-            for process in [booted.daemon] + [arbiter.daemon for arbiter in arbiters]:
-                process.start()
-            wait_for(lambda: "repair end-wait" in booted.status()["reason"], 30, "the advice")
-            assert booted.ctl("repair", "end-wait", "--dry-run").rc == 0
-            assert booted.ctl("put", "other", value).rc != 0
-            assert booted.ctl("repair", "end-wait", "--yes", timeout=30).rc == 0
-            for group in ("kv", "_settings"):
-                wait_for(
-                    lambda group=group: booted.ctl("status", group=group).json["can_write"],
-                    30,
-                    f"group {group} to resume",
-                )
-            booted.put("key", value)
+        restarted = [booted.daemon] + [arbiter.daemon for arbiter in arbiters]
+        for process in restarted:
+            process.stop()
+        booted.erase_watermarks()
+        for process in restarted:
+            process.start()
+        for group in ("kv", "_settings"):
+            wait_for(
+                lambda group=group: booted.ctl("status", group=group).json["can_write"],
+                30,
+                f"group {group} to resume",
+            )
+        booted.put("key", "2")
         dead.daemon.start()
         cluster.wait_converged()
         assert dead.get("key", level="local") == "2"
-
-
-def test_end_wait_reports_no_success_for_a_closed_group():
-    with Cluster(1) as cluster:
-        host = cluster.start()
-        with host.block_settings():
-            result = host.ctl("repair", "end-wait", "--yes", as_json=False, limit=40)
-            assert result.rc == 75 and "the settings group" in result.err, str(result)

@@ -14,7 +14,8 @@
 //   ./reverts                                      runs a short search as part of the test suite
 //   ./reverts NODES WAIT ELECTIONS WRITES [FAULT]  searches all states within these bounds and
 //                                                  prints the schedule of a violation
-// NODES is 2 or 3, and WAIT is "finite" or "forever".
+// NODES is 2 or 3. With the WAIT "suffices", the other hosts return in time, as the fault contract
+// requires, and no write may be lost. With "expires", the wait can end at any time.
 #include <algorithm>
 #include <cstdint>
 #include <cstdio>
@@ -60,7 +61,7 @@ enum Fault {
 };
 struct Bounds {
     int nodes;
-    bool is_wait_finite;
+    bool can_wait_expire;
     int elections, writes;
 };
 // The name of each fault, and the smallest bounds within which it causes a violation.
@@ -91,7 +92,7 @@ constexpr FaultCase kFaultCases[kFaults] = {
 
 Fault injected_fault = none;
 int nodes, max_elections, max_writes;
-bool is_wait_finite;
+bool can_wait_expire;
 
 bool has_rule(Fault removed_by) {
     return injected_fault != removed_by && injected_fault != old_rules;
@@ -401,7 +402,7 @@ bool receive_proof(State& state, int m) {
 // R23 (c): the wait expires while the reverted host reaches the nodes in `reachable`. The step can
 // be repeated, which stands for a node that becomes unreachable later.
 bool expire_wait(State& state, int reachable) {
-    if (!is_wait_finite || !state.wait.is_unverified) return false;
+    if (!can_wait_expire || !state.wait.is_unverified) return false;
     const int victim = state.victim;
     if (victim == kNodeA && reachable & 1) return false;
     Oracle& oracle = state.oracle;
@@ -463,7 +464,7 @@ bool revert_disk(State& state) {
         host.in_sync == copy.in_sync && host.in_sync_epoch == copy.in_sync_epoch;
     const bool has_same_record =
         host.ballot == copy.ballot && (state.victim == kNodeA || has_same_set);
-    if (is_wait_finite && !has_same_record)
+    if (can_wait_expire && !has_same_record)
         state.oracle.forgotten = state.victim == kNodeA ? host.ballot : 1;
     state.phase = kReverted;
     host = copy;
@@ -573,7 +574,7 @@ bool search() {
         }
     }
     printf("%d nodes, %s wait, %d elections, %d writes, %s: %zu states, %s\n", nodes,
-           is_wait_finite ? "finite" : "unlimited", max_elections, max_writes,
+           can_wait_expire ? "expiring" : "sufficient", max_elections, max_writes,
            kFaultCases[injected_fault].name, states.size(),
            violation ? violation : "search complete, no violation");
     if (!violation) return false;
@@ -588,7 +589,7 @@ bool search() {
 
 bool search_within(const Bounds& bounds, int fault) {
     nodes = bounds.nodes;
-    is_wait_finite = bounds.is_wait_finite;
+    can_wait_expire = bounds.can_wait_expire;
     max_elections = bounds.elections;
     max_writes = bounds.writes;
     injected_fault = Fault(fault);
@@ -598,12 +599,12 @@ bool search_within(const Bounds& bounds, int fault) {
 int run_short_search() {
     int failures = 0;
     for (int node_count : {2, 3}) {
-        for (bool is_finite : {false, true})
-            failures += search_within({node_count, is_finite, 1, 1}, none);
+        for (bool can_expire : {false, true})
+            failures += search_within({node_count, can_expire, 1, 1}, none);
     }
     for (int fault = none + 1; fault < kFaults; ++fault) {
         const Bounds& bounds = kFaultCases[fault].bounds;
-        const bool is_slow = bounds.is_wait_finite && bounds.writes > 1;
+        const bool is_slow = bounds.can_wait_expire && bounds.writes > 1;
         if (!is_slow) failures += !search_within(bounds, fault);
     }
     return failures ? 1 : 0;
@@ -619,9 +620,9 @@ int main(int argc, char** argv) {
         int fault = none;
         while (fault < kFaults && kFaultCases[fault].name != name) ++fault;
         // One entry is reserved for the LOSS entry.
-        if ((node_count == 2 || node_count == 3) && (wait == "finite" || wait == "forever") &&
+        if ((node_count == 2 || node_count == 3) && (wait == "expires" || wait == "suffices") &&
             elections + writes < kMaxEntries && fault < kFaults)
-            return search_within({node_count, wait == "finite", elections, writes}, fault);
+            return search_within({node_count, wait == "expires", elections, writes}, fault);
     }
     fprintf(stderr,
             "usage: reverts [NODES WAIT ELECTIONS WRITES [FAULT]]\nThe arguments are described in "

@@ -90,64 +90,6 @@ struct NewHistory : Command {
     }
 };
 
-struct EndWait : Command {
-    admin::Consent consent;
-
-    void declare(Arguments& arguments) override { arguments.add_consent(consent); }
-    Output run(Context& context) override {
-        const admin::Session& session = context.session;
-        std::vector<std::string> groups = session.select_groups(session.deadline());
-        if (!session.has_group && !std::ranges::count(groups, kSettingsGroup))
-            groups.emplace_back(kSettingsGroup);
-        admin::TypedPlan<std::string> plan;
-        // A group that is closed, for example because of damage, must not hold back the others.
-        std::string skipped;
-        for (const std::string& group : groups) {
-            const pb::Reply reply = send(session, group, false);
-            if (reply.code() == pb::NEEDS_FORCE) {
-                plan.add(group, "Ending the wait of " + describe_group(group));
-            } else if (reply.cause() == ASSENT_CAUSE_GROUP_NOT_OPEN) {
-                skipped += fmt::format("\nThe command skipped {}: {}", describe_group(group),
-                                       reply.reason());
-            } else {
-                require_done(reply, "cannot examine " + describe_group(group));
-            }
-        }
-        const auto report = [&skipped](const admin::Outcome& outcome) {
-            if (outcome.is_executed && !skipped.empty())
-                throw Failure(
-                    "no open group waits now, but a closed group may wait when it opens. "
-                    "Repeat the command then." +
-                        skipped,
-                    pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN);
-            return format_outcome(outcome);
-        };
-        if (plan.steps.empty())
-            return report({{}, true, "No group on this node waits after a boot."});
-        plan.consequences.emplace_back(
-            "This node will trust its own disk and those of the arbiters. If one of them was "
-            "reverted or damaged, confirmed writes that only the absent nodes have can be lost. "
-            "Those nodes stay in the cluster.");
-        admin::Outcome outcome = plan.run(consent, [&](const std::string& group) {
-            require_done(send(session, group, true),
-                         "cannot end the wait of " + describe_group(group));
-            admin::wait_until(describe_group(group), session.timeout_or(admin::Seconds(30)),
-                              [&] { return send(session, group, false).reason(); });
-        });
-        if (outcome.is_executed)
-            outcome.summary =
-                "This node no longer waits. If other nodes have booted, run the command there too.";
-        return report(outcome);
-    }
-
-    static pb::Reply send(const admin::Session& session, const std::string& group,
-                          bool is_confirmed) {
-        pb::Request request;
-        request.mutable_end_wait()->set_is_confirmed(is_confirmed);
-        return session.send_once(group, request, admin::deadline_after(admin::Seconds(10)));
-    }
-};
-
 // Only the node that receives the request writes its copy of the settings back.
 void warn_about_newer_copies(Context& context, admin::Plan& plan) {
     const admin::Session& session = context.session;
@@ -240,7 +182,6 @@ struct Skip : Command {
 std::unique_ptr<Command> make_repair_bootstrap() { return std::make_unique<Bootstrap>(); }
 std::unique_ptr<Command> make_repair_new_history() { return std::make_unique<NewHistory>(); }
 std::unique_ptr<Command> make_repair_accept_loss() { return std::make_unique<AcceptLoss>(); }
-std::unique_ptr<Command> make_repair_end_wait() { return std::make_unique<EndWait>(); }
 std::unique_ptr<Command> make_repair_skip() { return std::make_unique<Skip>(); }
 
 }  // namespace assent::ctl

@@ -133,7 +133,7 @@ void ArbiterClient::send_to(const std::string& address, const ArbiterRequest& re
     if (!message) return;
     message->is_overdue = is_overdue;
     message->requester = {trust_.make_outline(), has_proved_quorum_to(*sessions_.find(address)),
-                          trust_.startup_wait_us()};
+                          options_.startup_wait_us};
     update_.add_arbiter_request(std::move(*message));
 }
 

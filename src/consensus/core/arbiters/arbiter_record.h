@@ -112,6 +112,9 @@ struct ArbiterRetirement {
 using ArbiterRequest =
     std::variant<ArbiterQuery, ArbiterVoteRequest, InSyncSet, ArbiterBid, ArbiterRetirement>;
 
+// The longest wait after its start that an arbiter observes, whatever a node requests (rule R23).
+constexpr int64_t kMaxStartupWaitUs = 600'000'000;
+
 // What a node states about itself with each request.
 struct ArbiterRequester {
     // The node's ledger, with all confirmed entries that it has given up (rule R24).

@@ -354,15 +354,12 @@ Reason Bootstrap::explain_recovery_refusal() const {
         // recovery, or if all of its voters have older ledgers than this node.
         const bool is_config_usable = log_.config().cluster == hard_state_.cluster() &&
                                       voter_health_.find_non_voter_ahead() != options_.node;
-        const bool waits_forever =
-            trust_.startup_wait_us() == kNever && availability_.explain_startup_wait();
         // A node that lacks confirmed entries cannot win, but still refuses older ledgers.
         const bool is_obstructed = std::ranges::any_of(view_.online_nodes(), [this](NodeId node) {
             const Status* status = peers_.latest_status(node);
             return status && status->last > log_.last() && lacks_local_writes(*status);
         });
-        if (!is_config_usable || waits_forever || is_obstructed ||
-            !voter_health_.has_enough_electors())
+        if (!is_config_usable || is_obstructed || !voter_health_.has_enough_electors())
             return find_surviving_voter();
     }
     // The cluster has a master or can elect one, so it needs no recovery.
@@ -414,8 +411,6 @@ Reason Bootstrap::make_recovery_plan() const {
         if (Reason in_sync_nodes = arbiters_.describe_newest_set())
             notes.push_back(std::move(in_sync_nodes));
     }
-    if (availability_.explain_startup_wait() && voter_health_.has_enough_electors())
-        notes.push_back({ReasonCode::voters_booting});
     if (outcomes_.confirm_index() < log_.last_index())
         notes.push_back(
             {ReasonCode::plan_undecided_entries, NodeId(), outcomes_.confirm_index().value});

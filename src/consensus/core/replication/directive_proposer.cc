@@ -142,12 +142,12 @@ NodeId DirectiveProposer::find_more_recent_node() const {
     return {};
 }
 
-// Only these states can keep a node from campaigning indefinitely (rules R9, R15 and R23).
+// Only these states can keep a node from campaigning indefinitely (rules R9 and R15).
 Reason DirectiveProposer::explain_lasting_obstacle() const {
     if (!log_.last_index()) return {ReasonCode::ledger_empty};
     Reason obstacle = availability_.explain_election_obstacle();
-    const bool is_lasting = obstacle.code == ReasonCode::non_voter_is_ahead ||
-                            hard_state_.is_rolled_back() || trust_.startup_wait_us() == kNever;
+    const bool is_lasting =
+        obstacle.code == ReasonCode::non_voter_is_ahead || hard_state_.is_rolled_back();
     return is_lasting ? obstacle : Reason();
 }
 

@@ -202,12 +202,7 @@ WriteAvailability AvailabilityMonitor::evaluate() const {
 
 WriteAvailability AvailabilityMonitor::evaluate_requests() const {
     if (view_.online_nodes().empty()) return lasting_outage({ReasonCode::no_view});
-    if (!hard_state_.cluster()) {
-        // A voter of the first configuration can be needed for an election before it has joined.
-        const Reason wait = trust_.startup_wait_us() == kNever ? trust_.explain_wait() : Reason();
-        const Reason reason = bootstrap_.explain_wait();
-        return lasting_outage(wait && reason.code == ReasonCode::other_has_ledger ? wait : reason);
-    }
+    if (!hard_state_.cluster()) return lasting_outage(bootstrap_.explain_wait());
     if (!view_.has_quorum()) {
         Reason reason{ReasonCode::not_quorate};
         if (Reason missing = explain_missing_voters()) reason.details.push_back(std::move(missing));
@@ -364,16 +359,6 @@ Reason AvailabilityMonitor::explain_startup_wait() const {
     if (is_majority(log_.config(), is_ready)) return {};
     if (arbiters_.is_majority_waiting()) return {ReasonCode::arbiters_booting};
     return booting.nodes.empty() || voter_health_.can_form_quorum(is_ready) ? Reason() : booting;
-}
-
-bool AvailabilityMonitor::is_waiting_after_boot() const {
-    if (trust_.is_silent()) return true;
-    if (evaluate().can_write) return false;
-    if (arbiters_.is_majority_waiting()) return true;
-    if (trust_.startup_wait_us() <= kEndedWaitUs) return false;
-    // A vote or a CANCEL can wait for a voter too, although this node is not silent.
-    if (master_state_.is_master()) return bool(explain_entry_in_doubt());
-    return hard_state_.is_unverified() && !master_state_.has_live_master();
 }
 
 Reason AvailabilityMonitor::explain_missing_voters() const {

@@ -36,16 +36,14 @@ class AvailabilityMonitor {
     bool lacks_confirmed_entries() const;
     // Explains why the voters that are present cannot elect a master, or returns an empty reason.
     Reason explain_election_obstacle() const;
-    // Like explain_election_obstacle(), but considers only the wait after a boot (rule R23).
-    Reason explain_startup_wait() const;
     // Returns a reason that names the next entry if it is rejected but cannot be cancelled because
     // an earlier master may have confirmed it (rule R7). Otherwise returns an empty reason.
     // The reason has a position if the write was decided before, and its outcome is forgotten.
     Reason explain_entry_in_doubt() const;
-    // Returns whether event::EndWait may help this node to serve.
-    bool is_waiting_after_boot() const;
 
   private:
+    // Like explain_election_obstacle(), but considers only the wait after a boot (rule R23).
+    Reason explain_startup_wait() const;
     // Returns when the cached availability must be evaluated again.
     int64_t cache_deadline_us() const;
     // The cache expires immediately when one of these inputs changes.

@@ -59,8 +59,6 @@ class LedgerTrust {
     bool is_silent() const;
     // Returns whether this process exits after its next sync, and must ignore all messages.
     bool is_exiting() const { return bool(exit_message_); }
-    // Returns how long this node and its arbiters wait after a boot, or kNever.
-    int64_t startup_wait_us() const;
     // Explains for whom this node waits after a boot, or returns an empty reason.
     Reason explain_wait() const;
     // Returns false if this node is known to remember every entry that it has accepted.
@@ -141,9 +139,6 @@ class LedgerTrust {
     void give_up_outcome(Index index) {
         add_evidence({.entry = find_last_write(index), .is_disputed = true});
     }
-    // Records an operator's request to stop waiting for absent hosts, or that the outage has ended.
-    void end_wait() { is_wait_ended_ = true; }
-    void handle_outage_ended();
 
     // The course of a step
 
@@ -202,7 +197,6 @@ class LedgerTrust {
 
     // rollback.cc
     int64_t silent_until_us() const;
-    int64_t add_wait(int64_t start_us) const;
     std::vector<NodeId> list_other_voters() const;
     std::vector<NodeId> list_awaited_nodes() const;
     bool is_most_recent_of_all(Position candidate_last) const;
@@ -286,7 +280,6 @@ class LedgerTrust {
     int64_t arbiter_deadline_us_ = 0;
     // A master has proved its quorum without this node since this process started.
     bool is_vouched_for_ = false;
-    bool is_wait_ended_ = false;
     // The result of is_silent() in the previous step.
     bool was_silent_ = false;
     // The highest incarnation of this ledger that was lost in a rollback, or 0.

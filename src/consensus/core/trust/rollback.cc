@@ -67,18 +67,6 @@ int64_t LedgerTrust::check_deadline_us() const {
 
 // The wait after a boot
 
-int64_t LedgerTrust::startup_wait_us() const {
-    return std::min(options_.startup_wait_us, is_wait_ended_ ? kEndedWaitUs : kNever);
-}
-
-void LedgerTrust::handle_outage_ended() {
-    if (!hard_state_.is_unverified()) is_wait_ended_ = false;
-}
-
-int64_t LedgerTrust::add_wait(int64_t start_us) const {
-    return startup_wait_us() == kNever ? kNever : start_us + startup_wait_us();
-}
-
 bool LedgerTrust::is_silent() const { return context_.now_us() < silent_until_us(); }
 
 int64_t LedgerTrust::silent_until_us() const {
@@ -89,8 +77,8 @@ int64_t LedgerTrust::silent_until_us() const {
     if (!hard_state_.is_unverified() || is_vouched_for_) return 0;
     if (!joined_us_) return kNever;
     if (list_other_voters().empty())
-        return *joined_us_ + std::min(startup_wait_us(), kSoleVoterWaitUs);
-    return list_awaited_nodes().empty() ? 0 : add_wait(*joined_us_);
+        return *joined_us_ + std::min(options_.startup_wait_us, kSoleVoterWaitUs);
+    return list_awaited_nodes().empty() ? 0 : *joined_us_ + options_.startup_wait_us;
 }
 
 // The nodelist is included because the configuration in the ledger may have been reverted as well.
@@ -122,7 +110,7 @@ std::vector<NodeId> LedgerTrust::list_nodes_ahead_of(Position candidate_last) co
         const Status* status = peers_.latest_status(node);
         if (witness.first_last && status && is_possible_master(node, *status) &&
             std::min(*witness.first_last, status->last) > candidate_last &&
-            context_.now_us() < add_wait(witness.last_report_us))
+            context_.now_us() < witness.last_report_us + options_.startup_wait_us)
             nodes.push_back(node);
     }
     return nodes;
@@ -145,27 +133,18 @@ bool LedgerTrust::has_wait_expired(const Voter& booted, NodeId absent) const {
         if (!status || status->rolled_back) return false;
         since_us = std::max(since_us, peers_.find(booted.node)->first_heard_us());
     }
-    return context_.now_us() >= add_wait(since_us);
+    return context_.now_us() >= since_us + options_.startup_wait_us;
 }
 
 Reason LedgerTrust::explain_wait() const {
-    if (!is_silent()) {
-        if (startup_wait_us() != kNever) return {};
-        // A node with a more recent ledger than all others may have reported and then failed.
-        Position best = log_.last();
-        for (const auto& [node, status] : peers_.latest_statuses()) {
-            if (view_.contains(node)) best = std::max(best, status.last);
-        }
-        const Reason reason{.code = ReasonCode::awaiting_voters_after_boot,
-                            .nodes = list_nodes_ahead_of(best)};
-        return reason.nodes.empty() ? Reason() : reason;
-    }
+    if (!is_silent()) return {};
     constexpr int64_t kSecondUs = 1'000'000;
-    const int64_t until_us = silent_until_us();
+    // The wait starts only when this node is in the view.
+    const int64_t remaining_us =
+        std::min(silent_until_us() - context_.now_us(), options_.startup_wait_us);
     // The time is rounded up to five seconds, because each new reason is logged.
-    const int64_t seconds = (until_us - context_.now_us()) / (5 * kSecondUs) * 5 + 5;
     return {.code = ReasonCode::awaiting_voters_after_boot,
-            .number = until_us == kNever ? 0 : uint64_t(seconds),
+            .number = uint64_t(remaining_us / (5 * kSecondUs) * 5 + 5),
             .nodes = list_awaited_nodes()};
 }
 

@@ -44,7 +44,6 @@ Event make_operator_event(const pb::Request& request, Token token, int64_t wall_
             return make_history_event(request.new_history(), token, wall_ms);
         case pb::Request::kAcceptLoss:
             return event::AcceptLoss{token, request.accept_loss().is_confirmed()};
-        case pb::Request::kEndWait: return event::EndWait{token, request.end_wait().is_confirmed()};
         case pb::Request::kSkip:
             return event::Skip{token, {Index(request.skip().index()), request.skip().step()}};
         default: return event::MoveMaster{token, NodeId(request.move_master().node())};

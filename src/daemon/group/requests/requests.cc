@@ -89,7 +89,6 @@ void Requests::submit(const Origin& origin, pb::Request&& request) {
     } else if (origin.kind == Origin::Kind::peer && pending.request.outcome().index() != 0) {
         handle_confirmed(pending, Index(pending.request.outcome().index()), Epoch());
     } else if (pending.request.has_bootstrap() || pending.request.has_recover() ||
-               pending.request.has_end_wait() ||
                (pending.request.has_accept_loss() && !core_.master())) {
         // These requests are handled locally, because they are used when there is no master.
         submit_to_core(pending);

@@ -17,21 +17,15 @@ constexpr const char* kFixNodelistHint =
     "lost nodes and any quorum device from corosync.conf, and run 'corosync-cfgtool -R'";
 
 std::string describe_startup_wait(const Reason& reason) {
-    const std::string limit = reason.number
-                                  ? fmt::format("for at most {} more seconds", reason.number)
-                                  : "without a time limit, because startup_wait_ms is 'forever'";
     if (reason.nodes.empty())
         return fmt::format(
-            "no master: this node has booted and knows of no other voter. It waits {}, in case its "
-            "disk was reverted to a time before other nodes joined",
-            limit);
+            "no master: this node has booted and knows of no other voter. It waits for at most {} "
+            "more seconds, in case its disk was reverted to a time before other nodes joined",
+            reason.number);
     return fmt::format(
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
-        "waits for node {} {}{}",
-        join_node_names(reason.nodes, ", node "), limit,
-        reason.number ? ""
-                      : ". Start those nodes, or run 'assentctl repair end-wait' here if this disk "
-                        "is intact");
+        "waits for node {} for at most {} more seconds",
+        join_node_names(reason.nodes, ", node "), reason.number);
 }
 
 std::string describe_missing_entries(const Reason& reason) {
@@ -251,8 +245,7 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::arbiters_booting:
             return "the arbiters have just started, and do not trust their disks until a master "
                    "has verified their records or startup_wait_ms has passed. Start the other "
-                   "nodes, or wait. If the arbiters' disks are intact, you can also run 'assentctl "
-                   "repair end-wait' on each running node";
+                   "nodes, or wait";
         case ReasonCode::confirmed_entries_missing: return describe_missing_entries(reason);
         case ReasonCode::election_in_progress:
             return "no master: this node has started an election";
@@ -288,8 +281,7 @@ std::string describe_master_reason(const Reason& reason) {
                 "the write at index {} may have been confirmed by an earlier master, so it cannot "
                 "be cancelled. It will remain pending until one of the rejecting applications "
                 "accepts it, or until an offline application that previously accepted it "
-                "reconnects. If nodes have booted since, 'assentctl repair end-wait' on the master "
-                "may also release it",
+                "reconnects",
                 reason.number);
         case ReasonCode::epoch_not_confirmed:
             return "this master's EPOCH entry is not confirmed yet: a majority must store it first";
@@ -359,10 +351,6 @@ std::string describe_recovery_plan(const Reason& reason) {
     for (const Reason& detail : reason.details) {
         if (detail.code == ReasonCode::in_sync_nodes_missing) {
             alternative = "\nbefore you recover: " + describe_missing_in_sync_nodes(detail);
-        } else if (detail.code == ReasonCode::voters_booting) {
-            alternative +=
-                "\nbefore you recover: a host waits after a boot. 'assentctl repair end-wait' on "
-                "each running node may end the outage without removing a node";
         } else if (detail.code == ReasonCode::plan_undecided_entries) {
             undecided = "; " + describe(detail);
         } else if (detail.code == ReasonCode::plan_arbiters) {

@@ -317,11 +317,11 @@ OPERATIONS = {
 ARBITER_OPERATIONS = {"destroy_last_arbiter_block", "revert_arbiter", "resume_lone_master"}
 # The value of startup_wait_ms for a cell that has only this operation. Other cells use the default.
 STARTUP_WAITS = {
-    "revert_node_that_boots_first": "forever",
-    "revert_node_that_boots_last": "forever",
-    "destroy_last_ledger_block": "forever",
+    "revert_node_that_boots_first": "600000",
+    "revert_node_that_boots_last": "600000",
+    "destroy_last_ledger_block": "600000",
     "truncate_last_segment": "1000",
     "destroy_last_arbiter_block": "1000",
-    "revert_arbiter": "forever",
+    "revert_arbiter": "600000",
     "lose_writes_after_wait": "1000",
 }

@@ -329,9 +329,8 @@ def boot_without_one_node(site):
         for server in site.servers:
             if server is not absent:
                 server.power_on()
-        for node in survivors:
-            site.complete(node, "repair end-wait --yes")
-        site.load.wait_progress(survivors, 60, "writes without the absent node")
+        # A node and then the arbiter may each wait for startup_wait_ms.
+        site.load.wait_progress(survivors, 120, "writes without the absent node")
 
 
 def force_quorum(site):

@@ -70,7 +70,7 @@ TEST(Findings, MentionsRecoveryOnlyIfWaitingCannotHelp) {
         EXPECT_EQ(finding.groups, (Ids{"kv", "jobs"}));
         EXPECT_EQ(finding.remedy.find("The majority is lost") != std::string::npos,
                   cause == ASSENT_CAUSE_IN_SYNC_NODES_MISSING);
-        EXPECT_EQ(finding.remedy.find("repair end-wait") != std::string::npos,
+        EXPECT_EQ(finding.remedy.find("startup_wait_ms") != std::string::npos,
                   cause == ASSENT_CAUSE_AWAITING_VOTERS_AFTER_BOOT);
     }
 }

@@ -290,6 +290,14 @@ TEST_F(ArbiterStore, RepairsLatentDamageWhileWriting) {
     EXPECT_EQ(env_.durable().at("/arbiter/records").substr(0, 8), header);
 }
 
+TEST(ArbiterWait, IsAtMostTenMinutesWhateverTheNodeRequests) {
+    wire::ArbiterRequestFrame request = vote(1, kVoter1);
+    request.requester.startup_wait_us = INT64_MAX;
+    const auto received = wire::decode_arbiter_request(wire::encode(request));
+    ASSERT_TRUE(received);
+    EXPECT_EQ(received->requester.startup_wait_us, 600'000'000);
+}
+
 TEST_F(ArbiterStore, LocksStateDirectory) {
     EXPECT_THROW(RecordStore(env_, "/arbiter", {}, [](const std::string&) {}), Failure);
 }

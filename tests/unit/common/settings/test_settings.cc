@@ -120,11 +120,12 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.replication, status::ReplicationMode::cpg);
 }
 
-TEST(DaemonConfig, StartupWaitIsNumberOrForever) {
+TEST(DaemonConfig, StartupWaitIsAtMostTenMinutes) {
     EXPECT_EQ(parse_config({}).startup_wait_ms, 30'000);
     EXPECT_EQ(parse_config({{"startup_wait_ms", "0"}}).startup_wait_ms, 0);
-    EXPECT_EQ(parse_config({{"startup_wait_ms", "forever"}}).startup_wait_ms, std::nullopt);
-    EXPECT_TRUE(contains_text(config_error({{"startup_wait_ms", "never"}}), "or forever"));
+    EXPECT_EQ(parse_config({{"startup_wait_ms", "600000"}}).startup_wait_ms, 600'000);
+    for (const char* value : {"600001", "forever"})
+        EXPECT_TRUE(contains_text(config_error({{"startup_wait_ms", value}}), "from 0 to 600000"));
 }
 
 TEST(DaemonConfig, UnknownKeyErrorSuggestsNearestKey) {

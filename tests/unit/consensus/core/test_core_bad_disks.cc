@@ -58,44 +58,13 @@ TEST_F(BootedNodeTest, StartsAloneOnlyAfterWait) {
     EXPECT_FALSE(bench->view().state.unverified);
 }
 
-TEST_F(BootedNodeTest, NeverStartsAloneWithUnlimitedWait) {
-    boot(kNever);
-    EXPECT_EQ(run(100 * kOneSecondUs), Role::follower);
-    EXPECT_EQ(record.ballot, Epoch());
-}
-
-TEST_F(BootedNodeTest, OperatorEndsUnlimitedWaitOnce) {
-    boot(kNever);
-    bench->deliver(event::EndWait{Token(1), false});
-    EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::needs_force);
-    EXPECT_EQ(run(10 * kOneSecondUs), Role::follower);
-    bench->deliver(event::EndWait{Token(2), true});
-    EXPECT_EQ(run(4 * kOneSecondUs), Role::master);
-
-    bench->take_arbiter_requests();
-    bench->deliver(event::ArbiterConnection{"a", ArbiterId()});
-    bench->deliver(event::ArbiterConnection{"a", ArbiterId(7)});
-    EXPECT_EQ(bench->take_arbiter_requests().at(0).requester.startup_wait_us, kNever);
-}
-
-TEST_F(BootedNodeTest, EndedWaitStillHeedsRunningPeers) {
-    boot(kNever);
-    bench->deliver(event::EndWait{Token(1), true});
-    bench->connect_all_nodes();
-    bench->receive(2, make_peer_status(Epoch(1), {Epoch(1), Index(9)}));
-    EXPECT_EQ(run(2 * kOneSecondUs), Role::follower);
-    EXPECT_FALSE(is_vote_granted(Epoch(2), {Epoch(1), Index(8)}));
-}
-
-TEST_F(BootedNodeTest, NamesPeerThatHasReportedLaterEntriesAndFailed) {
-    boot(kNever);
+TEST_F(BootedNodeTest, WaitsForPeerThatHasReportedLaterEntriesAndFailed) {
+    boot(12 * kOneSecondUs);
     bench->connect_all_nodes();
     bench->receive(2, make_peer_status(Epoch(1), {Epoch(1), Index(9)}));
     bench->deliver(event::View{RingId{NodeId(1), 12}, {NodeId(1)}});
     EXPECT_EQ(run(10 * kOneSecondUs), Role::follower);
-    EXPECT_EQ(bench->availability().reason.code, ReasonCode::awaiting_voters_after_boot);
-    bench->deliver(event::EndWait{Token(1), true});
-    EXPECT_EQ(run(4 * kOneSecondUs), Role::master);
+    EXPECT_EQ(run(6 * kOneSecondUs), Role::master);
 }
 
 TEST_F(BootedNodeTest, EmptyLedgerReportsItsWait) {
@@ -107,7 +76,7 @@ TEST_F(BootedNodeTest, EmptyLedgerReportsItsWait) {
 }
 
 TEST_F(BootedNodeTest, AdoptsBallotAndVotesOnlyForLedgerOfFirstReport) {
-    boot(kNever);
+    boot(kMaxStartupWaitUs);
     bench->connect_all_nodes();
     bench->receive(2, make_peer_status(Epoch(5), {Epoch(1), Index(9)}));
     EXPECT_EQ(bench->view().state.ballot, Epoch(5));
@@ -117,7 +86,7 @@ TEST_F(BootedNodeTest, AdoptsBallotAndVotesOnlyForLedgerOfFirstReport) {
 }
 
 TEST_F(BootedNodeTest, IgnoresStatusThatMayPredateBoot) {
-    boot(kNever);
+    boot(kMaxStartupWaitUs);
     bench->connect_all_nodes();
     Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
     status.observations.clear();
@@ -150,26 +119,11 @@ TEST_F(BootedNodeTest, OutdatedNodeReportsNoLossWhilePeerHasNotReported) {
     EXPECT_FALSE(bench->status().lacks_confirmed_writes);
 }
 
-TEST_F(BootedNodeTest, UnlimitedWaitAllowsForcedRecovery) {
-    for (const int64_t wait_us : {100 * kOneSecondUs, kNever}) {
-        boot(wait_us);
-        run(2 * kOneSecondUs);
-        bench->deliver(event::Recover{Token(1), false});
-        const Response response = bench->take_responses().at(0);
-        EXPECT_EQ(reason_of(response).find("end-wait") != std::string::npos, wait_us == kNever);
-        EXPECT_EQ(response.kind,
-                  wait_us == kNever ? ResponseKind::needs_force : ResponseKind::refused);
-    }
-}
-
-TEST_F(BootedNodeTest, RefusesToAcceptLossIfNoElectionCouldFollow) {
-    boot(kNever);
-    record.confirmed = {{Epoch(1), Index(9)}, 0};
+TEST_F(BootedNodeTest, RefusesForcedRecoveryDuringWait) {
+    boot(kMaxStartupWaitUs);
     run(2 * kOneSecondUs);
-    bench->deliver(event::AcceptLoss{Token(1), true});
-    const Response response = bench->take_responses().at(0);
-    EXPECT_EQ(response.kind, ResponseKind::refused);
-    EXPECT_NE(reason_of(response).find("assentctl repair end-wait"), std::string::npos);
+    bench->deliver(event::Recover{Token(1), false});
+    EXPECT_EQ(bench->take_responses().at(0).kind, ResponseKind::refused);
 }
 
 TEST_F(BootedNodeTest, ForcedRecoveryIgnoresNewerLedgerThatLacksConfirmedWrite) {
@@ -294,9 +248,7 @@ TEST_F(BootedNodeTest, RemovedVoterWithMostRecentLedgerMayAcceptLoss) {
     const auto entry = entry_at(5, 1, EntryKind::config);
     entry->config = std::move(config);
     ledger.push_back(entry);
-    Options options = Bench::default_options();
-    options.startup_wait_us = kNever;
-    bench.emplace(2, Bench::voter_state(1), ledger, options);
+    bench.emplace(2, Bench::voter_state(1), ledger);
     bench->connect_all_nodes();
     Status status = make_peer_status(Epoch(1), {Epoch(1), Index(3)});
     status.rolled_back = true;
