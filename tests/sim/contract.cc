@@ -108,17 +108,27 @@ bool Contract::has_healthy_quorum(const Config& config, const std::vector<NodeId
                (are_all_present || !world_.node(voter.node).disk().synced().state.rolled_back);
     };
     // A node that has followed a later master than that of the set is in sync too (rule R13).
-    const InSyncSet set = find_newest_set();
-    const auto is_in_sync = [&](const Voter& voter) {
-        const Node& node = world_.node(voter.node);
-        const bool is_later = node.is_running() && node.replica().last().epoch > set.epoch &&
-                              world_.durability().has_all_confirmed_entries(voter.node);
-        return is_healthy(voter) && (is_one_of(set.voter_ids)(voter) || is_later);
+    const auto has_healthy_member = [&](const InSyncSet& set) {
+        const auto is_in_sync = [&](const Voter& voter) {
+            const Node& node = world_.node(voter.node);
+            const bool is_later = node.is_running() && node.replica().last().epoch > set.epoch &&
+                                  world_.durability().has_all_confirmed_entries(voter.node);
+            return is_healthy(voter) && (is_one_of(set.voter_ids)(voter) || is_later);
+        };
+        return std::ranges::any_of(config.voters, is_in_sync) ||
+               std::ranges::any_of(config.outgoing, is_in_sync);
     };
-    const bool has_in_sync_node = std::ranges::any_of(config.voters, is_in_sync) ||
-                                  std::ranges::any_of(config.outgoing, is_in_sync);
+    // A node joins the in-sync set only when a majority of the arbiters has recorded that, but it
+    // can leave as soon as one of them has (rule R14).
+    const InSyncSet newest = find_newest_set();
     return is_election_quorum(config, is_healthy, [&](ArbiterId id) {
-        return set.epoch && has_in_sync_node && world_.arbiters().has_arbiter(id);
+        const Arbiters& arbiters = world_.arbiters();
+        for (size_t i = 0; i < arbiters.size(); ++i) {
+            if (arbiters.id(i) == id)
+                return newest.epoch && has_healthy_member(newest) &&
+                       has_healthy_member(arbiters.durable(i, world_.cluster_id()).in_sync);
+        }
+        return false;
     });
 }
 
