@@ -173,6 +173,9 @@ Update Replica::Impl::step(int64_t now_us, Event&& event, int64_t wall_ms) {
     // flush, and a read only starts a round.
     if (std::holds_alternative<event::ClientRequests>(event)) {
         outbox.flush();
+        if (master_state.is_master())
+            deadline_us_ =
+                std::min(deadline_us_, std::max(heartbeats.next_deadline_us(), context.now_us()));
     } else {
         finish_step();
         deadline_us_ = next_deadline_us();

@@ -1,6 +1,7 @@
 #include "consensus/core/reads/heartbeats.h"
 
 #include <algorithm>
+#include <vector>
 
 #include "consensus/core/arbiters/in_sync_tracker.h"
 #include "consensus/core/assert.h"
@@ -28,7 +29,8 @@ Heartbeats::Heartbeats(const Components& components)
       outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress) {}
 
 void Heartbeats::begin_mastership() {
-    last_id_ = 0;
+    last_id_ = last_round_id_ = 0;
+    watched_round_.reset();
     proved_us_ = -1;
     sent_heartbeats_.clear();
     next_heartbeat_us_ = last_quorum_contact_us_ = context_.now_us();
@@ -55,11 +57,13 @@ bool Heartbeats::is_established_in_ring() const {
 int64_t Heartbeats::next_deadline_us() const {
     const int64_t timeout_at_us = last_quorum_contact_us_ + options_.master_timeout_us;
     return std::min({next_heartbeat_us_, announce_confirm_at_us_,
+                     watched_round_ ? watched_round_->deadline_us : kNever,
                      timeout_at_us > context_.now_us() ? timeout_at_us : kNever});
 }
 
 void Heartbeats::send_if_due() {
     if (context_.now_us() >= std::min(next_heartbeat_us_, announce_confirm_at_us_)) send();
+    check_watched_round();
 }
 
 void Heartbeats::send() {
@@ -90,20 +94,50 @@ void Heartbeats::send() {
 }
 
 void Heartbeats::maybe_start_read_round() {
-    ASSENT_PRECONDITION(master_state_.is_master());
     // Overlapping rounds keep a read from waiting for the previous round as well as its own.
     constexpr uint64_t kMaxRoundsInFlight = 4;
-    // Further rounds would only fill the connection to a follower that has stopped reading.
-    constexpr uint64_t kMaxUnansweredRounds = 64;
     if (last_id_ - quorum_acknowledged_id() >= kMaxRoundsInFlight) return;
-    progress_.record_own_heartbeat(++last_id_);
-    if (quorum_acknowledged_id() == last_id_) return;
+    send_read_round(/*is_repetition=*/false);
+    if (!watched_round_) watch_last_round();
+}
+
+// A round goes only to the followers that have responded most recently, and only to as many as a
+// quorum needs. That halves its cost, and sends nothing to a follower that has stopped reading.
+void Heartbeats::send_read_round(bool is_repetition) {
+    ASSENT_PRECONDITION(master_state_.is_master());
+    last_round_id_ = ++last_id_;
+    progress_.record_own_heartbeat(last_id_);
+    std::vector<std::pair<uint64_t, NodeId>> candidates;
     for (const auto& [node, follower] : progress_.followers()) {
-        const bool is_responding = last_id_ - follower.last_heartbeat_id <= kMaxUnansweredRounds;
-        if (is_responding && view_.is_connected_to(node) &&
+        if (view_.is_connected_to(node) &&
             find_voter(log_.config(), node, follower.progress.ledger))
-            outbox_.send(node, ReadRound{hard_state_.ballot(), last_id_});
+            candidates.emplace_back(follower.last_heartbeat_id, node);
     }
+    std::ranges::sort(candidates, std::greater());
+    std::vector recipients{options_.node};
+    const auto is_recipient = [&recipients](const Voter& voter) {
+        return std::ranges::count(recipients, voter.node) > 0;
+    };
+    for (const auto& [id, node] : candidates) {
+        if (!is_repetition && is_quorum(in_sync_.quorum(), is_recipient)) break;
+        recipients.push_back(node);
+        outbox_.send(node, ReadRound{hard_state_.ballot(), last_id_});
+    }
+}
+
+// Only one round is watched at a time, so that a busy master rarely changes its timer.
+void Heartbeats::watch_last_round() {
+    constexpr int64_t kRoundTimeoutUs = 5'000;
+    watched_round_.reset();
+    if (quorum_acknowledged_id() < last_round_id_)
+        watched_round_ = {last_round_id_, context_.now_us() + kRoundTimeoutUs};
+}
+
+void Heartbeats::check_watched_round() {
+    if (!watched_round_ || context_.now_us() < watched_round_->deadline_us) return;
+    if (quorum_acknowledged_id() >= watched_round_->id) return watch_last_round();
+    watched_round_.reset();
+    send_read_round(/*is_repetition=*/true);
 }
 
 void Heartbeats::schedule_within(int64_t delay_us) {

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <deque>
+#include <optional>
 
 #include "consensus/core/components.h"
 #include "consensus/core/message.h"
@@ -32,11 +33,10 @@ class Heartbeats {
     // Returns whether this master can serve reads, and a quorum has responded to a heartbeat that
     // was sent after the last change of corosync's view.
     bool is_established_in_ring() const;
-    // Returns when the next heartbeat is due or the wait for a quorum times out, whichever is
-    // earlier.
+    // Returns when the next heartbeat is due, or a read round or the wait for a quorum times out.
     int64_t next_deadline_us() const;
 
-    // Sends a heartbeat to all nodes in the view if one is due.
+    // Sends a heartbeat to all nodes in the view if one is due, and repeats an overdue read round.
     void send_if_due();
     // Sends a heartbeat to all nodes in the view.
     void send();
@@ -67,6 +67,17 @@ class Heartbeats {
         uint64_t unstored_bytes;
     };
 
+    struct WatchedRound {
+        uint64_t id;
+        int64_t deadline_us;
+    };
+
+    // Sends a read round to a quorum or, if it repeats an overdue one, to all connected voters.
+    void send_read_round(bool is_repetition);
+    // Starts the timeout of the latest read round, unless that round is complete.
+    void watch_last_round();
+    // Repeats the watched round if it is overdue.
+    void check_watched_round();
     // Returns the newest remembered heartbeat whose ID is at most `id`, or null.
     const SentHeartbeat* find_sent_heartbeat(uint64_t id) const;
     // Records that a quorum has responded to `heartbeat`. `base_us` is the shortest round-trip time
@@ -89,8 +100,10 @@ class Heartbeats {
     Proposer& proposer_;
     ProgressTracker& progress_;
 
-    // The ID of the latest heartbeat.
+    // The ID of the latest heartbeat or read round, and that of the latest read round.
     uint64_t last_id_ = 0;
+    uint64_t last_round_id_ = 0;
+    std::optional<WatchedRound> watched_round_;
     // The most recent heartbeats without the read rounds, oldest first.
     std::deque<SentHeartbeat> sent_heartbeats_;
     // When the next periodic heartbeat is due.

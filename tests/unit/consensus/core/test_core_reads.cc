@@ -17,14 +17,15 @@ struct MasterReads : testing::Test {
     void submit_read(uint64_t token, bool is_linearizable = true) {
         bench.deliver(event::ClientRequests(event::Read{Token(token), is_linearizable}));
     }
-    // Returns the IDs of the rounds that were sent to `node`, none of which may have used CPG.
-    std::vector<uint64_t> take_rounds_to(uint32_t node) {
-        std::vector<uint64_t> ids;
-        for (const auto& sent : bench.take_sent<ReadRound>()) {
-            EXPECT_FALSE(sent.route.cpg);
-            if (sent.header.to == NodeId(node)) ids.push_back(std::get<ReadRound>(sent.message).id);
-        }
-        return ids;
+    // Returns the rounds that were sent, none of which may have used CPG.
+    std::vector<RoutedMessage> take_rounds() {
+        std::vector<RoutedMessage> rounds = bench.take_sent<ReadRound>();
+        for (const RoutedMessage& round : rounds) EXPECT_FALSE(round.route.cpg);
+        return rounds;
+    }
+    void respond(const RoutedMessage& round) {
+        bench.receive(round.header.to.value,
+                      HeartbeatResponse{epoch, std::get<ReadRound>(round.message).id});
     }
     std::vector<uint64_t> take_released_reads() {
         std::vector<uint64_t> tokens;
@@ -44,44 +45,59 @@ TEST_F(MasterReads, ReadWaitsForItsOwnRoundEvenIfNoTimeHasPassed) {
     submit_read(1);
     submit_read(2);
     EXPECT_EQ(take_released_reads(), Numbers{});
-    const Numbers rounds = take_rounds_to(2);
+    const auto rounds = take_rounds();
     ASSERT_EQ(rounds.size(), 2u) << "the second round overlaps the first";
-    bench.receive(2, HeartbeatResponse{epoch, rounds[0]});
+    respond(rounds[0]);
     EXPECT_EQ(take_released_reads(), Numbers{1});
-    bench.receive(2, HeartbeatResponse{epoch, rounds[1]});
+    respond(rounds[1]);
     EXPECT_EQ(take_released_reads(), Numbers{2});
 }
 
 TEST_F(MasterReads, MasterLocalReadNeedsNoRound) {
     submit_read(1, /*is_linearizable=*/false);
     EXPECT_EQ(take_released_reads(), Numbers{1});
-    EXPECT_EQ(take_rounds_to(2), Numbers{});
+    EXPECT_TRUE(take_rounds().empty());
 }
 
 TEST_F(MasterReads, ReadsShareARoundOnceSeveralAreIncomplete) {
     for (uint64_t token = 1; token <= 100; ++token) submit_read(token);
-    const Numbers rounds = take_rounds_to(2);
+    const auto rounds = take_rounds();
     ASSERT_LT(rounds.size(), 10u);
-    bench.receive(2, HeartbeatResponse{epoch, rounds.back()});
+    respond(rounds.back());
     EXPECT_EQ(take_released_reads().size(), rounds.size());
-    const Numbers last = take_rounds_to(2);
+    const auto last = take_rounds();
     ASSERT_EQ(last.size(), 1u);
-    bench.receive(2, HeartbeatResponse{epoch, last[0]});
+    respond(last[0]);
     EXPECT_EQ(take_released_reads().size(), 100 - rounds.size());
 }
 
-TEST_F(MasterReads, RoundsDoNotAccumulateForASilentFollower) {
-    size_t unanswered = 0;
-    for (uint64_t token = 1; token <= 1'000; ++token) {
-        submit_read(token);
-        for (const auto& sent : bench.take_sent<ReadRound>()) {
-            if (sent.header.to == NodeId(3)) ++unanswered;
-            if (sent.header.to == NodeId(2))
-                bench.receive(2, HeartbeatResponse{epoch, std::get<ReadRound>(sent.message).id});
-        }
+TEST_F(MasterReads, SilentFollowerDelaysOneReadBrieflyAndIsThenAvoided) {
+    submit_read(1);
+    const auto first = take_rounds();
+    ASSERT_EQ(first.size(), 1u);
+    const NodeId silent = first[0].header.to;
+    bench.sleep(5'000);
+    for (const RoutedMessage& round : take_rounds()) {
+        if (round.header.to != silent) respond(round);
     }
-    EXPECT_EQ(take_released_reads().size(), 1'000u);
-    EXPECT_LT(unanswered, 100u);
+    EXPECT_EQ(take_released_reads(), Numbers{1});
+
+    for (uint64_t token = 2; token < 100; ++token) {
+        submit_read(token);
+        const auto rounds = take_rounds();
+        ASSERT_EQ(rounds.size(), 1u);
+        EXPECT_NE(rounds[0].header.to, silent);
+        respond(rounds[0]);
+        bench.sleep(500);
+    }
+    EXPECT_EQ(take_released_reads().size(), 98u);
+}
+
+TEST_F(MasterReads, UnansweredRoundIsRepeatedOnlyOnce) {
+    submit_read(1);
+    bench.sleep(500'000);
+    EXPECT_EQ(take_rounds().size(), 3u);
+    EXPECT_EQ(take_released_reads(), Numbers{});
 }
 
 TEST_F(MasterReads, PeriodicHeartbeatServesReadsWithoutConnections) {
