@@ -77,6 +77,25 @@ event::ClientRequests& Group::select_request_batch() {
     return std::get<event::ClientRequests>(events_.back());
 }
 
+void Group::post_read(event::Read read) {
+    if (!read.is_linearizable) return select_request_batch().reads.push_back(read);
+    if (collected_.reads.empty()) collected_.since_us = ports_.clock.raw_us();
+    collected_.reads.push_back(read);
+    collected_.has_grown = true;
+}
+
+// A round costs about as much as ten reads. A busy master therefore collects reads for as long as
+// each batch brings more. An idle master loses only one poll of its sockets.
+void Group::maybe_submit_collected_reads() {
+    constexpr int64_t kMaxCollectionUs = 150;
+    if (collected_.reads.empty()) return;
+    if (std::exchange(collected_.has_grown, false) &&
+        ports_.clock.raw_us() - collected_.since_us < kMaxCollectionUs)
+        return ports_.clock.wake_now();
+    std::ranges::copy(collected_.reads, std::back_inserter(select_request_batch().reads));
+    collected_.reads.clear();
+}
+
 void Group::process_queued_events() {
     if (is_stepping_) return;
     while (!events_.empty() && !is_stopped_) {
@@ -264,6 +283,7 @@ void Group::release_ledger_entries(int64_t now_us) {
 void Group::end_batch() {
     reporter_.end_batch();
     requests_.flush();
+    maybe_submit_collected_reads();
     // The reads of this batch reach the driver before it is flushed, so they need no second batch.
     if (!events_.empty()) process_queued_events();
     watches_.flush();
@@ -282,6 +302,7 @@ void Group::end_batch() {
         if (needs_flush_) ports_.clock.wake_now();
     }
     if (cohort_.is_retiring() && !is_stopped_) advance_retirement();
+    if (collected_.has_grown) ports_.clock.wake_now();
     arm_timer();
 }
 

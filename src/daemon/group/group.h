@@ -129,7 +129,7 @@ class Group : private ReplicaCore, private DriverCallbacks {
         if (writes.size() == 1) writes.reserve(kMaxRunEntries);
         writes.push_back(std::move(write));
     }
-    void post_read(event::Read read) override { select_request_batch().reads.push_back(read); }
+    void post_read(event::Read read) override;
     bool can_accept_renewals() const override {
         return replica_->can_accept_renewals() && !cohort_.are_writes_stopped();
     }
@@ -157,6 +157,8 @@ class Group : private ReplicaCore, private DriverCallbacks {
     }
 
     event::ClientRequests& select_request_batch();
+    // Queues the collected reads for the core, unless further reads are likely to follow at once.
+    void maybe_submit_collected_reads();
     MemberService::Options member_options();
     void handle_own_reply(const pb::Reply& reply);
     void deliver_decided_entries(std::vector<DecidedEntry>&& entries);
@@ -202,6 +204,13 @@ class Group : private ReplicaCore, private DriverCallbacks {
     GroupReporter reporter_;
 
     std::deque<Event> events_;
+    // The linearizable reads that will share the next round.
+    struct {
+        std::vector<event::Read> reads;
+        // When the first of them arrived, and whether one has arrived in the current batch.
+        int64_t since_us = 0;
+        bool has_grown = false;
+    } collected_;
     // The time of the core's most recent step.
     int64_t last_step_time_us_ = 0;
     bool is_stepping_ = false;
