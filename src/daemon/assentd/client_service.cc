@@ -166,6 +166,9 @@ void ClientService::apply_permissions() {
     std::set<std::string> names = list_unix_names(granted_);
     const UnixIds ids = user_lookup_.resolve(names);
     const Permissions previous = std::exchange(permissions_, Permissions(granted_, ids));
+    groups_.set_user_ids(ids);
+    for (auto& [name, group] : groups_)
+        if (const auto user = group->application_user()) server_.trust(*user);
     if (!user_lookup_.has_pending_names()) {
         std::erase_if(names, [&ids](const std::string& name) { return ids.contains(name); });
         for (const std::string& name : names)
@@ -525,6 +528,8 @@ void ClientService::on_attach(const net::SessionInfo& session, const pb::Attach&
         return;
     }
     const Result<void> permitted = local_group->check_application_user(session.uid);
+    if (!permitted && !local_group->application_user() && user_lookup_.has_pending_names())
+        return copy_refusal(refuse_access(session, permitted.error()), reply);
     local_group->handle_attach({session.id, session.pid,
                                 session.program + ", " + session.peer_description,
                                 permitted ? "" : permitted.error()},

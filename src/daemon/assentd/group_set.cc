@@ -37,13 +37,19 @@ LocalGroup* GroupSet::find(const std::string& name) const {
 std::optional<uid_t> GroupSet::find_application_user(const std::string& name) const {
     if (const LocalGroup* group = find(name)) return group->application_user();
     const auto found = opening_groups_.find(name);
-    return found == opening_groups_.end() ? std::nullopt : found->second.application_user;
+    if (found == opening_groups_.end() || !found->second.is_damaged) return {};
+    return wanted_.at(name).options.find_application_user(user_ids_);
+}
+
+void GroupSet::set_user_ids(const UnixIds& ids) {
+    user_ids_ = ids;
+    for (auto& [name, group] : groups_) group->learn_application_user(ids);
 }
 
 void GroupSet::record_attach(uid_t uid, const pb::Attach& attach) {
     const auto found = opening_groups_.find(attach.group());
     if (found == opening_groups_.end() || !wanted_.at(found->first).options.is_attached() ||
-        (uid != 0 && uid != found->second.application_user))
+        (uid != 0 && uid != find_application_user(found->first)))
         return;
     found->second.store = StoreProgress{{attach.cluster_high(), attach.cluster_low()},
                                         Index(std::min(attach.durable(), attach.applied()))};
@@ -213,6 +219,7 @@ std::unique_ptr<LocalGroup> GroupSet::open_group_files(const WantedGroup& wanted
 
 void GroupSet::start_group(const std::string& name, std::unique_ptr<LocalGroup> group) {
     LocalGroup& local_group = *(groups_[name] = std::move(group));
+    local_group.learn_application_user(user_ids_);
     hooks_.start(name, local_group);
     repairs_.add_open(name, local_group.share_ledger());
     ASSENT_NOTICE("group {} is open", name);
@@ -235,7 +242,6 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
         std::shared_ptr<repair::DamagedLedger> damaged;
         // The index of a store that is ahead of the ledger.
         Index applied;
-        std::optional<uid_t> application_user;
         std::optional<StoreProgress> store;
         int64_t duration_us = 0;
     };
@@ -249,7 +255,6 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
             return start_group(name, std::move(loaded->group));
         }
         opening_groups_[name].is_damaged = loaded->damaged != nullptr;
-        opening_groups_[name].application_user = loaded->application_user;
         if (loaded->store) opening_groups_[name].store = loaded->store;
         if (std::exchange(opening_groups_[name].error, loaded->error) != loaded->error)
             log_long_error(explain_closed_group(name));
@@ -280,7 +285,6 @@ void GroupSet::load_group(const std::string& name, uint64_t attempt) {
                 loaded->group = open_group_files(wanted);
             } catch (const ledger::LedgerDamage&) {
                 examine("the ledger was unreadable");
-                loaded->application_user = options.find_application_user();
                 if (!options.is_attached() && !is_store_known &&
                     loaded->damaged->has_compaction_point())
                     loaded->store = read_store_progress(env_, options);

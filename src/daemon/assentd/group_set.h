@@ -51,6 +51,8 @@ class GroupSet {
     LocalGroup* find(const std::string& name) const;
     // Returns the user of the attached application of an open or damaged group, if it is known.
     std::optional<uid_t> find_application_user(const std::string& name) const;
+    // Provides the IDs of the users that the settings name, so that no group has to look one up.
+    void set_user_ids(const UnixIds& ids);
     // Records the store of a process of user `uid` that has tried to attach to a closed group,
     // because a damaged ledger may drop the entries that this store no longer needs.
     void record_attach(uid_t uid, const pb::Attach& attach);
@@ -86,7 +88,6 @@ class GroupSet {
         std::string cut_damage{};
         // The remaining fields are used only while the ledger is damaged.
         int repair_rounds = 0;
-        std::optional<uid_t> application_user{};
         std::optional<StoreProgress> store{};
     };
 
@@ -122,6 +123,7 @@ class GroupSet {
     std::map<std::string, WantedGroup> wanted_;
     std::map<std::string, std::unique_ptr<LocalGroup>> groups_;
     std::map<std::string, OpeningGroup> opening_groups_;
+    UnixIds user_ids_;
     // Opens and closes the files of groups, one job at a time.
     ReaderThread group_thread_{[this](std::function<void()> fn) { loop_.post(std::move(fn)); }};
     uint64_t last_group_job_ = 0;

@@ -176,9 +176,10 @@ class InvariantChecker : public StepChecker {
 
 }  // namespace
 
-std::optional<uid_t> LocalGroupOptions::find_application_user() const {
+std::optional<uid_t> LocalGroupOptions::find_application_user(const UnixIds& known) const {
     if (!is_attached()) return {};
-    return user.empty() ? ::geteuid() : look_up_id(user);
+    if (user.empty()) return ::geteuid();
+    return known.contains(user) ? known.at(user) : find_local_id(user);
 }
 
 StoreProgress read_store_progress(ledger::Env& env, const LocalGroupOptions& options) try {
@@ -520,11 +521,8 @@ void LocalGroup::wake_at(int64_t at_us) {
 
 // ---- The application's user
 
-// The lookup is repeated until it succeeds. The result is then cached, because the directory
-// service may become unreachable later.
-std::optional<uid_t> LocalGroup::application_user() const {
-    if (!application_uid_) application_uid_ = options_.find_application_user();
-    return application_uid_;
+void LocalGroup::learn_application_user(const UnixIds& known) {
+    if (!application_uid_) application_uid_ = options_.find_application_user(known);
 }
 
 Result<void> LocalGroup::check_application_user(uid_t uid) const {

@@ -9,6 +9,7 @@
 #include <unordered_set>
 
 #include "common/base/loop.h"
+#include "common/base/user_lookup.h"
 #include "common/settings/config.h"
 #include "consensus/core/options.h"
 #include "consensus/ledger/ledger.h"
@@ -55,9 +56,9 @@ struct LocalGroupOptions {
     std::function<void(const std::string& reason)> on_damage;
 
     bool is_attached() const { return application == ApplicationKind::attached; }
-    // Looks up the user of the attached application, which can block. Returns nullopt if the
-    // application is built in or the user does not exist.
-    std::optional<uid_t> find_application_user() const;
+    // Finds the user of the attached application in `known` or in the local files. Returns nullopt
+    // if the application is built in or the user is in neither.
+    std::optional<uid_t> find_application_user(const UnixIds& known) const;
 };
 
 // How far an application's store has durably applied the entries of a cluster.
@@ -115,8 +116,10 @@ class LocalGroup : private ports::Ledger, private ports::Multicast, private port
     void handle_session_closed(uint64_t session);
 
     // Returns the user that an attached application must run as. Returns nullopt if the application
-    // is built in or the user does not exist.
-    std::optional<uid_t> application_user() const;
+    // is built in or the user is not known yet.
+    std::optional<uid_t> application_user() const { return application_uid_; }
+    // Takes that user from `known`, unless the group has found it before.
+    void learn_application_user(const UnixIds& known);
     ApplicationKind application() const { return options_.application; }
     // Fails if a process that runs as `uid` is not allowed to attach as the application.
     Result<void> check_application_user(uid_t uid) const;
@@ -189,8 +192,8 @@ class LocalGroup : private ports::Ledger, private ports::Multicast, private port
     mutable std::vector<std::string> replaced_directories_;
     Loop::HookId batch_end_hook_ = 0;
     Loop::TimerId timer_ = 0;
-    // The cached ID of the application's user, once the lookup has succeeded.
-    mutable std::optional<uid_t> application_uid_;
+    // The user stays the same until the group restarts, even if the settings name another one.
+    std::optional<uid_t> application_uid_ = options_.find_application_user({});
 };
 
 }  // namespace assent

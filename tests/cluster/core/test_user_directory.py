@@ -23,6 +23,8 @@ def can_write(host, *options, launcher=()):
 @pytest.mark.parametrize("remote_names", ["", ",remote,@remote"])
 def test_revocations_and_starts_do_not_wait_for_the_directory(remote_names):
     settings = f"client_port: 5408\nkv.read: games{remote_names}\nkv.write: nobody"
+    if remote_names:
+        settings += "\ngroups: kv,app\napp.application: attached\napp.user: remote"
     with Cluster(1, assent=settings) as cluster:
         host = cluster.start()
         revoked, kept = add_client(host, "revoked"), add_client(host, "kept")
