@@ -11,6 +11,7 @@
 #include "consensus/core/context.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
+#include "consensus/core/election/mastership.h"
 #include "consensus/core/fencing_number.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
@@ -47,8 +48,9 @@ Bootstrap::Bootstrap(const Components& components)
       voter_health_(components.voter_health), availability_(components.availability),
       master_state_(components.master_state), update_(components.update),
       hard_state_(components.hard_state), storage_(components.storage),
-      compaction_(components.compaction), election_(components.election), peers_(components.peers),
-      arbiters_(components.arbiters), trust_(components.trust) {}
+      compaction_(components.compaction), election_(components.election),
+      mastership_(components.mastership), peers_(components.peers), arbiters_(components.arbiters),
+      trust_(components.trust) {}
 
 // The first start
 
@@ -301,10 +303,12 @@ void Bootstrap::handle_recover_request(const event::Recover& request) {
 
 void Bootstrap::force_new_cluster(uint64_t min_fencing_number) {
     ASSENT_PRECONDITION(hard_state_.cluster() && view_.is_quorate());
+    const LogText cause{"the group is being recovered with a new history"};
+    // The followers will ignore the new cluster, so they must learn now that their master is gone.
+    if (master_state_.is_master()) mastership_.step_down_for_reelection(cause);
     // The new entries need an epoch of their own, because the master of the current epoch may have
     // created different entries at the same indexes (rule R9).
-    election_.raise_ballot(next(hard_state_.ballot()), options_.node,
-                           {"the group is being recovered with a new history"});
+    election_.raise_ballot(next(hard_state_.ballot()), options_.node, cause);
     Config config;
     // Including the ballot keeps the ID unique if this process performs several recoveries.
     config.cluster = {options_.new_cluster_id.high,

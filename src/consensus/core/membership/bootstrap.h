@@ -96,6 +96,7 @@ class Bootstrap {
     Storage& storage_;
     Compaction& compaction_;
     Election& election_;
+    Mastership& mastership_;
     PeerTable& peers_;
     ArbiterClient& arbiters_;
     LedgerTrust& trust_;

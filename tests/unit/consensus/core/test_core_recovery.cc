@@ -85,6 +85,22 @@ void elect_lone_node(Bench& bench) {
     ASSERT_EQ(bench.view().role, Role::master);
 }
 
+TEST(Recovery, MasterWithoutQuorumStepsDownInTheOldCluster) {
+    Bench bench(3, voter_state(), ledger_with_three_writes());
+    const Epoch epoch = bench.start_election();
+    bench.receive(2, Vote{epoch, true, epoch, Position()});
+    bench.run_as_master(200'000, {2, 3});
+    set_quorate_view(bench, {NodeId(1)});
+    ASSERT_EQ(bench.view().role, Role::master);
+    bench.take_all_sent();
+    bench.deliver(event::Recover{Token(1), true});
+    const auto sent = bench.take_sent<StepDown>();
+    ASSERT_EQ(sent.size(), 1u);
+    EXPECT_EQ(sent[0].header.cluster, kOldClusterId);
+    elect_lone_node(bench);
+    EXPECT_NE(bench.view().state.cluster, kOldClusterId);
+}
+
 TEST(Recovery, RecordsEachWriteThatOnlyTheOldClusterHasOnce) {
     Bench bench(3, voter_state(), ledger_with_three_writes());
     set_quorate_view(bench, {NodeId(1)});
