@@ -1081,7 +1081,7 @@ typedef enum {
     ASSENT_READ_BARRIER = 3,
     /** A linearizable read, answered by this node if its application is healthy. */
     ASSENT_READ_NEAREST = 4,
-    /** The master answers without asking another node. A deposed master's answer is stale. */
+    /** The master answers without asking another node, so the answer may be stale. */
     ASSENT_READ_MASTER_LOCAL = 5
 } assent_read_level_t;
 

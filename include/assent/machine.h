@@ -597,8 +597,9 @@ uint64_t assent_client_id_get(assent_client_t* client);
  *
  * Queues the call. assent_client_dispatch() sends it, together with the other queued calls, and
  * later passes the result to `done`. The commands of one client run in the order in which they were
- * started. A query sees every command whose result any client had received when the query started.
- * A local query sees at least the commands whose results this client had received.
+ * started. A linearizable query sees every command whose result any client had received when the
+ * query started. A master-local query can miss such commands if its master has been deposed. A
+ * local query sees at least the commands whose results this client had received.
  *
  * @retval CS_OK `done` will be called once, unless the client is closed first.
  * @retval CS_ERR_TRY_AGAIN 65536 calls or 64 MiB are outstanding. Dispatch the client and retry.
