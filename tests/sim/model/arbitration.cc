@@ -38,8 +38,7 @@
 // Runs random schedules for `seconds` and returns whether one violated a property. Each run has its
 // own step weights, hung applications and temporarily isolated nodes.
 bool search_random(Search search, double seconds, uint64_t seed, bool print_schedule) {
-    static const int kDefaultWeights[kKinds] = {1, 4, 4, 6, 10, 6, 2, 2, 2,
-                                                8, 2, 3, 8, 2,  2, 1, 1, 1};
+    static const int kDefaultWeights[kKinds] = {1, 4, 4, 6, 10, 6, 2, 2, 2, 8, 2, 3, 8, 1, 1, 1};
     std::mt19937_64 rng(seed);
     uint64_t runs = 0, steps = 0;
     for (double begin = now_s(); runs % 64 || now_s() - begin < seconds; ++runs) {
