@@ -102,9 +102,21 @@ void MemberService::handle_session_closed(uint64_t session) {
     backlog_requests_.handle_session_closed(session);
 }
 
+void MemberService::handle_master_change() {
+    if (core_.master()) last_master_ = core_.master();
+    keeper_.handle_master_change();
+}
+
 void MemberService::handle_view(const event::View& view) {
     ring_.handle_view(view);
     local_.handle_ring_change();
+    // The regular reports would not reach a lost master, because its successor is elected at once.
+    if (!ring_.has_lost_members_of(last_master_)) return;
+    pb::MemberReport report;
+    *report.mutable_ring() = *ring_.describe_ring();
+    pb::Forwarded forwarded = make_envelope();
+    report.SerializeToString(forwarded.mutable_member_report());
+    ports_.peers.forward_urgent(last_master_, forwarded.SerializeAsString());
 }
 
 void MemberService::handle_decided(const Entry& entry) {

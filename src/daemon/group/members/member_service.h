@@ -41,7 +41,7 @@ class MemberService {
         listeners_.handle_update(session, update);
     }
     void handle_session_closed(uint64_t session);
-    void handle_master_change() { keeper_.handle_master_change(); }
+    void handle_master_change();
     // Must be called after the core has received `view`. See RingMembership::handle_view().
     void handle_view(const event::View& view);
     // Must receive every decided MEMBERS entry in order.
@@ -76,6 +76,8 @@ class MemberService {
 
     const std::string group_;
     const NodeId node_;
+    // The master that this node follows, or that it followed last.
+    NodeId last_master_;
     Core& core_;
     const Ports ports_;
     Roster roster_;

@@ -18,6 +18,11 @@ bool RingMembership::has_lost(NodeId node) const {
     return view_ && !std::ranges::binary_search(view_->ring_nodes, node);
 }
 
+bool RingMembership::has_lost_members_of(NodeId node) const {
+    return !peer_ring_ && has_majority() &&
+           std::ranges::count(list_lost_members(), node.value, &pb::GroupMember::node) > 0;
+}
+
 bool RingMembership::has_majority() const {
     return is_majority(core_.config(),
                        [this](const Voter& voter) { return !has_lost(voter.node); });

@@ -22,6 +22,8 @@ class RingMembership {
 
     // Returns whether the ring is known and lacks `node`.
     bool has_lost(NodeId node) const;
+    // Returns whether this node's ring has a majority, and has lost members on `node`.
+    bool has_lost_members_of(NodeId node) const;
     // Returns the ring as the subscribers receive it, or nothing before the first view.
     std::optional<pb::MemberEvents::Ring> describe_ring() const;
     // Adds the members of the lost nodes to the departures in `report`.
