@@ -59,7 +59,7 @@ void close_host(const pb::NodeIntent& removal, const std::string& address) {
 
 pb::AbandonedWrite read_abandoned_write(const std::string& group, const std::string& directory) {
     const ledger::OfflineLedger offline(ledger::posix_env(), directory);
-    const EntryId entry = offline.find_last_confirmed_write();
+    const EntryId entry = offline.find_last_write();
     pb::AbandonedWrite write;
     write.set_group(group);
     write.set_cluster_high(offline.cluster().high);

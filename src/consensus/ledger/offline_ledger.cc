@@ -32,10 +32,6 @@ OfflineLedger::OfflineLedger(Env& env, std::string dir, const std::function<void
     StateBlock state;
     StateFile(env_, dir_).load(state, Env::Access::read);
     id_ = state.state.ledger;
-    known_confirmed_ = state.state.known_confirmed;
-    if (replayed.confirmation.sequence == state.sequence &&
-        replayed.confirmation.entry.position.index > known_confirmed_.position.index)
-        known_confirmed_ = replayed.confirmation.entry;
 
     decided_ = point->position.index;
     runs_ = point->runs;
@@ -66,26 +62,17 @@ ClusterId OfflineLedger::cluster() const {
     return configs_.empty() ? ClusterId() : configs_.back()->config->cluster;
 }
 
-EntryId OfflineLedger::find_last_confirmed_write() const {
-    const auto identify = [this](const Position& position) -> EntryId {
-        const auto run = std::find_if(runs_.rbegin(), runs_.rend(), [&](const EpochRun& other) {
-            return other.first <= position.index;
-        });
-        return run == runs_.rend()
-                   ? EntryId()
-                   : EntryId{{run->epoch, position.index, position.digest}, run->digest};
-    };
-    Index confirmed = decided_;
-    const Position& known = known_confirmed_.position;
-    if (known.index <= last() && identify(known) == known_confirmed_)
-        confirmed = std::max(confirmed, known.index);
+EntryId OfflineLedger::find_last_write() const {
     Position write{Epoch(), prior(first())};
     read_entries(Index(), [&](const EntryPtr& entry) {
-        if (entry->kind == EntryKind::write && entry->index <= confirmed &&
-            !is_cancelled(entry->index))
+        if (entry->kind == EntryKind::write && !is_cancelled(entry->index))
             write = entry->position();
     });
-    return identify(write);
+    const auto run = std::find_if(runs_.rbegin(), runs_.rend(), [&](const EpochRun& other) {
+        return other.first <= write.index;
+    });
+    if (run == runs_.rend()) return {};
+    return {{run->epoch, write.index, write.digest}, run->digest};
 }
 
 // The files also contain truncated entries, which the table of locations excludes.

@@ -36,9 +36,9 @@ class OfflineLedger {
     // Returns whether the ledger has a CANCEL entry for the write at `index`. No other write can be
     // ruled out as confirmed, because a confirmation reaches the ledger only with the next batch.
     bool is_cancelled(Index index) const { return cancelled_.contains(index); }
-    // Returns the last write that the ledger proves to be confirmed, or no entry. If the stored
-    // entries have none, returns the last discarded entry, which may have been such a write.
-    EntryId find_last_confirmed_write() const;
+    // Returns the last write that may have been confirmed, or no entry. A ledger cannot prove that
+    // for its last batch. If the stored entries have no such write, returns the last discarded one.
+    EntryId find_last_write() const;
     // Returns the history of a snapshot that includes all entries.
     const SnapshotHistory& history() const { return history_; }
 
@@ -52,8 +52,6 @@ class OfflineLedger {
     Outline outline_;
     LocationTable table_;
     Index decided_;
-    // See NodeState::known_confirmed. The ledger may lack this entry.
-    EntryId known_confirmed_;
     std::vector<EpochRun> runs_;
     std::vector<EntryPtr> configs_;
     std::vector<EntryPtr> directives_;

@@ -676,9 +676,9 @@ TEST_F(LedgerRepairs, IntactRecordWithInvalidContentsIsRefused) {
     EXPECT_FAILURE(OfflineLedger(*env_, "/empty"), "there is no ledger");
 }
 
-TEST(OfflineLedger, FindsLastWriteThatIsProvablyConfirmed) {
-    // The ledger has writes at 1, 2 and 5. The first entry of epoch 2 announces that 2 is decided.
-    const auto find_write = [](const EntryId& known_confirmed) {
+TEST(OfflineLedger, FindsLastWriteThatMayBeConfirmed) {
+    // The ledger has writes at 1 and 2, and perhaps at 5. Only the first two are known as decided.
+    const auto find_write = [](bool has_undecided_write) {
         FaultEnv env;
         RecoveryInfo recovery;
         auto store = Store::open(env, test_options(), recovery);
@@ -691,18 +691,14 @@ TEST(OfflineLedger, FindsLastWriteThatIsProvablyConfirmed) {
             entry->announced = {Index(2), Index(2)};
             unit.append.push_back(entry);
         }
-        unit.append.push_back(test_entry(5, 2));
-        unit.state = store->state();
-        unit.state->known_confirmed = known_confirmed;
+        if (has_undecided_write) unit.append.push_back(test_entry(5, 2));
         write_and_sync(*store, unit);
         store.reset();
-        return OfflineLedger(env, kDir).find_last_confirmed_write().position;
+        return OfflineLedger(env, kDir).find_last_write().position;
     };
     const Position second{Epoch(1), Index(2)}, last{Epoch(2), Index(5)};
-    EXPECT_EQ(find_write({}), second);
-    EXPECT_EQ(find_write({{Epoch(2), Index(4)}}), second) << "entry 4 is no write";
-    EXPECT_EQ(find_write({last}), last);
-    EXPECT_EQ(find_write({{Epoch(3), Index(5)}}), second) << "the ledger has another entry 5";
+    EXPECT_EQ(find_write(false), second) << "entries 3 and 4 are no writes";
+    EXPECT_EQ(find_write(true), last) << "the host may have stopped just after confirming it";
 }
 
 }  // namespace
