@@ -89,7 +89,9 @@ def run_in_child(test, result_file):
     # pytest dies.
     os.setsid()
     signal.signal(signal.SIGTERM, fail_test)
-    # A shell ignores SIGINT in background jobs, and the programs under test would inherit that.
+    # A shell ignores SIGINT in background jobs, and nohup ignores SIGHUP. The programs under test
+    # would inherit that.
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
     random.seed(os.environ.get("ASSENT_TEST_SEED", ""))
