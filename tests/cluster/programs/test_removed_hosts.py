@@ -28,8 +28,8 @@ def wait_finding(host, name):
     )
 
 
-def recover(operator, host):
-    wait_stable(host, is_quorate=False)
+def recover(operator, host, is_quorate=False):
+    wait_stable(host, is_quorate=is_quorate, has_master=False)
     operator.ctl(host, "repair recover --yes")
 
 
@@ -71,7 +71,7 @@ def test_lost_hosts_stay_closed_until_they_join_again(is_managed):
         wait_stable(alpha, is_quorate=False)
         # The repeated command no longer finds the lost voters in the ledger of the settings.
         assert operator.interrupt(alpha, "repair recover --yes", 2)
-        recover(operator, alpha)
+        recover(operator, alpha, is_quorate=True)
         boot(operator, beta, gamma)
         assert beta.put("color", "red", timeout=5).rc != 0
         assert ledgers[2] in wait_finding(beta, "host-removed")["cause"]
