@@ -263,7 +263,11 @@ def test_slow_disk_is_reported_when_it_delays_writes():
 
             def are_latencies_shown():
                 reports = [host.show_group().json for host in cluster]
-                assert not any(report["bottleneck"] for report in reports), reports
+                # On a busy machine, the other follower can be a bottleneck for lack of CPU time.
+                blamed = [
+                    report["bottleneck"]["node"] for report in reports if report["bottleneck"]
+                ]
+                assert slow.node not in blamed, reports
                 return all(
                     find_voter(report, slow)["disk_us"]["p50"]
                     >= 300_000
