@@ -391,7 +391,9 @@ class Deployment:
         """
 
         def read_linearizable(host, client):
-            self.contents.check(client.read(host, "linearizable"), f"an early read on node {host.node}")
+            self.contents.check(
+                client.read(host, "linearizable"), f"an early read on node {host.node}"
+            )
 
         def read_local(host, client):
             if missing_keys := self._initial_keys - client.read(host, "local").keys():
