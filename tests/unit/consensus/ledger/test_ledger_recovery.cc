@@ -238,7 +238,7 @@ TEST_F(LedgerRecovery, RejectsLedgerOfAnotherNode) {
 
 TEST_F(LedgerRecovery, OneValidCopyOfBallotIsSufficient) {
     Persist unit;
-    unit.state = NodeState{{1, 2}, options_.new_ledger_id, NodeId(7), Epoch(9), NodeId(3), 5};
+    unit.state = NodeState{{1, 2}, options_.new_ledger_id, NodeId(7), Epoch(9), NodeId(3), true};
     write_and_sync(open(), unit);
     for (const char* name : StateFile::kNames) {
         stop();
@@ -291,7 +291,7 @@ TEST_F(LedgerRecovery, RejectsOldBallotWithNewerSegments) {
 
 TEST_F(LedgerRecovery, TornBallotFallsBackToPreviousBallot) {
     open();
-    NodeState state{{1, 2}, options_.new_ledger_id, NodeId(7), Epoch(9), NodeId(3), 5};
+    NodeState state{{1, 2}, options_.new_ledger_id, NodeId(7), Epoch(9), NodeId(3), true};
     Persist unit;
     unit.state = state;
     write_and_sync(*store_, unit);

@@ -160,7 +160,7 @@ TEST_F(LedgerStore, AcceptedIndexBeyondTheEndIsKeptInAnEmptyLedger) {
 
 TEST_F(LedgerStore, PersistsNodeState) {
     Persist unit;
-    unit.state = NodeState{{1, 2}, options_.new_ledger_id, NodeId(7), Epoch(9), NodeId(3), 300000};
+    unit.state = NodeState{{1, 2}, options_.new_ledger_id, NodeId(7), Epoch(9), NodeId(3), true};
     write_and_sync(open(), unit);
     open();
     EXPECT_EQ(recovery_.state, *unit.state);
