@@ -111,7 +111,7 @@ void MemberService::handle_view(const event::View& view) {
     ring_.handle_view(view);
     local_.handle_ring_change();
     // The regular reports would not reach a lost master, because its successor is elected at once.
-    if (!ring_.has_lost_members_of(last_master_)) return;
+    if (last_master_ == node_ || !ring_.has_lost_members_of(last_master_)) return;
     pb::MemberReport report;
     *report.mutable_ring() = *ring_.describe_ring();
     pb::Forwarded forwarded = make_envelope();
