@@ -9,6 +9,5 @@ EXTRA_tests_unit_common_net_test_net_SOURCES = \
 	tests/unit/common/net/test_frames.cc \
 	tests/unit/common/net/test_key_file.cc \
 	tests/unit/common/net/test_stream.cc \
-	tests/unit/common/net/test_stream_close_order.cc \
 	tests/unit/common/net/test_tls.cc
 tests_unit_common_net_test_net_LDADD = $(net_test_libs)

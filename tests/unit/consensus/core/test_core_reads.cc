@@ -113,16 +113,16 @@ TEST_F(MasterReads, PeriodicHeartbeatServesReadsWithoutConnections) {
 struct FollowerRounds : testing::Test {
     FollowerRounds() {
         bench.connect_all_nodes();
-        bench.receive(2, Heartbeat{Epoch(1), 1, {Epoch(0), Index(1)}, {}});
+        bench.receive(2, Heartbeat{Epoch(4), 1, {Epoch(0), Index(1)}, {}});
         bench.sync();
-        bench.take_all_sent();
+        EXPECT_FALSE(bench.take_sent<HeartbeatResponse>().empty());
     }
 
     Bench bench{3, Bench::voter_state(3), Bench::bootstrapped_ledger(3)};
 };
 
 TEST_F(FollowerRounds, ResponseNeverUsesCpg) {
-    bench.receive(2, ReadRound{Epoch(1), 2}, 0, /*by_cpg=*/false);
+    bench.receive(2, ReadRound{Epoch(4), 3}, 0, /*by_cpg=*/false);
     const auto sent = bench.take_all_sent();
     ASSERT_EQ(sent.size(), 2u);
     EXPECT_TRUE(std::holds_alternative<Ack>(sent[0].message));
@@ -131,13 +131,15 @@ TEST_F(FollowerRounds, ResponseNeverUsesCpg) {
 
     bench.deliver(event::Connections{});
     bench.take_all_sent();
-    bench.receive(2, ReadRound{Epoch(1), 3}, 0, /*by_cpg=*/false);
+    bench.receive(2, ReadRound{Epoch(4), 4}, 0, /*by_cpg=*/false);
     EXPECT_TRUE(bench.take_all_sent().empty());
 }
 
 TEST_F(FollowerRounds, RoundOfADeposedMasterIsNotAnswered) {
-    bench.receive(3, VoteRequest{Epoch(2), {Epoch(0), Index(1)}, false, nullptr});
-    bench.receive(2, ReadRound{Epoch(1), 2}, 0, /*by_cpg=*/false);
+    bench.receive(3, Heartbeat{Epoch(5), 1, {Epoch(0), Index(1)}, {}});
+    bench.sync();
+    bench.take_all_sent();
+    bench.receive(2, ReadRound{Epoch(4), 3}, 0, /*by_cpg=*/false);
     bench.sync();
     EXPECT_TRUE(bench.take_sent<HeartbeatResponse>().empty());
 }

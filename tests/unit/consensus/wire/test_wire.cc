@@ -157,7 +157,6 @@ std::vector<Message> every_message() {
         Transfer{Epoch(5), NodeId(3)},
         Ack{Epoch(5), Index(6), Index(7), {{Index(8), "no"}, {Index(9), "never"}}},
         Heartbeat{Epoch(5), 6, position, pair, Index(7), Index(8)},
-        ReadRound{Epoch(5), 6},
         HeartbeatResponse{Epoch(5), 6, 7, 8, true},
         Fetch{Epoch(5),
               {{Epoch(3), Index(4)}, {Epoch(1), Index(2)}},
@@ -173,7 +172,8 @@ std::vector<Message> every_message() {
                 Position{Epoch(5), Index(99)},
                 pair},
         Entries{
-            Epoch(5), 77, position, {}, Position{Epoch(5), Index(99)}, pair, compaction_point()}};
+            Epoch(5), 77, position, {}, Position{Epoch(5), Index(99)}, pair, compaction_point()},
+        ReadRound{Epoch(5), 6}};
 }
 
 TEST(CompactionPointCodec, RejectsInconsistentCompactionPoints) {
