@@ -77,6 +77,7 @@ bool MemberService::handle_forwarded(NodeId from, const pb::Forwarded& forwarded
         pb::MemberReport report;
         if (!report.ParseFromString(forwarded.member_report())) return true;
         ring_.handle_peer_ring(report.ring());
+        if (report.has_ring()) local_.handle_ring_change();
         keeper_.handle_report(from, std::move(report));
     } else if (!forwarded.receipt_query().empty()) {
         if (pb::ReceiptQuery query; query.ParseFromString(forwarded.receipt_query()))
@@ -111,7 +112,7 @@ void MemberService::handle_view(const event::View& view) {
     ring_.handle_view(view);
     local_.handle_ring_change();
     // The regular reports would not reach a lost master, because its successor is elected at once.
-    if (last_master_ == node_ || !ring_.has_lost_members_of(last_master_)) return;
+    if (!ring_.has_lost_members_of(last_master_)) return;
     pb::MemberReport report;
     *report.mutable_ring() = *ring_.describe_ring();
     pb::Forwarded forwarded = make_envelope();

@@ -19,8 +19,11 @@ bool RingMembership::has_lost(NodeId node) const {
 }
 
 bool RingMembership::has_lost_members_of(NodeId node) const {
-    return !peer_ring_ && has_majority() &&
-           std::ranges::count(list_lost_members(), node.value, &pb::GroupMember::node) > 0;
+    const auto is_affected = [node](const pb::GroupMember& row) {
+        return row.follows_ring() && row.node() == node.value;
+    };
+    return !peer_ring_ && has_lost(node) && has_majority() &&
+           std::ranges::any_of(roster_.table().members(), is_affected);
 }
 
 bool RingMembership::has_majority() const {
