@@ -30,9 +30,7 @@ TEST(RecoveryAfterCompaction, NewConfigAnnouncesStoredIndexThatCoversCancel) {
     recovered.add(cancel(5, 3));
     Replica replica(options, std::move(recovered));
     uint64_t now = 0;
-    const auto step = [&](Event event) {
-        return replica.step(int64_t(++now), std::move(event));
-    };
+    const auto step = [&](Event event) { return replica.step(int64_t(++now), std::move(event)); };
     step(event::Start{});
     step(event::View{RingId{NodeId(1), 4}, {NodeId(1)}});
     step(event::Quorum{true});
