@@ -24,7 +24,6 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"paused-master", &Nemesis::aim_paused_master},
     {"killed-master", &Nemesis::aim_killed_master},
     {"bad-disks", &Nemesis::aim_bad_disk},
-    {"late-responses", &Nemesis::aim_late_responses},
     {"full-disks", &Nemesis::aim_full_disks},
     {"older-incarnation", &Nemesis::aim_rolled_back_incarnation},
     {"reverted-arbiter", &Nemesis::aim_reverted_arbiter},
@@ -111,22 +110,6 @@ void Nemesis::aim_bad_disk(NodeId n, Random& random) {
             roll_back(n, copy, age_us, off_us);
         }
     });
-}
-
-// The responses of `slow` from one of a master's epochs arrive in its next one, which `slow` has
-// not seen.
-void Nemesis::aim_late_responses(NodeId slow, Random& random) {
-    const NodeId other = world_.any_node();
-    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
-    const NodeId master = world_.master()->id();
-    if (slow == master || other == master || other == slow) return;
-    next_aimed_fault_us_ = world_.schedule().now() + 3'000'000;
-    world_.peer_network().slow_down(slow, other, uint64_t(random.between(200, 3'000)));
-    move_master(other);
-    schedule(150'000,
-             [this, slow, master] { world_.node(slow).pause(2'000'000), move_master(master); });
-    schedule(300'000, [this, other] { move_master(other); });
-    schedule(2'500'000, [this, slow, other] { world_.peer_network().slow_down(slow, other, 1); });
 }
 
 void Nemesis::aim_full_disks(NodeId, Random& random) {

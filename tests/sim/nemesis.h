@@ -71,7 +71,6 @@ class Nemesis {
     void aim_paused_master(NodeId, Random& random);
     void aim_killed_master(NodeId, Random& random);
     void aim_bad_disk(NodeId n, Random& random);
-    void aim_late_responses(NodeId slow, Random& random);
     void aim_full_disks(NodeId, Random& random);
     void aim_rolled_back_incarnation(NodeId n, Random&);
     void aim_reverted_arbiter(NodeId n, Random& random);

@@ -53,6 +53,15 @@ TEST_F(MasterReads, ReadWaitsForItsOwnRoundEvenIfNoTimeHasPassed) {
     EXPECT_EQ(take_released_reads(), Numbers{2});
 }
 
+TEST_F(MasterReads, ResponseFromAnEarlierEpochReleasesNoRead) {
+    submit_read(1);
+    const auto rounds = take_rounds();
+    ASSERT_EQ(rounds.size(), 1u);
+    const uint64_t id = std::get<ReadRound>(rounds[0].message).id;
+    bench.receive(rounds[0].header.to.value, HeartbeatResponse{Epoch(epoch.value - 1), id});
+    EXPECT_EQ(take_released_reads(), Numbers{});
+}
+
 TEST_F(MasterReads, MasterLocalReadNeedsNoRound) {
     submit_read(1, /*is_linearizable=*/false);
     EXPECT_EQ(take_released_reads(), Numbers{1});
