@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "arbiter_disk.h"
+#include "consensus/core/assert.h"
 #include "consensus/core/text.h"
 #include "packet_loss.h"
 
@@ -265,9 +266,13 @@ void Arbiters::handle_request(size_t arbiter_index, const PendingRequest& pendin
     const auto is_waiting = [&] {
         return !arbiter.verified.contains(pending.cluster) && uptime_us < requester.startup_wait_us;
     };
+    const Epoch previous_ballot = record.ballot;
     const bool granted = !is_disqualified(record, request, requester, is_waiting()) &&
                          admit_request(arbiter_index, pending) &&
                          apply_arbiter_request(record, request);
+    // The arbiter has promised a later candidate not to support this master (rule R13).
+    if (const auto* set = std::get_if<InSyncSet>(&request))
+        ASSENT_ASSERT(!granted || set->epoch >= previous_ballot);
     if (granted && verifies_record(request, requester)) arbiter.verified.insert(pending.cluster);
     const bool is_support = std::holds_alternative<ArbiterVoteRequest>(request) ||
                             std::holds_alternative<InSyncSet>(request);
