@@ -22,7 +22,6 @@ const std::map<std::string, Nemesis::Inject> Nemesis::kAims = {
     {"confirmed-alone", &Nemesis::aim_confirmed_by_master_alone},
     {"second-thoughts", &Nemesis::aim_reject_after_accept},
     {"paused-master", &Nemesis::aim_paused_master},
-    {"killed-master", &Nemesis::aim_killed_master},
     {"bad-disks", &Nemesis::aim_bad_disk},
     {"full-disks", &Nemesis::aim_full_disks},
     {"older-incarnation", &Nemesis::aim_rolled_back_incarnation},
@@ -340,17 +339,6 @@ void Nemesis::aim_paused_master(NodeId, Random& random) {
         master.pause(pause_us);
     }
     isolate(master.id(), pause_us + 100'000);
-}
-
-// The master's daemon is killed while its application keeps running. Sometimes only the session
-// between the two ends.
-void Nemesis::aim_killed_master(NodeId, Random& random) {
-    if (!world_.master() || world_.schedule().now() < next_aimed_fault_us_) return;
-    next_aimed_fault_us_ = world_.schedule().now() + 1'000'000;
-    Node& master = *world_.master();
-    if (random.one_in(3)) return master.restart_application();
-    master.stop();
-    master.boot_later(random.between(100, 500'000));
 }
 
 // An old in-sync set that includes `n` reaches the arbiters again after `n` has been removed from

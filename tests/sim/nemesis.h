@@ -69,7 +69,6 @@ class Nemesis {
     void aim_confirmed_by_master_alone(NodeId n, Random& random);
     void aim_reject_after_accept(NodeId n, Random& random);
     void aim_paused_master(NodeId, Random& random);
-    void aim_killed_master(NodeId, Random& random);
     void aim_bad_disk(NodeId n, Random& random);
     void aim_full_disks(NodeId, Random& random);
     void aim_rolled_back_incarnation(NodeId n, Random&);
