@@ -1,6 +1,6 @@
 // Compares this host's removals with those of other hosts, and closes this host if another node
-// proves that it was removed (rule R27). Also tells the groups which writes the ledgers of removed
-// hosts have confirmed (rule R24). The functions block, are thread-safe, and throw Failure.
+// proves that it was removed (rule R27). Also sends the groups the last write in each ledger of a
+// removed host (rule R24). The functions block, are thread-safe, and throw Failure.
 #pragma once
 
 #include <mutex>

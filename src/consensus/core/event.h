@@ -304,7 +304,7 @@ struct NewHistory {
     uint64_t min_fencing_number = 0;
 };
 
-// Reports the last confirmed write in a ledger of `cluster` that is no longer used. If a forced
+// Reports the last uncancelled write in a ledger of `cluster` that is no longer used. If a forced
 // recovery has lost that write, the master records the loss (rule R24). The responses are the same
 // as for NewHistory, and `done` if there is nothing to record.
 struct AbandonedWrite {
