@@ -804,9 +804,10 @@ void LedgerReplica::update_state() {
     const bool is_serving = is_readable && (is_attached_ || raw_now_us() < grace_deadline_us_);
     has_changed_ = has_changed_ || is_serving != state_.is_serving;
     state_.is_serving = is_serving;
-    // Watches read the local store even while other requests are forwarded.
+    // Watches read the local store even while other requests are forwarded. Forwarding continues
+    // until the store is served, because the server would close its connections in between.
     state_.is_forwarding = any_daemon_client_ && is_store_valid_ != false && !awaits_bump &&
-                           !(is_attached_ && cluster_.is_in_corosync);
+                           !(is_serving && is_attached_ && cluster_.is_in_corosync);
     state_.applied = position.applied;
     state_.cluster_id = std::max<uint64_t>(position.cluster_high ^ position.cluster_low, 1);
     barrier_.set_readable(is_readable);
