@@ -101,18 +101,13 @@ class TwoMachines {
         }
         expect_lone_master(world, last);
         // In a third of the runs there is an earlier write, and in another third a concurrent one.
-        const bool may_miss_writes = options_.seed % 3 != 0;
         if (options_.seed % 3 == 1) expect_writes(group, last);
         if (options_.seed % 3 == 2) group.clients.probe(last);
         shut_down(world, last);
         world.boot(first);
-        if (may_miss_writes) {
-            // The invariants fail if an outdated node is elected.
-            run_for(kRepairUs);
-        } else {
-            expect_lone_master(world, first);
-            expect_writes(group, first);
-        }
+        run_for(kRepairUs);
+        expect(0, "R26: the node that stopped first has continued alone",
+               [&] { return !world.node(first).replica().is_master(); });
         const LedgerId ledger = world.node(last).disk().synced().state.ledger;
         world.boot(last);
         expect(kRepairUs, "R26: the last node does not rejoin with its ledger", [&] {

@@ -82,7 +82,6 @@ core_sources = \
 	src/consensus/core/storage/durability.cc src/consensus/core/storage/durability.h \
 	src/consensus/core/storage/hard_state.h \
 	src/consensus/core/storage/log.cc src/consensus/core/storage/log.h \
-	src/consensus/core/storage/recent_epoch_entries.h \
 	src/consensus/core/storage/stamp_clock.h \
 	src/consensus/core/storage/storage.cc src/consensus/core/storage/storage.h
 nodist_src_consensus_core_libassent_core_a_SOURCES = src/consensus/core/libassent_core_a.parts.cc

@@ -31,7 +31,6 @@ void RecoveredLedger::add(const EntryPtr& entry) {
         runs.push_back({entry->epoch, entry->index, entry->digest});
     if (entry->kind == EntryKind::config) configs.push_back(entry);
     if (is_directive(entry->kind)) directives.push_back(entry);
-    epoch_entries.track(entry);
     reader_.add(entry);
     consume_decided_entries();
 }

@@ -8,7 +8,6 @@
 #include "consensus/core/compaction_point.h"
 #include "consensus/core/decided_entry_reader.h"
 #include "consensus/core/options.h"
-#include "consensus/core/storage/recent_epoch_entries.h"
 #include "consensus/core/types.h"
 
 namespace assent {
@@ -43,7 +42,6 @@ class RecoveredLedger {
     std::vector<EntryPtr> configs;  // every CONFIG entry, oldest first
     ClientTable clients;            // the client table at decided().confirm
     CompactionPointPtr compaction_point;
-    core::RecentEpochEntries epoch_entries;
     // The HISTORY and SKIP entries, oldest first.
     std::vector<EntryPtr> directives;
     // The last MEMBERS entry up to decided().confirm, or null.

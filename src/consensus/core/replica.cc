@@ -161,7 +161,6 @@ Replica::Impl::Impl(const Options& replica_options, RecoveredLedger&& recovered)
                 recovered.undecided_entries(), outcomes.confirm_index(),
                 std::move(recovered.digests), std::move(recovered.directives),
                 recovered.decided_fencing_number);
-    log.restore_epoch_entries(std::move(recovered.epoch_entries));
     outcomes.track_recovered_entries();
 }
 

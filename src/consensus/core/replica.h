@@ -38,7 +38,7 @@ class Replica {
     // Unlike availability(), this function does not use the result of an earlier step.
     WriteAvailability evaluate_availability() const;
     bool is_master() const;
-    // Returns whether this node waits for a successor or the arbiters after event::Leave.
+    // Returns whether this node waits for a successor after event::Leave.
     bool is_delaying_stop() const;
     // Returns whether writes are queued for the proposal that the next event::Flush triggers.
     bool has_queued_writes() const;

@@ -20,30 +20,6 @@ template <typename List> std::vector<VoterId> voter_ids_of(const List& from) {
     return voter_ids;
 }
 
-bool is_too_large(const EpochEnd& end) {
-    return end.final_entries.size() > EpochEnd::kMaxFinalEntries ||
-           std::ranges::any_of(end.final_entries, [](const EpochEntry& entry) {
-               return entry.data.size() > EpochEntry::kMaxDataBytes;
-           });
-}
-
-void fill_epoch_end(const EpochEnd& from, pb::EpochEnd* to) {
-    to->set_last_index(from.last_index.value);
-    for (const EpochEntry& entry : from.final_entries) {
-        pb::EpochEnd::EpochEntry* encoded = to->add_final_entries();
-        encoded->set_epoch(entry.epoch.value);
-        encoded->set_fencing_number(entry.fencing_number);
-        encoded->set_data(entry.data);
-    }
-}
-
-EpochEnd epoch_end_of(const pb::EpochEnd& from) {
-    EpochEnd end{Index(from.last_index()), {}};
-    for (const pb::EpochEnd::EpochEntry& entry : from.final_entries())
-        end.final_entries.push_back({Epoch(entry.epoch()), entry.fencing_number(), entry.data()});
-    return end;
-}
-
 void fill_node_summary(const NodeSummary& from, pb::NodeSummary* to) {
     for (const auto& [node, name] : from.voters) {
         if (size_t(to->voters_size()) == kMaxArbiterVoters) break;
@@ -71,7 +47,6 @@ std::optional<NodeSummary> node_summary_of(const pb::NodeSummary& from) {
 }
 
 Result<void> validate(const InSyncSet& set) {
-    if (set.end && is_too_large(*set.end)) return Error{"the end of the epoch is too large"};
     if (set.voter_ids.size() > kMaxArbiterVoters) return Error{"the in-sync set is too large"};
     if (std::adjacent_find(set.voter_ids.begin(), set.voter_ids.end(), std::greater_equal<>()) !=
         set.voter_ids.end())
@@ -126,12 +101,10 @@ void fill(const InSyncSet& from, pb::InSyncSet* to) {
     to->set_generation(from.generation);
     for (const VoterId& m : from.voter_ids) fill(m, to->add_voter_ids());
     to->set_digest(from.digest);
-    if (from.end) fill_epoch_end(*from.end, to->mutable_end());
 }
 
 InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
-    return {Epoch(from.epoch()), from.generation(), voter_ids_of(from.voter_ids()), from.digest(),
-            from.has_end() ? std::optional(epoch_end_of(from.end())) : std::nullopt};
+    return {Epoch(from.epoch()), from.generation(), voter_ids_of(from.voter_ids()), from.digest()};
 }
 
 std::string encode(const ArbiterRequestFrame& frame) {
@@ -156,7 +129,6 @@ std::string encode(const ArbiterRequestFrame& frame) {
         fill(vote->candidate, v->mutable_candidate());
         for (const VoterId& m : vote->voters) fill(m, v->add_voters());
         v->set_last_epoch(vote->last_epoch.value);
-        v->set_last_index(vote->last_index.value);
     } else if (const auto* set = std::get_if<InSyncSet>(&frame.request)) {
         fill(*set, encoded.mutable_in_sync());
     } else if (const auto* retirement = std::get_if<ArbiterRetirement>(&frame.request)) {
@@ -224,8 +196,7 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
         if (size_t(v.voters_size()) > kMaxArbiterVoters)
             return malformed_arbiter_message("the list of voters is too long");
         frame.request = ArbiterVoteRequest{Epoch(v.epoch()), voter_id_of(v.candidate()),
-                                           voter_ids_of(v.voters()), Epoch(v.last_epoch()),
-                                           Index(v.last_index())};
+                                           voter_ids_of(v.voters()), Epoch(v.last_epoch())};
     } else if (encoded.has_in_sync()) {
         InSyncSet set = in_sync_set_of(encoded.in_sync());
         if (!set.epoch) return malformed_arbiter_message("the in-sync set has epoch 0");

@@ -108,8 +108,8 @@ class Group : private ReplicaCore, private DriverCallbacks {
 
     // ---- Functions for the daemon
 
-    // Prepares an orderly stop: a master hands over, or closes its epoch on the arbiters. Calls
-    // `done` when that has succeeded or failed. The callback must not destroy the group.
+    // Prepares an orderly stop, for which a master hands over. Calls `done` when that has succeeded
+    // or failed. The callback must not destroy the group.
     void leave(std::function<void()> done);
     GroupReporter& reporter() { return reporter_; }
     // Returns the secret for the arbiters, which survives a restore. It is empty before a

@@ -59,28 +59,20 @@ def test_handover_skips_frozen_node(reason):
         frozen.daemon.resume()
 
 
-@pytest.mark.parametrize(
-    "first_node, signal, has_missed_write",
-    [(2, "stop", False), (1, "stop", False), (1, "kill", False), (1, "stop", True)],
-)
+@pytest.mark.parametrize("first_node, signal", [(2, "stop"), (1, "stop"), (1, "kill")])
 @pytest.mark.default_timeouts
-def test_first_node_starts_alone_after_orderly_stop(first_node, signal, has_missed_write):
+def test_node_that_stopped_first_waits_for_its_peer(first_node, signal):
     with run_pair() as (cluster, arbiters):
         first, last = cluster[first_node], cluster[3 - first_node]
         first.put("before", "1")
         getattr(first.daemon, signal)()
         arbiters.wait_agreed(30, nodes=[last.node])
-        if has_missed_write:
-            last.put("missed", "1")
         last.daemon.stop()
         first.daemon.start()
-        if has_missed_write:
-            wait_refusal(first, last)
-        else:
-            wait_write(first)
+        wait_refusal(first, last)
         last.daemon.start()
         arbiters.wait_agreed(60)
-        assert last.ctl("get", "missed" if has_missed_write else "probe").rc == 0
+        assert first.ctl("get", "before").rc == 0
         assert "quarantine" not in read_log(first.daemon) + read_log(last.daemon)
 
 

@@ -10,7 +10,6 @@
 #include "consensus/core/assert.h"
 #include "consensus/core/context.h"
 #include "consensus/core/digest.h"
-#include "consensus/core/election/departure.h"
 #include "consensus/core/election/election.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/peer_table.h"
@@ -30,7 +29,7 @@ namespace assent::core {
 ArbiterClient::ArbiterClient(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), progress_(components.progress), peers_(components.peers),
-      update_(components.update), departure_(components.departure), election_(components.election),
+      update_(components.update), election_(components.election),
       heartbeats_(components.heartbeats), in_sync_(components.in_sync), trust_(components.trust),
       master_state_(components.master_state), stale_(components.stale),
       sessions_(options_.incarnation.value), bids_(options_.master_timeout_us) {}
@@ -80,7 +79,7 @@ bool ArbiterClient::is_consistent_with_ledger(const InSyncSet& set) const {
 bool ArbiterClient::is_vote_expected(const ArbiterRecord& record,
                                      const std::vector<VoterId>& supporters) const {
     const ArbiterVoteRequest request{next(election_.highest_known_epoch()), hard_state_.self(),
-                                     supporters, log_.last().epoch, log_.last_index()};
+                                     supporters, log_.last().epoch};
     return would_grant_vote(record, request) && is_consistent_with_ledger(record.in_sync);
 }
 
@@ -157,10 +156,7 @@ void ArbiterClient::refresh_records(int64_t max_age_us) {
 void ArbiterClient::request_votes(const std::vector<VoterId>& electors, Epoch last_epoch,
                                   const std::map<ArbiterId, ArbiterRecord>& received_votes) {
     ASSENT_PRECONDITION(election_.role() != Role::follower);
-    const Index last_index =
-        master_state_.is_master() ? prior(master_state_.epoch_entry_index()) : log_.last_index();
-    send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch,
-                                    last_index},
+    send_request(ArbiterVoteRequest{hard_state_.ballot(), hard_state_.self(), electors, last_epoch},
                  [&received_votes](ArbiterId id) { return !received_votes.contains(id); });
 }
 
@@ -349,7 +345,6 @@ void ArbiterClient::handle_response(const event::ArbiterResponse& response) {
         std::ranges::any_of(log_.config().outgoing_arbitration.arbiters, is_responder);
     election_.enforce(
         trust_.handle_arbiter_record(response.address, response.record, is_in_config));
-    departure_.copy_final_entries(response.record.in_sync);
     election_.retry_vote_requests();
 
     const auto* vote_request = std::get_if<ArbiterVoteRequest>(&sent->request);

@@ -142,7 +142,6 @@ class ArbiterClient {
     const PeerTable& peers_;
     // Components that this class modifies.
     UpdateBuilder& update_;
-    Departure& departure_;
     Election& election_;
     Heartbeats& heartbeats_;
     InSyncTracker& in_sync_;

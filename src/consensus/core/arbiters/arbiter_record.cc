@@ -41,9 +41,6 @@ bool would_grant_vote(const ArbiterRecord& record, const ArbiterVoteRequest& req
     const auto is_in_sync = [&set](const VoterId& m) {
         return std::find(set.voter_ids.begin(), set.voter_ids.end(), m) != set.voter_ids.end();
     };
-    // A ledger that reaches the end of a closed epoch has every stored entry (rule R26).
-    if (set.end && request.last_epoch == set.epoch && request.last_index >= set.end->last_index)
-        return true;
     return !set.epoch || request.last_epoch > set.epoch ||
            std::any_of(request.voters.begin(), request.voters.end(), is_in_sync);
 }

@@ -6,8 +6,6 @@
 #pragma once
 
 #include <algorithm>
-#include <optional>
-#include <string>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -15,25 +13,6 @@
 #include "consensus/core/ledger_outline.h"
 
 namespace assent {
-
-// The fields of an EPOCH entry that do not follow from its place in the ledger.
-struct EpochEntry {
-    static constexpr size_t kMaxDataBytes = 32;
-    Epoch epoch;
-    uint64_t fencing_number = 0;
-    std::string data;
-    bool operator==(const EpochEntry&) const = default;
-};
-
-// The end of the ledger of a master that has stopped in an orderly way (rule R26).
-struct EpochEnd {
-    static constexpr size_t kMaxFinalEntries = 8;
-    // No entry after this index is ever stored in the master's epoch.
-    Index last_index;
-    // The consecutive EPOCH entries that end at `last_index`, oldest first.
-    std::vector<EpochEntry> final_entries;
-    bool operator==(const EpochEnd&) const = default;
-};
 
 // The voters that have all confirmed entries and may decide without the other voters (rule R14). A
 // set with a higher epoch and generation replaces an earlier set.
@@ -45,8 +24,6 @@ struct InSyncSet {
     // The digest of that master's EPOCH entry, which distinguishes histories that reuse an epoch
     // (rule R16).
     uint64_t digest = 0;
-    // Present if the set closes its epoch.
-    std::optional<EpochEnd> end{};
     std::pair<Epoch, uint64_t> version() const { return {epoch, generation}; }
     bool operator==(const InSyncSet&) const = default;
 };
@@ -89,8 +66,6 @@ struct ArbiterVoteRequest {
     std::vector<VoterId> voters;
     // The epoch of the candidate's last entry at the start of the election.
     Epoch last_epoch;
-    // The index of that entry.
-    Index last_index{};
     bool operator==(const ArbiterVoteRequest&) const = default;
 };
 

@@ -116,7 +116,6 @@ void Log::append(const EntryPtr& entry) {
         runs_.push_back({entry->epoch, entry->index, entry->digest});
     if (entry->kind == EntryKind::config) configs_.push_back(entry);
     if (is_directive(entry->kind)) directives_.push_back(entry);
-    epoch_entries_.track(entry);
     const uint64_t bytes = cumulative_bytes_.empty() ? released_bytes_ : cumulative_bytes_.back();
     cumulative_bytes_.push_back(bytes + accounted_bytes(*entry));
     entries_.push_back(entry);
@@ -132,7 +131,6 @@ void Log::truncate_from(Index from) {
     while (!runs_.empty() && runs_.back().first >= from) runs_.pop_back();
     while (!configs_.empty() && configs_.back()->index >= from) configs_.pop_back();
     while (!directives_.empty() && directives_.back()->index >= from) directives_.pop_back();
-    epoch_entries_.truncate_from(from);
     last_.index = prior(from);
     last_ = {epoch_at(last_.index).value_or(Epoch(0)), last_.index, digest_at(last_.index)};
 }

@@ -11,7 +11,6 @@
 #include <vector>
 
 #include "consensus/core/digest.h"
-#include "consensus/core/storage/recent_epoch_entries.h"
 #include "consensus/core/types.h"
 
 namespace assent::core {
@@ -32,7 +31,6 @@ class Log {
     void restore(Position last, std::vector<EpochRun> runs, std::vector<EntryPtr> configs,
                  std::vector<EntryPtr> tail, Index released, std::deque<uint64_t> digests,
                  std::vector<EntryPtr> directives = {}, uint64_t released_fencing_number = 0);
-    void restore_epoch_entries(RecentEpochEntries entries) { epoch_entries_ = std::move(entries); }
 
     // Returns the position of the last entry, or (0,0) if the ledger is empty.
     Position last() const { return last_; }
@@ -67,7 +65,6 @@ class Log {
 
     // Returns the first entry of each epoch, oldest first.
     const std::vector<EpochRun>& runs() const { return runs_; }
-    const RecentEpochEntries& recent_epoch_entries() const { return epoch_entries_; }
     // Returns the run of entries from `epoch`, or null if the ledger has none.
     const EpochRun* find_run(Epoch epoch) const;
     // Returns whether `first` is the first entry of its epoch in this ledger.
@@ -133,7 +130,6 @@ class Log {
     uint64_t released_bytes_ = 0;
     // The first entry of each epoch, oldest first.
     std::vector<EpochRun> runs_;
-    RecentEpochEntries epoch_entries_;
     // The CONFIG entries, oldest first.
     std::vector<EntryPtr> configs_;
     // The HISTORY and SKIP entries, oldest first.

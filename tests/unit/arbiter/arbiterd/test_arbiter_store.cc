@@ -177,17 +177,6 @@ TEST_F(ArbiterStore, EnforcesClusterAndGroupLimits) {
     EXPECT_TRUE(is_granted(get('b'), vote(1, kVoter1, {2, 2})));
 }
 
-TEST_F(ArbiterStore, EndOfEpochSurvivesEncodingAndPowerFailure) {
-    InSyncSet set{Epoch(5), 2, {kVoter1}, 77, EpochEnd{Index(40), {{Epoch(5), 1234, "99"}}}};
-    const auto decoded = wire::decode_arbiter_request(wire::encode(make_request(set)));
-    ASSERT_TRUE(decoded);
-    ASSERT_TRUE(is_granted(add('a'), *decoded));
-    crash(FaultEnv::Loss::everything);
-    EXPECT_EQ(get('a').groups.at(kGroup).record.in_sync, set);
-    set.end->final_entries.resize(EpochEnd::kMaxFinalEntries + 1);
-    EXPECT_FALSE(wire::decode_arbiter_request(wire::encode(make_request(set))));
-}
-
 TEST_F(ArbiterStore, FileSizeStaysBounded) {
     add('a');
     for (uint64_t epoch = 1; epoch < 3000; ++epoch)
