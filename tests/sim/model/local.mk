@@ -13,3 +13,6 @@ tests_sim_model_reverts_SOURCES = tests/sim/model/reverts.cc
 
 check_PROGRAMS += tests/sim/model/winner
 tests_sim_model_winner_SOURCES = tests/sim/model/winner.cc
+
+check_PROGRAMS += tests/sim/model/device
+tests_sim_model_device_SOURCES = tests/sim/model/device.cc
