@@ -58,6 +58,11 @@ uint32_t Outbox::common_protocol_version() const {
 }
 
 void Outbox::emit(NodeId to, Message&& message) {
+    // A vote or an entry could let a node outside the ring win an election, while this ring keeps
+    // corosync's quorum (rule R31). The transport sends proposals only within the view anyway.
+    const bool supports_recipient =
+        std::holds_alternative<Vote>(message) || std::holds_alternative<Entries>(message);
+    if (supports_recipient && !view_.contains(to)) return;
     OutgoingMessage outgoing;
     if (options_.protocol_max > kProtocolMin) outgoing.header.version = common_protocol_version();
     outgoing.header.cluster = hard_state_.cluster();

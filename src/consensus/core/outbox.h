@@ -39,7 +39,8 @@ class Outbox {
 
     // Returns the highest protocol version that every node in the nodelist supports.
     uint32_t common_protocol_version() const;
-    // Adds a header to `message` and moves it into the update.
+    // Adds a header to `message` and moves it into the update. Discards a vote or entries for a node
+    // outside the view.
     void emit(NodeId to, Message&& message);
 
     // Components that this class reads but does not modify.

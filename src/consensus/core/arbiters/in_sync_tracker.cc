@@ -224,6 +224,10 @@ std::vector<VoterId> InSyncTracker::choose_voters() {
 bool InSyncTracker::is_caught_up(const Voter& voter) const {
     const FollowerProgress* follower = progress_.find(voter);
     if (!follower) return false;
+    // A new voter of the set must not be able to elect a node outside this ring (rule R31).
+    const bool is_in_set =
+        !proposed_sets_.empty() && is_one_of(proposed_sets_.back().set.voter_ids)(voter);
+    if (!is_in_set && !heartbeats_.has_responded_in_ring(voter)) return false;
     const Index epoch_entry = master_state_.epoch_entry_index();
     const Index durable =
         voter.node == options_.node ? storage_.matched_durable_index() : follower->progress.durable;

@@ -94,6 +94,7 @@ class InSyncTracker {
     // predecessor.
     bool can_propose_sets() const;
     // Returns whether `voter` has stored and accepted all entries that an in-sync voter must have.
+    // A voter outside the newest set must also have seen the master's ring.
     bool is_caught_up(const Voter& voter) const;
     // Returns whether `voter` is responding and does not need a snapshot. The speed of its
     // application is not considered.

@@ -1,6 +1,6 @@
 // What corosync and the transport currently report about the cluster: the nodes that are running,
 // the configured nodelist, the quorum, and the peer connections. The view speeds up failure
-// detection, but safety does not depend on it. The voters are recorded in the ledger instead.
+// detection, but the safety of writes does not depend on it. The ledger records the voters instead.
 #pragma once
 
 #include <algorithm>

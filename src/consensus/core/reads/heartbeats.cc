@@ -50,8 +50,17 @@ int64_t Heartbeats::quorum_silence_us() const {
     return context_.elapsed_us(last_quorum_contact_us_);
 }
 
+// A node that has yet to see this ring could still vote for a candidate outside it (rule R31).
+bool Heartbeats::has_responded_in_ring(const Voter& voter) const {
+    const FollowerProgress* follower = progress_.find(voter);
+    return follower && (voter.node == options_.node || follower->ring == view_.ring());
+}
+
 bool Heartbeats::is_established_in_ring() const {
-    return last_quorum_contact_us_ > view_.changed_at_us() && reads_.is_confirm_index_current();
+    return last_quorum_contact_us_ > view_.changed_at_us() && reads_.is_confirm_index_current() &&
+           is_quorum(in_sync_.quorum(), [this](const Voter& voter) {
+               return view_.contains(voter.node) && has_responded_in_ring(voter);
+           });
 }
 
 int64_t Heartbeats::next_deadline_us() const {

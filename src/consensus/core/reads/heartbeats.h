@@ -30,8 +30,10 @@ class Heartbeats {
     int64_t quorum_silence_us() const;
     // Returns whether a quorum has responded to a heartbeat that was sent at or after `since_us`.
     bool has_proved_quorum_since(int64_t since_us) const { return proved_us_ >= since_us; }
-    // Returns whether this master can serve reads, and a quorum has responded to a heartbeat that
-    // was sent after the last change of corosync's view.
+    // Returns whether `voter` is this node, or was in this node's ring at its last response.
+    bool has_responded_in_ring(const Voter& voter) const;
+    // Returns whether this master can serve reads, and a quorum within corosync's ring has
+    // responded since the last change of the view.
     bool is_established_in_ring() const;
     // Returns when the next heartbeat is due, or a read round or the wait for a quorum times out.
     int64_t next_deadline_us() const;

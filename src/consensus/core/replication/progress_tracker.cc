@@ -188,6 +188,7 @@ const FollowerProgress* ProgressTracker::record_heartbeat_response(
     if (response.id > heartbeats_.last_id() || response.id <= follower->last_heartbeat_id)
         return nullptr;
     follower->last_heartbeat_id = response.id;
+    follower->ring = header.ring;
     follower->sync_us = response.sync_us;
     follower->cpu_wait_us = response.cpu_wait_us;
     return follower;

@@ -35,6 +35,8 @@ struct FollowerProgress {
 
     // The ID of the newest heartbeat to which the node has responded.
     uint64_t last_heartbeat_id = 0;
+    // The ring in which the node sent that response.
+    RingId ring;
     // The node's typical sync duration and CPU wait time, from its last heartbeat response.
     int64_t sync_us = 0;
     int64_t cpu_wait_us = 0;

@@ -16,6 +16,7 @@ EXTRA_tests_unit_consensus_core_test_core_SOURCES = \
 	tests/unit/consensus/core/test_core_proposal_window.cc \
 	tests/unit/consensus/core/test_core_quorum.cc \
 	tests/unit/consensus/core/test_core_replica.cc \
+	tests/unit/consensus/core/test_core_ring.cc \
 	tests/unit/consensus/core/test_core_stamps.cc \
 	tests/unit/consensus/core/test_core_voters.cc \
 	tests/unit/consensus/core/test_core_winner.cc \

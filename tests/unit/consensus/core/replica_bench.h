@@ -239,6 +239,8 @@ class Bench {
     uint64_t last_heartbeat_id() const { return last_heartbeat_id_; }
     // Advances the monotonic clock without delivering a Tick event.
     void advance_clock(int64_t us) { time_ += us; }
+    // The ring in which the other nodes send their messages, unless it is that of this replica.
+    std::optional<RingId> sender_ring;
     // Delivers a message from node `from`. An incarnation of 0 selects that node's default
     // incarnation.
     void receive(uint32_t from, Message message, uint64_t incarnation = 0, bool by_cpg = true) {
@@ -254,6 +256,7 @@ class Bench {
         header.ledger = ledger;
         header.incarnation = Incarnation(incarnation);
         header.cluster = cluster();
+        header.ring = sender_ring.value_or(replica().ring());
         header.sequence = ++sequences_[incarnation];
         deliver(event::MessageReceived{header, std::move(message), by_cpg});
     }

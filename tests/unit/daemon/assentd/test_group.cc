@@ -143,6 +143,8 @@ TEST_F(LocalGroupTest, StaysResponsiveWhileLedgerIsReadForPeer) {
         return std::any_of(sent_.begin(), sent_.end(),
                            [](const Message& m) { return std::holds_alternative<M>(m); });
     };
+    const std::vector nodes{NodeId(1), NodeId(2), NodeId(3)};
+    group_->on_event(event::View{RingId{NodeId(1), 4}, nodes, nodes});
     group_->on_connections({NodeId(2), NodeId(3)});
     auto entry = std::make_shared<Entry>();
     entry->index = Index(1);
@@ -155,8 +157,7 @@ TEST_F(LocalGroupTest, StaysResponsiveWhileLedgerIsReadForPeer) {
     write->data.assign(16 << 10, 'x');
     receive(2, Propose{Epoch(3), Position(), {entry, write}, Index(2), {}});
     test::run_until(loop_, [this] {
-        // Repeat the heartbeat, because without a corosync view the node forgets the master at
-        // every tick.
+        // The ACK that accompanies a heartbeat response does not use CPG, which this test lacks.
         heartbeat(2, 3);
         return std::any_of(sent_.begin(), sent_.end(), [](const Message& m) {
             const auto* ack = std::get_if<Ack>(&m);
