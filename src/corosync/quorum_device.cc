@@ -24,6 +24,8 @@ constexpr int64_t kRefusedRetryDelayUs = 60'000'000;
 // The number of times that the vote is renewed within quorum.device.timeout.
 constexpr int kRenewalsPerTimeout = 3;
 constexpr int64_t kMinRenewalIntervalUs = 50'000;
+// A stopped assentd leaves nearly the whole timeout for its restart.
+constexpr int64_t kMaxRenewalIntervalUs = 5'000'000;
 
 // Returns true if this node would lose quorum without the device's vote.
 bool is_device_vote_needed(const VoteCounts& counts) {
@@ -132,8 +134,8 @@ void QuorumDevice::update_desired_state(const std::function<void(DesiredState&)>
 void QuorumDevice::renew_vote() {
     update_desired_state([](DesiredState& desired) { ++desired.renewals; });
     renewal_timer_ =
-        timer_loop_.timer_once(std::max(desired_.settings.timeout_us / kRenewalsPerTimeout,
-                                        kMinRenewalIntervalUs),
+        timer_loop_.timer_once(std::clamp(desired_.settings.timeout_us / kRenewalsPerTimeout,
+                                          kMinRenewalIntervalUs, kMaxRenewalIntervalUs),
                                [this] { renew_vote(); });
 }
 
@@ -200,6 +202,13 @@ int QuorumDevice::register_device(int64_t now_us) {
     VoteCounts counts;
     int error = current_.connection->read_counts(counts);
     const bool has_other_device = !counts.device.empty() && counts.device != kDeviceName;
+    // Registering is needless until there is a vote to cast, and corosync 3.1.7 does not tolerate it
+    // at every moment. A device that an earlier process has registered must be able to vote no.
+    const bool has_vote = current_.ring == state_.ring && current_.vote == DeviceVote::yes;
+    if (error == CS_OK && !has_other_device && !counts.is_device_registered && !has_vote) {
+        registration_error_.clear();
+        return error;
+    }
     if (error == CS_OK)
         error = has_other_device ? int(CS_ERR_EXIST) : current_.connection->register_device();
     state_.registered = error == CS_OK;

@@ -79,6 +79,7 @@ int Votequorum::read_counts(VoteCounts& counts) {
     counts = {info.node_expected_votes, info.highest_expected, info.quorum, info.total_votes};
     counts.device.assign(info.qdevice_name, ::strnlen(info.qdevice_name, sizeof info.qdevice_name));
     counts.device_votes = info.qdevice_votes;
+    counts.is_device_registered = info.flags & VOTEQUORUM_INFO_QDEVICE_REGISTERED;
     counts.is_device_voting = info.flags & VOTEQUORUM_INFO_QDEVICE_CAST_VOTE;
     return error;
 }

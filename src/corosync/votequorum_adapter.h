@@ -26,6 +26,8 @@ struct VoteCounts {
     uint32_t device_votes = 0;
     // True if the quorum device is currently casting its votes on this node.
     bool is_device_voting = false;
+    // True if a quorum device is registered on this node.
+    bool is_device_registered = false;
 };
 
 constexpr char kDeviceName[] = "assent";

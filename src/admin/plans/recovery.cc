@@ -183,7 +183,7 @@ void lower_corosync_quorum(const Session& session) {
             run_program({"corosync-quorumtool", "-e", std::to_string(corosync->votes->total)},
                         Seconds(5));
         // A quorum device always counts, and assentd casts its vote when the recovery begins.
-        if (!corosync->votes->device.empty()) return "";
+        if (corosync->keys.contains("quorum.device.model")) return "";
         return output ? "corosync is not quorate yet" : output.error();
     });
 }

@@ -180,6 +180,19 @@ def test_device_vote_keeps_quorum_with_default_timeouts():
     check_partition(token=3000)
 
 
+def test_device_registers_only_when_it_has_a_vote_to_cast():
+    with Cluster(2, quorum=device_section()) as cluster:
+        cluster.start_corosync()
+        device = Device(cluster[1])
+        device.set_vote("no")
+        wait_for(device.ring, 30, "the ring")
+        device.wait_state("the vote counts", ring=device.ring(), total=2)
+        assert "Qdevice" not in cluster[1].run("corosync-quorumtool", "-s").stdout.split("Flags")[1]
+        device.set_vote("yes")
+        wait_votes_counted({1: device})
+        assert device.process.stop() == 0
+
+
 def test_device_registers_after_foreign_device_is_removed():
     """A foreign device that registered first is reported, and the cluster has quorum without
     assent's device. Once the foreign device is gone, assent's device registers at the next reload.
