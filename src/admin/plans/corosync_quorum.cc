@@ -13,6 +13,8 @@ namespace assent::admin {
 namespace {
 
 constexpr Seconds kForcedVoteTimeout(30);
+// This command cannot override the check, because assentd would withhold the vote anyway.
+constexpr Check kRivalAlive{kNodeAlive.name, 106};
 
 Plan plan_forced_quorum(const QuorumFacts& facts) {
     if (!facts.is_known)
@@ -46,10 +48,10 @@ Plan plan_forced_quorum(const QuorumFacts& facts) {
 void refuse_running_nodes(const Session& session, const Nodelist& nodes, Plan& plan) {
     for (const pb::NodeIntent& node : nodes) {
         if (is_node_alive(session, node))
-            plan.refuse(kNodeAlive, fmt::format("assentd on {} is still running. Start "
-                                                "corosync there, repair the network, or switch "
-                                                "that host off",
-                                                describe_node(node)));
+            plan.refuse(kRivalAlive, fmt::format("assentd on {} is still running. Start "
+                                                 "corosync there, repair the network, or switch "
+                                                 "that host off",
+                                                 describe_node(node)));
     }
 }
 

@@ -256,6 +256,18 @@ void ArbiterConnections::fill_status(const std::string& group, status::Arbiter& 
     out.has_retired_group = has_retired(found->second, group);
 }
 
+bool ArbiterConnections::is_retired(const std::string& group) const {
+    return std::ranges::any_of(arbiters_,
+                               [&](const auto& item) { return has_retired(item.second, group); });
+}
+
+std::vector<NodeId> ArbiterConnections::list_running_nodes() const {
+    std::vector<NodeId> nodes;
+    for (const auto& [address, arbiter] : arbiters_)
+        for (const uint32_t node : arbiter.running_nodes) nodes.emplace_back(node);
+    return nodes;
+}
+
 void ArbiterConnections::on_response(const std::string& address,
                                      const wire::ArbiterResponseFrame& response) {
     collect_exchange_results();

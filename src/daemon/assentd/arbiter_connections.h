@@ -54,6 +54,11 @@ class ArbiterConnections {
     // Names the arbiters that cannot help this node, because they fail together with another node.
     // The groups receive the reason, by address, as the arbiter's problem.
     void set_placement_problems(const std::map<std::string, std::string>& problems);
+    // Returns whether an arbiter reports that a restore or a recovery has replaced the group's
+    // cluster.
+    bool is_retired(const std::string& group) const;
+    // Returns the nodes that report to any connected arbiter. The list can have duplicates.
+    std::vector<NodeId> list_running_nodes() const;
 
   private:
     struct PendingRequest {

@@ -63,7 +63,7 @@ Daemon::Daemon(const DaemonOptions& options, Watchdog& watchdog)
       keeper_(loop_, ledger::posix_env(), options, [this] { apply_settings(); }),
       groups_(loop_, ledger::posix_env(), options, make_group_hooks()),
       clients_(loop_, options.run_dir + "/assentd.sock", keeper_, groups_, make_client_hooks()),
-      voter_(options.run_dir, std::bind_front(&Daemon::is_running, this)) {
+      voter_(options.run_dir, raw_now_us()) {
     apply_settings();
     // Register the hook now, so that clients get replies before corosync is connected.
     register_flush_hook();
@@ -278,7 +278,7 @@ ClientService::Hooks Daemon::make_client_hooks() {
                 return host_reports_->report_with_history();
             },
             [this] {
-                voter_.begin_recovery();
+                voter_.begin_recovery(raw_now_us());
                 keeper_.prepare_recovery();
             }};
 }
@@ -371,7 +371,7 @@ void Daemon::register_flush_hook() {
         }
         if (peers_) peers_->sockets().flush();
         clients_.server().flush();
-        if (quorum_device_.registered) update_device_vote();
+        update_device_vote();
         groups_.maybe_remove_bootstrap_file();
     });
 }
@@ -417,22 +417,32 @@ void Daemon::update_nodes_serving_all_groups() {
 
 // corosync delays a new ring until the vote is cast.
 void Daemon::update_device_vote() {
-    LocalGroup* local_group = groups_.find(keeper_.config().quorum_group);
+    if (!quorum_device_.ring.sequence) return;
+    const DaemonConfig& config = keeper_.config();
+    LocalGroup* local_group = groups_.find(config.quorum_group);
     const bool is_starting = !local_group && !report_count_ && !is_closed_;
-    if ((is_starting && !voter_.is_forced()) || !quorum_device_.ring.sequence) return;
-    const DeviceVote vote = voter_.decide(quorum_device_, local_group ? &**local_group : nullptr,
-                                          keeper_.config().master_timeout_ms * 1000);
+    if (is_starting && !voter_.is_forced()) return;
+    VoteFacts facts{.group = config.quorum_group,
+                    .master_timeout_us = config.master_timeout_ms * 1000,
+                    .is_removed = is_closed_};
+    if (local_group) {
+        const Replica& replica = (*local_group)->replica();
+        if (replica.has_established_master()) facts.master_ring = replica.ring();
+        facts.restore = (*local_group)->restore_involvement();
+        facts.is_retired = arbiters_->is_retired(config.quorum_group);
+    }
+    if (voter_.is_forced() && peers_) {
+        facts.running_nodes = peers_->sockets().connected_peers();
+        for (const NodeId node : arbiters_->list_running_nodes())
+            if (cluster_->has_node(node)) facts.running_nodes.push_back(node);
+    }
+    const DeviceVote vote = voter_.decide(quorum_device_, facts, raw_now_us());
     if (vote != DeviceVote::wait_for_events) corosync_->vote(quorum_device_.ring, vote);
 }
 
 void Daemon::announce_quorum() {
-    is_quorate_for_groups_ = voter_.filter_quorum(quorate_);
+    is_quorate_for_groups_ = voter_.filter_quorum(quorate_, raw_now_us());
     for (auto& [name, group] : groups_) (*group)->on_event(event::Quorum{is_quorate_for_groups_});
-}
-
-bool Daemon::is_running(NodeId node) const {
-    if (!peers_ || shutting_down_) return false;
-    return node == cluster_->local || std::ranges::count(peers_->sockets().connected_peers(), node);
 }
 
 // ---- Status and shutdown
@@ -503,7 +513,7 @@ void Daemon::run_periodic_tasks() {
     close_if_removed();
     voter_.read_forced_quorum();
     if (is_closed_ || corosync_->is_device_disabled()) voter_.end_forced_quorum();
-    if (voter_.filter_quorum(quorate_) != is_quorate_for_groups_) announce_quorum();
+    if (voter_.filter_quorum(quorate_, raw_now_us()) != is_quorate_for_groups_) announce_quorum();
     announce_cpu_wait();
     report_groups();
     keeper_.save_copy();
@@ -529,7 +539,7 @@ void Daemon::run_periodic_tasks() {
     keys["pid"] = static_cast<uint32_t>(getpid());
     keys["version"] = std::string(software_version());
     keys["config_problem"] = problems;
-    if (quorum_device_.registered || !quorum_device_.problem.empty()) {
+    if (quorum_device_.ring.sequence) {
         keys["device.cast"] = static_cast<uint8_t>(quorum_device_.has_voted_yes);
         keys["device.counted"] = static_cast<uint8_t>(quorum_device_.is_counted);
         keys["device.forced"] = static_cast<uint8_t>(voter_.is_forced());

@@ -51,8 +51,6 @@ class Daemon {
     void update_nodes_serving_all_groups();
     void update_device_vote();
     void announce_quorum();
-    // Returns whether assentd on `node` is connected to this process, or is this process and stays.
-    bool is_running(NodeId node) const;
     // Returns the problems of the configuration, and logs the new ones.
     std::string report_problems();
     // Returns the message that explains to a client why the groups are not open yet.

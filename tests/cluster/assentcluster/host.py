@@ -140,7 +140,8 @@ class Host:
         """Makes the next start of assentd look like the first one after a boot (rule R25)."""
         for path in pathlib.Path(self.namespaces.path("/run/assent")).glob("*.watermark"):
             path.unlink()
-        pathlib.Path(self.namespaces.path("/run/assent/forced-quorum")).unlink(missing_ok=True)
+        for name in ("forced-quorum", "quorum-proof"):
+            pathlib.Path(self.namespaces.path(f"/run/assent/{name}")).unlink(missing_ok=True)
 
     def write_conf(self, text):
         with open(os.path.join(self.directory, "etc/corosync.conf"), "w") as conf:

@@ -1,4 +1,4 @@
-"""Tests corosync's quorum during a restore, under an override, and after assent's removal (R31)."""
+"""Tests corosync's quorum during restarts and restores, when forced, and without assent (R31)."""
 
 import pathlib
 import re
@@ -40,7 +40,7 @@ def start_site(size=2, **options):
 
 
 def back_up_with_lease(host):
-    """Returns a backup whose restore must wait for longer than a vote is valid."""
+    """Returns a backup whose restore leaves the group without a master for several seconds."""
     backup = host.back_up()
     assert host.ctl("put", "--lease", "12", "leased", "value", timeout=20).rc == 0
     return backup
@@ -53,6 +53,85 @@ def start_restore_until(cluster, step):
     wait_for(lambda: any(STEPS[step] in log.read_text("utf-8") for log in logs), 60, step, 0.005)
     command.pause()
     return command
+
+
+def wait_vote_renewed(host):
+    """Waits until a restarted assentd has been without a master for longer than a vote is pending,
+    and has cast its vote nevertheless."""
+    ticks = set()
+
+    def has_outlasted_timeouts():
+        keys = host.run("corosync-cmapctl", "runtime.assent.").stdout
+        if "device.cast (u8) = 1" in keys:
+            ticks.add(re.search(r"assent.updated_ms .* = (\d+)", keys)[1])
+        return len(ticks) > 4
+
+    wait_for(has_outlasted_timeouts, 60, "five reports of a cast vote", interval=0.3)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("size", [2, 3])
+def test_survivors_keep_quorum_while_all_programs_restart(size):
+    with start_site(size) as (cluster, arbiter, _):
+        *survivors, lost = cluster
+        power_off(lost)
+        wait_stable(*survivors)
+        with expect_steady_quorum(*survivors):
+            arbiter.daemon.stop()
+            survivors[0].daemon.stop()
+            for host in survivors[1:]:
+                host.daemon.kill()
+            survivors[0].daemon.start()
+            wait_vote_renewed(survivors[0])
+            assert not survivors[0].status()["master"]
+            arbiter.daemon.start()
+            for host in survivors[1:]:
+                host.daemon.start()
+            assert survivors[0].put("k", "v", timeout=60).rc == 0
+
+
+@pytest.mark.parametrize("paths", [None, "corosync"], ids=["link", "only-corosync"])
+def test_restart_of_the_winner_gives_the_loser_no_quorum(paths):
+    with start_site() as (cluster, _, _):
+        if paths:
+            cluster.switch.cut(1, paths)
+        else:
+            cluster.switch.cut(1, peer=2)
+        [loser] = wait_for(
+            lambda: [host for host in cluster if host.corosync_view() == (False, [host.node])],
+            30,
+            "a node to lose quorum",
+        )
+        [winner] = cluster.others(loser.node)
+        wait_stable(winner)
+        changes = quorum_changes(loser)
+        with expect_steady_quorum(winner):
+            winner.daemon.stop()
+            assert loser.put("k", "loser", timeout=6).rc != 0
+            winner.daemon.start()
+            assert winner.put("k", "winner", timeout=60).rc == 0
+        assert quorum_changes(loser) == changes
+
+
+@pytest.mark.parametrize("event", ["new-ring", "boot"])
+def test_vote_without_master_ends_with_its_ring(event):
+    with start_site() as (cluster, arbiter, _):
+        alpha, beta = cluster
+        lose_host(beta, alpha)
+        arbiter.daemon.kill()
+        alpha.daemon.stop()
+        if event == "boot":
+            alpha.corosync.kill()
+            alpha.corosync.start()
+        else:
+            beta.corosync.start()
+            cluster.wait_corosync()
+            beta.corosync.kill()
+        cluster.wait_corosync([1], is_quorate=False)
+        changes = quorum_changes(alpha)
+        alpha.daemon.start()
+        assert alpha.put("k", "v", timeout=6).rc != 0
+        assert quorum_changes(alpha) == changes
 
 
 @pytest.mark.parametrize("fault", ["none", "slow-disk", "lost-arbiter"])
@@ -197,7 +276,7 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
         cluster.switch.cut(2, "corosync")
         operator.systemctl(beta, "start", "assentd")
         wait_stable(beta, is_quorate=False)
-        assert "node-alive" in operator.ctl(beta, "repair force-quorum --yes", 107)
+        assert "node-alive" in operator.ctl(beta, "repair force-quorum --yes", 106)
         power_off(alpha)
         cluster.switch.heal()
         assert "may fence" in operator.ctl(beta, "repair force-quorum", 64)
@@ -222,6 +301,27 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
         wait_stable(beta, is_quorate=False)
 
 
+def test_forced_vote_is_withheld_while_the_other_node_runs():
+    with start_site() as (cluster, _, _):
+        (alpha, beta), operator = cluster, Installer(cluster)
+        lose_host(beta, alpha)
+        power_off(alpha)
+        cluster.switch.cut(1, peer=2)
+        operator.systemctl(beta, "start", "assentd")
+        wait_stable(beta, is_quorate=False)
+        operator.ctl(beta, "repair force-quorum --yes")
+
+        operator.systemctl(alpha, "start", "assentd")
+        cluster.wait_corosync([2], is_quorate=False)
+        cluster.wait_corosync([1])
+        changes = quorum_changes(beta)
+        operator.systemctl(beta, "restart", "assentd")
+        assert beta.put("k", "stale", timeout=6).rc != 0
+        assert quorum_changes(beta) == changes and is_forced(beta)
+        power_off(alpha)
+        cluster.wait_corosync([2])
+
+
 def test_node_that_reaches_only_the_arbiter_is_not_taken_for_lost():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
@@ -231,8 +331,8 @@ def test_node_that_reaches_only_the_arbiter_is_not_taken_for_lost():
         )
         wait_stable(loser, is_quorate=False)
         assert "although it reaches the arbiter" in loser.ctl("status", as_json=False).out
-        for command in ("force-quorum", "recover"):
-            assert "node-alive" in operator.ctl(loser, f"repair {command} --yes", 107)
+        for command, code in (("force-quorum", 106), ("recover", 107)):
+            assert "node-alive" in operator.ctl(loser, f"repair {command} --yes", code)
 
 
 def test_forced_quorum_ends_if_normal_quorum_returns_while_assentd_is_stopped():

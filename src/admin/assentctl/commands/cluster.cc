@@ -170,7 +170,7 @@ struct ForceQuorum : ChangeCommand {
 
     void declare(Arguments& arguments) override {
         arguments.add_flag("--end", should_end, "stop forcing the quorum");
-        arguments.add_consent(consent, {admin::kNodeAlive});
+        arguments.add_consent(consent, {});
     }
     admin::Outcome change(Context& context) override {
         if (should_end) return end_forced_quorum(context.session, consent);

@@ -3,6 +3,7 @@ nodist_tests_unit_daemon_assentd_test_daemon_SOURCES = \
 	tests/unit/daemon/assentd/test_daemon.parts.cc
 EXTRA_tests_unit_daemon_assentd_test_daemon_SOURCES = \
 	tests/support/temporary_directory.h \
+	tests/unit/daemon/assentd/test_device_voter.cc \
 	tests/unit/daemon/assentd/test_file_descriptor_exhaustion.cc \
 	tests/unit/daemon/assentd/test_host_reports.cc \
 	tests/unit/daemon/assentd/test_peer_permissions.cc \
