@@ -8,6 +8,7 @@ cmap_sources = \
 	src/corosync/cfg_adapter.cc src/corosync/cfg_adapter.h \
 	src/corosync/cluster.h \
 	src/corosync/cmap_adapter.cc src/corosync/cmap_adapter.h \
+	src/corosync/device_timeouts.h \
 	src/corosync/forced_quorum.h \
 	src/corosync/query.cc src/corosync/query.h \
 	src/corosync/status.cc src/corosync/status.h \

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "common/settings/document.h"
+#include "corosync/device_timeouts.h"
 
 namespace assent::admin {
 namespace {
@@ -113,17 +114,7 @@ void set_device_votes(std::string& conf, bool should_state) {
 
 void update_quorum_device(std::string& conf, const DaemonConfig& config) {
     const bool has_device = has_quorum_device(conf);
-    if (has_device == needs_quorum_device(conf, config)) {
-        // corosync must wait for the device until a failover has finished.
-        for (const std::string key : {"timeout", "sync_timeout"}) {
-            const std::string value = parse_corosync_conf(conf)["quorum.device." + key];
-            if (has_device && !value.empty() &&
-                std::strtoll(value.c_str(), nullptr, 10) <= 2 * config.master_timeout_ms)
-                set_key(conf, "quorum.device", 0, key,
-                        std::to_string(3 * config.master_timeout_ms));
-        }
-        return;
-    }
+    if (has_device == needs_quorum_device(conf, config)) return;
     if (has_device) {
         const SectionSpan span = find_section(conf, "quorum.device");
         conf.erase(span.begin, span.end - span.begin);
@@ -131,10 +122,10 @@ void update_quorum_device(std::string& conf, const DaemonConfig& config) {
         conf.insert(find_section(conf, "quorum").closing_line,
                     fmt::format("    device {{\n"
                                 "        model: assent\n"
-                                "        timeout: {0}\n"
-                                "        sync_timeout: {0}\n"
+                                "        timeout: {}\n"
+                                "        sync_timeout: {}\n"
                                 "    }}\n",
-                                3 * config.master_timeout_ms));
+                                kDeviceTimeoutMs, kDeviceSyncTimeoutMs));
     }
 }
 

@@ -8,6 +8,7 @@
 #include "common/base/users.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "corosync/device_timeouts.h"
 
 namespace assent::admin {
 namespace {
@@ -173,11 +174,40 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
                 ? fmt::format(
                       "\ncorosync keeps its quorum after the loss of a node only with "
                       "assent's quorum device. With pcs, run 'pcs quorum device add "
-                      "timeout={0} sync_timeout={0} model assent --force'. For other "
+                      "timeout={} sync_timeout={} model assent --force'. For other "
                       "tools, see THE QUORUM DEVICE in assent.conf(5).",
-                      3 * next.master_timeout_ms)
+                      kDeviceTimeoutMs, kDeviceSyncTimeoutMs)
                 : "\ncorosync no longer needs assent's quorum device. Remove it with your cluster "
                   "tool, such as 'pcs quorum device remove'.";
+}
+
+// Only an operator changes corosync's timeouts, because SBD's must be raised before them.
+void plan_device_timeout(const ClusterFacts& facts, const DaemonConfig& next, SettingsPlan& plan) {
+    if (facts.nodes.empty()) return;
+    const std::string& conf = facts.corosync_conf;
+    const bool has_device = has_quorum_device(conf);
+    const bool is_new_need = needs_quorum_device(conf, next) &&
+                             !needs_quorum_device(conf, facts.config()) && !has_device;
+    const bool is_raised = next.master_timeout_ms > facts.config().master_timeout_ms;
+    if (!is_new_need && !(is_raised && (has_device || needs_quorum_device(conf, next)))) return;
+    // corosync's default applies to a device without this key.
+    Section keys = parse_corosync_conf(conf);
+    keys.try_emplace("quorum.device.sync_timeout", "30000");
+    const int64_t sync_timeout_ms =
+        has_device ? std::strtoll(keys["quorum.device.sync_timeout"].c_str(), nullptr, 10)
+                   : kDeviceSyncTimeoutMs;
+    if (fits_sync_timeout(next.master_timeout_ms, sync_timeout_ms)) return;
+    plan.refuse(
+        kDeviceTimeout,
+        fmt::format("a failover could cost corosync's quorum, because master_timeout_ms={} is not "
+                    "below half of the quorum device's sync_timeout of {} ms. {} timeouts in this "
+                    "order: SBD's watchdog timeout, if you use SBD, above the new sync_timeout; "
+                    "then sync_timeout in corosync.conf on all nodes to at least {}; and last "
+                    "master_timeout_ms. See THE QUORUM DEVICE in assent.conf(5)",
+                    next.master_timeout_ms, sync_timeout_ms,
+                    has_device ? "Raise the"
+                               : "Add the device with a lower value, and then raise the",
+                    (2 * next.master_timeout_ms / 1000 + 1) * 1000));
 }
 
 // Describes the effects that the operator may not expect from each changed key.
@@ -449,6 +479,7 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
     plan_arbiters(facts, next, probes.arbiter_problems, plan);
+    plan_device_timeout(facts, next, plan);
     for (const uint32_t node : probes.nodes_using_port)
         plan.refuse(kPortInUse,
                     fmt::format("another program listens on port {} of {}, so that "

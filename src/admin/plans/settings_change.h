@@ -14,6 +14,7 @@ inline constexpr Check kGroupExists{"group-exists", 108};
 inline constexpr Check kQuorumGroup{"quorum-group", 78};
 inline constexpr Check kGroupNeedsArbiter{"group-needs-arbiter", 106};
 inline constexpr Check kNotUpgraded{"not-upgraded", 78};
+inline constexpr Check kDeviceTimeout{"device-timeout", 78};
 inline constexpr Check kAbsentNodes{"absent-nodes"};
 inline constexpr Check kArbiterUnreachable{"arbiter-unreachable"};
 inline constexpr Check kArbiterOnNode{"arbiter-on-node"};

@@ -42,7 +42,7 @@ DEFAULT_TOKEN_MS = 3000
 QUORUM_DEVICE = """\
 device {
     model: assent
-    timeout: 3000
+    timeout: 600000
     sync_timeout: 3000
 }"""
 

@@ -6,6 +6,7 @@ import pytest
 
 from assentcluster import Cluster, small_disk, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.cpg_members import Members, subscriber_cluster, wait_view
 
 pytestmark = pytest.mark.time_limit(300)
@@ -13,7 +14,6 @@ pytestmark = pytest.mark.time_limit(300)
 SMALL_LEDGER = "max_write_bytes: 524288\nledger_segment_bytes: 1M\nledger_retain_bytes: 1M\n"
 # The limit of a backlog is then 32.5 MiB.
 SMALL_QUOTA = SMALL_LEDGER + "ledger_quota_bytes: 71M\n"
-DEVICE = "device {\nmodel: assent\ntimeout: 3000\nsync_timeout: 3000\n}"
 GAP = {"error": 22, "call": "dispatch"}
 
 
@@ -191,7 +191,9 @@ def test_handle_that_changes_its_name_receives_the_backlog_of_that_name():
 
 
 def test_pair_restores_the_backlog_of_a_store_while_its_arbiter_is_down():
-    with Cluster(2, Arbiters.conf(1), quorum=DEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
+    with Cluster(2, Arbiters.conf(1), quorum=QUORUM_DEVICE) as cluster, Arbiters(
+        cluster, 1
+    ) as arbiters:
         arbiters.start(cluster.start())
         arbiters.wait_agreed()
         join = ("subscribe", "--acknowledge", "r")

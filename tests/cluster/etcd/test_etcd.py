@@ -358,7 +358,7 @@ def test_leases_end_after_pacemaker_fences_host():
         return format_fence(3 - host.node, f"pacemaker: node{3 - host.node}")
 
     quorum = (
-        "expected_votes: 3\ndevice {\nmodel: assent\nvotes: 1\ntimeout: 3000\n"
+        "expected_votes: 3\ndevice {\nmodel: assent\nvotes: 1\ntimeout: 600000\n"
         "sync_timeout: 3000\n}"
     )
     with Pair(config, quorum=quorum, token=3000) as pair:

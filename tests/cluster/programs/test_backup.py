@@ -13,20 +13,22 @@ import pytest
 
 from assentcluster import Cluster, jobs, wait_for
 from assentcluster.arbiters import Arbiters
+from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.process import Process
 from assentcluster.runbook import Operator
 from assentcluster.shim import SYNC_FAILS, Shim
 from assentcluster.writer import Load
 
 
-DEVICE = "device {\nmodel: assent\ntimeout: 3000\nsync_timeout: 3000\n}"
 TWO_GROUPS = "groups: kv,jobs\n"
 
 
 @contextmanager
 def start_pair():
     """Yields two nodes with an arbiter and the quorum device, and a backup with k = "saved"."""
-    with Cluster(2, Arbiters.conf(1), quorum=DEVICE) as cluster, Arbiters(cluster, 1) as arbiters:
+    with Cluster(2, Arbiters.conf(1), quorum=QUORUM_DEVICE) as cluster, Arbiters(
+        cluster, 1
+    ) as arbiters:
         Operator(cluster).systemctl(arbiters[0], "start", "assent-arbiterd")
         arbiters[0].add(cluster.start().ctl("arbiter", "key", as_json=False).out)
         wait_redundant(cluster)

@@ -428,7 +428,7 @@ def test_accepted_loss_of_the_settings_revives_no_key(is_interrupted):
         operator.ctl(alpha, "group add jobs")
 
 
-def test_settings_that_would_stop_the_cluster_are_refused_or_followed():
+def test_settings_that_would_stop_the_cluster_are_refused():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_nodes(operator, alpha, beta)
         without_key = f"-t 3 config set arbiters={arbiter.address}"
@@ -438,13 +438,20 @@ def test_settings_that_would_stop_the_cluster_are_refused_or_followed():
             assert alpha.ctl("put", "big", "-", input="x" * 1_000_000).rc == 0
         small = "ledger_segment_bytes=2M ledger_retain_bytes=1M ledger_quota_bytes=80M"
         assert "quota-too-small" in operator.ctl(alpha, f"config set {small}", 107)
-        operator.ctl(alpha, "config set master_timeout_ms=5000", 64)
-        operator.ctl(alpha, "config set master_timeout_ms=5000 --yes")
-        wait_for(
-            lambda: "15000" in beta.run("corosync-cmapctl", "quorum.device.timeout").stdout,
-            30,
-            "corosync to load the device's new timeout",
-        )
+        conf = beta.read_conf()
+        refusal = operator.ctl(alpha, "config set master_timeout_ms=2000 --yes", 78)
+        assert "device-timeout" in refusal and "SBD" in refusal, refusal
+        operator.ctl(alpha, "config set master_timeout_ms=1400", 64)
+        operator.ctl(alpha, "config set master_timeout_ms=1400 --yes")
+        wait_no_findings(alpha, beta)
+        assert beta.read_conf() == conf
+
+        for host in (alpha, beta):
+            host.write_conf(conf.replace("sync_timeout: 3000", "sync_timeout: 5000"))
+        alpha.reload_corosync()
+        operator.ctl(alpha, "config set master_timeout_ms=2000 --yes")
+        wait_no_findings(alpha, beta)
+        assert "sync_timeout: 5000" in beta.read_conf()
 
 
 def test_port_in_use_is_refused_and_unknown_user_is_reported():

@@ -151,6 +151,20 @@ TEST(SettingsChange, RefusesArbitersThatWouldWeakenTheCluster) {
     EXPECT_EQ(refuse_values(facts, {{"arbiters", "fourth"}}), "");
 }
 
+TEST(SettingsChange, RefusesMasterTimeoutThatDoesNotFitTheQuorumDevice) {
+    const auto with_timeout = [](const char* milliseconds) {
+        return Section{{"arbiters", "third"}, {"master_timeout_ms", milliseconds}};
+    };
+    EXPECT_EQ(refuse_values(make_cluster(2), {{"master_timeout_ms", "2000"}}), "");
+    EXPECT_EQ(refuse_values(make_cluster(2), with_timeout("2000")), "device-timeout");
+
+    ClusterFacts facts = make_cluster(2, {{"arbiters", "third"}});
+    EXPECT_EQ(refuse_values(facts, with_timeout("1499")), "");
+    EXPECT_EQ(refuse_values(facts, with_timeout("1500")), "device-timeout");
+    facts.corosync_conf += "quorum {\ndevice {\nmodel: assent\nsync_timeout: 5000\n}\n}\n";
+    EXPECT_EQ(refuse_values(facts, with_timeout("2000")), "");
+}
+
 TEST(SettingsChange, EachRemovalOfAGroupStartsANewGeneration) {
     ClusterFacts facts = make_cluster(3);
     Section values;
