@@ -99,23 +99,6 @@ class DaemonQuery {
 
 bool exists(const char* path) { return ::access(path, F_OK) == 0; }
 
-void read_corosync_conf(const std::string& path, HostFacts& facts) try {
-    const auto text = read_file(path, 16u << 20);
-    if (!text)
-        facts.unchecked_sources["corosync.conf"] = text.error();
-    else if (!*text)
-        facts.file_error = "the file does not exist";
-    else
-        facts.file_conf = parse_corosync_conf(**text);
-    Section totem = section_of(facts.file_conf.value_or(Section()), "totem");
-    const std::string key_file = totem.try_emplace("keyfile", admin::kAuthkeyPath).first->second;
-    if (is_encryption_enabled(totem) && !totem.contains("key") && !exists(key_file.c_str()) &&
-        errno == ENOENT)
-        facts.missing_key_file = key_file;
-} catch (const Failure& failure) {
-    facts.file_error = failure.what();
-}
-
 void read_host_settings(const std::string& path, HostFacts& facts) try {
     facts.assent_conf_path = path;
     if (::access(path.c_str(), R_OK) == 0)
@@ -191,6 +174,27 @@ diagnosis::Facts fetch_reports(const admin::Session& session, TimePoint deadline
     return facts;
 }
 
+void HostChecker::read_corosync_conf(TimePoint deadline, HostFacts& facts) try {
+    const auto text = read_file(corosync_conf, 16u << 20);
+    if (!text) {
+        facts.unchecked_sources["corosync.conf"] = text.error();
+        return;
+    }
+    if (!*text) throw Failure("the file does not exist");
+    // The verdict also depends on this host's key file, addresses and name service.
+    const bool has_new_key = key_watch_.take_change();
+    if (corosync_conf == kCorosyncConfPath &&
+        (has_new_key || **text != tested_conf_ || Clock::now() >= conf_test_expiry_)) {
+        tested_conf_ = **text;
+        conf_test_ = admin::test_corosync_conf(tested_conf_, deadline);
+        conf_test_expiry_ = admin::deadline_after(Seconds(conf_test_ ? 60 : 0));
+    }
+    if (!conf_test_) facts.file_error = conf_test_.error();
+    facts.file_conf = parse_corosync_conf(**text);
+} catch (const Failure& failure) {
+    if (facts.file_error.empty()) facts.file_error = failure.what();
+}
+
 // Only Pacemaker knows which of several sets, rules and names of an option applies. crm_mon reads
 // the file instead of the live CIB, so that it also works while Pacemaker is stopped.
 void HostChecker::query_pacemaker(TimePoint deadline, HostFacts& facts) {
@@ -261,7 +265,7 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
     // The state of this host is irrelevant for the file of another cluster.
     const bool is_installed = corosync_conf == kCorosyncConfPath;
     HostFacts facts;
-    read_corosync_conf(corosync_conf, facts);
+    read_corosync_conf(half(), facts);
     read_host_settings(assent_conf, facts);
     // The votes must not predate the override, because the agent ends it on their evidence.
     facts.is_quorum_forced = is_installed && is_quorum_forced();

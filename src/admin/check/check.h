@@ -6,6 +6,7 @@
 
 #include "admin/connections/session.h"
 #include "admin/diagnosis/host/rules.h"
+#include "admin/host/host_files.h"
 #include "common/base/file_watch.h"
 #include "common/settings/syntax.h"
 
@@ -28,9 +29,14 @@ class HostChecker {
   private:
     static constexpr char kCibPath[] = "/var/lib/pacemaker/cib/cib.xml";
 
+    void read_corosync_conf(admin::TimePoint deadline, diagnosis::HostFacts& facts);
     void query_pacemaker(admin::TimePoint deadline, diagnosis::HostFacts& facts);
     void resolve_addresses(admin::TimePoint deadline, diagnosis::HostFacts& facts);
 
+    FileWatch key_watch_{admin::kAuthkeyPath};
+    std::string tested_conf_;
+    Result<void> conf_test_;
+    admin::TimePoint conf_test_expiry_;
     FileWatch cib_watch_{kCibPath};
     Result<diagnosis::PacemakerPolicy> pacemaker_ = diagnosis::PacemakerPolicy();
     admin::TimePoint pacemaker_expiry_;

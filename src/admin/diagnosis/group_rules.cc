@@ -176,7 +176,7 @@ class GroupRules {
         for (const status::Arbiter& arbiter : arbiters)
             check_arbiter(arbiter, 2 * usable_count > arbiters.size() ? advice : warning);
         if (arbiters.empty() && count_nodes() == 2 && !status_.voters.empty() &&
-            !is_known("two-tie-breakers") && !is_known("quorum-without-store"))
+            !is_known("quorum-unsupported"))
             add({"no-arbiters", advice,
                  "The cluster has two nodes and no arbiter, so the loss of either stops all writes",
                  "See \"Two nodes\" in the runbook"});

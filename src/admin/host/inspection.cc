@@ -1,12 +1,15 @@
 #include "admin/host/inspection.h"
 
 #include <fmt/format.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <cstring>
 #include <filesystem>
+#include <sstream>
 
 #include "admin/host/host_files.h"
+#include "common/base/process.h"
 #include "common/net/gnutls_wrappers.h"
 #include "common/net/token_key.h"
 #include "common/settings/config.h"
@@ -15,6 +18,31 @@
 
 namespace assent::admin {
 namespace {
+
+// corosync opens its log file even for a test, which the agent's sandbox forbids, and would report
+// an error only there. The result has the same line numbers as `conf`.
+std::string log_only_to_stderr(const std::string& conf) {
+    std::string text;
+    std::istringstream lines(conf);
+    for (std::string line; std::getline(lines, line); text += '\n') {
+        const std::string_view key = trim_blanks(std::string_view(line).substr(0, line.find(':')));
+        if (key != "logfile" && key != "to_logfile") text += line;
+    }
+    return text + "logging {\nto_stderr: yes\nto_syslog: no\ntimestamp: off\ndebug: off\n}\n";
+}
+
+// "corosync -t" omits the checks of votequorum (findings/conf-test-omits-quorum.sh).
+Result<void> check_device_options(const std::string& conf) try {
+    Section quorum = section_of(parse_corosync_conf(conf), "quorum");
+    if (quorum["device.model"].empty()) return {};
+    for (const char* key : {"two_node", "auto_tie_breaker", "last_man_standing", "allow_downscale"})
+        if (quorum[key] == "1") return Error{fmt::format("a quorum device excludes {}", key)};
+    if (std::atoi(quorum["expected_votes"].c_str()) && quorum["device.votes"].empty())
+        return Error{"expected_votes requires the quorum device's votes"};
+    return {};
+} catch (const Failure& failure) {
+    return Error{failure.what()};
+}
 
 // Returns when the first certificate in a PEM file expires, or 0 if there is none.
 int64_t find_expiry_ms(std::string_view pem) {
@@ -35,6 +63,32 @@ bool is_unit_enabled(const std::string& unit, const std::string& target) {
     return std::filesystem::is_symlink(fmt::format("/etc/systemd/system/{}.target.wants/{}", target,
                                                    unit),
                                        error);
+}
+
+Result<void> test_corosync_conf(const std::string& conf, TimePoint deadline) {
+    const std::string text = log_only_to_stderr(conf);
+    const Fd input(::memfd_create("corosync.conf", MFD_CLOEXEC));
+    if (::geteuid() != 0 || !input ||
+        ::pwrite(input.get(), text.data(), text.size(), 0) != std::ssize(text))
+        return check_device_options(conf);
+    const char* const program =
+        ::access("/usr/sbin/corosync", X_OK) ? "corosync" : "/usr/sbin/corosync";
+    Result<CapturedProgram> test = capture_program({program, "-t", "-c", "/dev/stdin"},
+                                                   {deadline - Clock::now(), input.get()});
+    if (!test || !test->status || *test->status == 0) return check_device_options(conf);
+    // The first error is the cause, and the last line only states that corosync exits.
+    std::istringstream lines(test->output);
+    for (std::string line; std::getline(lines, line);) {
+        if (line.starts_with("notice") || line.starts_with("info") || line.starts_with("warning"))
+            continue;
+        if (const size_t label = line.find("] "); label != line.npos && line.starts_with("error"))
+            line.erase(0, label + 2);
+        if (const size_t name = line.find("/dev/stdin:"); name != line.npos)
+            line.replace(name, std::strlen("/dev/stdin:"), "line ");
+        line.erase(line.find_last_not_of(". ") + 1);
+        return Error{line};
+    }
+    return Error{"'corosync -t' fails"};
 }
 
 pb::HostInspection inspect_host(const Section& settings,

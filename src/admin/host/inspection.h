@@ -1,6 +1,8 @@
 // Observes the hazards on this host that assentd cannot see, because it is not root.
 #pragma once
 
+#include "admin/host/deadline.h"
+#include "common/base/failure.h"
 #include "common/settings/syntax.h"
 #include "proto/settings.pb.h"
 
@@ -12,6 +14,10 @@ bool uses_etcd(const Section& settings);
 
 // Returns whether systemd starts `unit` with `target`.
 bool is_unit_enabled(const std::string& unit, const std::string& target = "multi-user");
+
+// Returns corosync's message if corosync would not start with the text `conf`. Succeeds if corosync
+// cannot be asked, which requires root, or does not respond before `deadline`. Blocks.
+Result<void> test_corosync_conf(const std::string& conf, TimePoint deadline);
 
 // `settings` are those of the cluster, and `dead_links` come from CorosyncInfo. Omits the facts
 // whose files are unreadable. Blocks.

@@ -2,6 +2,7 @@
 
 #include <fmt/ranges.h>
 
+#include "admin/host/inspection.h"
 #include "admin/plans/corosync_quorum.h"
 #include "admin/plans/installation.h"
 #include "common/settings/document.h"
@@ -329,8 +330,13 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
     }
 }
 
-TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts) {
+TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts, const Result<void>& conf_test) {
     TypedPlan<DrainStep> plan;
+    if (!conf_test)
+        plan.refuse(
+            kUnsafeRestart,
+            fmt::format("corosync could not restart on this node: {}. Correct corosync.conf",
+                        conf_test.error()));
     for (const status::Status& group : facts.groups) {
         const std::string obstacle = find_drain_obstacle(group);
         // The settings need a mention only if no application does.
@@ -356,8 +362,14 @@ TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts) {
 }
 
 Outcome drain_node(const Session& session, const Consent& consent, Seconds lifetime) {
-    ClusterFacts facts = collect_facts(session);
-    TypedPlan<DrainStep> plan = plan_drain(facts);
+    ClusterFacts facts;
+    const auto make_plan = [&] {
+        facts = collect_facts(session);
+        if (facts.corosync_conf.empty()) return plan_drain(facts);
+        return plan_drain(facts,
+                          test_corosync_conf(facts.corosync_conf, deadline_after(Seconds(5))));
+    };
+    TypedPlan<DrainStep> plan = make_plan();
     // A node that has just restarted may still be catching up.
     for (TimePoint next_notice = deadline_after(Seconds(2));;) {
         const auto refusal = std::ranges::find_if(plan.refusals, [&](const Refusal& item) {
@@ -371,7 +383,7 @@ Outcome drain_node(const Session& session, const Consent& consent, Seconds lifet
             print_progress("Waiting until this node may stop: " + refusal->message);
             next_notice = deadline_after(Seconds(5));
         }
-        plan = plan_drain(facts = collect_facts(session));
+        plan = make_plan();
     }
     Outcome outcome = plan.run(consent, [&](DrainStep step) {
         if (step == DrainStep::reserve) {

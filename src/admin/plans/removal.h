@@ -38,7 +38,8 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
                      const std::vector<std::string>& names);
 
 enum class DrainStep { reserve, move_masters };
-TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts);
+// `conf_test` is the result of test_corosync_conf() for this node's file.
+TypedPlan<DrainStep> plan_drain(const ClusterFacts& facts, const Result<void>& conf_test = {});
 // Reserves the permission to stop for this node, and moves its masters away. The reservation ends
 // after `lifetime`, when the node stops or restarts, or with end_drain().
 Outcome drain_node(const Session& session, const Consent& consent, Seconds lifetime);

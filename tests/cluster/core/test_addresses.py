@@ -108,9 +108,10 @@ def check_reloads(cluster):
 def check_changed_names(cluster):
     """The names resolve to other addresses, and later not at all. A restarted assentd continues
     to use corosync's addresses, and check reports the difference."""
-    for hosts_file in (make_hosts_file().replace("192.168.77.", "192.168.79."), ""):
+    moved_peer = make_hosts_file().replace("192.168.77.3", "192.168.77.33")
+    for hosts_file, finding in ((moved_peer, "not-reloaded"), ("", "conf-broken")):
         cluster.write_hosts_file(hosts_file)
-        expect_problems(cluster[2], "name-resolution")
+        expect_problems(cluster[2], finding)
         restart_daemon(cluster)
 
 

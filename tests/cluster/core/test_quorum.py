@@ -120,7 +120,7 @@ def test_votes_stay_correct_when_crmsh_changes_nodelist():
         first.reload_corosync()
         for host in (first, second):
             wait_votes(host, expected=3, total=3)
-        assert "device-conflict" not in first.ctl("check").out
+        assert "conf-broken" not in first.ctl("check").out
         second.corosync.stop()
         second.corosync.start()
         cluster.wait_corosync([1, 2])

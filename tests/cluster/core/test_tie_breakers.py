@@ -90,11 +90,6 @@ def documented_configuration():
     return re.search(r"^```\n(quorum \{.*?)^```$", section, flags=re.M | re.S)[1]
 
 
-def settings(text):
-    """Returns the lines of a configuration, except those that only crmsh needs."""
-    return [line.strip() for line in text.splitlines() if line.strip() != "two_node: 0"]
-
-
 def migrate_and_split(cluster, arbiters, devices):
     """Follows the runbook while Pacemaker runs a resource on node 1, and then cuts the link. The
     master is on node 2, whereas qdevice would give quorum to node 1 and two_node to both.
@@ -108,12 +103,12 @@ def migrate_and_split(cluster, arbiters, devices):
     create_token, stop_qdevice, add, verify = operator.steps("Replace qdevice or two_node", 4)
 
     with Pacemaker(node1, fencing=True) as first, Pacemaker(node2, fencing=True) as second:
-        shown = wait_outage_risks(node1, "quorum-without-store")["quorum-without-store"][
-            "configuration"
-        ]
-        assert settings(shown.partition("# Then run")[0]) == settings(
-            documented_configuration()
-        ), shown
+        if devices:
+            wait_outage_risks(node1)  # Without assent's arbiters, qdevice is supported.
+        else:
+            [finding] = wait_outage_risks(node1, "quorum-unsupported").values()
+            shown = finding["configuration"].partition("# Then run")[0]
+            assert shown == documented_configuration(), shown
         move_master(cluster, 2)
         wait_for(
             lambda: first.resource_start_time() or second.resource_start_time(),
@@ -191,7 +186,7 @@ def test_qdevice_and_arbiter_choose_different_sides():
             move_master(cluster, 2)
             arbiters.wait_agreed(60)
             for host in cluster:
-                wait_outage_risks(host, "two-tie-breakers")
+                wait_outage_risks(host, "quorum-unsupported")
             wait_quorum_only_on(cluster, 1, lambda: cluster.switch.cut(1, peer=2))
             assert cluster[2].put("side", "2").rc == 0
             assert cluster[1].put("side", "1", timeout=1).rc != 0

@@ -43,16 +43,16 @@ def test_check_reports_configuration_problems():
         wait_findings(node1)
 
         replace_in_conf([node3], "quorum {\n", "quorum {\n    expected_votes: 5\n")
-        wait_findings(node1, "files-differ")
+        wait_findings(node1, "not-reloaded")
         reload(node1)
-        wait_findings(node1, "files-differ", "expected-votes")
+        wait_findings(node1, "not-reloaded", "expected-votes")
         cluster.write_conf()
         reload(node1)
         wait_findings(node1)
 
         replace_in_conf(cluster, "quorum {\n", "quorum {\n    two_node: 1\n")
         reload(node1)
-        wait_findings(node1, "two-node")
+        wait_findings(node1, "quorum-unsupported")
         cluster.switch.cut(node3.node)
         # Both partitions are quorate, as the finding predicts.
         for ring in ([3], [1, 2]):
@@ -64,17 +64,18 @@ def test_check_reports_configuration_problems():
         wait_findings(node1)
 
         replace_in_conf(cluster, "ring0_addr: 10.77.0.3", "ring0_addr: 10.77.0.33")
-        wait_findings(node1, "address-changed")
+        wait_findings(node1, "not-reloaded")
         reload(node1, accepted=False)
-        wait_findings(node1, "address-changed")
+        wait_findings(node1, "not-reloaded")
         cluster.write_conf()
         reload(node1)
 
         replace_in_conf([node1], "totem {\n", "totem {{\n")
         reload(node1, accepted=False)
-        wait_findings(node1, "conf-broken", "reload-stuck")
+        wait_findings(node1, "conf-broken")
 
         cluster.write_conf()
+        wait_findings(node1, "not-reloaded")
         reload(node1)
         wait_findings(node1)
 

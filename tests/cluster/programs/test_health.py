@@ -95,7 +95,7 @@ def test_hazards_of_the_hosts_appear_in_all_views():
         alpha.write_conf(alpha.read_conf() + "totem {\n")
         wait_views(cluster, "link-down", "authkeys-differ", "conf-broken")
         unprivileged = beta.run(*AS_EXPORTER, beta.build.program("assentctl"), "status").stdout
-        assert "corosync.conf on node1 is invalid" in unprivileged
+        assert "corosync cannot restart on node1" in unprivileged
 
 
 @pytest.mark.time_limit(400)
@@ -192,7 +192,7 @@ def test_new_host_missing_key_and_hung_disk_are_named():
         disk = Shim(cluster[3])
         cluster.start()
         cluster[2].run("rm", "/etc/corosync/authkey")
-        wait_outage_risks(cluster[2], "authkey-missing")
+        wait_outage_risks(cluster[2], "conf-broken")
         disk.sync_delay(60)
         cluster[1].put("k", "v")
         assert wait_outage_risks(cluster[1], "disk-hung")["disk-hung"]["nodes"] == [3]

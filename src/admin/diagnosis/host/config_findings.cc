@@ -9,7 +9,6 @@
 
 #include "admin/diagnosis/host/problem_finder.h"
 #include "admin/diagnosis/host/section_values.h"
-#include "admin/diagnosis/host/split_findings.h"
 #include "common/base/failure.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
@@ -33,16 +32,12 @@ DaemonConfig ProblemFinder::parse_config_or_defaults() const {
 }
 
 void ProblemFinder::check_corosync_conf() {
-    if (!facts_.file_error.empty())
-        add_local("conf-broken", Severity::warning,
-                  "corosync.conf on $NODES is invalid, so corosync cannot restart: " +
-                      facts_.file_error,
-                  "Correct the file, and test it with 'corosync -t'");
-    if (!facts_.missing_key_file.empty())
-        add_local("authkey-missing", Severity::warning,
-                  fmt::format("corosync cannot start on $NODES, because {} does not exist",
-                              facts_.missing_key_file),
-                  "Copy that file from another node");
+    // corosync also rejects a valid file that lacks this host's address, which has its own finding.
+    if (facts_.file_error.empty() || facts_.is_unlisted) return;
+    add_local("conf-broken", Severity::warning,
+              "corosync cannot restart on $NODES, because it rejects corosync.conf",
+              "Keep corosync running, and correct that error until 'corosync -t' succeeds");
+    findings_.back() = quote_message(findings_.back(), facts_.file_error);
 }
 
 void ProblemFinder::check_assent_conf() {
@@ -65,24 +60,6 @@ void ProblemFinder::check_assent_conf() {
                   "Delete those keys from the file, and change them with 'assentctl config set'");
 }
 
-void ProblemFinder::check_reloads(const Section& running) {
-    const uint32_t status = get_number(running, "config.reload_status");
-    if (facts_.file_conf) check_address_changes(*facts_.file_conf, running);
-    if (!get_value(running, "config.reload_status").empty() && status != 1 &&
-        !has_finding(findings_, "address-changed") && !has_finding(findings_, "name-resolution"))
-        add_local("reload-refused", Severity::warning,
-                  fmt::format("corosync on $NODES rejected its last reload with error {}, and uses "
-                              "an older configuration",
-                              status),
-                  "Correct the error that its log reports, and run 'corosync-cfgtool -R'");
-    if (get_number(running, "config.totemconfig_reload_in_progress") &&
-        !get_number(running, "config.reload_in_progress"))
-        add_local("reload-stuck", Severity::warning,
-                  "corosync on $NODES ignores changes to votes and quorum, because an invalid file "
-                  "aborted its last reload",
-                  "Test corosync.conf with 'corosync -t', and run 'corosync-cfgtool -R'");
-}
-
 std::optional<std::string> ProblemFinder::address_in_use(NodeId id, uint32_t link) const {
     for (const Node& node : facts_.running_nodes) {
         if (node.id == id && node.addresses.contains(link)) return node.addresses.at(link);
@@ -90,111 +67,89 @@ std::optional<std::string> ProblemFinder::address_in_use(NodeId id, uint32_t lin
     return std::nullopt;
 }
 
-// Returns the address that the running corosync uses for `configured`, a name or address from the
-// file. Returns nullopt if the running configuration has no such entry on this link.
-std::optional<std::string> ProblemFinder::address_in_use(const std::string& configured,
-                                                         uint32_t link) const {
-    for (const Node& node : facts_.running_nodes) {
-        const auto running = node.configured.find(link);
-        if (running != node.configured.end() && running->second == configured)
-            return address_in_use(node.id, link);
-    }
-    return std::nullopt;
-}
-
-// Reports host names that no longer resolve to the address in use. This matters because corosync
-// resolves all names again at every start and reload.
-void ProblemFinder::check_name_resolution() {
-    if (!facts_.file_conf) return;
-    std::vector<std::string> problems;
-    for (const Node& node : list_all_nodes(*facts_.file_conf)) {
-        for (const auto& [link, name] : node.configured) {
-            const auto lookup = facts_.resolved_addresses.find(name);
-            if (lookup == facts_.resolved_addresses.end()) continue;
-            const std::optional<std::string>& resolved = lookup->second;
-            const auto active_address = address_in_use(name, link);
-            if (!resolved) {
-                problems.push_back(fmt::format("{} does not resolve", name));
-            } else if (active_address && *active_address != *resolved) {
-                problems.push_back(fmt::format("{} resolves to {} but corosync uses {}", name,
-                                               *resolved, *active_address));
-            }
-        }
-    }
-    if (problems.empty()) return;
-    add_local("name-resolution", Severity::warning,
-              "corosync on $NODES cannot reload or restart safely, because " + join_list(problems),
-              "Correct /etc/hosts or DNS, and run 'corosync-cfgtool -R'");
-}
-
-void ProblemFinder::check_address_changes(const Section& file, const Section& running) {
-    std::vector<std::string> changed_addresses;
-    const Cluster wanted = parse_nodelist(section_of(file, "nodelist"), section_of(file, "totem"));
-    for (const Node& current : list_all_nodes(running)) {
-        const Node* next = wanted.find(current.id);
-        if (!next) continue;
-        for (const auto& [link, text] : next->configured) {
-            const auto old_address = current.configured.find(link);
-            if (old_address == current.configured.end() || old_address->second == text) continue;
-            // corosync accepts a change if the new value, such as a host name, resolves to the same
-            // address.
+// Describes each address in `file` that is not the one in use. corosync resolves all names again at
+// every start and reload, so a name can change its address although the file has not changed.
+std::vector<std::string> ProblemFinder::list_address_changes(const Section& file) const {
+    std::vector<std::string> changes;
+    for (const Node& wanted : list_all_nodes(file)) {
+        const auto current = std::ranges::find(nodes_, wanted.id, &Node::id);
+        if (!wanted.id || current == nodes_.end()) continue;
+        for (const auto& [link, text] : wanted.configured) {
+            if (!current->configured.contains(link)) continue;
             const auto lookup = facts_.resolved_addresses.find(text);
-            const auto active_address = address_in_use(current.id, link);
-            if (active_address && lookup != facts_.resolved_addresses.end() &&
-                lookup->second == active_address)
-                continue;
-            changed_addresses.push_back(fmt::format("{} from {} to {}",
-                                                    names_.describe(current.id.value),
-                                                    old_address->second, text));
+            const auto in_use = address_in_use(wanted.id, link);
+            const bool is_resolved = in_use && lookup != facts_.resolved_addresses.end();
+            const std::string from = is_resolved ? *in_use : current->configured.at(link);
+            const std::string to = is_resolved ? lookup->second.value_or("an unknown name") : text;
+            if (from != to)
+                changes.push_back(
+                    fmt::format("{} from {} to {}", names_.describe(wanted.id.value), from, to));
         }
     }
-    if (changed_addresses.empty()) return;
-    add_local(
-        "address-changed", Severity::warning,
-        "corosync on $NODES rejects every reload, because corosync.conf changes the address of " +
-            join_list(changed_addresses),
-        "Restore the old address, and see \"Change an address\" in the runbook");
+    return changes;
 }
 
-void ProblemFinder::check_unapplied_changes(const Section& file, const Section& running) {
-    for (const char* related_finding_id : {"conf-broken", "device-conflict", "address-changed",
-                                           "name-resolution", "reload-refused", "reload-stuck"}) {
-        if (has_finding(findings_, related_finding_id)) return;
-    }
-    const std::vector<std::string> differing_settings = list_unloaded_keys(file, running);
-    if (differing_settings.empty()) return;
+void ProblemFinder::check_loaded_conf(const Section& file, const Section& running) {
+    // A reload or a restart must not be recommended for a file that corosync rejects.
+    if (!facts_.file_error.empty()) return;
+    if (const std::vector<std::string> changes = list_address_changes(file); !changes.empty())
+        return add_local(
+            "not-reloaded", Severity::warning,
+            "corosync on $NODES cannot load corosync.conf, which changes the address of " +
+                join_list(changes),
+            "Restore the old address in that file, /etc/hosts or DNS, and see \"Change an "
+            "address\" in the runbook");
+    const bool is_refused = find_number(running, "config.reload_status").value_or(1) != 1;
+    const bool is_aborted = get_number(running, "config.totemconfig_reload_in_progress") &&
+                            !get_number(running, "config.reload_in_progress");
+    if (is_refused || is_aborted)
+        return add_local(
+            "not-reloaded", Severity::warning, "The last reload of corosync on $NODES has failed",
+            "Run 'corosync-cfgtool -R', and read corosync's log if the finding remains");
     // Other hosts do not repeat this finding, because every change of the nodelist causes it briefly,
     // and because they report a file that differs from theirs.
-    add("not-reloaded", Severity::warning,
-        "corosync.conf on $NODES has changes that corosync has not loaded: " +
-            join_list(differing_settings),
-        fmt::format("{}, or restart corosync if the finding remains", kCopyAndReload),
-        {facts_.node});
+    if (const std::vector<std::string> keys = list_unloaded_keys(file, running); !keys.empty())
+        add("not-reloaded", Severity::warning,
+            "corosync.conf on $NODES has changes that corosync has not loaded: " + join_list(keys),
+            "Copy one corosync.conf to all nodes, and run 'corosync-cfgtool -R', or restart "
+            "corosync if the finding remains",
+            {facts_.node});
 }
 
 void ProblemFinder::check_host_differences() {
-    // The parts of the configuration, in the order of Host.config_digests.
-    static constexpr const char* kParts[] = {"corosync's section totem", "corosync's nodelist",
-                                             "corosync's section quorum",
-                                             "port or tls in assent.conf"};
+    // The parts of corosync.conf, in the order of Host.config_digests. assent.conf follows them.
+    static constexpr const char* kParts[] = {"the section totem", "the nodelist",
+                                             "the section quorum"};
+    constexpr int kAssentConfPart = 3;
     // This is far above both the accuracy of NTP and the usual delay of a report.
     constexpr double kMaxClockOffsetS = 10;
     if (facts_.reports.hosts().empty()) return;
     const pb::Host& own = facts_.reports.hosts(0);
     const std::string own_name = names_.describe(own.node());
     for (const pb::Host& host : facts_.reports.hosts()) {
+        const auto differs = [&](int part) {
+            return part < std::min(own.config_digests_size(), host.config_digests_size()) &&
+                   host.config_digests(part) != own.config_digests(part);
+        };
         std::vector<std::string> parts;
-        for (int i = 0; i < std::min({own.config_digests_size(), host.config_digests_size(), 4});
-             i++)
-            if (host.config_digests(i) != own.config_digests(i)) parts.emplace_back(kParts[i]);
+        for (int part = 0; part < kAssentConfPart; part++)
+            if (differs(part)) parts.emplace_back(kParts[part]);
+        if (!parts.empty() && facts_.file_error.empty())
+            add("not-reloaded", Severity::warning,
+                fmt::format("The nodes cannot load one configuration, because corosync.conf on "
+                            "$NODES differs from that on {} in {}",
+                            own_name, join_list(parts)),
+                "Copy one corosync.conf to all nodes, and run 'corosync-cfgtool -R'",
+                {host.node()});
+        if (differs(kAssentConfPart))
+            add("files-differ", Severity::warning,
+                fmt::format("assent.conf on $NODES sets another port or tls than on {}", own_name),
+                "Make them equal on all nodes, and restart assentd", {host.node()});
         // A host with an agent reports the error in its file itself.
         if (own.config_digests_size() && !host.config_digests_size() && !host.has_check())
-            parts.emplace_back("a file is invalid or missing");
-        if (!parts.empty())
-            add("files-differ", Severity::warning,
-                fmt::format("The configuration files on $NODES differ from those on {}: {}",
-                            own_name, join_list(parts)),
-                "Make them equal on all nodes, and run 'corosync-cfgtool -R'", {host.node()});
+            add("conf-broken", Severity::warning,
+                "corosync.conf or assent.conf on $NODES is invalid or missing",
+                "Run 'assentctl check' there", {host.node()});
         if (const double offset_s = double(host.clock_offset_ms()) / 1000;
             std::abs(offset_s) >= kMaxClockOffsetS)
             add("clocks-differ", Severity::warning,

@@ -64,8 +64,7 @@ void ProblemFinder::check_inspection(uint32_t node, const pb::HostInspection& fo
     // error itself, provided that its check is recent.
     const pb::Host* host = facts_.find_host(node);
     const bool is_covered = node == facts_.node ? !facts_.running_conf || facts_.is_unlisted ||
-                                                      has_finding(findings_, "conf-broken") ||
-                                                      has_finding(findings_, "device-conflict")
+                                                      has_finding(findings_, "conf-broken")
                                                 : host && host->has_check();
     if (!found.agent_error().empty() && !is_covered)
         findings_.push_back(

@@ -2,14 +2,9 @@
 #pragma once
 
 #include "admin/diagnosis/host/rules.h"
-#include "admin/diagnosis/host/split_findings.h"
+#include "common/settings/config.h"
 
 namespace assent::diagnosis {
-
-// The "slow-token" finding is reported if corosync takes longer than this to detect a dead host.
-constexpr uint32_t kMaxFailureDetectionMs = 3'000;
-constexpr const char* kCopyAndReload =
-    "Copy one corosync.conf to all nodes, and run 'corosync-cfgtool -R'";
 
 uint32_t sum_node_votes(const std::vector<Node>& nodes);
 
@@ -30,34 +25,20 @@ class ProblemFinder {
     void add_local(const char* id, Severity severity, std::string cause, std::string remedy);
 
     // These functions are defined in quorum_findings.cc.
-    void check_two_node();
-    ClusterSetup current_setup() const;
-    ClusterSetup pending_setup(const Section& file) const;
-    void check_splits();
-    bool has_tie_breaker_conflict() const;
-    void check_quorum_provider();
-    void check_device_votes();
-    void check_device_conflicts();
-    void check_fixed_device_votes();
+    void check_quorum_section();
     void check_device_with_pcs();
     void check_silent_device();
     void check_expected_votes();
-    void check_last_man_standing();
     void check_encryption();
-    void check_token_timeout();
-    void check_qnetd_cluster_name();
     void check_arbiter_placement();
 
     // These functions are defined in config_findings.cc.
     DaemonConfig parse_config_or_defaults() const;
     void check_corosync_conf();
     void check_assent_conf();
-    void check_reloads(const Section& running);
     std::optional<std::string> address_in_use(NodeId id, uint32_t link) const;
-    std::optional<std::string> address_in_use(const std::string& configured, uint32_t link) const;
-    void check_name_resolution();
-    void check_address_changes(const Section& file, const Section& running);
-    void check_unapplied_changes(const Section& file, const Section& running);
+    std::vector<std::string> list_address_changes(const Section& file) const;
+    void check_loaded_conf(const Section& file, const Section& running);
     void check_host_differences();
 
     // These functions are defined in host_findings.cc.

@@ -39,27 +39,17 @@ pb::HostCheck ProblemFinder::run() {
     }
     check_corosync();
     if (!conf_.empty()) {
-        check_two_node();
-        check_quorum_provider();
-        check_device_conflicts();
-        if (facts_.cluster_settings) check_splits();
-        check_device_votes();
-        check_fixed_device_votes();
+        if (facts_.cluster_settings) check_quorum_section();
         check_device_with_pcs();
         check_silent_device();
         check_expected_votes();
-        check_last_man_standing();
         check_encryption();
-        check_token_timeout();
-        check_qnetd_cluster_name();
         check_arbiter_placement();
     }
     check_corosync_conf();
-    check_name_resolution();
     check_assent_conf();
-    if (facts_.running_conf) check_reloads(*facts_.running_conf);
     if (facts_.running_conf && facts_.file_conf)
-        check_unapplied_changes(*facts_.file_conf, *facts_.running_conf);
+        check_loaded_conf(*facts_.file_conf, *facts_.running_conf);
     check_host_differences();
     check_cpg_groups();
     check_hosts();

@@ -45,10 +45,8 @@ struct HostFacts : Facts {
     uint32_t node = 0;
     // All keys of this host's corosync.conf.
     std::optional<Section> file_conf;
-    // The error message if corosync.conf cannot be parsed.
+    // The error message if corosync would not start with that file.
     std::string file_error;
-    // The key file that corosync.conf requires, if that file does not exist.
-    std::string missing_key_file;
     // True if the host has no other nodes, no settings of a cluster, and no running assentd.
     bool is_unused = false;
     // The keys in cmap: the configuration that corosync is running with, and its runtime state.

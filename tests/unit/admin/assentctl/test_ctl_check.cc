@@ -53,15 +53,15 @@ arbiter third  voting
 
 TEST_F(HealthCommands, CheckSortsBySeverityAndIgnoresAdviceInExitCode) {
     TestFacts observed = healthy_cluster();
-    (*observed.running_conf)["runtime.config.totem.consensus"] = "9000";
+    observed.reports.mutable_hosts(1)->set_version("2.0");
     EXPECT_EQ(run({"check"}, observed).code, ExitCode::done);
     set_key(observed, "quorum.two_node", "1");
     const Printout output = run({"-o", "json", "check"}, observed);
     EXPECT_EQ(output.code, ExitCode::error);
     const Json json = Json::parse(output.out);
-    EXPECT_EQ(json["findings"][0]["id"], "two-node");
+    EXPECT_EQ(json["findings"][0]["id"], "quorum-unsupported");
     EXPECT_EQ(json["findings"][0]["severity"], "danger");
-    EXPECT_EQ(json["findings"][1]["id"], "slow-token");
+    EXPECT_EQ(json["findings"][1]["id"], "versions-differ");
     const Json status = Json::parse(run({"-o", "json", "status"}, observed).out);
     EXPECT_EQ(status, (Json{{"schema", 1}, {"health", json}}));
 }
@@ -69,7 +69,7 @@ TEST_F(HealthCommands, CheckSortsBySeverityAndIgnoresAdviceInExitCode) {
 TEST_F(HealthCommands, CheckPrintsSafeConfigurationBelowFinding) {
     const Section settings = {{"quorum.two_node", "1"}, {"assent.arbiters", "third"}};
     const std::string text = run({"check"}, cluster_with(2, {settings})).out;
-    EXPECT_NE(text.find("\nwarning: two-tie-breakers: "), std::string::npos) << text;
+    EXPECT_NE(text.find("\nwarning: quorum-unsupported: "), std::string::npos) << text;
     EXPECT_NE(text.find("\n    quorum {\n        provider: corosync_votequorum\n"),
               std::string::npos)
         << text;

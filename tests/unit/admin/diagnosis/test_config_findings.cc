@@ -7,9 +7,9 @@ namespace {
 TEST(Findings, ReportsChangedAddress) {
     TestFacts observed = healthy_cluster();
     (*observed.file_conf)["nodelist.node.2.ring0_addr"] = "10.0.0.33";
-    EXPECT_EQ(finding_ids(observed), Ids{"address-changed"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     (*observed.running_conf)["config.reload_status"] = "7";
-    EXPECT_EQ(finding_ids(observed), Ids{"address-changed"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     EXPECT_NE(find_problems(observed)[0].cause.find("node 3 from 10.0.0.3 to 10.0.0.33"),
               std::string::npos);
 }
@@ -54,10 +54,11 @@ TEST(Findings, ReportsNameThatNoLongerResolvesToAddressInUse) {
     TestFacts observed = with_named_node();
     EXPECT_EQ(finding_ids(observed), Ids());
     observed.resolved_addresses["larch"] = "10.0.0.33";
-    EXPECT_EQ(finding_ids(observed), Ids{"name-resolution"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
+    EXPECT_NE(find_problems(observed)[0].cause.find("10.0.0.3 to 10.0.0.33"), std::string::npos);
     observed.resolved_addresses["larch"] = std::nullopt;
     (*observed.running_conf)["config.reload_status"] = "7";
-    EXPECT_EQ(finding_ids(observed), Ids{"name-resolution"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
 }
 
 TEST(Findings, ReplacingNameWithItsAddressIsNotAnAddressChange) {
@@ -77,10 +78,10 @@ TEST(Findings, ReportsRefusedAndAbortedReloads) {
     (*observed.running_conf)["config.reload_status"] = "1";
     EXPECT_EQ(finding_ids(observed), Ids());
     (*observed.running_conf)["config.reload_status"] = "7";
-    EXPECT_EQ(finding_ids(observed), Ids{"reload-refused"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     (*observed.running_conf)["config.reload_status"] = "1";
     (*observed.running_conf)["config.totemconfig_reload_in_progress"] = "1";
-    EXPECT_EQ(finding_ids(observed), Ids{"reload-stuck"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     // The reload is still in progress, which is not a problem.
     (*observed.running_conf)["config.reload_in_progress"] = "1";
     EXPECT_EQ(finding_ids(observed), Ids());
@@ -94,6 +95,14 @@ TEST(Findings, ReportsFileThatDiffersFromRunningConfiguration) {
     observed.file_conf.reset();
     observed.file_error = "corosync.conf, line 3: neither a key nor a section";
     EXPECT_EQ(finding_ids(observed), Ids{"conf-broken"});
+}
+
+TEST(Findings, RecommendsNeitherReloadNorRestartForFileThatCorosyncRejects) {
+    TestFacts observed = healthy_cluster();
+    (*observed.file_conf)["totem.token"] = "10s";
+    observed.file_error = "line 5: the token is not a number";
+    ASSERT_EQ(finding_ids(observed), Ids{"conf-broken"});
+    EXPECT_NE(find_problems(observed)[0].cause.find(observed.file_error), std::string::npos);
 }
 
 TEST(Findings, ReportsInvalidAndIgnoredKeysInAssentConf) {
@@ -170,9 +179,12 @@ TEST(Findings, ReportsSettingsThatDaemonCouldNotApply) {
 TEST(Findings, ReportsDifferentFilesAndVersions) {
     TestFacts observed = healthy_cluster();
     observed.reports.mutable_hosts(2)->set_config_digests(2, 7);
-    EXPECT_EQ(finding_ids(observed), Ids{"files-differ"});
+    EXPECT_EQ(finding_ids(observed), Ids{"not-reloaded"});
     EXPECT_NE(find_problems(observed)[0].cause.find("section quorum"), std::string::npos);
     observed.reports.mutable_hosts(2)->clear_config_digests();
+    EXPECT_EQ(finding_ids(observed), Ids{"conf-broken"});
+    observed = healthy_cluster();
+    observed.reports.mutable_hosts(2)->set_config_digests(3, 7);
     EXPECT_EQ(finding_ids(observed), Ids{"files-differ"});
     observed = healthy_cluster();
     observed.reports.mutable_hosts(1)->set_version("2.0");

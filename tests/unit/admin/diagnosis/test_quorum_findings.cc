@@ -1,7 +1,4 @@
 // Tests the findings of `assentctl check` about corosync's quorum and totem settings.
-#include <nlohmann/json.hpp>
-
-#include "admin/diagnosis/host/split_findings.h"
 #include "common/settings/syntax.h"
 #include "tests/unit/admin/diagnosis/findings_support.h"
 
@@ -12,52 +9,108 @@ TEST(Findings, ReportsNothingForHealthyCluster) {
     for (uint32_t nodes : {1, 2, 3, 5}) EXPECT_EQ(finding_ids(healthy_cluster(nodes)), Ids());
 }
 
-TEST(Findings, ReportsTwoNodeOptionWithThreeNodes) {
-    TestFacts observed = healthy_cluster();
-    set_key(observed, "quorum.two_node", "1");
-    EXPECT_EQ(finding_ids(observed), Ids{"two-node"});
-    EXPECT_EQ(find_problems(observed)[0].severity, Severity::danger);
-    // Without root privileges, only the file is available.
-    observed.running_conf.reset();
-    observed.votes.reset();
-    EXPECT_EQ(finding_ids(observed), Ids{"two-node"});
+const Section kArbiter{{"assent.arbiters", "third"}};
+const Section kLastMan{{"assent.arbiters", "third"}, {"assent.arbiter_votes", "last_man"}};
+const Section kDevice{{"quorum.device.model", "assent"},
+                      {"quorum.device.timeout", "600000"},
+                      {"quorum.device.sync_timeout", "3000"}};
+const Section kQdevice{{"quorum.device.model", "net"}, {"quorum.device.votes", "1"}};
+
+std::optional<Finding> find_unsupported(const TestFacts& facts) {
+    for (const Finding& finding : find_problems(facts))
+        if (finding.id == "quorum-unsupported") return finding;
+    return std::nullopt;
 }
 
-TEST(Findings, ReportsMissingQuorumProvider) {
-    TestFacts observed = healthy_cluster();
-    observed.file_conf->erase("quorum.provider");
-    observed.running_conf->erase("quorum.provider");
-    EXPECT_EQ(finding_ids(observed), Ids{"no-quorum-provider"});
+TEST(QuorumSection, AcceptsSupportedSections) {
+    const std::pair<uint32_t, std::vector<Section>> cases[] = {
+        {2, {}},
+        {2, {kArbiter}},
+        {2, {kDevice}},
+        {2, {kArbiter, kDevice, {{"quorum.two_node", "0"}}}},
+        {3, {kArbiter}},
+        {3, {kArbiter, kDevice}},
+        {3, {kLastMan, kDevice}},
+        {4, {kArbiter, kDevice, {{"quorum.device.votes", "1"}, {"quorum.expected_votes", "5"}}}},
+        {2, {kQdevice}},
+        {4, {kQdevice}},
+        {3, {{{"quorum.device.model", "net"}}}}};
+    for (const auto& [nodes, settings] : cases) {
+        const auto finding = find_unsupported(cluster_with(nodes, settings));
+        EXPECT_FALSE(finding) << nodes << " nodes: " << finding->cause;
+    }
 }
 
-// Two partitions can both get quorum if the votes of some nodes, and the votes of the other nodes
-// plus the device, each reach the lowered quorum.
-TEST(Findings, ReportsExplicitDeviceVotesThatCanLowerQuorum) {
-    const auto with_device = [](uint32_t nodes, uint32_t votes) {
-        TestFacts observed = healthy_cluster(nodes);
-        set_key(observed, "quorum.device.model", "net");
-        if (votes) set_key(observed, "quorum.device.votes", std::to_string(votes));
-        const uint32_t all = nodes + (votes ? votes : nodes - 1);
-        observed.votes = VoteCounts{all, all, all / 2 + 1};
-        return observed;
+TEST(QuorumSection, ReportsOtherSectionsAndPrintsOneThatItAccepts) {
+    struct Case {
+        uint32_t nodes;
+        std::vector<Section> settings;
+        const char* cause;
+        Severity severity = Severity::warning;
     };
-    EXPECT_EQ(finding_ids(with_device(2, 1)), Ids{"two-tie-breakers"});
-    EXPECT_EQ(finding_ids(with_device(4, 1)), Ids{"quorum-without-store"});
-    EXPECT_EQ(finding_ids(with_device(3, 0)), Ids{"two-tie-breakers"});
-    EXPECT_EQ(finding_ids(with_device(3, 1)), Ids{"device-votes"});
-    EXPECT_EQ(finding_ids(with_device(3, 2)), (Ids{"device-votes", "two-tie-breakers"}));
-    TestFacts lowered = with_device(3, 2);
-    lowered.votes->expected = 4;
-    EXPECT_NE(find_problems(lowered).at(0).remedy.find("expected_votes: 5"), std::string::npos);
-    TestFacts with_expected_votes = with_device(3, 1);
-    set_key(with_expected_votes, "quorum.expected_votes", "4");
-    EXPECT_EQ(finding_ids(with_expected_votes), Ids());
+    const Case cases[] = {
+        {3, {{{"quorum.provider", ""}}}, "no provider", Severity::danger},
+        {3, {{{"quorum.two_node", "1"}}}, "two_node", Severity::danger},
+        {2, {{{"quorum.two_node", "1"}}}, "two_node"},
+        {4, {kArbiter, {{"quorum.auto_tie_breaker", "1"}}}, "auto_tie_breaker"},
+        {5, {{{"quorum.last_man_standing", "1"}}}, "last_man_standing"},
+        {2, {kArbiter, kQdevice}, "corosync-qdevice"},
+        {3, {kQdevice}, "expects 3 of 4", Severity::danger},
+        {3, {{{"quorum.expected_votes", "5"}}}, "expects 5 of 3"},
+        {3, {kLastMan}, "has no quorum"},
+        {3, {kDevice}, "needs an arbiter"},
+        {4, {kLastMan, kDevice, {{"quorum.device.votes", "1"}}}, "fewer votes"},
+        {3, {kArbiter, kDevice, {{"nodelist.node.0.quorum_votes", "2"}}}, "lacks the votes"},
+        {2, {kArbiter, kDevice, {{"quorum.device.timeout", "3000"}}}, "too short"},
+        {2, {kArbiter, kDevice, {{"quorum.device.sync_timeout", "2000"}}}, "sync_timeout"}};
+    for (const Case& test : cases) {
+        SCOPED_TRACE(test.cause);
+        TestFacts facts = cluster_with(test.nodes, test.settings);
+        const auto finding = find_unsupported(facts);
+        ASSERT_TRUE(finding);
+        EXPECT_NE(finding->cause.find(test.cause), std::string::npos) << finding->cause;
+        EXPECT_EQ(finding->severity, test.severity);
+
+        for (Section* keys : {&*facts.file_conf, &*facts.running_conf})
+            std::erase_if(*keys,
+                          [](const auto& item) { return item.first.starts_with("quorum."); });
+        for (const auto& [key, value] : parse_corosync_conf(finding->configuration))
+            set_key(facts, key, value);
+        if (finding->configuration.find("arbiter add") != std::string::npos)
+            set_key(facts, "assent.arbiters", "third");
+        EXPECT_FALSE(find_unsupported(facts)) << finding->configuration;
+    }
 }
 
-TestFacts with_assent_device(uint32_t nodes = 2) {
-    TestFacts observed = healthy_cluster(nodes);
-    set_key(observed, "quorum.device.model", "assent");
-    observed.votes = VoteCounts{2 * nodes - 1, 2 * nodes - 1, nodes};
+TEST(QuorumSection, NeedsDeviceOnlyIfPacemakerHasResources) {
+    TestFacts facts = cluster_with(2, {kArbiter});
+    facts.pacemaker.has_resources = true;
+    EXPECT_EQ(find_unsupported(facts).value().severity, Severity::advice);
+}
+
+TEST(QuorumSection, NeverSuggestsWhatMakesSbdResetHosts) {
+    const Section settings{{"quorum.two_node", "1"}, {"assent.master_timeout_ms", "4000"}};
+    const std::string text = find_unsupported(cluster_with(2, {settings})).value().configuration;
+    EXPECT_NE(text.find("two_node: 0\n"), std::string::npos) << text;
+    EXPECT_NE(text.find("sync_timeout: 3000\n"), std::string::npos) << text;
+    EXPECT_NE(text.find("--unset master_timeout_ms"), std::string::npos) << text;
+}
+
+TEST(QuorumSection, RequiresRestartForOptionThatOutlastsReload) {
+    TestFacts facts = cluster_with(2, {kArbiter, kDevice});
+    (*facts.running_conf)["runtime.votequorum.qdevice_can_operate"] = "0";
+    EXPECT_NE(find_unsupported(facts).value().remedy.find("restart corosync"), std::string::npos);
+}
+
+TEST(Findings, ReportsFencingWithoutQuorum) {
+    TestFacts observed = healthy_cluster();
+    observed.pacemaker.fences_without_quorum = true;
+    EXPECT_EQ(finding_ids(observed), Ids{"fencing-ignores-quorum"});
+}
+
+TestFacts with_assent_device() {
+    TestFacts observed = cluster_with(2, {kArbiter, kDevice});
+    observed.votes = VoteCounts{.expected = 3, .quorum = 2, .device_votes = 1};
     return observed;
 }
 
@@ -74,57 +127,6 @@ TEST(Findings, ReportsQdeviceUnitThatBreaksPcs) {
     TestFacts without_device = healthy_cluster();
     without_device.tools.has_pcs = true;
     EXPECT_EQ(finding_ids(without_device), Ids());
-}
-
-// Leaves out the findings about splits, which a wrong device configuration causes as well.
-std::vector<Finding> device_findings(const TestFacts& facts) {
-    std::vector<Finding> findings = find_problems(facts);
-    std::erase_if(findings,
-                  [](const Finding& finding) { return !finding.id.starts_with("device-"); });
-    return findings;
-}
-
-Ids device_ids(const TestFacts& facts) {
-    Ids all;
-    for (const Finding& finding : device_findings(facts)) all.push_back(finding.id);
-    return all;
-}
-
-TEST(Findings, ReportsOptionsThatCorosyncRejectsWithDevice) {
-    for (const char* option : {"two_node", "auto_tie_breaker", "last_man_standing",
-                               "allow_downscale", "expected_votes"}) {
-        TestFacts observed = with_assent_device();
-        set_key(observed, std::string("quorum.") + option, "1");
-        EXPECT_EQ(device_ids(observed), Ids{"device-conflict"}) << option;
-        set_key(observed, std::string("quorum.") + option, "0");
-        EXPECT_EQ(device_ids(observed), Ids()) << option;
-    }
-    TestFacts uneven = with_assent_device();
-    set_key(uneven, "nodelist.node.0.quorum_votes", "2");
-    EXPECT_EQ(device_ids(uneven), Ids{"device-conflict"});
-    TestFacts too_low = with_assent_device();
-    set_key(too_low, "quorum.device.votes", "1");
-    set_key(too_low, "quorum.expected_votes", "2");
-    EXPECT_EQ(device_ids(too_low), Ids{"device-conflict"});
-}
-
-TEST(Findings, ReportsFixedDeviceVotesIfOutdatedOrManagedByTools) {
-    TestFacts observed = with_assent_device();
-    set_key(observed, "quorum.device.votes", "1");
-    set_key(observed, "quorum.expected_votes", "3");
-    EXPECT_EQ(device_ids(observed), Ids());
-    observed.tools.has_crmsh = true;
-    ASSERT_EQ(device_ids(observed), Ids{"device-fixed-votes"});
-    EXPECT_EQ(device_findings(observed).at(0).severity, Severity::advice);
-    observed.tools.has_crmsh = false;
-    set_key(observed, "quorum.expected_votes", "4");
-    ASSERT_EQ(device_ids(observed), Ids{"device-fixed-votes"});
-    EXPECT_EQ(device_findings(observed).at(0).severity, Severity::warning);
-
-    // corosync requires fixed numbers if a node has several votes.
-    set_key(observed, "nodelist.node.0.quorum_votes", "2");
-    observed.tools.has_crmsh = true;
-    EXPECT_EQ(device_ids(observed), Ids());
 }
 
 TEST(Findings, ReportsQuorumDeviceThatDoesNotVote) {
@@ -145,31 +147,11 @@ TEST(Findings, ReportsQuorumThatRemainsFromLargerCluster) {
     EXPECT_EQ(finding_ids(observed), Ids{"expected-votes"});
 }
 
-TEST(Findings, ReportsExpectedVotesThatDifferFromNodelist) {
+TEST(Findings, ReportsQuorumThatAnOperatorHasLowered) {
     TestFacts observed = healthy_cluster();
-    // The file of another node expects 5 votes.
-    observed.votes = VoteCounts{3, 5, 3};
-    EXPECT_EQ(finding_ids(observed), Ids{"expected-votes"});
-    EXPECT_EQ(find_problems(observed)[0].severity, Severity::warning);
-    EXPECT_EQ(find_problems(observed)[0].remedy.find("remove"), std::string::npos)
-        << "there is nothing to remove here";
-    observed.votes = VoteCounts{2, 2, 2, 2};
-    EXPECT_EQ(find_problems(observed).at(0).severity, Severity::danger);
-    set_key(observed, "quorum.last_man_standing", "1");
-    EXPECT_EQ(finding_ids(observed), Ids());
-}
-
-TEST(Findings, ReportsReloadThatWouldUndoLastManStanding) {
-    TestFacts observed = healthy_cluster(4);
-    set_key(observed, "quorum.last_man_standing", "1");
-    set_key(observed, "assent.remove_voter_after_ms", "5000");
-    observed.votes =
-        VoteCounts{.expected = 3, .highest_expected_votes = 3, .quorum = 2, .total = 3};
-    EXPECT_EQ(finding_ids(observed), Ids()) << "three of four votes already form a majority";
-    observed.votes =
-        VoteCounts{.expected = 2, .highest_expected_votes = 2, .quorum = 2, .total = 2};
-    EXPECT_EQ(finding_ids(observed), Ids{"reload-loses-quorum"});
-    EXPECT_NE(find_problems(observed)[0].remedy.find("quorumtool -e 2"), std::string::npos);
+    observed.votes = VoteCounts{1, 1, 1, 1};
+    ASSERT_EQ(finding_ids(observed), Ids{"expected-votes"});
+    EXPECT_EQ(find_problems(observed)[0].severity, Severity::danger);
 }
 
 TEST(Findings, ReportsMissingEncryption) {
@@ -183,23 +165,6 @@ TEST(Findings, ReportsMissingEncryption) {
     set_key(observed, "totem.crypto_cipher", "aes256");
     set_key(observed, "totem.transport", "udpu");
     EXPECT_EQ(finding_ids(observed), Ids{"no-crypto"});
-}
-
-TEST(Findings, ReportsSlowTokenTimeout) {
-    TestFacts observed = healthy_cluster();
-    (*observed.running_conf)["runtime.config.totem.token"] = "3650";
-    (*observed.running_conf)["runtime.config.totem.consensus"] = "4380";
-    EXPECT_EQ(finding_ids(observed), Ids{"slow-token"});
-    EXPECT_NE(find_problems(observed)[0].cause.find("8.0 s"), std::string::npos);
-}
-
-TEST(Findings, ReportsCommonClusterNameWithQnetd) {
-    TestFacts observed = healthy_cluster(2);
-    set_key(observed, "quorum.device.model", "net");
-    set_key(observed, "quorum.device.votes", "1");
-    observed.votes = VoteCounts{3, 3, 2};
-    set_key(observed, "totem.cluster_name", "debian");
-    EXPECT_EQ(finding_ids(observed), (Ids{"two-tie-breakers", "qnetd-cluster-name"}));
 }
 
 }  // namespace
