@@ -102,6 +102,8 @@ class Guest:
             ("-virtfs", "local,mount_tag=log,path=/var/log,security_model=none"),
             ("-nic", f"tap,ifname=tap0,script=no,model=virtio,mac=52:54:00:00:00:{host.node:02x}"),
             ("-nic", "tap,ifname=tap1,script=no,model=virtio"),
+            # The watchdog is inactive until a program opens it. A reset makes QEMU exit.
+            ("-device", "i6300esb"),
         ]
         self._qemu = self._define_process(
             "qemu-system-x86_64", "-nodefaults", "-no-reboot", *sum(options, ())
@@ -135,6 +137,11 @@ class Guest:
 
         self._qemu.start()
         wait_for(is_up, DEADLINE_S, f"node {self.host.node} to boot", interval=0.2)
+
+    @property
+    def is_powered(self):
+        """Returns False after a power cut or a reset."""
+        return self._qemu.alive
 
     def cut_power(self):
         """Kills QEMU, so that all data that the guest has not written to its disk is lost."""

@@ -10,7 +10,9 @@ import tempfile
 from .build import CACHE
 from .debian_testing import run
 
-MODULES = "virtio_pci virtio_blk virtio_net 9pnet_virtio 9p crc32c_generic ext4 xfs".split()
+MODULES = (
+    "virtio_pci virtio_blk virtio_net 9pnet_virtio 9p crc32c_generic ext4 xfs i6300esb".split()
+)
 # Without the trap, the kernel's panic would bury the error message of a failed command.
 INIT_HEADER = """#!/busybox sh
 /busybox mkdir /bin

@@ -35,6 +35,7 @@ CIB = """\
         <nvpair id="fencing" name="stonith-enabled" value="{fencing}"/>
         <nvpair id="without-quorum" name="no-quorum-policy" value="stop"/>
         <nvpair id="patience" name="dc-deadtime" value="2s"/>
+        {options}
       </cluster_property_set>
     </crm_config>
     <nodes/>
@@ -52,6 +53,7 @@ CIB = """\
   <status/>
 </cib>
 """
+WATCHDOG_OPTION = '<nvpair id="watchdog" name="stonith-watchdog-timeout" value="{}s"/>'
 DUMMY_RESOURCE = '<primitive id="alone" class="ocf" provider="pacemaker" type="Dummy"/>'
 CLAIM_TTL_S = 8
 CLAIMED_RESOURCE = f"""\
@@ -132,10 +134,11 @@ def pacemakerd(host):
 class Pacemaker:
     """Pacemaker on one host. Use it as a context manager while corosync is running.
 
-    With `fencing`, the test must call power_off() to complete each fencing request.
+    With `fencing`, the test must call power_off() to complete each fencing request. With
+    `watchdog_s`, a node counts as fenced after that time, for which SBD must run on every host.
     """
 
-    def __init__(self, host, fencing=False, at_master=False, claimed=False):
+    def __init__(self, host, fencing=False, at_master=False, claimed=False, watchdog_s=0):
         self.host = host
         for directory in DIRECTORIES:
             os.makedirs(os.path.join(host.directory, directory))
@@ -144,7 +147,8 @@ class Pacemaker:
         with open(os.open(cib, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
             file.write(
                 CIB.format(
-                    fencing=str(fencing).lower(),
+                    fencing=str(fencing or watchdog_s > 0).lower(),
+                    options=WATCHDOG_OPTION.format(watchdog_s) if watchdog_s else "",
                     device=DEVICE if fencing else "",
                     resources=MASTER_ADDRESS_RESOURCES
                     if at_master
