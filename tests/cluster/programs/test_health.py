@@ -163,7 +163,8 @@ def test_status_follows_a_drain_a_failover_and_a_change_of_address():
         operator.ctl(alpha, "node resume")
         power_off(beta)
         wait_shown(r"node2 has been offline for \d+ s")
-        wait_shown(r"node2 stopped responding; node1 became master after [\d.]+ s")
+        # The status omits the duration of a failover below 50 ms.
+        wait_shown(r"node2 stopped responding; node1 became master( after [\d.]+ s)?\n")
         wait_views([alpha], "voter-missing")
         assert "backup completed on node2" in alpha.ctl("status", as_json=False).out
         watch.kill()
