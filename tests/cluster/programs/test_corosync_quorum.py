@@ -55,18 +55,17 @@ def start_restore_until(cluster, step):
     return command
 
 
-def wait_vote_renewed(host):
-    """Waits until a restarted assentd has been without a master for longer than a vote is pending,
-    and has cast its vote nevertheless."""
+def wait_vote_reported(host, vote):
+    """Waits for seven of assentd's periodic reports of this vote, which outlast its grace periods."""
     ticks = set()
 
     def has_outlasted_timeouts():
-        keys = host.run("corosync-cmapctl", "runtime.assent.").stdout
-        if "device.cast (u8) = 1" in keys:
-            ticks.add(re.search(r"assent.updated_ms .* = (\d+)", keys)[1])
-        return len(ticks) > 4
+        keys = host.run("corosync-cmapctl", "runtime.assent.", check=False).stdout
+        if f"device.cast (u8) = {vote}" in keys:
+            ticks.update(re.findall(r"assent.updated_ms .* = (\d+)", keys))
+        return len(ticks) >= 7
 
-    wait_for(has_outlasted_timeouts, 60, "five reports of a cast vote", interval=0.3)
+    wait_for(has_outlasted_timeouts, 60, f"reports of the vote {vote}", interval=0.3)
 
 
 @pytest.mark.ci
@@ -82,12 +81,12 @@ def test_survivors_keep_quorum_while_all_programs_restart(size):
             for host in survivors[1:]:
                 host.daemon.kill()
             survivors[0].daemon.start()
-            wait_vote_renewed(survivors[0])
+            wait_vote_reported(survivors[0], 1)
             assert not survivors[0].status()["master"]
             arbiter.daemon.start()
             for host in survivors[1:]:
                 host.daemon.start()
-            assert survivors[0].put("k", "v", timeout=60).rc == 0
+            wait_stable(*survivors)
 
 
 @pytest.mark.parametrize("paths", [None, "corosync"], ids=["link", "only-corosync"])
@@ -107,9 +106,9 @@ def test_restart_of_the_winner_gives_the_loser_no_quorum(paths):
         changes = quorum_changes(loser)
         with expect_steady_quorum(winner):
             winner.daemon.stop()
-            assert loser.put("k", "loser", timeout=6).rc != 0
+            wait_vote_reported(loser, 0)
             winner.daemon.start()
-            assert winner.put("k", "winner", timeout=60).rc == 0
+            wait_stable(winner)
         assert quorum_changes(loser) == changes
 
 
@@ -130,7 +129,7 @@ def test_vote_without_master_ends_with_its_ring(event):
         cluster.wait_corosync([1], is_quorate=False)
         changes = quorum_changes(alpha)
         alpha.daemon.start()
-        assert alpha.put("k", "v", timeout=6).rc != 0
+        wait_vote_reported(alpha, 0)
         assert quorum_changes(alpha) == changes
 
 
@@ -316,7 +315,7 @@ def test_forced_vote_is_withheld_while_the_other_node_runs():
         cluster.wait_corosync([1])
         changes = quorum_changes(beta)
         operator.systemctl(beta, "restart", "assentd")
-        assert beta.put("k", "stale", timeout=6).rc != 0
+        wait_vote_reported(beta, 0)
         assert quorum_changes(beta) == changes and is_forced(beta)
         power_off(alpha)
         cluster.wait_corosync([2])

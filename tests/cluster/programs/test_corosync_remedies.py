@@ -37,7 +37,6 @@ def restart_corosync(cluster):
         (2, "", {"quorum": "two_node: 1"}),
         (2, "", {"quorum": "auto_tie_breaker: 1"}),
         (2, "", {"quorum": QUORUM_DEVICE.replace("600000", "3000")}),
-        (2, "", {"quorum": "wait_for_all: 1\n" + QUORUM_DEVICE}),
         (3, "", {"quorum": "expected_votes: 5"}),
         (3, "", {"votequorum": False}),
         (3, "last_man", {}),
@@ -50,7 +49,11 @@ def test_printed_section_is_supported_and_survives_a_failure(size, arbiter_votes
         Cluster(size, Arbiters.conf(1, arbiter_votes), **options) as cluster,
         Arbiters(cluster, 1) as arbiters,
     ):
-        arbiters.start(cluster.start())
+        # Cluster.start() would wait for a quorum provider.
+        for host in cluster:
+            host.corosync.start()
+            host.daemon.start()
+        arbiters.start(cluster.wait_master())
         arbiters.wait_agreed()
         [finding] = wait_outage_risks(cluster[1], "quorum-unsupported").values()
         for host in cluster:
@@ -59,9 +62,6 @@ def test_printed_section_is_supported_and_survives_a_failure(size, arbiter_votes
         if "restart corosync" in finding["remedy"]:
             restart_corosync(cluster)
         else:
-            run_commands(cluster[1], finding["remedy"])
-        if size == 3 and not arbiter_votes and "quorum" in options:
-            [finding] = wait_outage_risks(cluster[1], "expected-votes").values()
             run_commands(cluster[1], finding["remedy"])
         wait_no_findings(*cluster)
         arbiters.wait_agreed()

@@ -44,7 +44,8 @@ enum class Fault {
     serves_outside_ring,
     counts_other_rings,
     admits_from_other_rings,
-    retires_outside_ring
+    retired_node_keeps_proof,
+    retires_across_rings
 };
 
 struct Setup {
@@ -270,18 +271,22 @@ class Search {
         visit(state);
     }
 
-    // A run has at most one restore, whose coordinator needs no waiver.
+    // A run has at most one restore, whose coordinator needs no waiver. assentctl refuses a restore
+    // across rings. The search for two nodes also covers a split after that check.
     void restore(const State& state, int n) {
         const Node& node = state.nodes[n];
         if (node.role == Role::coordinator) return grant_proofs(state, node.view);
         if (state.coordinator && state.coordinator != only(n)) return;
         for (int r = 0; r < setup_.nodes; ++r) {
             const Node& other = state.nodes[r];
-            if (!(nodes_of(other.view) & only(n)) && !has(Fault::retires_outside_ring)) continue;
+            const bool may_cross_rings = setup_.nodes == 2 || has(Fault::retires_across_rings);
+            if (!(nodes_of(other.view) & only(n)) && !may_cross_rings) continue;
             State next = state;
             next.coordinator = only(n);
             follow(next.nodes[r], kFinalEpoch);
             next.nodes[r].role = Role::retired;
+            if (!(nodes_of(other.ring) & only(n)) && !has(Fault::retired_node_keeps_proof))
+                next.nodes[r].proof = 0;
             visit(next);
         }
         const Nodes retired =
@@ -343,6 +348,9 @@ int main(int argc, char** argv) {
         !check("fault: responses from other rings count", {3, 2, 0, Fault::counts_other_rings}) &&
         !check("fault: a node joins the set too early",
                {3, 2, 0, Fault::admits_from_other_rings}) &&
-        !check("fault: nodes retire for another ring", {2, 2, 0, Fault::retires_outside_ring});
+        !check("fault: a retired node keeps its proof",
+               {2, 2, 0, Fault::retired_node_keeps_proof}) &&
+        !check("documented limit: three nodes retire across rings",
+               {3, 2, 0, Fault::retires_across_rings});
     return is_as_expected ? 0 : 1;
 }

@@ -171,10 +171,6 @@ void Cohort::send(NodeId to, const pb::RestoreMessage& message) const {
 
 void Cohort::handle_message(NodeId from, const pb::RestoreMessage& message) {
     if (is_retiring()) return;
-    // A retirement is a vote, which a coordinator outside this node's ring must not get (rule R31).
-    const bool is_from_other_ring =
-        !replica_.online_nodes().empty() && !std::ranges::count(replica_.online_nodes(), from);
-    if (is_from_other_ring && (message.has_survey() || message.has_retire())) return;
     if (message.has_survey()) {
         if (message.stops_writes()) stop_writes(from);
         pb::RestoreMessage response;
