@@ -98,6 +98,8 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
         if ((assessment.summary.risks() & pb::RISK_ABSENT_NODES) &&
             !survey_arbiters(assessment, false))
             return make_reply(pb::BUSY, "waiting for the arbiters");
+        if (should_await_applications(request, assessment))
+            return make_reply(pb::BUSY, "waiting for an application to catch up");
         if (request.phase() == pb::RestoreRequest::STOP_WRITES && !are_writes_settled(assessment))
             return make_reply(pb::BUSY, "waiting for the writes in flight");
         if (!is_switch || is_refused) return make_risk_reply(assessment, is_refused);
@@ -129,6 +131,20 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
 }
 
 // ---- The nodes
+
+// Just after an election or a restore, the applications are about to know the leases. A refusal at
+// that moment would ask the operator to override a check that is about to pass.
+bool Coordinator::should_await_applications(const pb::RestoreRequest& request,
+                                            const Assessment& assessment) {
+    constexpr int64_t kMaxWaitUs = 3'000'000;
+    if (!(assessment.summary.risks() & ~request.accepted_risks() & pb::RISK_UNKNOWN_LEASES))
+        return false;
+    const int64_t now_us = ports_.clock.raw_us();
+    if (!attempt_->lagging_since_us) attempt_->lagging_since_us = now_us;
+    const auto has_ledger = [](const auto& item) { return item.second.has_current(); };
+    return std::ranges::any_of(attempt_->survey.reports, has_ledger) &&
+           now_us - *attempt_->lagging_since_us < kMaxWaitUs;
+}
 
 // Starts the stop of writes. Returns true once no node proposes writes and this node has applied
 // them all, or when that has taken too long. A write that the client then fails to save is a risk.

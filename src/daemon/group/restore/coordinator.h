@@ -48,6 +48,8 @@ class Coordinator {
         std::optional<int64_t> retired_since_us{};
         // The time since which all nodes have been asked to stop writes.
         std::optional<int64_t> stopped_since_us{};
+        // The time at which no application first had the latest state.
+        std::optional<int64_t> lagging_since_us{};
         bool has_begun_retiring = false;
     };
     struct ArbiterQuestion {
@@ -56,6 +58,7 @@ class Coordinator {
     };
 
     pb::Reply advance(const pb::RestoreRequest& request, const Assessment& assessment);
+    bool should_await_applications(const pb::RestoreRequest& request, const Assessment& assessment);
     bool are_writes_settled(const Assessment& assessment);
     NodeId survey_nodes(const std::vector<NodeId>& connections);
     bool survey_arbiters(const Assessment& assessment, bool should_retire);

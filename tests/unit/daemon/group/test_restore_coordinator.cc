@@ -48,6 +48,19 @@ TEST_F(RestoreCoordinator, SecondRestoreWaitsUntilTheFirstIsAbandoned) {
     EXPECT_EQ(request_restore(7).reason(), "waiting for node 2");
 }
 
+TEST_F(RestoreCoordinator, WaitsBrieflyForAnApplicationThatKnowsTheLeases) {
+    EXPECT_EQ(request_restore(6).code(), pb::BUSY);
+    pb::RestoreReport report;
+    *report.mutable_survey() = to_key({0, 6});
+    *report.mutable_current()->mutable_cluster() = to_key({0, kOrigin});
+    report.mutable_current()->set_last_index(10);
+    for (int seconds = 0; seconds <= 3; ++seconds, environment.now_us += 1'000'000) {
+        coordinator.handle_report(NodeId(2), report);
+        EXPECT_EQ(request_restore(6).reason() == "waiting for an application to catch up",
+                  seconds < 3);
+    }
+}
+
 TEST_F(RestoreCoordinator, IsCancelledByALaterRestoreOnAnotherNode) {
     EXPECT_EQ(request_restore(6).code(), pb::BUSY);
     pb::RestoreReport report;
