@@ -255,8 +255,8 @@ def list_cases():
     yield Case(
         "master", [interrupt_network], [is_bypassing_ring], has_arbiter=True, token_ms=LONG_TOKEN_MS
     )
-    # One node can reach the arbiter before the ring has merged.
-    yield Case("all", [cut], [*split, is_reported_loss], has_arbiter=True)
+    # One node can reach the arbiter before the ring has merged, which is a partial merge too.
+    yield Case("all", [cut], [*split, *PARTIAL_MERGE_ALLOWANCES], has_arbiter=True)
     yield Case("follower", [kill_program], [])
     # assentd closes other sessions that have not read for 30 seconds.
     yield Case("follower", [pause_program, fill_socket], [], seconds=40)
