@@ -61,6 +61,10 @@ class Node(Guest):
 
         wait_for(succeeds, DEADLINE_S, description, interval=2)
 
+    def wait_write(self, value):
+        program = self.host.build.program("assentctl")
+        self.wait(f"{program} put key {value}", f"{self.name} to write")
+
     def wait_resource(self):
         self.wait(f"test -e {RESOURCE_STATE}", f"the resource to run on {self.name}")
 
@@ -141,13 +145,13 @@ def test_winner_of_a_split_survives_restarts_and_its_peer_takes_over_after_a_pow
             winner.stop("assentd")
             winner.outlast_watchdog()
             winner.start(winner.host.daemon)
-            winner.ctl("put restarted assentd")
+            winner.wait_write("after-restart")
 
             winner.stop("assentd")
             arbiter.daemon.stop()
             arbiter.daemon.start()
             winner.start(winner.host.daemon)
-            winner.ctl("put restarted both")
+            winner.wait_write("after-both")
             assert "primary component" not in loser.run(
                 "tac /var/log/corosync.log | sed '/starting up/q' | grep -v non-primary || :"
             ), "the loser has had quorum"
@@ -160,7 +164,7 @@ def test_winner_of_a_split_survives_restarts_and_its_peer_takes_over_after_a_pow
         winner.cut_power()
         loser.wait_resource()
         with loser.expect_steady_resource():
-            assert loser.ctl("get restarted").strip() == "both"
+            assert loser.ctl("get key").strip() == "after-both"
 
 
 def test_timeouts_can_be_raised_only_in_the_documented_order():
@@ -191,4 +195,4 @@ def test_timeouts_can_be_raised_only_in_the_documented_order():
             first.ctl("master move 1")
             wait_redundant(*nodes)
             first.cut_power()
-            second.ctl("put survivor second")
+            second.wait_write("alone")
