@@ -298,9 +298,9 @@ void QuorumDevice::unregister_device(bool force) {
         return;
     if (is_device_vote_needed(counts) && !force) {
         ASSENT_WARNING(
-            "this node depends on assentd's vote for quorum. It will lose quorum in {} ms unless "
+            "this node depends on assentd's vote for quorum. It will lose quorum in {} s unless "
             "assentd is restarted before then",
-            current_.settings.timeout_us / 1000);
+            current_.settings.timeout_us / 1'000'000);
         return;
     }
     current_.connection->poll_device(current_.connection->ring(), false);

@@ -9,6 +9,7 @@
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
 #include "corosync/device_timeouts.h"
+#include "corosync/query.h"
 
 namespace assent::admin {
 namespace {
@@ -181,8 +182,23 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
                   "tool, such as 'pcs quorum device remove'.";
 }
 
+// Returns the sync_timeout of assent's quorum device in these keys of corosync.conf or cmap.
+std::optional<int64_t> find_sync_timeout_ms(Section keys) {
+    if (keys["quorum.device.model"] != "assent") return std::nullopt;
+    // This is corosync's default.
+    keys.try_emplace("quorum.device.sync_timeout", "30000");
+    return std::strtoll(keys["quorum.device.sync_timeout"].c_str(), nullptr, 10);
+}
+
+std::optional<int64_t> query_sync_timeout_ms(const ClusterFacts& facts) {
+    if (facts.nodes.empty() || !has_quorum_device(facts.corosync_conf)) return std::nullopt;
+    const auto corosync = query_corosync_until(deadline_after(Seconds(5)));
+    return corosync ? find_sync_timeout_ms(corosync->keys) : std::nullopt;
+}
+
 // Only an operator changes corosync's timeouts, because SBD's must be raised before them.
-void plan_device_timeout(const ClusterFacts& facts, const DaemonConfig& next, SettingsPlan& plan) {
+void plan_device_timeout(const ClusterFacts& facts, const DaemonConfig& next,
+                         std::optional<int64_t> loaded_ms, SettingsPlan& plan) {
     if (facts.nodes.empty()) return;
     const std::string& conf = facts.corosync_conf;
     const bool has_device = has_quorum_device(conf);
@@ -190,19 +206,17 @@ void plan_device_timeout(const ClusterFacts& facts, const DaemonConfig& next, Se
                              !needs_quorum_device(conf, facts.config()) && !has_device;
     const bool is_raised = next.master_timeout_ms > facts.config().master_timeout_ms;
     if (!is_new_need && !(is_raised && (has_device || needs_quorum_device(conf, next)))) return;
-    // corosync's default applies to a device without this key.
-    Section keys = parse_corosync_conf(conf);
-    keys.try_emplace("quorum.device.sync_timeout", "30000");
-    const int64_t sync_timeout_ms =
-        has_device ? std::strtoll(keys["quorum.device.sync_timeout"].c_str(), nullptr, 10)
-                   : kDeviceSyncTimeoutMs;
+    const int64_t written_ms =
+        find_sync_timeout_ms(parse_corosync_conf(conf)).value_or(kDeviceSyncTimeoutMs);
+    const int64_t sync_timeout_ms = std::min(written_ms, loaded_ms.value_or(written_ms));
     if (fits_sync_timeout(next.master_timeout_ms, sync_timeout_ms)) return;
     plan.refuse(
         kDeviceTimeout,
         fmt::format("a failover could cost corosync's quorum, because master_timeout_ms={} is not "
                     "below half of the quorum device's sync_timeout of {} ms. {} timeouts in this "
                     "order: SBD's watchdog timeout, if you use SBD, above the new sync_timeout; "
-                    "then sync_timeout in corosync.conf on all nodes to at least {}; and last "
+                    "then sync_timeout in corosync.conf on all nodes to at least {}, followed by "
+                    "'corosync-cfgtool -R'; and last "
                     "master_timeout_ms. See THE QUORUM DEVICE in assent.conf(5)",
                     next.master_timeout_ms, sync_timeout_ms,
                     has_device ? "Raise the"
@@ -394,7 +408,8 @@ Outcome run_settings_change(
             facts, values,
             {probe_arbiters(facts, added),
              find_nodes_using_port(facts, uint32_t(settings::Values(values).number("client_port"))),
-             find_unknown_names(settings::get_values(facts.document), values)});
+             find_unknown_names(settings::get_values(facts.document), values),
+             query_sync_timeout_ms(facts)});
         amend(plan, added);
         return plan;
     };
@@ -479,7 +494,7 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
     plan_arbiters(facts, next, probes.arbiter_problems, plan);
-    plan_device_timeout(facts, next, plan);
+    plan_device_timeout(facts, next, probes.loaded_sync_timeout_ms, plan);
     for (const uint32_t node : probes.nodes_using_port)
         plan.refuse(kPortInUse,
                     fmt::format("another program listens on port {} of {}, so that "

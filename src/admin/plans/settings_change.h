@@ -46,6 +46,8 @@ struct SettingsProbes {
     std::vector<uint32_t> nodes_using_port{};
     // The new users and Unix groups that this host does not know.
     std::set<std::string> unknown_names{};
+    // The quorum device's sync_timeout in the running corosync, if that is known.
+    std::optional<int64_t> loaded_sync_timeout_ms{};
 };
 
 // Refuses the setting `key` unless all nodes are known to support `level`, because a node that does

@@ -313,6 +313,7 @@ def test_forced_vote_is_withheld_while_the_other_node_runs():
         operator.systemctl(alpha, "start", "assentd")
         cluster.wait_corosync([2], is_quorate=False)
         cluster.wait_corosync([1])
+        assert "is suspended" in beta.ctl("check", timeout=20).out
         changes = quorum_changes(beta)
         operator.systemctl(beta, "restart", "assentd")
         wait_vote_reported(beta, 0)

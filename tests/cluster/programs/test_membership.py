@@ -443,13 +443,18 @@ def test_settings_that_would_stop_the_cluster_are_refused():
         assert "device-timeout" in refusal and "SBD" in refusal, refusal
         operator.ctl(alpha, "config set master_timeout_ms=1400", 64)
         operator.ctl(alpha, "config set master_timeout_ms=1400 --yes")
+        for host in (alpha, beta):
+            operator.systemctl(host, "restart", "assentd")
         wait_no_findings(alpha, beta)
         assert beta.read_conf() == conf
 
         for host in (alpha, beta):
             host.write_conf(conf.replace("sync_timeout: 3000", "sync_timeout: 5000"))
+        operator.ctl(alpha, "config set master_timeout_ms=2000 --yes", 78)
         alpha.reload_corosync()
         operator.ctl(alpha, "config set master_timeout_ms=2000 --yes")
+        for host in (alpha, beta):
+            operator.systemctl(host, "restart", "assentd")
         wait_no_findings(alpha, beta)
         assert "sync_timeout: 5000" in beta.read_conf()
 

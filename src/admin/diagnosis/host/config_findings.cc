@@ -36,7 +36,7 @@ void ProblemFinder::check_corosync_conf() {
     if (facts_.file_error.empty() || facts_.is_unlisted) return;
     add_local("conf-broken", Severity::warning,
               "corosync cannot restart on $NODES, because it rejects corosync.conf",
-              "Keep corosync running, and correct that error until 'corosync -t' succeeds");
+              "Correct that error, and keep corosync running until then");
     findings_.back() = quote_message(findings_.back(), facts_.file_error);
 }
 

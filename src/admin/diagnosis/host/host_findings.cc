@@ -48,7 +48,13 @@ void ProblemFinder::check_corosync() {
         add_local("no-quorum", Severity::warning,
                   "corosync has no quorum on $NODES, so Pacemaker starts no resources there",
                   "Start the other nodes, or see \"Force corosync's quorum\" in the runbook");
-    if (facts_.is_quorum_forced)
+    const bool is_withheld = facts_.votes && facts_.votes->total < facts_.votes->quorum;
+    if (facts_.is_quorum_forced && is_withheld)
+        add_local("quorum-forced", Severity::danger,
+                  "The forced quorum on $NODES is suspended while an absent node runs or a further "
+                  "node is missing, and resumes by itself afterwards",
+                  "Repair the network, or run 'assentctl repair force-quorum --end' there");
+    else if (facts_.is_quorum_forced)
         add_local("quorum-forced", Severity::danger,
                   "corosync's quorum is forced on $NODES, which may therefore run resources and "
                   "fence the other nodes",

@@ -50,7 +50,8 @@ std::optional<Deviation> check_assent_device(const Section& keys, uint32_t node_
         count_arbiter_votes(node_votes, needs))
         return Deviation{"the device has fewer votes than the arbiters"};
     if (get_number(keys, "quorum.device.timeout") < kMinTimeoutMs)
-        return Deviation{"the device's timeout is too short for an upgrade of assentd"};
+        return Deviation{
+            fmt::format("a device timeout below {} ms is too short for an upgrade", kMinTimeoutMs)};
     if (!fits_sync_timeout(needs.master_timeout_ms, get_number(keys, "quorum.device.sync_timeout")))
         return Deviation{"the device needs a sync_timeout above twice master_timeout_ms"};
     return std::nullopt;

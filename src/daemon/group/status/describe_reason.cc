@@ -172,8 +172,7 @@ std::string describe_cluster_reason(const Reason& reason) {
             if (reason.number)
                 return fmt::format("the latest confirmed writes were lost with the data of {}{}",
                                    describe(reason.nodes), kRecoverHint);
-            return describe_missing_in_sync_nodes(reason) +
-                   ". Leases and state machines write even without clients";
+            return describe_missing_in_sync_nodes(reason);
         case ReasonCode::no_majority:
             return fmt::format("no majority of the voters is present: {}{}",
                                describe_problems(reason),

@@ -163,6 +163,9 @@ TEST(SettingsChange, RefusesMasterTimeoutThatDoesNotFitTheQuorumDevice) {
     EXPECT_EQ(refuse_values(facts, with_timeout("1500")), "device-timeout");
     facts.corosync_conf += "quorum {\ndevice {\nmodel: assent\nsync_timeout: 5000\n}\n}\n";
     EXPECT_EQ(refuse_values(facts, with_timeout("2000")), "");
+    const SettingsProbes unloaded{.loaded_sync_timeout_ms = 3000};
+    EXPECT_EQ(list_refusals(plan_settings_change(facts, with_timeout("2000"), unloaded)),
+              "device-timeout");
 }
 
 TEST(SettingsChange, EachRemovalOfAGroupStartsANewGeneration) {
