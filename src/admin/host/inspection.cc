@@ -32,8 +32,10 @@ std::string log_only_to_stderr(const std::string& conf) {
 }
 
 // "corosync -t" omits the checks of votequorum (findings/conf-test-omits-quorum.sh).
-Result<void> check_device_options(const std::string& conf) try {
+Result<void> check_quorum_options(const std::string& conf) try {
     Section quorum = section_of(parse_corosync_conf(conf), "quorum");
+    if (!quorum["provider"].empty() && quorum["provider"] != "corosync_votequorum")
+        return Error{fmt::format("the quorum provider {} does not exist", quorum["provider"])};
     if (quorum["device.model"].empty()) return {};
     for (const char* key : {"two_node", "auto_tie_breaker", "last_man_standing", "allow_downscale"})
         if (quorum[key] == "1") return Error{fmt::format("a quorum device excludes {}", key)};
@@ -70,12 +72,12 @@ Result<void> test_corosync_conf(const std::string& conf, TimePoint deadline) {
     const Fd input(::memfd_create("corosync.conf", MFD_CLOEXEC));
     if (::geteuid() != 0 || !input ||
         ::pwrite(input.get(), text.data(), text.size(), 0) != std::ssize(text))
-        return check_device_options(conf);
+        return check_quorum_options(conf);
     const char* const program =
         ::access("/usr/sbin/corosync", X_OK) ? "corosync" : "/usr/sbin/corosync";
     Result<CapturedProgram> test = capture_program({program, "-t", "-c", "/dev/stdin"},
                                                    {deadline - Clock::now(), input.get()});
-    if (!test || !test->status || *test->status == 0) return check_device_options(conf);
+    if (!test || !test->status || *test->status == 0) return check_quorum_options(conf);
     // The first error is the cause, and the last line only states that corosync exits.
     std::istringstream lines(test->output);
     for (std::string line; std::getline(lines, line);) {

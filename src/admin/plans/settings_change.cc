@@ -202,10 +202,11 @@ void plan_device_timeout(const ClusterFacts& facts, const DaemonConfig& next,
     if (facts.nodes.empty()) return;
     const std::string& conf = facts.corosync_conf;
     const bool has_device = has_quorum_device(conf);
-    const bool is_new_need = needs_quorum_device(conf, next) &&
-                             !needs_quorum_device(conf, facts.config()) && !has_device;
+    const bool gets_device = !has_device && is_owned_by_assent(conf) &&
+                             needs_quorum_device(conf, next) &&
+                             find_other_tie_breaker(conf).empty();
     const bool is_raised = next.master_timeout_ms > facts.config().master_timeout_ms;
-    if (!is_new_need && !(is_raised && (has_device || needs_quorum_device(conf, next)))) return;
+    if (!gets_device && !(has_device && is_raised)) return;
     const int64_t written_ms =
         find_sync_timeout_ms(parse_corosync_conf(conf)).value_or(kDeviceSyncTimeoutMs);
     const int64_t sync_timeout_ms = std::min(written_ms, loaded_ms.value_or(written_ms));

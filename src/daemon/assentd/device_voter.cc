@@ -66,18 +66,29 @@ DeviceVote DeviceVoter::decide_forced_vote(const DeviceState& device, const Vote
     const auto rival = std::ranges::find_if_not(facts.running_nodes, is_inside);
     if (rival == facts.running_nodes.end()) {
         rival_since_us_ = 0;
-        is_withholding_ = false;
         return now_us - started_at_us_ < kDiscoveryUs ? DeviceVote::wait_for_events
                                                       : DeviceVote::yes;
     }
     if (!rival_since_us_) rival_since_us_ = now_us;
     if (now_us - rival_since_us_ < kJoinUs) return DeviceVote::wait_for_events;
-    if (!std::exchange(is_withholding_, true))
-        ASSENT_WARNING(
-            "withholding the forced vote for corosync's quorum, because node {} is running outside "
-            "this node's ring. Repair the network, or switch that host off",
-            rival->value);
+    require_for_forced_vote(*rival);
     return DeviceVote::no;
+}
+
+// The node may keep its own vote when its assentd or the arbiter stops, so its silence must not
+// restore the forced vote.
+void DeviceVoter::require_for_forced_vote(NodeId rival) {
+    ASSENT_WARNING(
+        "withholding the forced vote for corosync's quorum, because node {} is running outside "
+        "this node's ring. Repair the network, or switch that host off and force the quorum again",
+        rival.value);
+    rival_since_us_ = 0;
+    forced_nodes_.push_back(rival);
+    const std::string temporary_path = forced_quorum_path_ + ".withheld";
+    std::ofstream file(temporary_path);
+    for (const NodeId node : forced_nodes_) file << node.value << ' ';
+    if (!(file << std::endl) || ::rename(temporary_path.c_str(), forced_quorum_path_.c_str()) != 0)
+        end_forced_quorum();
 }
 
 void DeviceVoter::begin_recovery(int64_t now_us) {

@@ -62,9 +62,11 @@ class DeviceVoter {
     void read_proof();
     // Replaces the proof and its file. An empty proof deletes that file.
     void set_proof(Proof proof);
-    // Returns the vote that the operator has forced, and logs when it is withheld.
+    // Returns the vote that the operator has forced.
     DeviceVote decide_forced_vote(const DeviceState& device, const VoteFacts& facts,
                                   int64_t now_us);
+    // Adds `rival` to the nodes without which the forced vote is withheld, also in the file.
+    void require_for_forced_vote(NodeId rival);
 
     const std::string proof_path_;
     const std::string forced_quorum_path_;
@@ -81,7 +83,6 @@ class DeviceVoter {
     std::vector<NodeId> forced_nodes_;
     // Since when a node has been running outside the ring of a forced quorum, or 0.
     int64_t rival_since_us_ = 0;
-    bool is_withholding_ = false;
     // Remains set after the request has been withdrawn, until corosync has lost that quorum.
     bool may_count_forced_vote_ = false;
 };

@@ -56,7 +56,7 @@ def start_restore_until(cluster, step):
 
 
 def wait_vote_reported(host, vote):
-    """Waits for seven of assentd's periodic reports of this vote, which outlast its grace periods."""
+    """Waits for seven periodic reports of this vote, which outlast assentd's grace periods."""
     ticks = set()
 
     def has_outlasted_timeouts():
@@ -300,7 +300,7 @@ def test_forced_quorum_outlasts_restarts_until_it_is_ended():
         wait_stable(beta, is_quorate=False)
 
 
-def test_forced_vote_is_withheld_while_the_other_node_runs():
+def test_forced_vote_is_withheld_once_the_other_node_has_run():
     with start_site() as (cluster, _, _):
         (alpha, beta), operator = cluster, Installer(cluster)
         lose_host(beta, alpha)
@@ -315,10 +315,12 @@ def test_forced_vote_is_withheld_while_the_other_node_runs():
         cluster.wait_corosync([1])
         assert "is suspended" in beta.ctl("check", timeout=20).out
         changes = quorum_changes(beta)
+        operator.systemctl(alpha, "stop", "assentd")
         operator.systemctl(beta, "restart", "assentd")
         wait_vote_reported(beta, 0)
         assert quorum_changes(beta) == changes and is_forced(beta)
         power_off(alpha)
+        operator.ctl(beta, "repair force-quorum --yes")
         cluster.wait_corosync([2])
 
 

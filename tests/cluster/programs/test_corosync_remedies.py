@@ -78,6 +78,7 @@ def test_file_that_corosync_rejects_prevents_a_drain():
         for old, new, message in (
             ("token: 1000", "token: 10s", '"10s" was given'),
             ("crypto_hash: sha256", "crypto_hash: none", "requires crypto_hash"),
+            ("corosync_votequorum", "votequorum", "does not exist"),
             ("quorum {", "quorum {\n    two_node: 1", "excludes two_node"),
         ):
             for host in (alpha, beta):

@@ -51,9 +51,10 @@ void ProblemFinder::check_corosync() {
     const bool is_withheld = facts_.votes && facts_.votes->total < facts_.votes->quorum;
     if (facts_.is_quorum_forced && is_withheld)
         add_local("quorum-forced", Severity::danger,
-                  "The forced quorum on $NODES is suspended while an absent node runs or a further "
-                  "node is missing, and resumes by itself afterwards",
-                  "Repair the network, or run 'assentctl repair force-quorum --end' there");
+                  "The forced quorum on $NODES is suspended, because an absent node has been "
+                  "running or a further node is missing",
+                  "Repair the network, or switch the absent nodes off and repeat 'assentctl repair "
+                  "force-quorum'");
     else if (facts_.is_quorum_forced)
         add_local("quorum-forced", Severity::danger,
                   "corosync's quorum is forced on $NODES, which may therefore run resources and "

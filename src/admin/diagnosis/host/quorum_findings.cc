@@ -37,8 +37,8 @@ void ProblemFinder::check_quorum_section() {
     if (deviation) {
         add("quorum-unsupported", deviation->severity,
             "The quorum section of corosync.conf is not supported, because " + deviation->reason,
-            fmt::format("Put the section that 'assentctl check' prints into corosync.conf on all "
-                        "nodes, and {}",
+            fmt::format("While all nodes are up, put the section that 'assentctl check' prints "
+                        "into their corosync.conf, and {}",
                         needs_restart ? "restart corosync" : "run 'corosync-cfgtool -R'"));
         findings_.back().configuration = make_quorum_section(file, needs);
     }

@@ -60,8 +60,9 @@ std::optional<Deviation> check_assent_device(const Section& keys, uint32_t node_
 }  // namespace
 
 std::optional<Deviation> find_deviation(const Section& keys, const QuorumNeeds& needs) {
-    if (get_value(keys, "quorum.provider").empty())
-        return Deviation{"it has no provider, so every partition has quorum", Severity::danger};
+    if (get_value(keys, "quorum.provider") != "corosync_votequorum")
+        return Deviation{"only the provider corosync_votequorum denies quorum to a minority",
+                         Severity::danger};
     const std::vector<Node> nodes = list_all_nodes(keys);
     const uint32_t node_votes = sum_node_votes(nodes);
     if (nodes.size() < 2 || node_votes < 2) return std::nullopt;
@@ -90,20 +91,28 @@ std::optional<Deviation> find_deviation(const Section& keys, const QuorumNeeds& 
 std::string make_quorum_section(const Section& keys, const QuorumNeeds& needs) {
     const std::vector<Node> nodes = list_all_nodes(keys);
     const uint32_t node_votes = sum_node_votes(nodes);
-    const uint32_t device_votes = node_votes < 2 ? 0 : count_arbiter_votes(node_votes, needs);
+    const uint32_t arbiter_votes = node_votes < 2 ? 0 : count_arbiter_votes(node_votes, needs);
+    // A working device keeps its votes, because a reload that changes them can interrupt the quorum.
+    const bool has_device = get_value(keys, "quorum.device.model") == "assent";
+    const bool keeps_votes =
+        has_device && needs.has_arbiters && !check_votes(keys, nodes) &&
+        find_number(keys, "quorum.device.votes").value_or(node_votes) >= arbiter_votes;
+    const bool needs_device = keeps_votes || arbiter_votes > 0;
+    // 0 lets corosync derive the votes, which assentctl, pcs and crmsh then need not maintain.
+    uint32_t device_votes = has_equal_votes(nodes) ? 0 : arbiter_votes;
+    if (keeps_votes) device_votes = get_number(keys, "quorum.device.votes");
+
     std::string text = "quorum {\n    provider: corosync_votequorum\n";
     // SBD notices this value in a reload, but not the removal of the line.
-    if (keys.contains("quorum.two_node") || (needs.has_crmsh && device_votes))
+    if (keys.contains("quorum.two_node") || (needs.has_crmsh && needs_device))
         text += "    two_node: 0\n";
-    if (!device_votes) return text + "}\n";
+    if (!needs_device) return text + "}\n";
     // crmsh overwrites the first of these lines with 1, and corosync uses the last. See pcs.md.
     if (needs.has_crmsh) text += "    two_node: 0\n";
-    const bool states_votes = device_votes != node_votes - 1 || !has_equal_votes(nodes);
-    if (states_votes) text += fmt::format("    expected_votes: {}\n", node_votes + device_votes);
+    if (device_votes) text += fmt::format("    expected_votes: {}\n", node_votes + device_votes);
     text += "    device {\n        model: assent\n";
-    if (states_votes) text += fmt::format("        votes: {}\n", device_votes);
+    if (device_votes) text += fmt::format("        votes: {}\n", device_votes);
     // A longer sync_timeout is never suggested, because SBD may not tolerate it.
-    const bool has_device = get_value(keys, "quorum.device.model") == "assent";
     const int64_t sync_timeout_ms =
         std::max<int64_t>(kDeviceSyncTimeoutMs,
                           has_device ? get_number(keys, "quorum.device.sync_timeout") : 0);

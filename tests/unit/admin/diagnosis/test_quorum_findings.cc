@@ -49,7 +49,7 @@ TEST(QuorumSection, ReportsOtherSectionsAndPrintsOneThatItAccepts) {
         Severity severity = Severity::warning;
     };
     const Case cases[] = {
-        {3, {{{"quorum.provider", ""}}}, "no provider", Severity::danger},
+        {3, {{{"quorum.provider", ""}}}, "provider", Severity::danger},
         {3, {{{"quorum.two_node", "1"}}}, "two_node", Severity::danger},
         {2, {{{"quorum.two_node", "1"}}}, "two_node"},
         {4, {kArbiter, {{"quorum.auto_tie_breaker", "1"}}}, "auto_tie_breaker"},
@@ -79,6 +79,16 @@ TEST(QuorumSection, ReportsOtherSectionsAndPrintsOneThatItAccepts) {
         if (finding->configuration.find("arbiter add") != std::string::npos)
             set_key(facts, "assent.arbiters", "third");
         EXPECT_FALSE(find_unsupported(facts)) << finding->configuration;
+    }
+}
+
+TEST(QuorumSection, CorrectsTimeoutWithoutChangingTheVotes) {
+    for (const uint32_t nodes : {3, 4}) {
+        const TestFacts facts =
+            cluster_with(nodes, {kArbiter, kDevice, {{"quorum.device.timeout", "3000"}}});
+        const std::string text = find_unsupported(facts).value().configuration;
+        EXPECT_NE(text.find("model: assent"), std::string::npos) << text;
+        EXPECT_EQ(text.find("votes:"), std::string::npos) << text;
     }
 }
 

@@ -157,6 +157,9 @@ TEST(SettingsChange, RefusesMasterTimeoutThatDoesNotFitTheQuorumDevice) {
     };
     EXPECT_EQ(refuse_values(make_cluster(2), {{"master_timeout_ms", "2000"}}), "");
     EXPECT_EQ(refuse_values(make_cluster(2), with_timeout("2000")), "device-timeout");
+    ClusterFacts unmanaged = make_cluster(2);
+    unmanaged.corosync_conf.insert(0, "\n");
+    EXPECT_EQ(refuse_values(unmanaged, with_timeout("2000")), "") << "it gets no device";
 
     ClusterFacts facts = make_cluster(2, {{"arbiters", "third"}});
     EXPECT_EQ(refuse_values(facts, with_timeout("1499")), "");

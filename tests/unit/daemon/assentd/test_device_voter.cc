@@ -102,7 +102,7 @@ TEST_F(DeviceVoterTest, ProofEndsPermanentlyIfAnotherSideReplacesCluster) {
     }
 }
 
-TEST_F(DeviceVoterTest, ForcedVoteIsWithheldWhileAbsentNodeRuns) {
+TEST_F(DeviceVoterTest, ForcedVoteIsWithheldOnceAbsentNodeHasRun) {
     force();
     facts.running_nodes = {NodeId(1)};
     EXPECT_EQ(settle(), DeviceVote::yes);
@@ -111,6 +111,10 @@ TEST_F(DeviceVoterTest, ForcedVoteIsWithheldWhileAbsentNodeRuns) {
 
     restart();
     facts.running_nodes.clear();
+    EXPECT_EQ(settle(), DeviceVote::no) << "the node's assentd or the arbiter may be restarting";
+
+    force();
+    restart();
     EXPECT_EQ(voter->decide(device, facts, now_us), DeviceVote::wait_for_events)
         << "the new process has not reached the arbiter yet";
     EXPECT_EQ(settle(), DeviceVote::yes);
