@@ -603,6 +603,12 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
                 rename_node(conf, plan.replaced->id(), "replaced-" + plan.replaced->name());
             put_file(installation.files, kCorosyncConfPath, 0644, conf);
             put_document(installation.files, document);
+            if (!is_listed && !plan.replaced) {
+                pb::NodeIntent voter = plan.node;
+                voter.set_state(pb::NodeIntent::ACTIVE);
+                settings::put_intent(document, voter);
+                require_fitting_device(cluster, document, plan);
+            }
         } else {
             drop_corosync_files(installation);
         }

@@ -5,6 +5,7 @@
 #include "admin/host/inspection.h"
 #include "admin/plans/corosync_quorum.h"
 #include "admin/plans/installation.h"
+#include "admin/plans/settings_change.h"
 #include "common/settings/document.h"
 
 namespace assent::admin {
@@ -243,6 +244,7 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
             settings::put_intent(document, node);
         }
         if (is_owned) apply_intents(facts.corosync_conf, document, facts.node);
+        require_fitting_device(facts, document, plan);
         for (const pb::NodeIntent& node : facts.nodes) {
             if (is_owned && facts.hosts.contains(node.id()) && !facts.has_agent(node.id()))
                 plan.refuse(kAgentMissing,

@@ -196,35 +196,6 @@ std::optional<int64_t> query_sync_timeout_ms(const ClusterFacts& facts) {
     return corosync ? find_sync_timeout_ms(corosync->keys) : std::nullopt;
 }
 
-// Only an operator changes corosync's timeouts, because SBD's must be raised before them.
-void plan_device_timeout(const ClusterFacts& facts, const DaemonConfig& next,
-                         std::optional<int64_t> loaded_ms, SettingsPlan& plan) {
-    if (facts.nodes.empty()) return;
-    const std::string& conf = facts.corosync_conf;
-    const bool has_device = has_quorum_device(conf);
-    const bool gets_device = !has_device && is_owned_by_assent(conf) &&
-                             needs_quorum_device(conf, next) &&
-                             find_other_tie_breaker(conf).empty();
-    const bool is_raised = next.master_timeout_ms > facts.config().master_timeout_ms;
-    if (!gets_device && !(has_device && is_raised)) return;
-    const int64_t written_ms =
-        find_sync_timeout_ms(parse_corosync_conf(conf)).value_or(kDeviceSyncTimeoutMs);
-    const int64_t sync_timeout_ms = std::min(written_ms, loaded_ms.value_or(written_ms));
-    if (fits_sync_timeout(next.master_timeout_ms, sync_timeout_ms)) return;
-    plan.refuse(
-        kDeviceTimeout,
-        fmt::format("a failover could cost corosync's quorum, because master_timeout_ms={} is not "
-                    "below half of the quorum device's sync_timeout of {} ms. {} timeouts in this "
-                    "order: SBD's watchdog timeout, if you use SBD, above the new sync_timeout; "
-                    "then sync_timeout in corosync.conf on all nodes to at least {}, followed by "
-                    "'corosync-cfgtool -R'; and last "
-                    "master_timeout_ms. See THE QUORUM DEVICE in assent.conf(5)",
-                    next.master_timeout_ms, sync_timeout_ms,
-                    has_device ? "Raise the"
-                               : "Add the device with a lower value, and then raise the",
-                    (2 * next.master_timeout_ms / 1000 + 1) * 1000));
-}
-
 // Describes the effects that the operator may not expect from each changed key.
 void plan_effects(const Section& before, const Section& after, const Names& keys,
                   SettingsPlan& plan) {
@@ -467,6 +438,36 @@ void require_settings_level(const ClusterFacts& facts, const std::string& key, u
     }
 }
 
+// Only an operator changes corosync's timeouts, because SBD's must be raised before them.
+void require_fitting_device(const ClusterFacts& facts, const pb::ClusterSettings& document,
+                            Plan& plan, std::optional<int64_t> loaded_ms) {
+    if (facts.nodes.empty()) return;
+    const std::string& conf = facts.corosync_conf;
+    const DaemonConfig next = parse_config(settings::get_values(document));
+    const bool has_device = has_quorum_device(conf);
+    const bool gets_device = !has_device && is_owned_by_assent(conf) &&
+                             has_quorum_device(apply_intents(conf, document, facts.node));
+    const bool is_raised = next.master_timeout_ms > facts.config().master_timeout_ms;
+    if (!gets_device && !(has_device && is_raised)) return;
+    const int64_t written_ms =
+        find_sync_timeout_ms(parse_corosync_conf(conf)).value_or(kDeviceSyncTimeoutMs);
+    const int64_t sync_timeout_ms = std::min(written_ms, loaded_ms.value_or(written_ms));
+    if (fits_sync_timeout(next.master_timeout_ms, sync_timeout_ms)) return;
+    plan.refuse(
+        kDeviceTimeout,
+        fmt::format("a failover could cost corosync's quorum, because master_timeout_ms={} is not "
+                    "below half of the quorum device's sync_timeout of {} ms. {} timeouts in this "
+                    "order: SBD's watchdog timeout, if you use SBD, above the new sync_timeout; "
+                    "then sync_timeout in corosync.conf on all nodes to at least {}, followed by "
+                    "'corosync-cfgtool -R'; and last "
+                    "master_timeout_ms. See THE QUORUM DEVICE in assent.conf(5)",
+                    next.master_timeout_ms, sync_timeout_ms,
+                    has_device ? "Raise the"
+                               : "This command adds the device, so run it with a lower value, and "
+                                 "then raise the",
+                    (2 * next.master_timeout_ms / 1000 + 1) * 1000));
+}
+
 SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
                                   const SettingsProbes& probes) {
     SettingsPlan plan;
@@ -495,7 +496,7 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
     plan_arbiters(facts, next, probes.arbiter_problems, plan);
-    plan_device_timeout(facts, next, probes.loaded_sync_timeout_ms, plan);
+    require_fitting_device(facts, plan.document, plan, probes.loaded_sync_timeout_ms);
     for (const uint32_t node : probes.nodes_using_port)
         plan.refuse(kPortInUse,
                     fmt::format("another program listens on port {} of {}, so that "

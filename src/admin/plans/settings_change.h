@@ -55,6 +55,11 @@ struct SettingsProbes {
 void require_settings_level(const ClusterFacts& facts, const std::string& key, uint32_t level,
                             Plan& plan);
 
+// Refuses a `document` that adds the quorum device or raises master_timeout_ms, unless that value
+// fits the device's sync_timeout. `loaded_ms` is that timeout in the running corosync, if known.
+void require_fitting_device(const ClusterFacts& facts, const pb::ClusterSettings& document,
+                            Plan& plan, std::optional<int64_t> loaded_ms = {});
+
 // Plans to replace the cluster's values. Throws Failure if they are invalid. Performs no I/O.
 SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
                                   const SettingsProbes& probes = {});

@@ -61,6 +61,13 @@ TEST(Join, RefusesConflictsAndAnUnhealthyCluster) {
     }
 }
 
+TEST(Join, RefusesToAddAQuorumDeviceThatTheMasterTimeoutDoesNotFit) {
+    Section values{{"arbiters", "third"}};
+    EXPECT_EQ(refuse_join(make_join(make_cluster(3, values), 9)), "");
+    values["master_timeout_ms"] = "2000";
+    EXPECT_EQ(refuse_join(make_join(make_cluster(3, values), 9)), "device-timeout");
+}
+
 TEST(Join, AsksBeforeItSetsDataAside) {
     JoinFacts facts = make_join(make_cluster(3), 9);
     facts.host.data = {"/var/lib/assent/kv"};

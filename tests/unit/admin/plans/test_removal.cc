@@ -52,6 +52,13 @@ TEST(Removal, RefusesWhatWouldStopTheCluster) {
     EXPECT_EQ(refuse_removal(facts, {"n2"}), "arbiters-needed");
 }
 
+TEST(Removal, RefusesToAddAQuorumDeviceThatTheMasterTimeoutDoesNotFit) {
+    Section values{{"arbiters", "third"}};
+    EXPECT_EQ(refuse_removal(make_cluster(3, values), {"n3"}), "");
+    values["master_timeout_ms"] = "2000";
+    EXPECT_EQ(refuse_removal(make_cluster(3, values), {"n3"}), "device-timeout");
+}
+
 TEST(Removal, RefusesToRemoveTheOnlyCurrentCopy) {
     ClusterFacts facts = make_pair_with_arbiter();
     facts.groups[0].can_write = false;
