@@ -230,11 +230,11 @@ class Operator:
                 not host.daemon.alive or host.daemon.stop(30) == 0
             ), f"{host.daemon.name}: exit {host.daemon.exit_code}"
         elif host.corosync.alive:
-            # This is the ExecStop command of corosync.service. If it fails, systemd sends SIGTERM.
-            if (
-                host.run("corosync-cfgtool", "-H", "--force", check=False, timeout=30).returncode
-                != 0
-            ):
+            # This is the ExecStop command of corosync.service. If it fails or times out, systemd
+            # sends SIGTERM and SIGCONT.
+            command = "timeout 20 corosync-cfgtool -H --force".split()
+            if host.run(*command, check=False, timeout=30).returncode != 0 and host.corosync.alive:
+                host.corosync.resume()
                 host.corosync.stop(30)
             host.corosync.wait_exit(30)
 

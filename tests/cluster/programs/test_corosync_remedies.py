@@ -3,6 +3,7 @@
 test_tie_breakers.py replaces corosync-qdevice, and tests/package/cluster-tools covers pcs.
 """
 
+import pathlib
 import re
 
 import pytest
@@ -111,4 +112,28 @@ def test_remedies_load_the_file_and_restore_the_quorum():
         first.corosync.stop()
         [finding] = [f for f in first.ctl("check").json["findings"] if f["id"] == "no-corosync"]
         Installer(cluster).run(first, re.search("'(.*)'", finding["remedy"])[1] + "\n")
+        wait_no_findings(*cluster)
+
+
+def test_remedy_restarts_a_hung_corosync():
+    with Cluster(3) as cluster:
+        cluster.start()
+        first = cluster[1]
+        first.corosync.pause()
+        [finding] = [f for f in first.ctl("check").json["findings"] if f["id"] == "corosync-hung"]
+        Installer(cluster).run(first, re.search("'(.*)'", finding["remedy"])[1] + "\n")
+        wait_no_findings(*cluster)
+
+
+def test_remedy_turns_on_encryption():
+    with Cluster(3, "tls: off", transport="udpu") as cluster:
+        cluster.start()
+        remedy = wait_outage_risks(cluster[1], "no-crypto")["no-crypto"]["remedy"]
+        lines = "\n".join(re.findall(r"\w+: \w+", remedy))
+        cluster[1].run("corosync-keygen", "--key-file", "/run/new-authkey")
+        key = pathlib.Path(cluster[1].namespaces.path("/run/new-authkey")).read_bytes()
+        for host in cluster:
+            host.write_secret("authkey", key)
+            host.write_conf(host.read_conf().replace("transport: udpu", lines))
+        restart_corosync(cluster)
         wait_no_findings(*cluster)

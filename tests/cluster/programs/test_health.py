@@ -97,6 +97,13 @@ def test_hazards_of_the_hosts_appear_in_all_views():
         unprivileged = beta.run(*AS_EXPORTER, beta.build.program("assentctl"), "status").stdout
         assert "corosync cannot restart on node1" in unprivileged
 
+        # These steps are the remedies of the three findings.
+        cluster.switches[1].heal()
+        authkey = pathlib.Path(alpha.namespaces.path("/etc/corosync/authkey"))
+        beta.write_secret("authkey", authkey.read_bytes())
+        alpha.write_conf(beta.read_conf())
+        wait_views(cluster)
+
 
 @pytest.mark.time_limit(400)
 def test_stopped_services_appear_in_all_views():
