@@ -361,9 +361,9 @@ void Node::power_loss() {
 PathCounts Node::count_paths() const {
     PathCounts counts = earlier_paths_;
     if (!group_) return counts;
-    const status::Replication sent = group_->transport().report_replication({}, 0);
+    const status::Replication sent = group_->transport().report_replication();
     counts.add({sent.proposals.cpg + sent.acks.cpg, sent.fallbacks.silent,
-                sent.fallbacks.backlogged, sent.fallbacks.over_budget,
+                sent.fallbacks.backlogged + sent.fallbacks.slow, sent.fallbacks.over_budget,
                 sent.fallbacks.follows_master, sent.path_changes});
     return counts;
 }

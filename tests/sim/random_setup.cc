@@ -60,7 +60,7 @@ Setup random_setup(const RunOptions& options, Random& random) {
     if (options.replication == "cpg") setup.transport.mode = status::ReplicationMode::cpg;
     if (options.replication == "tcp") setup.transport.mode = status::ReplicationMode::tcp;
     // With such short bursts, the path changes many times in one run.
-    if (options.seed % 3 == 0) setup.budget.burst_proposals = 5;
+    if (options.seed % 3 == 0) setup.budget.burst_messages = 15;
     setup.mixes_replication = options.replication == "mixed";
     setup.options.auto_accept =
         options.claims || (!options.attached && !options.stamps && !random.one_in(3));

@@ -422,6 +422,7 @@ void write_replication_metrics(MetricsWriter& out) {
         out.add_values("reason", {{"too_large", counts.too_large},
                                   {"silent", counts.silent},
                                   {"backlogged", counts.backlogged},
+                                  {"slow", counts.slow},
                                   {"over_budget", counts.over_budget},
                                   {"follows_master", counts.follows_master}});
     });

@@ -27,8 +27,11 @@ template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "file"
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg", "tcp"};
 template <> constexpr std::array kNames<ReplicationPath>{"unknown", "cpg", "tcp"};
 template <>
-constexpr std::array kNames<TcpReason>{"unknown", "",           "configured",  "unencrypted",
-                                       "silent",  "backlogged", "over_budget", "follows_master"};
+constexpr std::array kNames<TcpReason>{"unknown",    "",
+                                       "configured", "unencrypted",
+                                       "silent",     "backlogged",
+                                       "slow",       "over_budget",
+                                       "too_large",  "follows_master"};
 template <>
 constexpr std::array kNames<Health>{"unknown",
                                     "healthy",
@@ -196,12 +199,12 @@ void visit(auto& field, Replication::Paths& value) {
 }
 void visit(auto& field, Replication::Fallbacks& value) {
     field("too_large", value.too_large)("silent", value.silent)("backlogged", value.backlogged);
-    field("over_budget", value.over_budget)("follows_master", value.follows_master);
+    field("slow", value.slow)("over_budget", value.over_budget)("follows_master", value.follows_master);
 }
 void visit(auto& field, Replication& value) {
     field("mode", value.mode)("path", value.path)("reason", value.reason);
     field("path_changes", value.path_changes)("proposals", value.proposals)("acks", value.acks);
-    field("fallbacks", value.fallbacks);
+    field("fallbacks", value.fallbacks)("ring_delay_us", value.ring_delay_us);
 }
 void visit(auto& field, Status::Writes& value) {
     field("confirmed", value.confirmed)("cancelled", value.cancelled)("unknown", value.unknown);

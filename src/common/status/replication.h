@@ -16,14 +16,18 @@ enum class TcpReason : uint8_t {
     none,
     // The mode is `tcp`.
     configured,
-    // The peer connections are encrypted, but corosync's traffic is not.
+    // A reload has turned off corosync's encryption, although the setting `tls` is on.
     unencrypted,
     // CPG is not delivering messages, or this node or the master is not in the CPG group.
     silent,
-    // The ring is slow, or corosync has queued too much data for a member that has stopped reading.
+    // CPG has just stalled, or corosync has queued too much for a member that has stopped reading.
     backlogged,
+    // The master has measured a long delay on the ring.
+    slow,
     // This node's proposals exceed their budget.
     over_budget,
+    // This node's latest proposal was only announced on CPG, because of its size.
+    too_large,
     // The master's latest proposal arrived over a peer connection. Applies only to acks.
     follows_master,
 };
@@ -37,11 +41,14 @@ struct Replication {
     } proposals, acks;
     // The messages that left CPG because of a temporary condition or because of their size.
     struct Fallbacks {
-        uint64_t too_large = 0, silent = 0, backlogged = 0, over_budget = 0, follows_master = 0;
+        uint64_t too_large = 0, silent = 0, backlogged = 0, slow = 0, over_budget = 0,
+                 follows_master = 0;
     } fallbacks;
     // The path of a master's next proposal, or of another node's next ack.
     ReplicationPath path = ReplicationPath::unknown;
     TcpReason reason = TcpReason::unknown;
+    // The measured delay if the reason is `slow`, and otherwise 0.
+    uint64_t ring_delay_us = 0;
     // The number of messages that took another path than their predecessor.
     uint64_t path_changes = 0;
 };

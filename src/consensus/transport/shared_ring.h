@@ -5,20 +5,20 @@
 // on CLOCK_MONOTONIC_RAW.
 #pragma once
 
-#include <bitset>
+#include <array>
 #include <cstdint>
 
 #include "consensus/core/update.h"
 
 namespace assent {
 
-// Limits the load that a node's proposals put on the ring, which other programs also use. It
-// consists of two leaky buckets, each of which is stored as the time at which it will be empty.
+// Limits the load that a node's writes put on the ring, which other programs also use. It consists
+// of leaky buckets, each of which is stored as the time at which it will be empty.
 class RingBudget {
   public:
     struct Limits {
-        int64_t proposals_per_second = 100;
-        int64_t burst_proposals = 300;
+        int64_t messages_per_second = 300;
+        int64_t burst_messages = 900;
         int64_t bytes_per_second = 1 << 20;
         // A burst that meets a stall stays in corosync's send queue, which holds about 3 MiB.
         int64_t burst_bytes = 1 << 20;
@@ -28,19 +28,24 @@ class RingBudget {
     explicit RingBudget(const Limits& limits) : limits_(limits) {}
 
     // Must be called for the proposals on both paths, because the load decides when they return.
-    void record_proposal(uint64_t bytes, int64_t now_us);
+    // `messages` includes the acks, each of which is a multicast too.
+    void record_proposal(uint64_t messages, uint64_t bytes, int64_t now_us);
+    // Returns whether `bytes` may be sent now to a node that catches up, and records them if so.
+    // They have a bucket of their own, so that they do not change the path of the proposals.
+    bool admit_fetched_entries(uint64_t bytes, int64_t now_us);
     // Returns the time until which the budget stays exceeded without further proposals. After an
     // overflow, both buckets must become empty, so that a load near the limit keeps its path.
     int64_t exceeded_until_us() const { return exceeded_until_us_; }
 
   private:
     Limits limits_;
-    int64_t proposals_empty_us_ = 0;
+    int64_t messages_empty_us_ = 0;
     int64_t bytes_empty_us_ = 0;
+    int64_t fetched_bytes_empty_us_ = 0;
     int64_t exceeded_until_us_ = 0;
 };
 
-// Decides whether the ring is slow, from the time that CPG takes to deliver this node's messages to
+// Decides whether the ring is slow, from the time that CPG takes to deliver a master's messages to
 // itself. The ring becomes slow when it stalls, or when the median of these times is too high.
 // After a pause, it must then deliver a series of probes in time. Each relapse doubles the pause.
 class RingMonitor {
@@ -64,18 +69,21 @@ class RingMonitor {
     void record_probe(int64_t now_us);
 
     bool is_slow() const { return is_slow_; }
+    // Returns the median or the stall that last showed the ring to be slow.
+    int64_t delay_us() const { return delay_us_; }
     // Returns whether a message was overdue within the last kMinPauseUs.
     bool has_stalled_recently(int64_t now_us) const { return now_us < stall_expires_us_; }
     // Returns the time at which any one group should send a probe, or kNever.
     int64_t next_probe_us() const { return next_probe_us_; }
 
   private:
-    void mark_slow(int64_t now_us);
+    void mark_slow(int64_t delay_us, int64_t now_us);
     void restart_measurement(int64_t from_us);
 
     bool is_slow_ = false;
-    // For each of the latest deliveries, whether it took longer than kMaxMedianUs.
-    std::bitset<kMedianSamples> late_samples_;
+    int64_t delay_us_ = 0;
+    // The durations of the latest deliveries, or 0. `sample_count_` selects the next element.
+    std::array<int64_t, kMedianSamples> samples_us_{};
     int64_t sample_count_ = 0;
     int64_t recovery_samples_ = kMinRecoverySamples;
     // Messages that were sent before this time are not measured.
@@ -89,7 +97,7 @@ class RingMonitor {
 struct SharedRing {
     RingBudget budget{};
     RingMonitor monitor{};
-    // The peer connections are encrypted, but corosync's traffic is not.
+    // A reload has turned off corosync's encryption, although the setting `tls` is on.
     bool would_expose_writes = false;
 };
 

@@ -40,8 +40,11 @@ bool Transport::receive(const event::MessageReceived& received, int64_t now_us) 
             record_own_delivery(header.sequence, now_us);
         return false;
     }
-    if (std::holds_alternative<Propose>(received.message))
-        follows_master_until_us_ = received.via_cpg ? 0 : now_us + kFollowMasterUs;
+    if (const auto* propose = std::get_if<Propose>(&received.message)) {
+        was_proposal_on_cpg_ = received.via_cpg;
+        was_proposal_too_large_ =
+            propose->entries.empty() && propose->last > propose->previous.index;
+    }
     const auto found = online_nodes_.find(header.from);
     if (found == online_nodes_.end()) return true;
     if (const auto* response = std::get_if<HeartbeatResponse>(&received.message)) {
@@ -72,41 +75,50 @@ Route Transport::route(OutgoingMessage& out, const QuorumRule& rule, int64_t now
         // A large entry is not charged in full, because CPG would only announce it.
         const uint64_t bytes = has_large_entry(*propose) ? options_.cpg_inline_entry_bytes
                                                          : total_accounted_bytes(propose->entries);
-        ring_->budget.record_proposal(bytes, now_us);
+        ring_->budget.record_proposal(online_nodes_.size(), bytes, now_us);
     }
     Route route = out.header.to ? route_unicast(out, now_us)
                   : propose     ? route_proposal(*propose, rule, now_us)
                                 : route_multicast();
     if (!can_use_cpg(out.message)) route.cpg = false;
+    if (had_entries) was_proposal_too_large_ = propose->entries.empty();
     if (had_entries && propose->entries.empty()) {
         ++counters_.proposals.tcp;
         ++counters_.fallbacks.too_large;
     } else if (had_entries) {
         count_message(counters_.proposals, route, explain_direct_proposal());
     } else if (std::holds_alternative<Ack>(out.message) && !is_handling_heartbeat_) {
-        count_message(counters_.acks, route, explain_direct_ack(out.header.to, now_us));
+        count_message(counters_.acks, route, explain_direct_ack(out.header.to));
     }
     if (!route.cpg) return route;
     if (last_sent_sequence_ == last_delivered_sequence_) last_progress_us_ = now_us;
     out.header.sequence = ++last_sent_sequence_;
     last_header_ = out.header;
-    if (!timed_message_) timed_message_ = {last_sent_sequence_, now_us};
+    if (is_master() && !timed_message_) timed_message_ = {last_sent_sequence_, now_us};
     return route;
 }
 
 // CPG delivers a unicast message to all nodes. Every node except the recipient ignores it.
-Route Transport::route_unicast(const OutgoingMessage& out, int64_t now_us) const {
+Route Transport::route_unicast(const OutgoingMessage& out, int64_t now_us) {
     const Message& message = out.message;
     // An ack that accompanies a heartbeat response must arrive before the response, because a
     // master that was rolled back must detect that before the response allows it to serve a read.
     const bool prefers_cpg = std::holds_alternative<Vote>(message) ||
                              (std::holds_alternative<Ack>(message) && !is_handling_heartbeat_ &&
-                              explain_direct_ack(out.header.to, now_us) == TcpReason::none);
+                              explain_direct_ack(out.header.to) == TcpReason::none);
     if (is_connected(out.header.to) && (!prefers_cpg || cpg_stalled_))
         return {false, {out.header.to}};
     const auto* entries = std::get_if<Entries>(&message);
-    return {!entries || entries->entries.empty() ||
-            entries->entries.front()->data.size() <= options_.cpg_max_entry_bytes};
+    return {!entries || admit_to_cpg(*entries, now_us)};
+}
+
+// A node without a connection can catch up only while the writes use CPG.
+bool Transport::admit_to_cpg(const Entries& entries, int64_t now_us) {
+    if (last_report_ && last_report_->direct) return false;
+    if (entries.entries.empty()) return true;
+    return entries.entries.front()->data.size() <= options_.cpg_max_entry_bytes &&
+           (options_.mode == ReplicationMode::cpg ||
+            ring_->budget.admit_fetched_entries(total_accounted_bytes(entries.entries), now_us));
 }
 
 // A multicast is sent on CPG even while CPG is stalled, because its delivery shows that CPG has
@@ -167,6 +179,9 @@ bool Transport::is_unresponsive(NodeId node, int64_t now_us) const {
 // and rare, and because a delivery must end the stall even if the earlier messages were lost.
 bool Transport::can_use_cpg(const Message& message) const {
     if (online_nodes_.empty()) return false;
+    if (ring_->would_expose_writes &&
+        (std::holds_alternative<Propose>(message) || std::holds_alternative<Entries>(message)))
+        return false;
     if (!cpg_stalled_ || last_sent_sequence_ - last_delivered_sequence_ < kMaxStalledMessages)
         return true;
     return std::holds_alternative<Status>(message) ||
@@ -174,28 +189,23 @@ bool Transport::can_use_cpg(const Message& message) const {
            std::holds_alternative<StepDown>(message) || std::holds_alternative<Transfer>(message);
 }
 
-// If there is a reason to avoid CPG, the peer connections carry the proposals provided that they
-// reach every responsive node. Reaching a quorum is sufficient if CPG is stalled or slow, or has
-// queued too much data for an unresponsive node.
+// The settings and the budget protect the ring, so they apply even if some nodes then receive no
+// proposals. The other reasons only seek the faster path, which must reach a quorum.
 bool Transport::should_propose_directly(const QuorumRule& rule, int64_t now_us) const {
-    const auto is_reachable = [&](NodeId n) {
-        return n == options_.node || (is_connected(n) && !is_unresponsive(n, now_us));
+    if (tcp_reason_ == TcpReason::configured || tcp_reason_ == TcpReason::unencrypted ||
+        is_over_budget_)
+        return true;
+    const auto has_full_queue = [&](const auto& peer) {
+        return is_unresponsive(peer.first, now_us) &&
+               proposed_bytes_ - peer.second.proposed_bytes_at_response >
+                   options_.max_cpg_backlog_bytes;
     };
-    bool reaches_all = true;
-    bool cpg_queue_full = false;
-    for (const auto& [node, peer_state] : online_nodes_) {
-        if (is_unresponsive(node, now_us)) {
-            cpg_queue_full |= proposed_bytes_ - peer_state.proposed_bytes_at_response >
-                              options_.max_cpg_backlog_bytes;
-        } else {
-            reaches_all &= is_reachable(node);
-        }
-    }
-    const bool cpg_is_unusable =
-        cpg_queue_full || cpg_stalled_ || tcp_reason_ == TcpReason::backlogged;
-    if (tcp_reason_ == TcpReason::none && !cpg_is_unusable) return false;
-    return reaches_all || (cpg_is_unusable &&
-                           is_quorum(rule, [&](const Voter& v) { return is_reachable(v.node); }));
+    if (tcp_reason_ == TcpReason::none && std::ranges::none_of(online_nodes_, has_full_queue))
+        return false;
+    return is_quorum(rule, [&](const Voter& voter) {
+        return voter.node == options_.node ||
+               (is_connected(voter.node) && !is_unresponsive(voter.node, now_us));
+    });
 }
 
 // Fetching an announced entry needs a connection in each direction, for the request and the
@@ -234,12 +244,11 @@ int64_t Transport::stall_deadline_us() const {
 
 // A probe is useful only if nothing but the ring's speed would keep this group from using CPG.
 int64_t Transport::probe_deadline_us() const {
-    const bool can_probe = options_.mode == ReplicationMode::automatic &&
+    const bool can_probe = is_master() && options_.mode == ReplicationMode::automatic &&
                            !ring_->would_expose_writes && !online_nodes_.empty() &&
                            last_header_.from && last_sent_sequence_ == last_delivered_sequence_;
     if (!can_probe) return kNever;
-    return std::max({ring_->monitor.next_probe_us(), ring_->budget.exceeded_until_us(),
-                     follows_master_until_us_});
+    return std::max(ring_->monitor.next_probe_us(), ring_->budget.exceeded_until_us());
 }
 
 // A probe is addressed to its sender, so the other nodes ignore it whatever their version.
@@ -257,10 +266,11 @@ TcpReason Transport::choose_tcp_reason(int64_t now_us) const {
     if (options_.mode == ReplicationMode::tcp) return TcpReason::configured;
     if (ring_->would_expose_writes) return TcpReason::unencrypted;
     if (cpg_stalled_ || online_nodes_.empty()) return TcpReason::silent;
+    if (!is_master()) return TcpReason::none;
     if (ring_->monitor.has_stalled_recently(now_us)) return TcpReason::backlogged;
     if (options_.mode == ReplicationMode::cpg) return TcpReason::none;
-    if (now_us < ring_->budget.exceeded_until_us()) return TcpReason::over_budget;
-    return ring_->monitor.is_slow() ? TcpReason::backlogged : TcpReason::none;
+    if (is_over_budget_) return TcpReason::over_budget;
+    return ring_->monitor.is_slow() ? TcpReason::slow : TcpReason::none;
 }
 
 // Assumes that proposals use the peer connections. Without another reason, a node that has
@@ -269,12 +279,13 @@ TcpReason Transport::explain_direct_proposal() const {
     return tcp_reason_ == TcpReason::none ? TcpReason::backlogged : tcp_reason_;
 }
 
-// Returns `none` if acks should use CPG. They follow the master's proposals to TCP, because only
-// the master knows its budget and whether a node has stopped reading.
-TcpReason Transport::explain_direct_ack(NodeId master, int64_t now_us) const {
-    if (tcp_reason_ != TcpReason::none) return tcp_reason_;
-    if (master && !online_nodes_.contains(master)) return TcpReason::silent;
-    return now_us < follows_master_until_us_ ? TcpReason::follows_master : TcpReason::none;
+// Returns `none` if acks should use CPG.
+TcpReason Transport::explain_direct_ack(NodeId master) const {
+    if (!was_proposal_on_cpg_ && options_.mode == ReplicationMode::tcp)
+        return TcpReason::configured;
+    if (cpg_stalled_ || online_nodes_.empty() || (master && !online_nodes_.contains(master)))
+        return TcpReason::silent;
+    return was_proposal_on_cpg_ ? TcpReason::none : TcpReason::follows_master;
 }
 
 void Transport::count_message(status::Replication::Paths& counts, const Route& route,
@@ -288,6 +299,7 @@ void Transport::count_message(status::Replication::Paths& counts, const Route& r
     switch (reason) {
         case TcpReason::silent: ++counters_.fallbacks.silent; break;
         case TcpReason::backlogged: ++counters_.fallbacks.backlogged; break;
+        case TcpReason::slow: ++counters_.fallbacks.slow; break;
         case TcpReason::over_budget: ++counters_.fallbacks.over_budget; break;
         case TcpReason::follows_master: ++counters_.fallbacks.follows_master; break;
         default: break;
@@ -296,20 +308,30 @@ void Transport::count_message(status::Replication::Paths& counts, const Route& r
 
 // Reports.
 
-status::Replication Transport::report_replication(NodeId master, int64_t now_us) const {
+status::Replication Transport::report_replication() const {
     status::Replication result = counters_;
     result.mode = options_.mode;
-    result.reason = TcpReason::none;
-    if (master == options_.node) {
-        if (last_report_ && last_report_->direct) result.reason = explain_direct_proposal();
-    } else if (!master || is_connected(master)) {
-        result.reason = explain_direct_ack(master, now_us);
+    if (!is_master() && master_ && !is_connected(master_)) {
+        // This node cannot tell whether the master is idle or uses TCP.
+        result.path = ReplicationPath::unknown;
+        return result;
     }
+    result.reason = !is_master()           ? explain_direct_ack(master_)
+                    : last_report_->direct ? explain_direct_proposal()
+                                           : TcpReason::none;
+    if (result.reason == TcpReason::none && was_proposal_too_large_)
+        result.reason = TcpReason::too_large;
+    if (result.reason == TcpReason::slow)
+        result.ring_delay_us = uint64_t(ring_->monitor.delay_us());
     result.path = result.reason == TcpReason::none ? ReplicationPath::cpg : ReplicationPath::tcp;
     return result;
 }
 
-std::optional<event::TransportReport> Transport::report(const QuorumRule& rule, int64_t now_us) {
+std::optional<event::TransportReport> Transport::report(const QuorumRule& rule, NodeId master,
+                                                        int64_t now_us) {
+    master_ = master;
+    is_over_budget_ = is_master() && options_.mode == ReplicationMode::automatic &&
+                      now_us < ring_->budget.exceeded_until_us();
     if (now_us >= stall_deadline_us()) cpg_stalled_ = true;
     check_timed_message(now_us);
     tcp_reason_ = choose_tcp_reason(now_us);

@@ -1,6 +1,6 @@
-// Chooses the path for each of the core's messages: corosync's CPG, peer connections, or both. Each
-// path serves as a fallback for the other. Messages may be lost, duplicated or delayed, which the
-// protocol tolerates.
+// Chooses the path for each of the core's messages: corosync's CPG, peer connections, or both. The
+// master chooses the path of the writes, and the acks follow it. Messages may be lost, duplicated or
+// delayed, which the protocol tolerates.
 //
 // Like the core, this class uses no threads, clocks or file descriptors. The caller sends each
 // message along the returned Route. All times are on CLOCK_MONOTONIC_RAW.
@@ -53,9 +53,6 @@ class Transport {
     static constexpr int64_t kCpgStallTimeoutUs = 150'000;
     // Once this many messages are stuck in a stalled CPG, only the messages of elections are added.
     static constexpr uint64_t kMaxStalledMessages = 8;
-    // After a proposal has arrived over a peer connection, the acks avoid CPG for this long, or
-    // until a proposal arrives over CPG.
-    static constexpr int64_t kFollowMasterUs = 3'000'000;
 
     // `ring` must outlive the transport and its copies.
     Transport(const TransportOptions& options, SharedRing& ring)
@@ -72,15 +69,16 @@ class Transport {
     uint64_t max_entry_bytes(NodeId to, uint64_t requested_bytes) const;
 
     // Returns the report to pass to the core, or nothing if it has not changed. Call it at the end
-    // of each batch of events and at deadline_us().
-    std::optional<event::TransportReport> report(const QuorumRule& rule, int64_t now_us);
+    // of each batch of events and at deadline_us(). `master` is the group's master, or 0.
+    std::optional<event::TransportReport> report(const QuorumRule& rule, NodeId master,
+                                                 int64_t now_us);
     // Returns a message that measures the ring, if one is due. Call it after report(), and send the
     // message like those of the core.
     std::optional<OutgoingMessage> take_probe(int64_t now_us);
     int64_t deadline_us() const;
 
-    // Returns the counters and the current path. `master` is the group's master, or 0.
-    status::Replication report_replication(NodeId master, int64_t now_us) const;
+    // Returns the counters and the current path.
+    status::Replication report_replication() const;
 
   private:
     // The state that a master keeps for each node of the view.
@@ -101,10 +99,12 @@ class Transport {
 
     bool receive(const event::MessageReceived& received, int64_t now_us);
     void set_online_nodes(const std::vector<NodeId>& nodes, int64_t now_us);
-    Route route_unicast(const OutgoingMessage& out, int64_t now_us) const;
+    Route route_unicast(const OutgoingMessage& out, int64_t now_us);
+    bool admit_to_cpg(const Entries& entries, int64_t now_us);
     Route route_multicast() const;
     Route route_proposal(Propose& propose, const QuorumRule& rule, int64_t now_us);
     bool has_large_entry(const Propose& propose) const;
+    bool is_master() const { return master_ == options_.node; }
     bool is_connected(NodeId node) const;
     bool is_unresponsive(NodeId node, int64_t now_us) const;
     bool should_propose_directly(const QuorumRule& rule, int64_t now_us) const;
@@ -116,7 +116,7 @@ class Transport {
     int64_t probe_deadline_us() const;
     status::TcpReason choose_tcp_reason(int64_t now_us) const;
     status::TcpReason explain_direct_proposal() const;
-    status::TcpReason explain_direct_ack(NodeId master, int64_t now_us) const;
+    status::TcpReason explain_direct_ack(NodeId master) const;
     void count_message(status::Replication::Paths& counts, const Route& route,
                        status::TcpReason reason);
 
@@ -126,6 +126,7 @@ class Transport {
     std::vector<NodeId> connections_;  // sorted
     // For each node, whether its last STATUS message listed a connection to this node.
     std::map<NodeId, bool> has_reverse_connection_;
+    NodeId master_;
     // The epoch of the last proposal.
     Epoch epoch_;
     // The total size of the entries that were proposed over CPG.
@@ -144,10 +145,14 @@ class Transport {
     // The header of the last message on CPG, from which a probe takes this node's identity.
     Header last_header_;
 
-    // The reason to avoid CPG. Only report() updates it, so that the core always sizes its batches
-    // for the path that they will take.
+    // The reason for proposals to avoid CPG. Only report() updates these two fields, so that the core
+    // always sizes its batches for the path that they will take.
     status::TcpReason tcp_reason_ = choose_tcp_reason(0);
-    int64_t follows_master_until_us_ = 0;
+    bool is_over_budget_ = false;
+    // Whether the latest proposal was only announced on CPG.
+    bool was_proposal_too_large_ = false;
+    // Whether the master's latest proposal arrived over CPG.
+    bool was_proposal_on_cpg_ = options_.mode != status::ReplicationMode::tcp;
     // Whether the core is currently handling a heartbeat.
     bool is_handling_heartbeat_ = false;
     // `path` is the path of the last message that was counted.

@@ -232,7 +232,8 @@ void Group::send(OutgoingMessage&& outgoing, int64_t now_us) {
 
 void Group::report_transport_state() {
     const int64_t now_us = ports_.clock.raw_us();
-    if (const auto report = transport_.report(replica_->quorum_rule(), now_us)) run(*report);
+    if (const auto report = transport_.report(replica_->quorum_rule(), master(), now_us))
+        run(*report);
     if (auto probe = transport_.take_probe(now_us); probe && !is_stopped_)
         send(std::move(*probe), now_us);
 }

@@ -164,15 +164,19 @@ std::string format_arbiter_lines(const status::Status& status) {
     return fmt::format("in sync:     {}\narbiters:    {}\n", in_sync, escape_text(text));
 }
 
-const char* describe_tcp_reason(status::TcpReason reason) {
+std::string describe_tcp_reason(const status::Replication& replication) {
     using enum status::TcpReason;
-    switch (reason) {
+    switch (replication.reason) {
         case configured: return ", as configured";
         case unencrypted: return ", because corosync does not encrypt its traffic";
         case silent: return ", because CPG is not delivering messages";
-        case backlogged: return ", because CPG has been slow or backlogged";
+        case backlogged: return ", because CPG has stalled or is backlogged";
+        case slow:
+            return fmt::format(", because CPG needed {} ms to deliver a message",
+                               replication.ring_delay_us / 1000);
+        case too_large: return ", because the latest write was too large for CPG";
         case over_budget: return ", because the load exceeds the budget for CPG";
-        case follows_master: return ", because the master uses TCP";
+        case follows_master: return ", like the master's latest proposal";
         default: return "";
     }
 }
@@ -182,7 +186,7 @@ std::string format_replication_line(const status::Status& status) {
     if (replication.path == status::ReplicationPath::unknown) return "";
     return fmt::format("replication: over {}{} (mode {})\n",
                        replication.path == status::ReplicationPath::cpg ? "CPG" : "TCP",
-                       describe_tcp_reason(replication.reason), to_string(replication.mode));
+                       describe_tcp_reason(replication), to_string(replication.mode));
 }
 
 std::string format_application_lines(const status::Status& status) {

@@ -71,17 +71,18 @@ int64_t Heartbeats::next_deadline_us() const {
 }
 
 void Heartbeats::send_if_due() {
-    if (context_.now_us() >= std::min(next_heartbeat_us_, announce_confirm_at_us_)) send();
+    if (context_.now_us() >= next_heartbeat_us_) send();
+    if (context_.now_us() >= announce_confirm_at_us_) announce_confirm_now();
     check_watched_round();
 }
 
-void Heartbeats::send() {
+void Heartbeats::send(bool needs_connection) {
     ASSENT_PRECONDITION(master_state_.is_master());
     constexpr size_t kMaxRememberedHeartbeats = 64;
     ++last_id_;
     sent_heartbeats_.push_back({last_id_, context_.now_us(), outcomes_.unstored_bytes()});
     if (sent_heartbeats_.size() > kMaxRememberedHeartbeats) sent_heartbeats_.pop_front();
-    next_heartbeat_us_ = context_.next_tick_us(options_.heartbeat_us);
+    if (!needs_connection) next_heartbeat_us_ = context_.next_tick_us(options_.heartbeat_us);
     announce_confirm_at_us_ = kNever;
 
     Heartbeat heartbeat;
@@ -94,7 +95,8 @@ void Heartbeats::send() {
     heartbeat.ring_acknowledged = is_established_in_ring();
     heartbeat.epoch_entry = log_.position_at(master_state_.epoch_entry_index());
     for (NodeId node : view_.online_nodes()) {
-        if (node != options_.node) outbox_.send(node, heartbeat);
+        if (node != options_.node && (!needs_connection || view_.is_connected_to(node)))
+            outbox_.send(node, heartbeat);
     }
 
     progress_.record_own_heartbeat(last_id_);
@@ -157,8 +159,11 @@ void Heartbeats::schedule_confirm_announcement(int64_t delay_us) {
     announce_confirm_at_us_ = std::min(announce_confirm_at_us_, context_.now_us() + delay_us);
 }
 
+// A node without a connection lacks the entries that bypass CPG. Announcing each of them to that
+// node would put the load back on the ring.
 void Heartbeats::announce_confirm_now() {
-    if (master_state_.is_master() && announce_confirm_at_us_ != kNever) send();
+    if (master_state_.is_master() && announce_confirm_at_us_ != kNever)
+        send(/*needs_connection=*/view_.transport().direct);
 }
 
 void Heartbeats::handle_heartbeat_response(const Header& header,

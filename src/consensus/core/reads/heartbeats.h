@@ -40,8 +40,8 @@ class Heartbeats {
 
     // Sends a heartbeat to all nodes in the view if one is due, and repeats an overdue read round.
     void send_if_due();
-    // Sends a heartbeat to all nodes in the view.
-    void send();
+    // Sends a heartbeat to all nodes in the view, or only to the connected ones.
+    void send(bool needs_connection = false);
     // Starts a round on behalf of waiting reads, unless too many rounds are incomplete. If the peer
     // connections do not reach a quorum, the next periodic heartbeat completes the round.
     void maybe_start_read_round();

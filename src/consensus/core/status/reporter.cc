@@ -215,7 +215,13 @@ void Reporter::add_participant(const Progress& progress, status::Status& out) co
 }
 
 status::Health Reporter::assess_health(const Voter& voter) const {
-    if (const ProblemKind problem = voter_health_.diagnose(voter); problem != ProblemKind::none)
+    const ProblemKind problem = voter_health_.diagnose(voter);
+    // While the proposals use the connections, a missing one is the cause of these two problems.
+    if ((problem == ProblemKind::behind || problem == ProblemKind::slow) &&
+        master_state_.is_master() && voter.node != options_.node &&
+        !view_.is_connected_to(voter.node))
+        return status::Health::no_link;
+    if (problem != ProblemKind::none)
         return to_health(voter_health_.describe_problem(voter.node, problem));
     if (voter.node == options_.node) return to_health(application_.state());
     const NodeId master_or_self = master_state_.master() ? master_state_.master() : options_.node;

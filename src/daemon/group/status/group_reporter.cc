@@ -54,7 +54,7 @@ status::Status GroupReporter::status() const {
     out.names = status::LocalNames::get();
     fill_participants(out, nodelist_, reports_);
     catch_up_meter_.fill_status(out);
-    out.replication = group_.transport.report_replication(group_.core.master(), now_us);
+    out.replication = group_.transport.report_replication();
     out.links = group_.ports.peers.connections();
     for (status::Arbiter& arbiter : out.arbiters) {
         if (group_.ports.arbiters) group_.ports.arbiters->fill_status(arbiter);

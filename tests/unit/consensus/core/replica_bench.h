@@ -138,7 +138,9 @@ class Bench {
     // report.
     Update deliver(Event event) {
         Update update = transport_.observe(event, time_) ? step(std::move(event)) : Update();
-        if (const auto report = transport_.report(replica_->quorum_rule(), time_)) deliver(*report);
+        if (const auto report =
+                transport_.report(replica_->quorum_rule(), replica_->master(), time_))
+            deliver(*report);
         if (auto probe = transport_.take_probe(time_)) {
             transport_.route(*probe, replica_->quorum_rule(), time_);
             if (!drops_multicasts_)

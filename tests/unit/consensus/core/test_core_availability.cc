@@ -189,6 +189,8 @@ TEST_F(AvailabilityTest, SilentOrStalledNodeDoesNotCount) {
     }
     EXPECT_EQ(get_voter(2).health, status::Health::slow);
     EXPECT_FALSE(bench_.availability().can_write);
+    bench_.deliver(event::Connections{});
+    EXPECT_EQ(get_voter(2).health, status::Health::no_link);
 }
 
 TEST_F(AvailabilityTest, MasterSendsAvailabilityInStatus) {

@@ -44,11 +44,18 @@ class TransportTest : public testing::Test {
                                        now_us_));
     }
     const event::TransportReport& report() {
-        reported_ = transport_.report({config_, in_sync_}, now_us_).value_or(reported_);
+        reported_ = transport_.report({config_, in_sync_}, master_, now_us_).value_or(reported_);
         return reported_;
     }
-    status::Replication counters(NodeId master = kOne) const {
-        return transport_.report_replication(master, now_us_);
+    status::Replication counters() const { return transport_.report_replication(); }
+    void follow(NodeId master) {
+        master_ = master;
+        report();
+    }
+    static Entries entries_of(size_t bytes) {
+        Entries entries;
+        entries.entries = {entry_of(bytes)};
+        return entries;
     }
     static EntryPtr entry_of(size_t bytes) {
         auto entry = std::make_shared<Entry>();
@@ -62,6 +69,7 @@ class TransportTest : public testing::Test {
     const TransportOptions options_;
     SharedRing ring_;
     Transport transport_{options_, ring_};
+    NodeId master_ = kOne;
     Config config_;
     std::vector<VoterId> in_sync_;
     int64_t now_us_ = 1'000'000;
@@ -106,59 +114,23 @@ TEST_F(TransportTest, ConnectionsCarryAllMessagesWhileCpgIsStalled) {
     EXPECT_TRUE(send(Vote{}, kTwo).cpg);
 }
 
-TEST_F(TransportTest, ProposalsUseCpgWhileResponsiveMemberHasNoConnection) {
+TEST_F(TransportTest, TcpModeKeepsEntriesOffTheRingWithoutConnections) {
     EXPECT_EQ(send(proposal_of(10)).connections, (Nodes{kTwo, kThree}));
-    EXPECT_EQ(report().batch_bytes, options_.max_tcp_batch_bytes);
-    connect({kTwo});
-    EXPECT_TRUE(send(proposal_of(10)).cpg);
-    deliver_own();
-    EXPECT_EQ(report().batch_bytes, options_.cpg_batch_bytes);
+    for (const Nodes& connected : {Nodes{kTwo}, Nodes{}}) {
+        connect(connected);
+        EXPECT_EQ(report().batch_bytes, options_.max_tcp_batch_bytes);
+        const Route route = send(proposal_of(10));
+        EXPECT_EQ(route.connections, connected);
+        EXPECT_FALSE(route.cpg);
+        EXPECT_FALSE(send(entries_of(10), kThree).cpg);
+    }
+}
+
+TEST_F(TransportTest, HungNodeGetsNoProposals) {
+    send(proposal_of(10));
     now_us_ += kResponseTimeoutUs + 1;
     receive(kTwo, HeartbeatResponse{Epoch(1)});
-    EXPECT_TRUE(report().direct) << "node 3 hangs";
     EXPECT_EQ(send(proposal_of(10)).connections, Nodes{kTwo});
-}
-
-TEST_F(TransportTest, LimitsProposalsInFlightOnCpg) {
-    connect({});
-    for (uint64_t n = 0; n < options_.max_cpg_messages_in_flight; ++n) {
-        EXPECT_FALSE(report().congested);
-        send(proposal_of(10));
-    }
-    EXPECT_TRUE(report().congested);
-    deliver_own();
-    EXPECT_FALSE(report().congested);
-}
-
-TEST_F(TransportTest, LargeEntryIsOnlyAnnouncedIfQuorumCanFetchIt) {
-    connect({kTwo});
-    EXPECT_TRUE(send(proposal_of(options_.cpg_inline_entry_bytes + 1)).cpg);
-    EXPECT_TRUE(std::get<Propose>(last_.message).entries.empty());
-    EXPECT_GT(report().entry_bytes, options_.cpg_max_entry_bytes);
-    // Node 2 reports no connection to this node.
-    receive(kTwo, Status{});
-    send(proposal_of(options_.cpg_inline_entry_bytes + 1));
-    EXPECT_EQ(std::get<Propose>(last_.message).entries.size(), 1u);
-    EXPECT_EQ(report().entry_bytes, options_.cpg_max_entry_bytes);
-}
-
-TEST_F(TransportTest, EntriesForANodeWithoutAConnectionFitCpg) {
-    connect({kTwo});
-    EXPECT_EQ(transport_.max_entry_bytes(kTwo, 1 << 22), 1u << 22);
-    EXPECT_EQ(transport_.max_entry_bytes(kThree, 1 << 22), options_.cpg_batch_bytes);
-    Entries entries;
-    entries.entries = {entry_of(options_.cpg_max_entry_bytes)};
-    EXPECT_TRUE(send(entries, kThree).cpg);
-    entries.entries = {entry_of(options_.cpg_max_entry_bytes + 1)};
-    EXPECT_FALSE(send(entries, kThree).cpg);
-}
-
-TEST_F(TransportTest, TcpModeIgnoresLateDeliveries) {
-    connect({kTwo});
-    send(proposal_of(10));
-    now_us_ += Transport::kCpgStallTimeoutUs;
-    deliver_own();
-    EXPECT_FALSE(report().direct);
 }
 
 TEST_F(TransportTest, TcpModeCountsPathsButNoFallbacks) {
@@ -201,6 +173,37 @@ TEST_F(CpgModeTest, OnlyProposalsAndAcksMoveToCpg) {
     EXPECT_EQ(counters().acks.cpg, 1u);
 }
 
+TEST_F(CpgModeTest, LimitsProposalsInFlightOnCpg) {
+    for (uint64_t n = 0; n < options_.max_cpg_messages_in_flight; ++n) {
+        EXPECT_FALSE(report().congested);
+        send(proposal_of(10));
+    }
+    EXPECT_TRUE(report().congested);
+    EXPECT_FALSE(report().direct);
+    deliver_own();
+    EXPECT_FALSE(report().congested);
+}
+
+TEST_F(CpgModeTest, LargeEntryIsOnlyAnnouncedIfQuorumCanFetchIt) {
+    connect({kTwo});
+    EXPECT_TRUE(send(proposal_of(options_.cpg_inline_entry_bytes + 1)).cpg);
+    EXPECT_TRUE(std::get<Propose>(last_.message).entries.empty());
+    EXPECT_GT(report().entry_bytes, options_.cpg_max_entry_bytes);
+    // Node 2 reports no connection to this node.
+    receive(kTwo, Status{});
+    send(proposal_of(options_.cpg_inline_entry_bytes + 1));
+    EXPECT_EQ(std::get<Propose>(last_.message).entries.size(), 1u);
+    EXPECT_EQ(report().entry_bytes, options_.cpg_max_entry_bytes);
+}
+
+TEST_F(CpgModeTest, EntriesForANodeWithoutAConnectionFitCpg) {
+    connect({kTwo});
+    EXPECT_EQ(transport_.max_entry_bytes(kTwo, 1 << 22), 1u << 22);
+    EXPECT_EQ(transport_.max_entry_bytes(kThree, 1 << 22), options_.cpg_batch_bytes);
+    EXPECT_TRUE(send(entries_of(options_.cpg_max_entry_bytes), kThree).cpg);
+    EXPECT_FALSE(send(entries_of(options_.cpg_max_entry_bytes + 1), kThree).cpg);
+}
+
 TEST_F(CpgModeTest, HeartbeatResponseCannotOvertakeItsAck) {
     receive(kTwo, Heartbeat{});
     EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
@@ -210,17 +213,14 @@ TEST_F(CpgModeTest, HeartbeatResponseCannotOvertakeItsAck) {
     EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
 }
 
-TEST_F(CpgModeTest, FullWindowDelaysProposalsInsteadOfFallingBack) {
-    for (uint64_t n = 0; n < options_.max_cpg_messages_in_flight; ++n) send(proposal_of(10));
-    EXPECT_TRUE(report().congested);
-    EXPECT_FALSE(report().direct);
-}
-
 TEST_F(CpgModeTest, LargeEntryIsOnlyAnnounced) {
     send(proposal_of(options_.cpg_inline_entry_bytes + 1));
     EXPECT_TRUE(std::get<Propose>(last_.message).entries.empty());
     EXPECT_EQ(counters().proposals.tcp, 1u);
     EXPECT_EQ(counters().fallbacks.too_large, 1u);
+    EXPECT_EQ(counters().reason, TcpReason::too_large);
+    send(proposal_of(10));
+    EXPECT_EQ(counters().path, status::ReplicationPath::cpg);
 }
 
 TEST_F(CpgModeTest, FallsBackWhileCpgIsSilent) {
@@ -237,8 +237,7 @@ TEST_F(CpgModeTest, FallsBackAfterLateDeliveryAndReturnsAfterHoldTime) {
     now_us_ += RingMonitor::kMinPauseUs - 1;
     EXPECT_FALSE(report().cpg_stalled);
     EXPECT_TRUE(uses_only_tcp(proposal_of(10)));
-    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
-    EXPECT_EQ(counters().fallbacks.backlogged, 2u);
+    EXPECT_EQ(counters().fallbacks.backlogged, 1u);
     ++now_us_;
     EXPECT_TRUE(uses_only_tcp(proposal_of(10))) << "the core still makes batches for TCP";
     EXPECT_EQ(report().batch_bytes, options_.cpg_batch_bytes);
@@ -273,6 +272,16 @@ TEST_F(CpgModeTest, AcksFollowThePathOfTheLatestProposal) {
     EXPECT_EQ(counters().fallbacks.follows_master, 1u);
     receive(kTwo, proposal_of(10), true);
     EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+}
+
+TEST_F(CpgModeTest, FollowerDoesNotReportCpgForEntriesThatBypassIt) {
+    follow(kTwo);
+    receive(kTwo, Propose{Epoch(1), {}, {}, Index(2), {}}, true);
+    EXPECT_EQ(counters().reason, TcpReason::too_large);
+    receive(kTwo, proposal_of(10), true);
+    EXPECT_EQ(counters().path, status::ReplicationPath::cpg);
+    connect({kThree});
+    EXPECT_EQ(counters().path, status::ReplicationPath::unknown);
 }
 
 TEST_F(CpgModeTest, AcksUseTcpIfCpgDoesNotReachTheMaster) {
@@ -358,7 +367,7 @@ TEST_F(AutoModeTest, LeavesCpgAboveEitherLimitAndReturnsWhenIdle) {
 TEST_F(AutoModeTest, OccasionalLargeEntryDoesNotExceedTheBudget) {
     run(3, 1, 2 << 20);
     EXPECT_EQ(counters().fallbacks.too_large, 3u);
-    EXPECT_EQ(counters().reason, TcpReason::none);
+    EXPECT_TRUE(uses_only_cpg(proposal_of(10)));
 }
 
 TEST_F(AutoModeTest, LoadNearTheBudgetKeepsItsPath) {
@@ -371,10 +380,14 @@ TEST_F(AutoModeTest, LoadNearTheBudgetKeepsItsPath) {
 }
 
 TEST_F(AutoModeTest, GroupsShareTheBudgetAndTheirKnowledgeOfStalls) {
+    run(0.1, 1);
     Transport other = transport_;
     const auto get_other_reason = [&] {
-        other.report({config_, in_sync_}, now_us_);
-        return other.report_replication(kOne, now_us_).reason;
+        Header header;
+        header.from = kTwo;
+        other.observe(event::MessageReceived{header, HeartbeatResponse{Epoch(1)}, false}, now_us_);
+        other.report({config_, in_sync_}, kOne, now_us_);
+        return other.report_replication().reason;
     };
     run(1, 1000);
     EXPECT_EQ(get_other_reason(), TcpReason::over_budget);
@@ -387,7 +400,8 @@ TEST_F(AutoModeTest, GroupsShareTheBudgetAndTheirKnowledgeOfStalls) {
 TEST_F(AutoModeTest, OneWriteRevealsSlowRingAndOnlyProbesTryItAgain) {
     delivery_us_ = 15'000;
     run(0.5, 1);
-    EXPECT_EQ(counters().reason, TcpReason::backlogged);
+    EXPECT_EQ(counters().reason, TcpReason::slow);
+    EXPECT_EQ(counters().ring_delay_us, 15'000u);
     run(30, 5);
     EXPECT_EQ(counters().proposals.cpg, 1u);
     EXPECT_EQ(probe_count_, 7 + 4 * 8) << "the pauses last 1, 2, 4, 8 and 16 seconds";
@@ -406,6 +420,7 @@ TEST_F(AutoModeTest, OccasionalLateDeliveriesKeepCpg) {
 }
 
 TEST_F(AutoModeTest, RepeatedStallsDoubleThePauseUntilRingStaysHealthy) {
+    run(0.1, 1);
     for (const int pause : {1, 2, 4, 8, 16, 32, 32}) {
         deliver_one_message_late();
         EXPECT_EQ(wait_for_cpg(), pause + std::min(pause, 4));
@@ -437,14 +452,62 @@ TEST_F(AutoModeTest, AvoidsCpgThatWouldExposeWrites) {
     run(1, 10);
     EXPECT_EQ(counters().proposals.cpg, 0u);
     EXPECT_EQ(counters().reason, TcpReason::unencrypted);
-    EXPECT_TRUE(uses_only_tcp(Ack{}, kTwo));
+    connect({});
+    run(1, 10);
+    EXPECT_EQ(counters().proposals.cpg, 0u);
+    EXPECT_FALSE(send(entries_of(10), kTwo).cpg);
 }
 
-TEST_F(AutoModeTest, IdleFollowerStopsReportingTheMastersOldPath) {
+TEST_F(AutoModeTest, ExposureAppliesBeforeTheNextReport) {
+    ring_.would_expose_writes = true;
+    EXPECT_FALSE(send(proposal_of(10)).cpg);
+}
+
+TEST_F(AutoModeTest, FollowerNeitherMeasuresNorProbesTheRing) {
+    follow(kTwo);
+    for (int n = 0; n < 20; ++n) {
+        deliver_one_message_late();
+        receive(kTwo, proposal_of(10), true);
+        EXPECT_TRUE(uses_only_cpg(Ack{}, kTwo));
+        deliver_own();
+    }
+    EXPECT_FALSE(ring_.monitor.is_slow());
+    // Another group of this node has found the ring slow.
+    ring_.monitor.record_stall(now_us_, now_us_);
+    run(10, 0);
+    EXPECT_EQ(probe_count_, 0);
+    EXPECT_EQ(counters().path, status::ReplicationPath::cpg);
     receive(kTwo, proposal_of(10), false);
-    EXPECT_EQ(counters(kTwo).reason, TcpReason::follows_master);
-    now_us_ += Transport::kFollowMasterUs;
-    EXPECT_EQ(counters(kTwo).path, status::ReplicationPath::cpg);
+    run(10, 0);
+    EXPECT_EQ(counters().reason, TcpReason::follows_master);
+}
+
+TEST_F(AutoModeTest, BudgetCountsTheAcksOfAllNodes) {
+    event::View view;
+    for (uint32_t node = 1; node <= 9; ++node) view.online_nodes.emplace_back(node);
+    transport_.observe(view, now_us_);
+    run(20, 30);
+    EXPECT_EQ(counters().proposals.tcp, 0u);
+    run(10, 50);
+    EXPECT_EQ(counters().reason, TcpReason::over_budget);
+}
+
+TEST_F(AutoModeTest, LoadAboveTheBudgetStaysOffTheRingWithoutConnections) {
+    for (const Nodes& connected : {Nodes{kTwo}, Nodes{}}) {
+        connect(connected);
+        run(1, 1000);
+        const uint64_t on_cpg = counters().proposals.cpg;
+        run(1, 1000);
+        EXPECT_EQ(counters().proposals.cpg, on_cpg);
+        EXPECT_FALSE(send(entries_of(10), kThree).cpg);
+    }
+}
+
+TEST_F(AutoModeTest, NodeWithoutAConnectionCatchesUpWithinTheBudget) {
+    connect({kTwo});
+    int sent = 0;
+    for (int n = 0; n < 4000; ++n, now_us_ += 1000) sent += send(entries_of(32 << 10), kThree).cpg;
+    EXPECT_NEAR(sent, 5 * 32, 2) << "a burst of 1 MiB, and 1 MiB per second";
 }
 
 TEST(LeavingCpg, MasterResendsUnstoredEntries) {

@@ -63,9 +63,10 @@ status::Status sample() {
     s.replication = {status::ReplicationMode::automatic,
                      {1, 2},
                      {3, 4},
-                     {5, 6, 7, 8, 9},
+                     {5, 6, 7, 11, 8, 9},
                      status::ReplicationPath::tcp,
-                     status::TcpReason::over_budget,
+                     status::TcpReason::slow,
+                     12'000,
                      10};
     return s;
 }
@@ -220,9 +221,9 @@ TEST(Status, JsonHasDocumentedFields) {
 TEST(Status, ReportsReplicationModeAndPaths) {
     const status::Status s = sample();
     EXPECT_EQ(Json::parse(to_json(s))["replication"], Json::parse(R"({"mode":"auto",
-        "path":"tcp","reason":"over_budget","path_changes":10,
+        "path":"tcp","reason":"slow","ring_delay_us":12000,"path_changes":10,
         "proposals":{"cpg":1,"tcp":2},"acks":{"cpg":3,"tcp":4},"fallbacks":
-        {"too_large":5,"silent":6,"backlogged":7,"over_budget":8,"follows_master":9}})"));
+        {"too_large":5,"silent":6,"backlogged":7,"slow":11,"over_budget":8,"follows_master":9}})"));
 }
 
 // Samples the only participant, and returns that participant as JSON.
@@ -359,7 +360,7 @@ TEST(Status, CmapKeys) {
         {"kv.latency.write_p99_us", uint64_t{200}},
         {"kv.latency.fsync_p99_us", uint64_t{300}},
         {"kv.replication.path", "tcp"},
-        {"kv.replication.reason", "over_budget"},
+        {"kv.replication.reason", "slow"},
         {"kv.replication.proposals.cpg", uint64_t{1}},
         {"kv.replication.proposals.tcp", uint64_t{2}},
         {"kv.replication.acks.cpg", uint64_t{3}},

@@ -14,12 +14,12 @@ constexpr uint64_t kUnreadBytes = 100'000;
 
 class StalledMemberTest : public testing::Test {
   protected:
-    StalledMemberTest()
+    explicit StalledMemberTest(status::ReplicationMode mode = status::ReplicationMode::tcp)
         : bench_(3, Bench::voter_state(), Bench::bootstrapped_ledger(3), Bench::default_options(),
                  {},
                  {.node = {},
                   .incarnation = {},
-                  .mode = status::ReplicationMode::tcp,
+                  .mode = mode,
                   .max_cpg_backlog_bytes = kUnreadBytes}) {
         bench_.deliver(event::Connections{{NodeId(2), NodeId(3)}});
         bench_.become_master_of_three();
@@ -45,6 +45,7 @@ class StalledMemberTest : public testing::Test {
     void record_message(const RoutedMessage& out) {
         if (const auto* heartbeat = std::get_if<Heartbeat>(&out.message))
             heartbeat_id_ = heartbeat->id;
+        cpg_message_count_ += out.route.cpg;
         const auto* propose = std::get_if<Propose>(&out.message);
         if (!propose) return;
         uint64_t bytes = 0;
@@ -61,6 +62,7 @@ class StalledMemberTest : public testing::Test {
     uint64_t heartbeat_id_ = 0;
     int64_t elapsed_us_ = 0;
     uint64_t cpg_bytes_ = 0;
+    uint64_t cpg_message_count_ = 0;
     std::map<uint32_t, uint64_t> connection_bytes_;
 };
 
@@ -79,9 +81,21 @@ TEST_F(StalledMemberTest, ReceivesNoProposalsWhileOthersContinue) {
     EXPECT_GT(connection_bytes_[3], 300'000u) << "node 3 responds again";
 }
 
-// Node 3 has no connection, so the master proposes over CPG. When node 3 stalls, its corosync has
-// to buffer those proposals.
-TEST_F(StalledMemberTest, MasterStopsUsingCpgUntilMemberResponds) {
+TEST_F(StalledMemberTest, NodeWithoutConnectionGetsOnlyPeriodicHeartbeats) {
+    bench_.deliver(event::Connections{{NodeId(2)}});
+    write_for(2'000'000, {2});
+    EXPECT_GT(bench_.view().confirmed, Index(190));
+    EXPECT_GT(cpg_message_count_, 0u);
+    EXPECT_LT(cpg_message_count_, 50u);
+}
+
+class StalledCpgMemberTest : public StalledMemberTest {
+  protected:
+    StalledCpgMemberTest() : StalledMemberTest(status::ReplicationMode::cpg) {}
+};
+
+// When node 3 stalls, its corosync has to buffer the proposals.
+TEST_F(StalledCpgMemberTest, MasterStopsUsingCpgUntilMemberResponds) {
     bench_.deliver(event::Connections{{NodeId(2)}});
     write_for(900'000, {2, 3});
     EXPECT_TRUE(connection_bytes_.empty());
@@ -96,14 +110,14 @@ TEST_F(StalledMemberTest, MasterStopsUsingCpgUntilMemberResponds) {
     EXPECT_TRUE(connection_bytes_.empty()) << "node 3 responds again, so the master returns to CPG";
 }
 
-TEST_F(StalledMemberTest, MasterKeepsUsingCpgIfConnectionsReachNoMajority) {
+TEST_F(StalledCpgMemberTest, MasterKeepsUsingCpgIfConnectionsReachNoMajority) {
     bench_.deliver(event::Connections{{}});
     write_for(3'000'000, {2});
     EXPECT_TRUE(connection_bytes_.empty());
     EXPECT_GT(cpg_bytes_, 2'900'000u);
 }
 
-TEST_F(StalledMemberTest, MasterKeepsUsingCpgIfOnlyStalledMemberIsConnected) {
+TEST_F(StalledCpgMemberTest, MasterKeepsUsingCpgIfOnlyStalledMemberIsConnected) {
     bench_.deliver(event::Connections{{NodeId(3)}});
     write_for(3'000'000, {2});
     EXPECT_GT(cpg_bytes_, 2'900'000u);
