@@ -136,10 +136,7 @@ HostFiles collect_host_files(const pb::ClusterSettings& document, const std::str
 
 std::string read_node_secret() {
     Section keys = parse_corosync_conf(read_conf_text(kCorosyncConfPath));
-    const std::string secret =
-        read_conf_text(keys.try_emplace("totem.keyfile", kAuthkeyPath).first->second);
-    const std::string tls = read_assent_conf(kAssentConfPath)["tls"];
-    return secret.empty() && tls.starts_with('/') ? read_conf_text(tls) : secret;
+    return read_conf_text(keys.try_emplace("totem.keyfile", kAuthkeyPath).first->second);
 }
 
 std::string find_contents(const HostFiles& files, const std::string& path) {

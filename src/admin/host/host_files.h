@@ -45,8 +45,7 @@ using HostFiles = std::vector<HostFile>;
 // protects gets the permissions of that directory. Tests pass a `root`, which is prepended to each
 // path that is opened.
 HostFiles collect_host_files(const pb::ClusterSettings& document, const std::string& root = "");
-// Returns the contents of the secret file that all nodes share, which is corosync's key or else the
-// key file of the setting `tls`. The result is empty if there is no such file.
+// Returns the contents of corosync's key file, or an empty string if there is no such file.
 std::string read_node_secret();
 
 // The remaining functions perform no I/O.

@@ -251,7 +251,7 @@ void check_installation(const Installation& installation) {
                                  : read_conf_text(kCorosyncConfPath);
     const Section keys = parse_corosync_conf(conf);
     const DaemonConfig config = parse_config(installation.settings);
-    if (config.tls && config.tls_keys.empty() && !is_encryption_enabled(section_of(keys, "totem")))
+    if (config.tls && !is_encryption_enabled(section_of(keys, "totem")))
         fail(
             "corosync does not encrypt its traffic, which carries assent's keys. Set crypto_cipher "
             "and crypto_hash with your cluster tool, or see 'tls' in assent.conf(5)",

@@ -480,12 +480,6 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     Section on_this_host = values;
     on_this_host.insert(facts.host_settings.begin(), facts.host_settings.end());
     const DaemonConfig next = parse_config(on_this_host, "the new settings");
-    if (next.replication != facts.config().replication && !facts.nodes.empty()) {
-        const Section totem = section_of(parse_corosync_conf(facts.corosync_conf), "totem");
-        if (const auto checked = check_peer_encryption(next, is_encryption_enabled(totem));
-            !checked)
-            throw Failure(checked.error(), kExitConfig);
-    }
     plan.document = facts.document;
     settings::set_values(plan.document, values);
     const Section before = settings::get_values(facts.document);

@@ -33,7 +33,7 @@ struct Keyring::Slot {
     uint8_t secret[kSecretBytes];
 };
 
-Keyring::Keyring(NodeId self, std::vector<TlsKey> file_keys) : file_keys_(std::move(file_keys)) {
+Keyring::Keyring(NodeId self) {
     constexpr size_t size = kMaxNodes * sizeof(Slot);
     void* pages = ::mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (pages == MAP_FAILED)
@@ -96,16 +96,13 @@ Keyring::AddResult Keyring::add_announcement(NodeId from, std::string_view annou
     return AddResult::added;
 }
 
-std::string Keyring::sign(const KeyId& first_id, const KeyId& second_id, std::string_view text,
-                          std::string_view file_key) const {
+std::string Keyring::sign(const KeyId& first_id, const KeyId& second_id,
+                          std::string_view text) const {
     const Slot* first = find(first_id);
     const Slot* second = find(second_id);
-    const auto file = std::find_if(file_keys_.begin(), file_keys_.end(),
-                                   [&](const TlsKey& k) { return k.identity == file_key; });
-    if (!first || !second || (!file_keys_.empty() && file == file_keys_.end())) return {};
+    if (!first || !second) return {};
     std::string hmac_key(first->secret, first->secret + kSecretBytes);
     hmac_key.append(second->secret, second->secret + kSecretBytes);
-    if (!file_keys_.empty()) hmac_key += file->secret;
     std::string proof(kProofBytes, '\0');
     const int error = gnutls_hmac_fast(GNUTLS_MAC_SHA256, hmac_key.data(), hmac_key.size(),
                                        text.data(), text.size(), proof.data());

@@ -8,7 +8,6 @@
 #include <string>
 #include <string_view>
 
-#include "common/net/key_file.h"
 #include "common/types/ids.h"
 
 namespace assent::net {
@@ -26,9 +25,8 @@ struct KeyId {
 class Keyring {
   public:
     // Generates the secret for this incarnation. Throws Failure if random numbers or memory are
-    // unavailable. `file_keys` are keys that all nodes share through a file. They are needed if
-    // corosync does not encrypt its traffic, because the announced secrets are then public.
-    explicit Keyring(NodeId self, std::vector<TlsKey> file_keys = {});
+    // unavailable.
+    explicit Keyring(NodeId self);
     ~Keyring();
     Keyring(const Keyring&) = delete;
     Keyring& operator=(const Keyring&) = delete;
@@ -44,20 +42,15 @@ class Keyring {
     bool knows(NodeId node) const { return find(node) != nullptr; }
     bool knows(const KeyId& id) const;
 
-    const std::vector<TlsKey>& file_keys() const { return file_keys_; }
-
     // Returns the HMAC-SHA256 of `text`. The HMAC key is the concatenation of the secrets of
-    // `first_id`, `second_id` and, if there is a key file, the key named `file_key`. Returns an
-    // empty string if one of them is unknown.
-    std::string sign(const KeyId& first_id, const KeyId& second_id, std::string_view text,
-                     std::string_view file_key = {}) const;
+    // `first_id` and `second_id`. Returns an empty string if one of them is unknown.
+    std::string sign(const KeyId& first_id, const KeyId& second_id, std::string_view text) const;
 
   private:
     struct Slot;
     Slot* find(NodeId node) const;
     Slot* find(const KeyId& id) const;
 
-    const std::vector<TlsKey> file_keys_;
     // The table of secrets. Slot 0 belongs to this node.
     Slot* slots_;
     // The number of slots in use.

@@ -137,7 +137,6 @@ DaemonConfig parse_config(const Section& section, const std::string& source) {
         problems.emplace_back("client_port must differ from port and from the agent's port 5406");
     config.client_tls = values.text("client_tls") == "on";
     config.tls = values.text("tls") != "off";
-    if (values.text("tls").starts_with('/')) config.tls_keys = values.text("tls");
     config.log_level = log_level_by_name(values.text("log_level"));
     if (values.text("replication") == "cpg") config.replication = status::ReplicationMode::cpg;
     if (values.text("replication") == "tcp") config.replication = status::ReplicationMode::tcp;
@@ -149,22 +148,13 @@ DaemonConfig parse_config(const Section& section, const std::string& source) {
 }
 
 Result<void> check_peer_encryption(const DaemonConfig& config, bool encrypted) {
-    if (config.replication == status::ReplicationMode::cpg && !config.tls_keys.empty() &&
-        !encrypted) {
-        return Error{
-            "'replication: cpg' would send writes unencrypted, because corosync does not "
-            "encrypt its traffic and 'tls: FILE' protects only the TCP connections. Either set "
-            "crypto_cipher and crypto_hash in the 'totem' section of corosync.conf and restart "
-            "corosync, or use 'replication: auto'"};
-    }
-    if (!config.tls || !config.tls_keys.empty() || encrypted) return {};
+    if (!config.tls || encrypted) return {};
     return Error{
-        "corosync does not encrypt its traffic, which carries the TLS keys for the connections "
-        "between nodes. To enable encryption, run corosync-keygen and copy "
+        "corosync does not encrypt its traffic, which carries writes and the TLS keys for the "
+        "connections between nodes. To enable encryption, run corosync-keygen and copy "
         "/etc/corosync/authkey to all nodes. Then set crypto_cipher: aes256 and crypto_hash: "
         "sha256 in the 'totem' section of corosync.conf and restart corosync. Alternatively, "
-        "set 'tls: FILE' in assent.conf to use a key file, or 'tls: off' if the "
-        "network is dedicated to the cluster"};
+        "set 'tls: off' in assent.conf if the network is dedicated to the cluster"};
 }
 
 std::vector<std::string> list_critical_arbiters(const std::vector<std::string>& arbiters,

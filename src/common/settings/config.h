@@ -52,11 +52,8 @@ struct DaemonConfig {
     uint16_t port = 0;
     uint16_t client_port = 0;
     bool client_tls = true;
-    // True if the connections between nodes use TLS.
+    // True if the connections between nodes use TLS, in which case corosync must encrypt too.
     bool tls = true;
-    // The key file for the connections between nodes. If empty, the keys are exchanged through
-    // corosync, which must then encrypt its traffic.
-    std::string tls_keys;
     // A syslog level, or -1 to use the level from the command line.
     int log_level = -1;
     status::ReplicationMode replication = status::ReplicationMode::automatic;

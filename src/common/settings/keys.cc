@@ -26,7 +26,7 @@ constexpr Applies kReload = Applies::on_reload, kRestart = Applies::on_restart;
 constexpr Setting kSettings[] = {
     {"listen", address, kNode, kRestart},
     {"port", number, kHost, kRestart, "5407", 1, 65535},
-    {"tls", key_file, kHost, kRestart, "on", 0, 0, "on,off"},
+    {"tls", choice, kHost, kRestart, "on", 0, 0, "on,off"},
     {"log_level", choice, kHost, kReload, "", 0, 0, "error,warning,notice,info,debug"},
     {"initial_keys", path, kNode, kReload},
     {"kv_cache_bytes", size, kHost, kRestart, "64M", 0, 64 * kGiB},  // tuning

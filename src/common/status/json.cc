@@ -23,7 +23,7 @@ template <>
 constexpr std::array kNames<FaultKind>{"unknown",         "switch-failed",  "timer-failed",
                                        "handler-failed",  "results-differ", "state-invalid",
                                        "state-discarded", "task-failed"};
-template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "file", "none"};
+template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "none"};
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg", "tcp"};
 template <> constexpr std::array kNames<ReplicationPath>{"unknown", "cpg", "tcp"};
 template <>

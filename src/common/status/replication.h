@@ -26,7 +26,7 @@ enum class TcpReason : uint8_t {
     slow,
     // This node's proposals exceed their budget.
     over_budget,
-    // This node's latest proposal was only announced on CPG, because of its size.
+    // The latest proposal was only announced on CPG, because of its size.
     too_large,
     // The master's latest proposal arrived over a peer connection. Applies only to acks.
     follows_master,
@@ -44,7 +44,7 @@ struct Replication {
         uint64_t too_large = 0, silent = 0, backlogged = 0, slow = 0, over_budget = 0,
                  follows_master = 0;
     } fallbacks;
-    // The path of a master's next proposal, or of another node's next ack.
+    // The path of the writes, which is unknown on a node without a connection to its master.
     ReplicationPath path = ReplicationPath::unknown;
     TcpReason reason = TcpReason::unknown;
     // The measured delay if the reason is `slow`, and otherwise 0.

@@ -25,7 +25,7 @@ using Nodes = std::vector<uint32_t>;
 enum class NodeState : uint8_t { unknown, master, follower, candidate, observer, waiting };
 enum class DiskState : uint8_t { unknown, healthy, slow, nearly_full };
 enum class ApplicationKind : uint8_t { unknown, kv, attached, subscribers, settings };
-enum class KeySource : uint8_t { unknown, corosync, file, none };
+enum class KeySource : uint8_t { unknown, corosync, none };
 // The values equal those of assent_fault_kind_t.
 enum class FaultKind : uint8_t {
     unknown,

@@ -1,12 +1,9 @@
 #include "daemon/assentd/peer_network.h"
 
-#include <fmt/format.h>
-
 #include "common/base/log.h"
 #include "consensus/core/text.h"
 #include "consensus/wire/message_codec.h"
 #include "corosync/addresses.h"
-#include "daemon/network/handshake.h"
 #include "proto/peer.pb.h"
 
 namespace assent {
@@ -35,16 +32,6 @@ net::PeerConnectionOptions PeerNetwork::make_options() const {
     connection.node = cluster_.local;
     connection.listen = own_addresses();
     connection.tls = config_.tls;
-    if (!config_.tls_keys.empty()) {
-        Result<std::vector<net::TlsKey>> keys = net::read_keys(config_.tls_keys);
-        if (!keys) throw Failure(fmt::format("tls: {}", keys.error()), kExitConfig);
-        if (keys->size() > net::kMaxFileKeys)
-            throw Failure(fmt::format("tls: {} has more than {} keys. Keep one key, or two "
-                                      "during a key rotation",
-                                      config_.tls_keys, net::kMaxFileKeys),
-                          kExitConfig);
-        connection.keys = std::move(*keys);
-    }
     return connection;
 }
 

@@ -15,7 +15,7 @@ namespace assent {
 class PeerNetwork : public ports::Peers {
   public:
     // Passes the messages that arrive to `groups` and `reports`. All references except `config`
-    // must outlive the object. Throws Failure if the key file or the port is unusable.
+    // must outlive the object. Throws Failure if the port is unusable.
     PeerNetwork(Loop& loop, Corosync& corosync, const Cluster& cluster, const DaemonConfig& config,
                 GroupSet& groups, HostReports& reports);
 

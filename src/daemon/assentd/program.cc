@@ -124,8 +124,6 @@ int test_configuration(const DaemonOptions& options) {
     const Section totem = section_of(keys, "totem");
     Result<void> checked;
     if (!totem.empty()) checked = check_peer_encryption(config, is_encryption_enabled(totem));
-    if (!config.tls_keys.empty())
-        if (const auto read = net::read_keys(config.tls_keys); !read) checked = Error{read.error()};
     if (!checked && !is_unconfigured(parse_nodelist(section_of(keys, "nodelist")).nodes))
         throw Failure(checked.error(), kExitConfig);
     fmt::print("{} is valid; groups: {}\n", options.assent_conf,

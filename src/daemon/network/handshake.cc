@@ -1,9 +1,6 @@
 // Builds and verifies the HELLO and PROOF payloads of the peer handshake.
 #include "daemon/network/handshake.h"
 
-#include <algorithm>
-#include <vector>
-
 #include "common/net/frames.h"
 
 namespace assent::net {
@@ -39,7 +36,6 @@ std::string Handshake::hello(bool tls) const {
     hello.set_nonce(local().nonce);
     hello.set_tls(tls);
     hello.set_knows_peer(!is_initiator_ && knows_peer());
-    for (const TlsKey& key : keys_.file_keys()) hello.add_keys(key.identity);
     return hello.SerializeAsString();
 }
 
@@ -53,21 +49,7 @@ bool Handshake::receive_hello(std::string_view payload) {
     remote().nonce = hello.nonce();
     wants_tls_ = hello.tls();
     is_known_by_peer_ = hello.knows_peer();
-    peer_has_key_file_ = hello.keys_size() > 0;
-    choose_file_key(hello);
     return true;
-}
-
-// Selects the first key in the initiator's list that the acceptor also has. This allows key
-// rotation without downtime: append the new key on every node, then move it to the front.
-void Handshake::choose_file_key(const pb::ConnectionHello& hello) {
-    std::vector<std::string> local_keys, remote_keys(hello.keys().begin(), hello.keys().end());
-    for (const TlsKey& key : keys_.file_keys()) local_keys.push_back(key.identity);
-    const std::vector<std::string>& initiator_keys = is_initiator_ ? local_keys : remote_keys;
-    const std::vector<std::string>& acceptor_keys = is_initiator_ ? remote_keys : local_keys;
-    const auto common_key = std::find_first_of(initiator_keys.begin(), initiator_keys.end(),
-                                               acceptor_keys.begin(), acceptor_keys.end());
-    if (common_key != initiator_keys.end()) file_key_ = *common_key;
 }
 
 void Handshake::set_addresses(const Address& local_address, const Address& peer) {
@@ -85,7 +67,7 @@ std::string Handshake::sign(std::string_view purpose, std::string_view terms) co
         append_field(text, endpoint->address);
     }
     append_field(text, terms);
-    return keys_.sign(initiator_.key, acceptor_.key, text, file_key_);
+    return keys_.sign(initiator_.key, acceptor_.key, text);
 }
 
 std::string Handshake::proof(const pb::ConnectionTerms& terms) const {

@@ -4,8 +4,7 @@
 // both ends, so that an attacker cannot relay it.
 //
 // The initiator sends its proof first. Until then, the acceptor reveals only the following: random
-// values, whether it uses TLS, whether it knows the initiator's secret, and the names of the keys
-// in its key file.
+// values, whether it uses TLS, and whether it knows the initiator's secret.
 #pragma once
 
 #include <optional>
@@ -17,9 +16,6 @@
 #include "proto/peer.pb.h"
 
 namespace assent::net {
-
-// The maximum number of keys in the key file for peer connections. Key rotation requires two keys.
-constexpr size_t kMaxFileKeys = 4;
 
 class Handshake {
   public:
@@ -44,11 +40,6 @@ class Handshake {
     bool wants_tls() const { return wants_tls_; }
     // Returns whether the peer reported in its HELLO that it knows this node's secret.
     bool is_known_by_peer() const { return is_known_by_peer_; }
-    // Returns true if the two sides' key files have a key in common, or if neither side has a key
-    // file.
-    bool has_key_in_common() const {
-        return keys_.file_keys().empty() ? !peer_has_key_file_ : !file_key_.empty();
-    }
     // Returns whether this node has received the secret of the peer's claimed incarnation.
     bool knows_peer() const { return has_peer_hello() && keys_.knows(peer()); }
 
@@ -72,7 +63,6 @@ class Handshake {
     const Endpoint& local() const { return is_initiator_ ? initiator_ : acceptor_; }
     const Endpoint& remote() const { return is_initiator_ ? acceptor_ : initiator_; }
     Endpoint& remote() { return is_initiator_ ? acceptor_ : initiator_; }
-    void choose_file_key(const pb::ConnectionHello& hello);
     std::string sign(std::string_view purpose, std::string_view terms) const;
 
     const Keyring& keys_;
@@ -81,9 +71,6 @@ class Handshake {
     Endpoint acceptor_;
     bool wants_tls_ = false;
     bool is_known_by_peer_ = false;
-    bool peer_has_key_file_ = false;
-    // The identity of the key that was selected from the key file.
-    std::string file_key_;
 };
 
 }  // namespace assent::net

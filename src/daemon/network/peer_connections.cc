@@ -67,7 +67,7 @@ PeerConnections::PeerConnections(Loop& loop, PeerConnectionOptions options, Fram
                                  ChangedFn on_changed, IncomingFn on_incoming)
     : loop_(loop), options_(std::move(options)), on_frame_(std::move(on_frame)),
       on_changed_(std::move(on_changed)), on_incoming_(std::move(on_incoming)),
-      keys_(options_.node, options_.keys), random_(keys_.self().incarnation.value) {
+      keys_(options_.node), random_(keys_.self().incarnation.value) {
     // Create a TLS session now, so that a host that forbids TLS 1.3 fails at startup.
     if (options_.tls) (void)Tls(-1, TlsKey{kPeerIdentity, "x"});
     listen(options_.listen);
@@ -274,9 +274,7 @@ std::vector<status::Link> PeerConnections::states() const {
         link.has_small_packets = peer->uses_small_segments();
         link.address = link.is_up ? peer->address().text() : "";
         link.reason = link.is_up ? "" : peer->last_error;
-        link.key_source = !options_.tls           ? status::KeySource::none
-                          : options_.keys.empty() ? status::KeySource::corosync
-                                                  : status::KeySource::file;
+        link.key_source = options_.tls ? status::KeySource::corosync : status::KeySource::none;
         link.sent_bytes = peer->traffic.sent_bytes;
         link.received_bytes = peer->traffic.received_bytes;
         link.failures = peer->traffic.failures;
@@ -408,10 +406,6 @@ void PeerConnections::handle_acceptor_hello(Peer& peer, std::string_view payload
     if (!peer.handshake->receive_hello(payload))
         return schedule_reconnect(peer, "the peer sent a malformed HELLO");
     peer.handshake->set_addresses(Address::local_of(peer.stream->fd()), peer.address());
-    if (!peer.handshake->has_key_in_common())
-        return schedule_reconnect(peer,
-                                  "the peer has no key in common with this node; check that the "
-                                  "key files specified by the 'tls' setting match on both nodes");
     std::string proof = peer.handshake->proof(local_terms(""));
     if (proof.empty())
         return schedule_reconnect(peer,

@@ -71,9 +71,6 @@ struct PeerConnectionOptions {
     int64_t probe_interval_us = 1'000'000;
     // Whether connections are encrypted. All nodes must use the same setting.
     bool tls = false;
-    // The keys from the key file, for clusters in which corosync traffic is not encrypted. Any two
-    // nodes must have at least one key in common.
-    std::vector<TlsKey> keys = {};
     size_t max_frame = 72u << 20;
     // The maximum size of the output queue for one peer. It must exceed `max_frame`, because the
     // largest frame could otherwise never be queued.

@@ -126,9 +126,8 @@ void PeerConnections::handle_initiator_handshake(IncomingConnection& connection,
                                                  std::string_view payload) {
     const auto stream = connection.stream;
     if (kind == FrameKind::hello && connection.handshake.receive_hello(payload)) {
-        connection.tls = options_.tls && connection.handshake.wants_tls() &&
-                         connection.handshake.knows_peer() &&
-                         connection.handshake.has_key_in_common();
+        connection.tls =
+            options_.tls && connection.handshake.wants_tls() && connection.handshake.knows_peer();
         stream->push(frame_header(FrameKind::hello), connection.handshake.hello(options_.tls));
         stream->flush();
         const auto find = [secret = connection.handshake.tls_secret()](const std::string&) {

@@ -13,7 +13,6 @@ from .corosync_conf import OWNERSHIP_LINE
 from .wait import wait_for
 
 REMOTE = "client_port: 5408"
-LINK_KEYS = "tls: /etc/assent/links.keys"
 
 
 def install_key(operator, hosts, file, identity):
@@ -125,23 +124,6 @@ def rotate_client_key(operator, nodes, client, sessions):
     wait_for(
         lambda: sessions_by_key(node) == {"web/2": sessions}, 20, "all sessions to have the new key"
     )
-
-
-def rotate_link_keys(operator, nodes):
-    key = secrets.token_hex(32)
-    for step in operator.steps("Rotate the nodes' key file", 2):
-        for host in nodes:
-            step(host, words={"KEY": key})
-        for host in nodes:
-            restart(operator, host, "assentd")
-            wait_for(
-                lambda host=host: sum(link["up"] for link in host.status()["links"])
-                == len(nodes) - 1,
-                20,
-                f"all links of node {host.node}",
-            )
-    for host in nodes:
-        assert host.run("cut", "-d:", "-f1", "/etc/assent/links.keys").stdout == "nodes-2\n"
 
 
 def rotate_authkey(operator):

@@ -6,7 +6,9 @@ import time
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.arbiters import Arbiters
 from assentcluster.capture import Capture
+from assentcluster.diagnostics import find_outage_risks, wait_config_problem
 from assentcluster.plain_cpg import PlainMember
 from assentcluster.replication import (
     block_tcp,
@@ -71,9 +73,10 @@ def test_writes_use_cpg_unless_they_exceed_the_budget():
         epoch = master.status()["epoch"]
         with Load(cluster, clients=6, rate=50, value_bytes=10_000) as load:
             wait_path(master, "tcp", "over_budget")
+        wait_path(master, "cpg")
+        wait_until_write_uses_cpg(cluster)
         for host in cluster:
             wait_path(host, "cpg")
-        wait_until_write_uses_cpg(cluster)
         check_undisturbed(cluster, load, epoch)
 
 
@@ -90,6 +93,7 @@ def test_writes_avoid_ring_with_bad_minority_until_probes_succeed(fault):
             proposals, writes = count_messages(master, "proposals", "cpg"), len(load.confirmed())
             wait_for(lambda: len(load.confirmed()) > writes + 200, 60, "200 writes", interval=0.2)
             assert count_messages(master, "proposals", "cpg") == proposals
+            wait_for(lambda: "ms to deliver" in master.show_group(as_json=False).out, 30, "a delay")
         cluster.switch.heal()
         wait_path(master, "cpg")
         check_undisturbed(cluster, load, epoch)
@@ -116,34 +120,42 @@ def test_stall_leaves_room_in_corosync_for_other_programs():
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("tls", ["/etc/corosync/links.keys", "off"], ids=["tls", "no-tls"])
-def test_unencrypted_corosync_carries_no_data_or_keys_that_tls_would_protect(tls):
+@pytest.mark.parametrize("tls", ["on", "off"])
+def test_ring_carries_no_data_or_keys_after_a_reload_has_removed_its_cipher(tls):
     """The case without TLS shows that the capture can find such data."""
-    with Cluster(transport="udpu", assent=f"tls: {tls}", replication="auto") as cluster:
-        key = f"one:{os.urandom(32).hex()}\n".encode()
-        for host in cluster:
-            host.write_secret("links.keys", key)
-        cluster.start()
+    with Cluster(assent=f"tls: {tls}", replication="auto") as cluster:
+        master = cluster.start()
         wait_connections(cluster, up=True)
-        commands = {"kv": ("put", "k"), "_settings": ("key", "add")}
-        for group, command in commands.items():
-            if tls == "off":
-                wait_for(lambda: is_seen_on_ring(cluster, command), 40, f"a write of {group}")
-                continue
-            assert not is_seen_on_ring(cluster, command)
-            for host in cluster:
-                assert (
-                    host.ctl("status", group=group).json["replication"]["reason"] == "unencrypted"
-                )
+        for host in cluster:
+            host.write_conf(host.read_conf().replace("aes256", "none"))
+        master.run("corosync-cfgtool", "-R")
+        for host in cluster:
+            wait_for(lambda h=host: "no-crypto" in find_outage_risks(h), 30, "the finding")
+        commands = ("put", "k"), ("key", "add")
+        if tls == "off":
+            for command in commands:
+                wait_for(lambda c=command: is_seen_on_ring(cluster[1], c), 40, f"{command}")
+            return
+        for host in cluster:
+            wait_config_problem(host, "corosync does not encrypt")
+        assert master.status()["replication"]["reason"] == "unencrypted"
+        # A node without connections could get the entries only from the ring.
+        settings_master = master.ctl("status", group="_settings").json["master"]
+        cut_off = cluster.others(master.node, settings_master)[0]
+        cluster.switch.cut(cut_off.node, "side")
+        wait_for(lambda: not any(link["up"] for link in cut_off.status()["links"]), 30, "the cut")
+        for command in commands:
+            assert not is_seen_on_ring(master, command)
 
 
-def is_seen_on_ring(cluster, command):
+def is_seen_on_ring(host, command):
     """Runs assentctl with a random last argument. Returns whether corosync exposed it."""
-    marker, host = f"marker{os.urandom(4).hex()}", cluster[1]
+    marker = f"marker{os.urandom(4).hex()}"
     with Capture(host, COROSYNC_PORT, marker) as capture:
         result = host.ctl(*command, marker, timeout=20)
         assert result.rc == 0, str(result)
-        cluster.wait_converged()
+        # A lagging node repeats its request for entries several times during these packets.
+        wait_for(lambda: capture.found or capture.packets > 200, 30, "traffic on the ring")
     return capture.found > 0
 
 
@@ -202,6 +214,34 @@ def test_falls_back_to_tcp_and_returns():
         cluster.check_same_contents()
 
 
+@pytest.mark.parametrize("mode", ["auto", "tcp"])
+@pytest.mark.parametrize("size, victim", [(3, "follower"), (3, "master"), (2, "follower")])
+@pytest.mark.default_timeouts
+def test_node_without_connections_lags_while_the_path_is_tcp(size, victim, mode):
+    conf = Arbiters.conf(1) if size == 2 else ""
+    with Cluster(size, conf, replication=mode) as cluster, Arbiters(cluster, 1) as arbiters:
+        master = cluster.start()
+        if size == 2:
+            arbiters.start(master)
+            arbiters.wait_agreed()
+        wait_connections(cluster, up=True)
+        lagging = master if victim == "master" else cluster.others(master.node)[0]
+        others = cluster.others(lagging.node)
+        for host in others:
+            cluster.switch.cut(lagging.node, "side", peer=host.node)
+        wait_for(lambda: not any(link["up"] for link in lagging.status()["links"]), 30, "the cut")
+        master = find_master(others)
+        assert "no-link" in find_outage_risks(master)
+        with Load(cluster, clients=8, rate=20, value_bytes=30_000, nodes=[master.node]) as load:
+            wait_path(master, "tcp", "over_budget" if mode == "auto" else "configured")
+            sent, writes = count_knet_bytes(master, lagging), len(load.confirmed())
+            wait_for(lambda: len(load.confirmed()) > writes + 300, 40, "9 MB of writes", 0.2)
+            assert count_knet_bytes(master, lagging) - sent < 500_000
+        cluster.switch.heal()
+        cluster.wait_converged()
+        load.check()
+
+
 def find_master(hosts):
     """Returns the master once all hosts follow it and it has confirmed a write.
 
@@ -247,23 +287,3 @@ def test_without_tcp_only_the_master_serves_clients(mode):
         assert master.get("after", level="local") == "failover"
         unblock_tcp(cluster)
         assert follower.get("k", timeout=20) == "v"
-
-
-def test_refuses_to_send_writes_unencrypted():
-    """
-    A key file protects only TCP, so it is no substitute for corosync's encryption in this mode.
-    """
-    with Cluster(
-        1, transport="udpu", assent="tls: /etc/corosync/links.keys", replication="cpg"
-    ) as cluster:
-        host = cluster[1]
-        host.write_secret("links.keys", f"one:{os.urandom(32).hex()}\n".encode())
-        tested = host.run(host.build.program("assentd"), "-t", check=False)
-        assert tested.returncode == 78 and "would send writes unencrypted" in tested.stderr, tested
-        cluster.start_corosync()
-        host.daemon.start()
-        assert host.daemon.wait_exit(30) == 78
-        assert "would send writes unencrypted" in "".join(host.daemon.log_tail())
-        cluster.write_assent_conf(cluster.assent.replace("cpg", "auto"))
-        host.corosync.kill()
-        cluster.start()

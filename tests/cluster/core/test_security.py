@@ -195,38 +195,20 @@ def test_user_created_after_start_gets_permission_at_reload():
         )
 
 
-def test_link_keys_are_required_without_corosync_encryption():
-    """assentd refuses to start if corosync does not encrypt, unless a key file protects the peer
-    connections. The keys in that file can be rotated one host at a time.
-    """
-    with Cluster(assent="port: 5407") as cluster:
-        plain = cluster[1].read_conf().replace("aes256", "none").replace("sha256", "none")
-        for host in cluster:
-            host.write_conf(plain)
-            host.corosync.start()
-            host.daemon.start()
-        assert cluster[1].daemon.wait_exit(20) == 78
-        assert "corosync does not encrypt" in "".join(cluster[1].daemon.log_tail(50))
-        operator = Operator(cluster)
-        jobs.install_key(operator, cluster, "links.keys", "nodes")
-        for host in cluster:
-            host.daemon.wait_exit(20)
-        cluster.write_assent_conf(jobs.LINK_KEYS)
-        for host in cluster:
-            host.daemon.start()
+@pytest.mark.parametrize("transport", ["knet", "udpu"])
+def test_daemon_does_not_start_with_only_one_path_encrypted(transport):
+    with Cluster(1, "tls: on", transport=transport) as cluster:
+        host = cluster[1]
+        host.write_conf(host.read_conf().replace("aes256", "none").replace("sha256", "none"))
+        tested = host.run(host.build.program("assentd"), "-t", check=False)
+        assert tested.returncode == 78 and "does not encrypt" in tested.stderr, tested
+        cluster.start_corosync()
+        host.daemon.start()
+        assert host.daemon.wait_exit(20) == 78
+        assert "corosync does not encrypt" in "".join(host.daemon.log_tail(50))
+        cluster.write_assent_conf("tls: off")
+        host.daemon.start()
         cluster.wait_master()
-        jobs.rotate_link_keys(operator, cluster)
-        jobs.install_key(operator, [cluster[3]], "links.keys", "other")
-        assert cluster[3].daemon.stop() == 0
-        cluster[3].daemon.start()
-        cluster.wait_master([1, 2])
-        wait_for(
-            lambda: any(
-                "no key in common" in link["reason"] for link in cluster[1].status()["links"]
-            ),
-            20,
-            "the status to report the key mismatch",
-        )
 
 
 @pytest.mark.heavy
@@ -330,11 +312,9 @@ def hides_memory(daemon):
 
 @pytest.mark.ci
 def test_secrets_appear_in_no_output():
-    """No log, cmap key or reply contains a client key, a link key or an arbiter key, or the first
-    half of one.
-    """
-    web, typo, link = (os.urandom(32).hex() for _ in range(3))
-    conf = f"{REMOTE}\ntls: /etc/corosync/links.keys\n{Arbiters.conf(1)}"
+    """No log, cmap key or reply contains a client key or an arbiter key, or half of one."""
+    web, typo = (os.urandom(32).hex() for _ in range(2))
+    conf = f"{REMOTE}\n{Arbiters.conf(1)}"
     with Cluster(size=2, assent=conf, quorum="two_node: 0") as cluster, Arbiters(
         cluster, 1
     ) as arbiters:
@@ -344,7 +324,6 @@ def test_secrets_appear_in_no_output():
         os.chown(arbiter.state_directory, int(UNIT_USER), int(UNIT_USER))
         arbiter.namespaces.run(["install", "-d", "-o", UNIT_USER, "/run/assent-arbiter"])
         for host in cluster:
-            host.write_secret("links.keys", format_keys(link=link))
             host.daemon.argv = host.daemon.argv + ["--log-level", "debug"]
         master, client_host = start_with_client_keys(cluster, web=web)
         arbiters.start(master)
@@ -381,7 +360,7 @@ def test_secrets_appear_in_no_output():
         assert (
             sum(b"web at " in text for text in outputs) >= 1
         ), "the client's identity was not logged"
-        for secret in (web, typo, link, arbiters.key.strip().split(":")[-1]):
+        for secret in (web, typo, arbiters.key.strip().split(":")[-1]):
             half = bytes.fromhex(secret)[:16]
             assert len(half) == 16
             for text in outputs:

@@ -249,12 +249,9 @@ TEST_F(ClientKeys, RefusesInvalidNamesAndGrantsAndAChangeWithoutQuorum) {
     EXPECT_EQ(change(Kind::add, "web"), "settings-quorum");
 }
 
-TEST(SettingsChange, WarnsOfAccessForEveryoneAndRefusesUnencryptedWrites) {
+TEST(SettingsChange, WarnsOfAccessForEveryone) {
     ClusterFacts facts = make_cluster(3);
     EXPECT_PRED2(contains, plan_settings_change(facts, {{"kv.read", "*"}}).advice, "every key");
-    facts.host_settings = {{"tls", "/keys"}};
-    facts.corosync_conf.replace(facts.corosync_conf.find("aes256"), 6, "none");
-    EXPECT_FAILURE(plan_settings_change(facts, {{"replication", "cpg"}}), "unencrypted");
 }
 
 TEST(SettingsChange, RefusesANewSettingUntilEveryNodeReportsItsLevel) {

@@ -57,7 +57,6 @@ TEST(DaemonConfig, EmptySectionGivesOneGroupWithDefaults) {
     EXPECT_EQ(config.client_port, 0);
     EXPECT_TRUE(config.client_tls);
     EXPECT_TRUE(config.tls);
-    EXPECT_EQ(config.tls_keys, "");
     EXPECT_EQ(config.heartbeat_ms, 100);
     EXPECT_EQ(config.master_timeout_ms, 1000);
     EXPECT_EQ(config.request_timeout_ms, 5000);
@@ -87,7 +86,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
                                               {"ledger_retain_bytes", "32M"},
                                               {"ledger_quota_bytes", "1G"},
                                               {"client_tls", "off"},
-                                              {"tls", "/etc/assent/links.keys"},
+                                              {"tls", "off"},
                                               {"kv.read", "alice  @staff key:web"},
                                               {"kv.write", "*"},
                                               {"jobs-2.admin", "key:ops"},
@@ -105,8 +104,7 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.listen, "fd00::7");
     EXPECT_EQ(config.client_port, 6001);
     EXPECT_FALSE(config.client_tls);
-    EXPECT_TRUE(config.tls);
-    EXPECT_EQ(config.tls_keys, "/etc/assent/links.keys");
+    EXPECT_FALSE(config.tls);
     EXPECT_EQ(config.groups[0].read, (std::vector<std::string>{"alice", "@staff", "key:web"}));
     EXPECT_EQ(config.groups[0].write, std::vector<std::string>{"*"});
     EXPECT_EQ(config.groups[1].admin, std::vector<std::string>{"key:ops"});
@@ -190,7 +188,7 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
 
 TEST(DaemonConfig, InvalidChoiceErrorListsValidValues) {
     EXPECT_TRUE(contains_text(config_error({{"kv.application", "atached"}}), "kv or attached"));
-    EXPECT_TRUE(contains_text(config_error({{"tls", "psk"}}), "an absolute path, or on or off"));
+    EXPECT_TRUE(contains_text(config_error({{"tls", "/etc/assent/links.keys"}}), "on or off"));
 }
 
 TEST(DaemonConfig, RejectsContradictoryValues) {
