@@ -206,9 +206,20 @@ bool needs_quorum_device(const std::string& conf, const DaemonConfig& config) {
     return !config.arbiters.empty() && voters > 1 && (voters % 2 == 0 || config.last_man_standing);
 }
 
+// "Corosync's timers" in doc/explanation/performance.md explains the values. assent-try and the
+// cluster tests use the same ones.
 std::string create_corosync_conf(const std::string& cluster_name, const pb::NodeIntent& node) {
     settings::validate_word(cluster_name);
     settings::validate_intent(node);
+    std::string interfaces;
+    for (int link = 0; link < node.addresses_size(); ++link)
+        interfaces += fmt::format(R"(    interface {{
+        linknumber: {}
+        knet_ping_interval: 200
+        knet_ping_timeout: 500
+    }}
+)",
+                                  link);
     return fmt::format(R"({}
 # The line above lets assentctl edit the nodelist and the quorum device. Delete that line on all
 # nodes before you manage this file with another tool.
@@ -219,7 +230,8 @@ totem {{
     crypto_hash: sha256
     token: 1000
     token_coefficient: 0
-}}
+    seqno_unchanged_const: 5
+{}}}
 nodelist {{
 {}}}
 quorum {{
@@ -229,7 +241,7 @@ logging {{
     to_syslog: yes
 }}
 )",
-                       kOwnershipLine, cluster_name, format_node(node, {}));
+                       kOwnershipLine, cluster_name, interfaces, format_node(node, {}));
 }
 
 std::string apply_intents(std::string conf, const pb::ClusterSettings& document, uint32_t self) {

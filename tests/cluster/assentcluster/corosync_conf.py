@@ -27,6 +27,14 @@ logging {{
     timestamp: hires
 }}
 """
+TIMERS = "    token: {token}\n    token_coefficient: 0\n    seqno_unchanged_const: 5\n"
+LINK_TIMERS = """\
+    interface {{
+        linknumber: {link}
+        knet_ping_interval: {interval}
+        knet_ping_timeout: {timeout}
+    }}
+"""
 OWNERSHIP_LINE = "# Managed by assentctl.\n"
 NODE = "    node {{\n        nodeid: {id}\n        name: node{id}\n{votes}{addresses}    }}\n"
 # Settings for the assent section with which a few megabytes of writes cause a compaction.
@@ -49,6 +57,14 @@ device {
 
 def address(node, network=0):
     return f"10.{77 + network}.0.{node}"
+
+
+def format_timers(token=1000, links=1):
+    """Returns the timers of `assentctl cluster create`, scaled to `token` milliseconds."""
+    return TIMERS.format(token=token) + "".join(
+        LINK_TIMERS.format(link=link, interval=token // 5, timeout=token // 2)
+        for link in range(links)
+    )
 
 
 def corosync_conf(
@@ -74,7 +90,7 @@ def corosync_conf(
     - `token`: the token timeout in milliseconds. None keeps the defaults of all corosync timers.
     - `is_managed`: whether assentctl may edit the file.
     """
-    timers = f"    token: {token}\n    token_coefficient: 0\n" if token else ""
+    timers = format_timers(token, networks if transport == "knet" else 0) if token else ""
     crypto = "    crypto_cipher: aes256\n    crypto_hash: sha256\n" if transport == "knet" else ""
 
     def addresses(node):

@@ -8,8 +8,10 @@ import time
 import pytest
 
 from assentcluster import Cluster, wait_for
+from assentcluster.build import TOP
 from assentcluster.capture import Capture
 from assentcluster.corosync_conf import address
+from assentcluster.installer import wait_no_findings
 
 # Simulates an unprivileged local user who knows the addresses, the node IDs, the cluster name and
 # the protocol. The program connects to the address sys.argv[1], claims to be the node sys.argv[2],
@@ -170,6 +172,52 @@ def check_writes_without_peer_connections(cluster):
         )
     for switch in cluster.switches:
         switch.heal()
+
+
+def read_cmap(host, *arguments):
+    return dict(
+        re.findall(r"(\S+) \(\w+\) = (.*)", host.run("corosync-cmapctl", *arguments).stdout)
+    )
+
+
+@pytest.mark.default_timeouts
+def test_timers_of_the_pcs_guide_load_and_survive_the_loss_of_each_link():
+    with open(os.path.join(TOP, "doc/how-to/pcs.md"), encoding="utf-8") as page:
+        timers, link = re.search(
+            r"^```\n( +seqno_unchanged_const.*?\n)(.*?)^```", page.read(), flags=re.M | re.S
+        ).groups()
+    timers += link + link.replace("linknumber: 0", "linknumber: 1")
+    with Cluster(token=None, networks=2) as cluster:
+        first = cluster.start()
+
+        def count_rings():
+            return read_cmap(first, "-m", "stats")["stats.srp.operational_entered"]
+
+        def wait_link(network):
+            wait_for(
+                lambda: all(corosync_uses(host, network, cluster) for host in cluster),
+                30,
+                f"corosync to use network {network}",
+            )
+
+        wait_link(1)
+        rings = count_rings()
+        for host in cluster:
+            host.write_conf(host.read_conf().replace("totem {\n", "totem {\n" + timers))
+        first.reload_corosync()
+        wait_no_findings(*cluster)
+        for host in cluster:
+            loaded = read_cmap(host, "runtime.config.totem.")
+            assert loaded["runtime.config.totem.seqno_unchanged_const"] == "5"
+            for network in (0, 1):
+                prefix = f"runtime.config.totem.interface.{network}.knet_ping_"
+                assert (loaded[prefix + "interval"], loaded[prefix + "timeout"]) == ("200", "500")
+        for network in (0, 1):
+            cut_network(cluster, network)
+            wait_for(lambda n=network: not corosync_uses(first, n, cluster), 30, "the link to fail")
+            cluster.switches[network].heal()
+            wait_link(network)
+        assert count_rings() == rings
 
 
 @pytest.mark.default_timeouts

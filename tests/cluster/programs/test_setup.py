@@ -9,6 +9,7 @@ import socket
 import pytest
 
 from assentcluster import jobs, wait_for
+from assentcluster.corosync_conf import format_timers
 from assentcluster.installer import fresh_hosts, lose_host, set_up_pair, wait_no_findings
 from assentcluster.process import Process
 
@@ -19,6 +20,7 @@ pytestmark = pytest.mark.time_limit(300)
 def test_pair_is_set_up_backed_up_and_restored():
     with fresh_hosts(2) as (operator, arbiter, alpha, beta):
         set_up_pair(operator, arbiter)
+        assert format_timers() in beta.read_conf()
         backup = alpha.back_up()
         assert alpha.put("later", "value").rc == 0
         beta.restore(backup)

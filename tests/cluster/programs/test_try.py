@@ -13,6 +13,7 @@ import pytest
 
 from assentcluster import Build, wait_for
 from assentcluster.build import TOP
+from assentcluster.corosync_conf import format_timers
 from assentcluster.installation import (
     CURRENT_USER,
     NOBODY,
@@ -123,6 +124,7 @@ def check_single_node(installation, user, expected_isolation, *options):
     assert cluster.ctl(1, "get", "color").stdout == "green\n"
     members = installation.run(user, cluster.get_path(1, "enter"), "corosync-quorumtool", "-l")
     assert "node1 (local)" in members.stdout, members
+    assert format_timers() in pathlib.Path(cluster.get_path(1, "corosync.conf")).read_text()
     corosync_pid = cluster.get_pid(1, "corosync")
     cluster.process.kill()
     installation.wait_until_no_process_is_left()
