@@ -149,8 +149,7 @@ AUTOMAKE_OPTIONS = -Wno-override
 check-TESTS: $(if $(UNIT),$(unit_programs),everything)
 	+@$(if $(unit_programs),$(run_unit_tests),$(list_unit_tests))
 
-# The slowest targets come first, so that all cores stay busy until the end of the build.
-everything: $(slowest_targets) all $(check_PROGRAMS)
+everything: all $(TESTS)
 .PHONY: bench-programs everything fuzz-programs
 
 # The programs that ./demo runs.

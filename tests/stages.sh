@@ -33,7 +33,8 @@ run_simulator() {
 # run_campaigns [SIMULATOR-OPTION...]
 run_campaigns() {
     local ledger_test=tests/unit/consensus/ledger/test_ledger
-    build tests/sim/sim "$ledger_test"
+    build tests/sim/sim tests/sim/unit/test_sim "$ledger_test"
+    ASSENT_SOURCE=$top in_build tests/sim/unit/test_sim
     LEDGER_SEEDS=2000 in_build "$ledger_test" --gtest_filter='LedgerCrash.*'
     grep '^[^#]' "$top/tests/sim/regression-seeds" | in_build xargs -r -L 1 -P "$JOBS" tests/sim/sim
     run_simulator --campaigns "$top/tests/sim/campaigns" "$@"
@@ -61,17 +62,16 @@ stage_build() {
     done
 }
 
-stage tests "compile the tests"
-stage_tests() { build everything; }
+unit_tests='TESTS=$(filter-out $(planted_programs),$(check_PROGRAMS)) $(script_tests)'
+
+stage tests "compile the tests, except for the simulator"
+stage_tests() { build everything "$unit_tests"; }
 
 stage "quick ..." "each capability once on a real cluster [root]"
 stage_quick() { time_limit=1800 run_marked_tests quick "$@"; }
 
 stage "unit ..." "the unit tests, or those whose paths contain one of the given words"
-stage_unit() {
-    time_limit=1800 make_in check-TESTS UNIT="$*" \
-        TESTS='$(filter-out $(sim_program),$(check_PROGRAMS)) $(script_tests)'
-}
+stage_unit() { time_limit=1800 make_in check-TESTS UNIT="$*" "$unit_tests"; }
 
 section lint "Stages of ./check lint [tools/install-deps lint]"
 

@@ -1,8 +1,9 @@
 # The simulator. `make check` runs 100 seeds, or 20 with a sanitizer.
 sim_program = tests/sim/sim
+# A plain ./check omits these programs, because they need their own copies of three libraries.
+planted_programs = $(sim_program) tests/sim/unit/test_sim
 
 check_LIBRARIES += planted/libcore.a planted/libgroup.a planted/libledger.a tests/sim/libsim.a
-slowest_targets = planted/libcore.a planted/libgroup.a
 
 # The simulator links copies of the core, group and ledger that contain the mutants; see
 # tests/sim/plant.

@@ -34,7 +34,7 @@ unsanitized_tests = tests/sim/model/arbitration tests/sim/model/histories tests/
 	tests/sim/model/winner
 asan_tests = $(filter-out $(unsanitized_tests),$(check_PROGRAMS))
 # The simulator and the scenarios run in one thread, because they must be deterministic.
-single_threaded_tests = $(sim_program) tests/sim/unit/test_sim tests/sim/scenario/scenario_test
+single_threaded_tests = $(planted_programs) tests/sim/scenario/scenario_test
 tsan_tests = $(filter-out $(single_threaded_tests),$(asan_tests))
 # These cases start no threads, and would take minutes under ThreadSanitizer.
 tsan_excluded_cases = ArbiterRecords.*
