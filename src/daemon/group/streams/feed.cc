@@ -1,5 +1,6 @@
 #include "daemon/group/streams/feed.h"
 
+#include <algorithm>
 #include <iterator>
 
 namespace assent {
@@ -12,11 +13,14 @@ void DecidedEntryFeed::restart(Index next) {
     retry();
 }
 
-DecidedEntryFeed::Range DecidedEntryFeed::peek() {
+DecidedEntryFeed::Range DecidedEntryFeed::peek(uint64_t max_read_bytes) {
     if (!buffer_.empty()) return {buffer_.begin(), buffer_.end()};
     if (is_caught_up()) return {};
     if (next_index_ >= cache_.first()) return {cache_.at(next_index_), cache_.end()};
-    if (!ticket_ && last_read_) ticket_ = reader_->enqueue([this] { read(); });
+    if (!ticket_ && last_read_) {
+        const uint64_t bytes = std::min(options_.read_bytes, max_read_bytes);
+        ticket_ = reader_->enqueue([this, bytes] { read(bytes); });
+    }
     return {};
 }
 
@@ -30,7 +34,7 @@ void DecidedEntryFeed::pop(size_t count) {
     for (; count && !buffer_.empty(); --count) buffer_.pop_front();
 }
 
-void DecidedEntryFeed::read() {
+void DecidedEntryFeed::read(uint64_t bytes) {
     DecidedIndexes delivered = cache_.delivered();
     if (options_.last_possible_cancel) delivered.stored = options_.last_possible_cancel();
     // The callback has its own copy of `on_read`, because that function may destroy the feed.
@@ -43,7 +47,7 @@ void DecidedEntryFeed::read() {
         }
         if (on_read) on_read();
     };
-    reader_->loader().load(next_index_, prior(cache_.first()), delivered, options_.read_bytes,
+    reader_->loader().load(next_index_, prior(cache_.first()), delivered, bytes,
                            reader_->complete(finish));
 }
 

@@ -43,7 +43,8 @@ class DecidedEntryFeed {
     Index next_index() const { return next_index_; }
     // Returns the next entries, or none if they are undecided or still being read from the ledger.
     // After an empty result, the caller should try again at the end of a later batch.
-    Range peek();
+    // `max_read_bytes` lowers the size of a ledger read that this call starts.
+    Range peek(uint64_t max_read_bytes = UINT64_MAX);
     // Likewise returns only the next entry, or null.
     const DecidedEntry* front();
     // Consumes `count` of the entries that peek() has returned.
@@ -62,7 +63,7 @@ class DecidedEntryFeed {
     void retry() { last_read_ = {}; }
 
   private:
-    void read();
+    void read(uint64_t bytes);
 
     const DecidedEntryCache& cache_;
     const std::shared_ptr<FeedReader> reader_;

@@ -18,7 +18,7 @@ constexpr uint64_t kWriteCost = 64;
 constexpr uint64_t kKeyCost = 64;
 constexpr unsigned kMaxReadFailures = 20;
 // The per-session queue limit is divided by 1 + (number of watches / kWatchesPerQueueReduction).
-constexpr size_t kWatchesPerQueueReduction = 64;
+constexpr size_t kWatchesPerQueueReduction = 16;
 constexpr uint64_t kCancelCheckBytes = 64 << 10;
 constexpr int64_t kHistoryEndIntervalUs = 1'000'000;
 
@@ -325,7 +325,7 @@ uint64_t Watches::send_deleted_keys(const Key& key, Watch& watch, const Entry& e
     if (deleted_keys_.state_at(entry.index) == DeletedKeys::State::known) {
         const PackedKeys& keys = deleted_keys_.keys_at(entry.index);
         const uint64_t available_bytes =
-            std::min(options_.frame_bytes, watch.window - watch.unacked_bytes);
+            std::min({options_.frame_bytes, queue_limit(), watch.window - watch.unacked_bytes});
         while (cursor.offset < keys.bytes() && bytes < available_bytes) {
             const std::string_view name = keys.read(cursor.offset);
             deleted.add_keys(name.data(), name.size());
@@ -372,10 +372,15 @@ void Watches::flush() {
     ports_.clock.wake_now();
 }
 
+// Returns the limit for a session's queue, and for each frame and ledger read. All queues together
+// therefore need a constant amount of memory, unless single writes exceed this limit.
+uint64_t Watches::queue_limit() const {
+    return options_.max_session_queue_bytes / (1 + watches_.size() / kWatchesPerQueueReduction);
+}
+
 bool Watches::has_room(const Key& key, const Watch& watch) const {
-    const uint64_t share =
-        options_.max_session_queue_bytes / (1 + watches_.size() / kWatchesPerQueueReduction);
-    return watch.unacked_bytes < watch.window && ports_.clients.queued_bytes(key.first) < share;
+    return watch.unacked_bytes < watch.window &&
+           ports_.clients.queued_bytes(key.first) < queue_limit();
 }
 
 uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
@@ -394,7 +399,7 @@ uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
             any_waiting_for_keys_ = true;
             break;
         }
-        const DecidedEntryFeed::Range entries = watch.feed->peek();
+        const DecidedEntryFeed::Range entries = watch.feed->peek(queue_limit());
         if (entries.empty()) break;
         used += send_frame(key, watch, entries);
     }
@@ -407,7 +412,8 @@ uint64_t Watches::send_frame(const Key& key, Watch& watch, DecidedEntryFeed::Ran
     const auto [from, end] = entries;
     if (has_unreported_keys(watch, *from)) return send_deleted_keys(key, watch, *from->entry);
     const uint64_t available_bytes =
-        std::min(options_.frame_bytes, watch.window - std::min(watch.window, watch.unacked_bytes));
+        std::min({options_.frame_bytes, queue_limit(),
+                  watch.window - std::min(watch.window, watch.unacked_bytes)});
     uint64_t bytes = 0;
     auto upto = from;
     for (; upto != end; ++upto) {

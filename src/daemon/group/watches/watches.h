@@ -147,6 +147,7 @@ class Watches {
     bool is_waiting_for_keys(const Watch& watch) const;
     uint64_t send_deleted_keys(const Key& key, Watch& watch, const Entry& entry);
     void end_watch_on_history_change(const Key& key);
+    uint64_t queue_limit() const;
     bool has_room(const Key& key, const Watch& watch) const;
     uint64_t advance(const Key& key, Watch& watch, uint64_t budget);
     uint64_t send_frame(const Key& key, Watch& watch, DecidedEntryFeed::Range entries);

@@ -38,6 +38,8 @@ class WatchesTest : public testing::Test, public FakeEnvironment {
     WatchOptions options_{.one_way_hash = [](uint64_t client) { return ~client; }};
     uint64_t kept_bytes_ = 8 << 20;
     size_t waiting_ = 0;
+    // If set, the clients read nothing, and this counts the bytes of each session.
+    std::optional<std::map<uint64_t, size_t>> unread_bytes_;
     std::map<uint64_t, ports::User> users_;  // by session
     bool wake_requested_ = false;
     std::vector<std::shared_ptr<const std::string>> sent_;
@@ -58,11 +60,15 @@ class WatchesTest : public testing::Test, public FakeEnvironment {
         EXPECT_TRUE(w.ParseFromString(*bytes));
         shown(watchers_[{session, id}], w);
         sent_.push_back(bytes);
+        if (unread_bytes_) (*unread_bytes_)[session] += bytes->size();
     }
     void reply(uint64_t session, const pb::Reply& r) override {
         watchers_[{session, r.id()}].ended = r;
     }
-    size_t queued_bytes(uint64_t) const override { return waiting_; }
+    size_t queued_bytes(uint64_t session) const override {
+        return unread_bytes_ && unread_bytes_->contains(session) ? unread_bytes_->at(session)
+                                                                 : waiting_;
+    }
     ports::User user_of(uint64_t session) const override {
         return users_.contains(session) ? users_.at(session) : ports::User{"uid 1"};
     }
@@ -222,6 +228,21 @@ TEST_F(WatchesTest, SendsNothingWhileSessionQueueIsFull) {
     EXPECT_TRUE(wake_requested_);
     watches_->flush();
     EXPECT_EQ(watcher.indexes, range(1, 2));
+}
+
+TEST_F(WatchesTest, ManyLaggingSessionsShareOneLimit) {
+    options_.max_watches_per_user = options_.max_watches;
+    options_.reserved_watches = 0;
+    append(500, 1000);
+    open();
+    for (uint64_t session = 1; session <= 1000; ++session) watch(1, 1, 0, session);
+    unread_bytes_.emplace();
+    decide(500);
+    while (std::exchange(wake_requested_, false)) watches_->flush();
+    ASSERT_EQ(unread_bytes_->size(), 1000u);
+    size_t total = 0;
+    for (const auto& [session, bytes] : *unread_bytes_) total += bytes;
+    EXPECT_LT(total, 34u << 20);
 }
 
 // One batch of the event loop sends a limited amount, and the next batch starts with the next
