@@ -138,6 +138,12 @@ bool Requests::relay_renewal(PendingRequest& pending) {
     return false;
 }
 
+// A former master that the ring has excluded does not learn the outcome of its last writes. The
+// holder must retry through a relay before its claim ends.
+bool Requests::is_stranded_renewal(const PendingRequest& pending) const {
+    return pending.stage == Stage::core && pending.is_urgent() && !core_.is_master();
+}
+
 void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     const auto it = pending_requests_.find(forwarded.key());
     if (it == pending_requests_.end() || it->second.stage != Stage::peer || it->second.peer != from)

@@ -755,7 +755,7 @@ void Requests::tick() {
         if (now_us >= expiry_us_of(pending)) {
             expired.push_back(key);
         } else if (overdue || (should_use_master && can_master_serve(pending)) ||
-                   is_stranded_nearest_read(pending)) {
+                   is_stranded_nearest_read(pending) || is_stranded_renewal(pending)) {
             unanswered.push_back(key);
         } else if (is_wait_notice_due(pending, now_us)) {
             unexplained.push_back(key);
@@ -765,6 +765,7 @@ void Requests::tick() {
                      [this](PendingRequest& pending) { send_wait_notice(pending); });
     for_each_pending(std::move(unanswered), [this](PendingRequest& pending) {
         if (pending.stage == Stage::application) driver_.forget(pending.token());
+        if (pending.stage == Stage::core) core_.post(event::AbandonRequest{pending.token()});
         handle_lost_reply(pending);
     });
     for_each_pending(std::move(expired), [this](PendingRequest& pending) { expire(pending); });

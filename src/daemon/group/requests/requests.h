@@ -254,6 +254,7 @@ class Requests {
     bool send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent);
     bool forward_to_peer(PendingRequest& pending, NodeId node, bool relay = false);
     bool relay_renewal(PendingRequest& pending);
+    bool is_stranded_renewal(const PendingRequest& pending) const;
     void on_peer_reply(NodeId from, const pb::Forwarded& forwarded);
     void request_result_from_next_node(PendingRequest& pending);
     int64_t allocate_result_timeout(PendingRequest& pending, int64_t remaining_us) const;

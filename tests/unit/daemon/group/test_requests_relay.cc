@@ -63,6 +63,19 @@ TEST_F(RelayTest, StopsWaitingForRelayWhenMasterIsElected) {
     EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
 }
 
+TEST_F(RelayTest, FormerMasterStopsWaitingOnlyForRenewals) {
+    master_ = kSelf;
+    request(write(1, "renew"));
+    request(write(2));
+    wait(Requests::kTickUs);
+    EXPECT_TRUE(replies_.empty());
+    set_master(NodeId());
+    wait(Requests::kTickUs);
+    EXPECT_EQ(only_reply().code(), pb::UNKNOWN);
+    EXPECT_EQ(only_reply().sequence(), 1u);
+    EXPECT_EQ(count<event::AbandonRequest>(), 1u);
+}
+
 TEST_F(RelayTest, ForwardsRelayedRenewalToMasterAndReturnsReply) {
     master_ = NodeId(2);
     receive_relayed(write(1, "renew"));
