@@ -294,6 +294,8 @@ void MemberKeeper::add_members(NodeId node, const pb::MemberReport& report,
         const pb::GroupMember* known = wire::find_member(roster_.table(), member.id());
         if (known && has_outlived_cluster(core_, *known) && has_same_identity(*known, member))
             editor.remove(*known, pb::GroupMember::REPLACED);
+        else if (known && !editor.find(member.id()))
+            continue;  // This entry removes the member, so the report precedes its departure.
         if (const pb::GroupMember* current = editor.find(member.id()); !current) {
             editor.add(member, may_have_lost_positions(core_, roster_.table()));
             editor.advance_progress(node, member.id(), 0);

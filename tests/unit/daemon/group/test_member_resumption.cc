@@ -1,4 +1,4 @@
-// Tests a member that resumes after a point which this node's history does not reach.
+// Tests members that resume or join on the basis of outdated information.
 #include <assent/causes.h>
 #include <gtest/gtest.h>
 
@@ -41,6 +41,37 @@ TEST_F(MemberResumptionTest, MemberThatFollowsTheRingWaitsBeyondItsTimeout) {
     advance(31);
     ASSERT_EQ(replies_.size(), 1u);
     EXPECT_EQ(replies_[0].cause(), ASSENT_CAUSE_MEMBERSHIP_ENDED);
+}
+
+TEST_F(MemberResumptionTest, OldJoinReportDoesNotUndoDepartureInTheSameEntry) {
+    availability_now.can_write = true;
+    master_node = self;
+    Roster roster(nullptr);
+    const RingMembership ring(roster, *this);
+    MemberKeeper keeper(roster, ring, *this, *this);
+    const auto decide_next_entry = [&](Index index) {
+        keeper.flush(index);
+        ASSERT_FALSE(events.empty());
+        Entry entry = *other_at(index.value, EntryKind::members);
+        entry.data = std::get<event::ProposeMembers>(events.back()).data;
+        roster.add(entry);
+    };
+    ledger = {other_at(1)};
+    pb::MemberReport join, loss;
+    join.mutable_decided()->set_index(1);
+    loss.mutable_decided()->set_index(1);
+    pb::GroupMember& member = *join.add_joining();
+    member.set_id(7);
+    member.set_timeout_ms(3'000);
+    keeper.handle_report(NodeId(2), join);
+    decide_next_entry(Index(2));
+    ASSERT_EQ(roster.table().members_size(), 1);
+
+    // Node 3 sees the loss of node 2 before the master does.
+    *loss.add_leaving() = describe_leaving(roster.table().members(0), pb::GroupMember::NODE_LOST);
+    keeper.handle_report(NodeId(3), loss);
+    decide_next_entry(Index(3));
+    EXPECT_EQ(roster.table().members_size(), 0);
 }
 
 }  // namespace
