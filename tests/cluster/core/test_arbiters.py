@@ -243,6 +243,7 @@ def test_last_man_continues_after_four_of_five_nodes_fail():
         print(f"# outcomes {load.counts()}; {load.check()} confirmed writes are on all nodes")
 
 
+@pytest.mark.default_timeouts
 def test_arbiters_are_replaced_under_load():
     """Restores an arbiter that has lost its disk, and then changes the set of arbiters, while 16
     clients write.

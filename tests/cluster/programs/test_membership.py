@@ -602,9 +602,20 @@ def test_removed_host_refuses_to_restore():
         set_up_pair(operator, arbiter)
         operator.join(gamma)
         backup = make_backup(operator, gamma)
+        restore = f"restore {backup} --yes --force=absent-nodes"
         operator.ctl(alpha, "cluster remove --yes node3")
-        output = operator.ctl(gamma, f"restore {backup} --yes --force=absent-nodes", 77)
-        assert "was removed" in output, output
+        # Whether the agent closes the groups depends on a race, so the test creates both states.
+        gamma.agent.kill()
+        for command, code in (("rm -f", 77), ("touch", 106)):
+            gamma.daemon.kill()
+            operator.run(gamma, f"{command} /etc/assent/removed\n")
+            gamma.daemon.start()
+            wait_for(
+                lambda: gamma.status() or "was removed" in str(gamma.put("k", "v", 1)),
+                30,
+                "assentd to start",
+            )
+            assert "was removed" in operator.ctl(gamma, restore, code)
         lose_host(beta, alpha)
 
 
