@@ -20,6 +20,22 @@ namespace {
 constexpr char kJoinAdvice[] =
     "run 'assentctl cluster token' here and 'assentctl cluster join TOKEN' there.";
 
+// Waits until this node reaches as many arbiters as the node whose status is `issuer`, because the
+// cluster cannot survive the loss of another node before. The join is valid even after a timeout.
+void wait_for_arbiters(const Session& session, const status::Status& issuer) try {
+    const auto count_reachable = [](const status::Status& group) {
+        return std::ranges::count_if(group.arbiters, &status::Arbiter::is_reachable);
+    };
+    if (!count_reachable(issuer)) return;
+    wait_until("the arbiters", Seconds(10), [&] {
+        return count_reachable(read_group_status(session, kSettingsGroup)) < count_reachable(issuer)
+                   ? "this node has not connected to them. Run 'assentctl check'"
+                   : "";
+    });
+} catch (const Failure& failure) {
+    print_progress(fmt::format("Warning: {}", failure.what()));
+}
+
 std::string strip_domain(const std::string& name) { return name.substr(0, name.find('.')); }
 
 pb::NodeIntent describe_local_node(const HostFacts& host, const NodeOptions& options,
@@ -685,6 +701,7 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
                 if ((missing = bootstrap_if_last(session)).empty() &&
                     !consent.overrides(kGroupUnavailable))
                     wait_for_groups(session, true, empty_groups);
+                wait_for_arbiters(session, facts.cluster.groups.back());
                 finish_installation();
         }
     };

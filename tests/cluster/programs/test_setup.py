@@ -40,6 +40,7 @@ def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
         assert "takes the place of node2" in operator.join(spare, "--replace", 64)
         assert not os.listdir(f"{spare.directory}/etc")
         operator.join(spare, "--replace --yes")
+        assert spare.status()["arbiters"][0]["reachable"]
         assert spare.get("color", level="local") == "green"
         assert spare.run("cat", "/etc/assent/client.key").stdout == key
         wait_no_findings(alpha, spare)
