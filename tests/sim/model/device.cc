@@ -33,6 +33,7 @@ constexpr bool includes(Nodes set, Nodes subset) { return (subset & ~set) == 0; 
 // A ring has its nodes in the low bits, and its sequence number above them. 0 is no ring.
 using Ring = uint8_t;
 constexpr Ring make_ring(Nodes nodes, int sequence) { return Ring(sequence << kMaxNodes | nodes); }
+constexpr int sequence_of(Ring ring) { return ring >> kMaxNodes; }
 constexpr Nodes nodes_of(Ring ring) { return ring & (only(kMaxNodes) - 1); }
 
 enum class Fault {
@@ -199,7 +200,8 @@ class Search {
         for (int v = 0; v < setup_.nodes; ++v) {
             const Node& voter = state.nodes[v];
             if (voter.ballot >= node.ballot || voter.last_epoch > node.last_epoch ||
-                (!(nodes_of(voter.view) & only(n)) && !has(Fault::votes_outside_ring)))
+                (!(nodes_of(voter.view) & only(n)) && !has(Fault::votes_outside_ring)) ||
+                (sequence_of(node.view) < sequence_of(voter.view) && setup_.nodes > 2))
                 continue;
             State next = state;
             follow(next.nodes[v], node.ballot);
@@ -280,7 +282,10 @@ class Search {
         for (int r = 0; r < setup_.nodes; ++r) {
             const Node& other = state.nodes[r];
             const bool may_cross_rings = setup_.nodes == 2 || has(Fault::retires_across_rings);
-            if (!(nodes_of(other.view) & only(n)) && !may_cross_rings) continue;
+            // Without elections, the rule also holds for a node that has yet to see the split.
+            const bool is_in_ring =
+                setup_.max_elections ? other.ring == node.ring : nodes_of(other.view) & only(n);
+            if (!is_in_ring && !may_cross_rings) continue;
             State next = state;
             next.coordinator = only(n);
             follow(next.nodes[r], kFinalEpoch);

@@ -620,6 +620,11 @@ void Election::handle_vote_request(const Header& header, const VoteRequest& requ
     respond_to_vote_request(header, request);
 }
 
+static bool has_arbiters_and_third_node(const Config& config) {
+    return (config.arbitration || config.outgoing_arbitration) &&
+           config.voters.size() + config.outgoing.size() > 2;
+}
+
 void Election::respond_to_vote_request(const Header& header, const VoteRequest& request) {
     const NodeId candidate = header.from;
     Vote vote{request.epoch,
@@ -651,6 +656,11 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
             update_report(header, request.epoch, request.last);
             abandon_campaign({"node {} is a candidate for epoch {}", candidate, request.epoch});
         }
+    } else if (header.ring.sequence < view_.ring().sequence &&
+               has_arbiters_and_third_node(log_.config())) {
+        // As master, the candidate could send entries to a third node that has left the ring. That
+        // node could then win the arbiters while this ring keeps corosync's quorum (rule R31).
+        update_.log("vote for node {} denied: it has not seen the current ring", candidate);
     } else if (const LogText objection = trust_.find_objection(request)) {
         update_.log("vote for node {} denied: {}", candidate, objection);
     } else {

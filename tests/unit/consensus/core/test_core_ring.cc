@@ -19,6 +19,18 @@ TEST(RingProof, NodeSendsNoVoteToCandidateOutsideItsRing) {
     }
 }
 
+TEST(RingProof, CandidateThatHasMissedTheRingGetsNoVote) {
+    for (const bool has_seen_ring : {false, true}) {
+        Bench bench(3, Bench::voter_state(1), Bench::ledger_with_arbiter(3, 1));
+        if (!has_seen_ring) bench.sender_ring = bench.replica().ring();
+        bench.deliver(event::View{kSplitRing, {NodeId(1), NodeId(2)}});
+        bench.sleep(2'000'000);
+        bench.receive(2, VoteRequest{Epoch(9), bench.view().last, false, nullptr});
+        bench.sync();
+        EXPECT_EQ(bench.view().state.ballot == Epoch(9), has_seen_ring);
+    }
+}
+
 TEST(RingProof, MasterSendsNoEntriesOutsideItsRing) {
     Bench bench(3);
     bench.become_master_of_three();
