@@ -18,7 +18,7 @@ constexpr uint64_t kWriteCost = 64;
 constexpr uint64_t kKeyCost = 64;
 constexpr unsigned kMaxReadFailures = 20;
 // The per-session queue limit is divided by 1 + (number of watches / kWatchesPerQueueReduction).
-constexpr size_t kWatchesPerQueueReduction = 16;
+constexpr size_t kWatchesPerQueueReduction = 4;
 constexpr uint64_t kCancelCheckBytes = 64 << 10;
 constexpr int64_t kHistoryEndIntervalUs = 1'000'000;
 

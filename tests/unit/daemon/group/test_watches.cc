@@ -242,7 +242,7 @@ TEST_F(WatchesTest, ManyLaggingSessionsShareOneLimit) {
     ASSERT_EQ(unread_bytes_->size(), 1000u);
     size_t total = 0;
     for (const auto& [session, bytes] : *unread_bytes_) total += bytes;
-    EXPECT_LT(total, 34u << 20);
+    EXPECT_LT(total, 9u << 20);
 }
 
 // One batch of the event loop sends a limited amount, and the next batch starts with the next
