@@ -164,7 +164,7 @@ def rotate_client_key(site):
     def install_key(number):
         line = f"web:{site.rng.randbytes(32).hex()}"
         site.nodes[0].shell(f"umask 77; echo {line} >/var/backups/key{number}")
-        return f"--from /var/backups/key{number}"
+        return f"--secret-file /var/backups/key{number}"
 
     remote_read = f"-s {site.choose_node().host.address}:5408 --key-file /var/backups/key1 scan x"
     site.administer(site.choose_node(), f"key add web --read kv {install_key(1)}")
