@@ -10,6 +10,8 @@
 //       "close" closes the client.
 //   assent-test-machine remote GROUP ADDRESS
 //       Calls "stamp" through a daemon's client port.
+//   assent-test-machine acked GROUP NODE TIMEOUT_MS
+//       Calls "stamp", and waits until that node's replica has run it.
 //   assent-test-machine threads GROUP THREADS COMMANDS
 //       Appends "THREAD NUMBER" from several threads that share one client.
 //   assent-test-machine watch GROUP LINE
@@ -241,6 +243,12 @@ int main(int argc, char** argv) try {
             serve<Journal>(words);
         else
             serve<Journal2>(words);
+        return 0;
+    }
+    if (words[0] == "acked") {
+        const assent::Acks acks{ASSENT_ACKS_NODES, {uint32_t(std::stoi(words.at(2)))}};
+        const auto timeout = 1ms * std::stoi(words.at(3));
+        assent::Client<Journal>(words[1], {.timeout = timeout, .acks = acks}).call(&Journal::stamp);
         return 0;
     }
     const bool is_remote = words[0] == "remote";

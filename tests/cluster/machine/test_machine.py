@@ -284,6 +284,17 @@ def check_large_results(service):
     assert service.read_equal()[-len(letters) :] == [f"produce {letter}" for letter in letters]
 
 
+def test_cpp_client_waits_for_the_selected_replica():
+    with start_service() as service:
+        master = service.cluster.wait_master()
+        running, absent = (host.node for host in service.cluster.others(master.node))
+        service.replicas[absent].kill()
+        served = service.start_program(master, "served", "acked", GROUP, str(running), "30000")
+        assert served.wait_exit(DEADLINE_S) == 0, served.log_tail()
+        late = service.start_program(master, "late", "acked", GROUP, str(absent), "3000")
+        check_stops(late, 113, f"node{absent}")
+
+
 def check_mistyped_group(service):
     host = service.cluster[1]
     directory = os.path.join(host.directory, "mistyped")
