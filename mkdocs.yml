@@ -37,17 +37,20 @@ plugins:
 nav:
   - Home: index.md
   - Installation: how-to/install.md
-  - For authors of CPG programs:
-      - Tutorial: tutorials/porting.md
-      - Porting guide: reference/man/assent_porting.7.md
-  - For authors of classes:
+  - Your application keeps the data:
+      - Tutorial: tutorials/own-storage.md
+  - assent keeps the data:
       - Tutorial: tutorials/developer.md
       - explanation/state-machines.md
       - how-to/upgrade-application.md
       - how-to/repair-application.md
       - how-to/call-over-http.md
-      - how-to/own-storage.md
+  - There are only messages:
+      - Tutorial: tutorials/porting.md
+      - Porting guide: reference/man/assent_porting.7.md
+  - The built-in store and locks:
       - how-to/use-the-store.md
+      - Locks: reference/man/assent_claims.7.md
   - For operators:
       - Tutorial: tutorials/operator.md
       - how-to/runbook.md

@@ -1,4 +1,4 @@
-# Build all examples in C and C++ with:
+# Build the examples that use libassent with:
 #   cmake -B build && cmake --build build
 cmake_minimum_required(VERSION 3.20)
 project(assent_examples C CXX)
@@ -12,6 +12,9 @@ target_link_libraries(accounts assent::assent)
 
 add_executable(jobqueue jobqueue.cc)
 target_link_libraries(jobqueue assent::assent)
+
+add_executable(notes notes.c)
+target_link_libraries(notes assent::assent)
 
 find_package(SQLite3)
 if(SQLite3_FOUND)

@@ -1,8 +1,7 @@
 # Example programs, which the cluster tests also run. They are built with the tests, and only their
 # sources are installed.
 examplesdir = $(docdir)/examples
-dist_examples_DATA = examples/sqlite.c
-EXTRA_DIST += examples/port-from-cpg/before.c examples/port-from-cpg/after.c
+dist_examples_DATA = examples/jobbus.c examples/notes.c examples/sqlite.c
 if WITH_MACHINE
 dist_examples_DATA += examples/CMakeLists.txt examples/accounts.cc examples/jobqueue.cc
 allocator_exampledir = $(examplesdir)/allocator
@@ -21,20 +20,20 @@ examples_jobqueue_LDADD = src/client/libassent/libassent.la
 endif
 endif
 if WITH_TESTS
-noinst_PROGRAMS += examples/sqlite \
-	examples/port-from-cpg/before examples/port-from-cpg/switched examples/port-from-cpg/after
-example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS)
+noinst_PROGRAMS += examples/jobbus examples/jobbus-ported examples/notes examples/sqlite
+example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
+	-Wno-unused-parameter
 examples_sqlite_SOURCES = examples/sqlite.c
 examples_sqlite_CFLAGS = $(example_cflags) $(SQLITE_CFLAGS)
 examples_sqlite_LDADD = src/client/libassent/libassent.la $(SQLITE_LIBS)
-examples_port_from_cpg_before_SOURCES = examples/port-from-cpg/before.c
-examples_port_from_cpg_before_CFLAGS = $(example_cflags) $(CPG_CFLAGS)
-examples_port_from_cpg_before_LDADD = $(CPG_LIBS)
-examples_port_from_cpg_switched_SOURCES = examples/port-from-cpg/before.c
-examples_port_from_cpg_switched_CFLAGS = $(example_cflags) $(CPG_CFLAGS) -include assent/cpg.h
-examples_port_from_cpg_switched_LDADD = $(cpg_libraries)
-examples_port_from_cpg_after_SOURCES = examples/port-from-cpg/after.c
-examples_port_from_cpg_after_CFLAGS = $(example_cflags)
-examples_port_from_cpg_after_LDADD = src/client/libassent/libassent.la
+examples_jobbus_SOURCES = examples/jobbus.c
+examples_jobbus_CFLAGS = $(example_cflags) $(CPG_CFLAGS)
+examples_jobbus_LDADD = $(CPG_LIBS)
+examples_jobbus_ported_SOURCES = examples/jobbus.c
+examples_jobbus_ported_CFLAGS = $(example_cflags) $(CPG_CFLAGS) -include assent/cpg.h
+examples_jobbus_ported_LDADD = $(cpg_libraries)
+examples_notes_SOURCES = examples/notes.c
+examples_notes_CFLAGS = $(example_cflags)
+examples_notes_LDADD = src/client/libassent/libassent.la
 endif
 EXTRA_DIST += examples/worker.py

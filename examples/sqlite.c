@@ -1,6 +1,6 @@
 /*
- * sqlite: replicates SQL statements to a SQLite database on each node. It shows the C interface
- * for applications with their own storage, and assent_tutorial(7) explains it.
+ * sqlite: replicates SQL statements to a SQLite database on each node. It is the second step of
+ * the tutorial own-storage.md, after notes.c.
  *
  *   sqlite [-s SOCKET] [-g GROUP] serve FILE    run the application with the database FILE
  *   sqlite [-s SOCKET] [-g GROUP] write SQL     execute any statements except transaction control

@@ -12,7 +12,6 @@ dist_man_MANS += \
 	man/assent_keys.7 \
 	man/assent_overview.7 \
 	man/assent_porting.7 \
-	man/assent_tutorial.7 \
 	man/assentctl-admin.8 \
 	man/assentctl-backup.8 \
 	man/assentctl-health.8 \

@@ -56,4 +56,4 @@ python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log 
 $(python_log): src/client/libassent/libassent.la
 EXTRA_DIST += bindings/python/test_assent.py bindings/python/scripted_daemon.py \
 	bindings/python/test_calls.py \
-	bindings/python/counter.py bindings/python/test_machine.py bindings/python/test_mistakes.py
+	bindings/python/test_machine.py bindings/python/test_mistakes.py

@@ -45,7 +45,7 @@ EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
 tests/cluster/claims tests/cluster/machine: ;
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
 	tests/cluster/corosync-conf tests/cluster/day tests/cluster/other-formats \
-	tests/cluster/nemesis tests/cluster/old-data
+	tests/cluster/nemesis tests/cluster/old-data tests/cluster/counter.py
 
 # An attached application of the cluster tests.
 noinst_PROGRAMS += tests/cluster/assent-test-application

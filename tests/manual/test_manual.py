@@ -313,16 +313,12 @@ class TestManual(unittest.TestCase):
                 )
 
     def test_code_in_the_guides_matches_the_examples(self) -> None:
-        examples = {
-            "assent_tutorial": ["sqlite.c"],
-            "assent_porting": ["port-from-cpg/before.c", "port-from-cpg/after.c"],
-        }
-        for guide, files in examples.items():
-            code = "".join(read(f"examples/{file}") for file in files)
-            shown = [b for b in literal_blocks(read(f"man/{guide}.7")) if b.startswith("static ")]
-            self.assertGreater(len(shown), 3)
+        examples = {"README.md": "allocator/pool.hpp", "doc/tutorials/own-storage.md": "notes.c"}
+        for guide, example in examples.items():
+            shown = re.findall(r"^```c(?:pp)?\n(.*?)^```$", read(guide), flags=re.M | re.S)
+            self.assertTrue(shown, guide)
             for block in shown:
-                self.assertIn(block, code, guide)
+                self.assertIn(block, read(f"examples/{example}"), guide)
 
     def test_assentd_page_lists_the_default_paths(self) -> None:
         """Skips the paths that the options of configure have changed."""
@@ -439,23 +435,6 @@ class TestManual(unittest.TestCase):
     def test_commands_are_accepted(self) -> None:
         tested = 0
         with tempfile.TemporaryDirectory() as directory:
-            sqlite = f"{directory}/sqlite"
-            subprocess.run(
-                [
-                    *CC,
-                    "-std=c11",
-                    "-D_GNU_SOURCE",
-                    f"-I{TOP}/include",
-                    f"{TOP}/examples/sqlite.c",
-                    "-o",
-                    sqlite,
-                    f"-L{LIBRARY}",
-                    "-lassent",
-                    "-lsqlite3",
-                ],
-                check=True,
-                timeout=120,
-            )
             for name, line in shell_lines():
                 for program, *arguments in commands(line):
                     if OMITTED_COMMANDS & set(arguments):
@@ -514,10 +493,6 @@ class TestManual(unittest.TestCase):
                                 run([f"{TOP}/src/admin/try/assent-try.in", *options, "--help"])[0],
                                 0,
                             )
-                        elif program == "./sqlite":
-                            code, text = run([sqlite])
-                            self.assertEqual((code, len(arguments)), (64, 2))
-                            self.assertRegex(text, rf"\b{arguments[0]} [A-Z]+\b")
                         else:
                             self.assertIn(
                                 program,

@@ -2,15 +2,17 @@
 
 import importlib
 import os
+import struct
 import sys
 
-from .build import TOP
+from .build import TEST_DIRECTORY, TOP
 from .cluster import Cluster
 from .process import Process
 from .wait import wait_for
 
 SOCKET = "/run/assent/assentd.sock"
 BINDING = os.path.join(TOP, "bindings/python")
+COUNTER = os.path.join(TEST_DIRECTORY, "counter.py")
 
 
 def attached_cluster(assent="", group_settings="", **options):
@@ -119,30 +121,29 @@ def sqlite(cluster):
     return serving(cluster, "sqlite")
 
 
-def after(cluster):
-    program = cluster.build.program("after")
-    return Example(
-        cluster, "after", lambda store: [program, "-s", SOCKET, "-g", "kv", store], pipe_stdin=True
-    )
+def notes(cluster):
+    program = cluster.build.program("notes")
+    return Example(cluster, "notes", lambda store: [program, store, "kv", SOCKET], pipe_stdin=True)
 
 
-def before(cluster):
-    program = cluster.build.program("before")
-    return Example(cluster, "before", lambda store: [program, store], pipe_stdin=True)
+def read_notes(path):
+    """Returns the notes in a store of notes.c, which follow the cluster ID and the index."""
+    with open(path, "rb") as store:
+        slots = struct.iter_unpack("64s", store.read()[24:])
+    return [slot.split(b"\0")[0].decode() for slot, in slots if slot[0]]
 
 
-def switched(cluster):
-    """Returns before.c on libassent-cpg. The cluster needs the group "counters"."""
-    program = cluster.build.program("switched")
-    env = {"ASSENT_CPG_REDELIVERY": "list"}
-    return Example(cluster, "switched", lambda store: [program, store], env, pipe_stdin=True)
+def jobbus(cluster, name="jobbus"):
+    """The program "jobbus-ported" uses libassent-cpg, and needs the group "jobs"."""
+    program = cluster.build.program(name)
+    env = {"ASSENT_CPG_REDELIVERY": "worker"}
+    return Example(cluster, name, lambda _: [program], env, pipe_stdin=True)
 
 
 def counter(cluster):
-    argv = ["/usr/bin/python3", "-B", os.path.join(BINDING, "counter.py")]
     return Example(
         cluster,
         "counter",
-        lambda store: argv + [store, SOCKET, "kv"],
-        env={"ASSENT_LIBRARY": library(cluster.build)},
+        lambda store: ["/usr/bin/python3", COUNTER, store, SOCKET, "kv"],
+        env=cluster.build.python_environment(),
     )

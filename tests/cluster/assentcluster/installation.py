@@ -46,7 +46,7 @@ class Installation:
         os.chmod(home, 0o755)
         os.mkdir(self.tmp)
         os.chmod(self.tmp, 0o1777)
-        shutil.copy(f"{example.BINDING}/counter.py", home)
+        shutil.copy(example.COUNTER, home)
         make = subprocess.run(
             [
                 "make",

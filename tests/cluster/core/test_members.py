@@ -687,14 +687,13 @@ def test_subscribers_in_cpp_and_python_return_results():
 @pytest.mark.ci
 def test_import_gives_all_nodes_the_data_of_one():
     with example.attached_cluster(group_settings="digest_every: 2\n") as cluster:
-        programs = example.after(cluster)
+        programs = example.counter(cluster)
         stores = {node: pathlib.Path(path) for node, path in programs.store.items()}
-        stores[1].write_text("stale 1\n")
-        stores[2].write_text("alice 10\n7 5\n")
+        stores[1].write_text('{"sum": 1}')
+        stores[2].write_text('{"sum": 10}')
 
         def read(path):
-            lines = pathlib.Path(path).read_text("ascii").splitlines()
-            return [line.split()[-2:] for line in lines if not line.startswith("cluster")]
+            return json.loads(pathlib.Path(path).read_text("ascii"))["sum"]
 
         with programs:
             cluster.start_corosync()
@@ -707,7 +706,7 @@ def test_import_gives_all_nodes_the_data_of_one():
             )
             cluster.wait_master()
             assert "group import" in cluster[2].ctl("check", as_json=False, timeout=20).out
-            assert cluster[3].ctl("debug", "write", input="early 1").rc == 109
+            assert cluster[3].ctl("debug", "write", input="+1").rc == 109
             command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
             assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
             assert cluster[3].ctl(*command, "--yes").rc == 78, "node 3 has no data"
@@ -738,24 +737,23 @@ def test_import_gives_all_nodes_the_data_of_one():
             assert imported.rc == 0 and "warning" not in imported.err, str(imported)
             repeated = cluster[2].ctl(*command, "--yes")
             assert repeated.rc == 108 and "already-imported" in repeated.err, str(repeated)
-            written = cluster[3].ctl("debug", "write", "--acks", "all", input="bob 3", timeout=20)
+            written = cluster[3].ctl("debug", "write", "--acks", "all", input="+3", timeout=20)
             assert written.rc == 0, str(written)
-            expected = [["alice", "10"], ["7", "5"], ["bob", "3"]]
-            assert programs.check_same_stores(read) == expected
+            assert programs.check_same_stores(read) == 13
 
-            # A node that has lost its store gets the imported lines as well.
+            # A node that has lost its store gets the imported data as well.
             programs.by_node[3].kill()
             stores[3].unlink()
             programs.by_node[3].start()
-            wait_for(lambda: read(stores[3]) == expected, 60, "the snapshot")
+            wait_for(lambda: read(stores[3]) == 13, 60, "the snapshot")
 
             # The digest reveals a store that was changed behind the group's back.
             programs.by_node[3].kill()
-            stores[3].write_text(stores[3].read_text("ascii").replace("alice", "carol"))
+            stores[3].write_text(json.dumps(json.loads(stores[3].read_text("ascii")) | {"sum": 99}))
             programs.by_node[3].start()
 
             def has_diverged():
-                cluster[1].ctl("debug", "write", input="probe 1")
+                cluster[1].ctl("debug", "write", input="+1")
                 return programs.by_node[3].exit_code == 1 or "diverged" in str(cluster[3].status())
 
             wait_for(has_diverged, 60, "the difference to be found", interval=0.2)

@@ -12,9 +12,10 @@ import re
 import pytest
 
 from assentcluster import Cluster, example, wait_for
+from assentcluster.corosync_conf import SMALL_LEDGER
 from assentcluster.process import Process
 
-LINE_COUNT = 20
+JOB_COUNT = 20
 
 
 def read_bytes(path: str) -> bytes:
@@ -164,197 +165,172 @@ def test_sqlite_replicates_rows_and_cancels_constraint_violations():
         assert set(rows.values()) == {"1|11\n2|12\n3|13\n"}, str(rows)
 
 
-# ---- port-from-cpg: one scenario for both the libcpg program and the libassent program
+# ---- notes
 
 
-class Members:
-    """Controls the libcpg or libassent program on every host through its standard input."""
-
-    def __init__(self, programs: example.Example) -> None:
-        self.programs = programs
-
-    def send(self, node: int, name: str) -> list[str]:
-        lines = [f"{name} {number}" for number in range(LINE_COUNT)]
-        for line in lines:
-            self.programs.by_node[node].send_line(line)
-        return lines
-
-    def count_added(self, node: int) -> int:
-        """Returns how many lines the program on `node` has reported as added."""
-        with open(self.programs.by_node[node].log, encoding="utf-8", errors="replace") as log:
-            return sum(line.startswith("added") for line in log)
-
-    def stored(self, node: int) -> list[str]:
-        """Returns the lines in the node's store, without the prefix that the libassent program
-        adds.
-        """
-        with open(self.programs.store[node], encoding="utf-8") as store:
-            lines = [line.rstrip("\n") for line in store if line.endswith("\n")]
-        return [" ".join(line.split()[-2:]) for line in lines if not line.startswith("cluster")]
-
-    def wait_stored(self, lines: list[str], *nodes: int) -> None:
-        for node in nodes:
-            wait_for(
-                lambda node=node: set(lines) <= set(self.stored(node)),
-                60,
-                f"node {node} to have {lines[0]} …",
-            )
-
-    def missing_lines(self, node: int, lines: list[str]) -> list[str]:
-        return [line for line in lines if line not in self.stored(node)]
-
-
-def run_scenario(members: Members, wait_rejoined) -> tuple[list[str], list[str]]:
-    """Sends lines from node 1 while node 3's program hangs, and again while node 2's is down.
-    Node 3's program is killed before it resumes. Returns the lines of the two phases. Node 1 has
-    reported all of them as added.
+def submit(notes: example.Example, node: int, *lines: str) -> list[str]:
+    """Passes the lines to the program on `node`, and returns the replies in their order of
+    arrival.
     """
-    programs = members.programs
-    before = members.send(1, "before")
-    members.wait_stored(before, 1, 2, 3)
-    programs.by_node[3].pause()
-    while_hung = members.send(1, "hung")
-    members.wait_stored(while_hung, 1, 2)
-    programs.restart(3)
-    wait_rejoined(3)
-    programs.by_node[2].kill()
-    while_dead = members.send(1, "dead")
-    members.wait_stored(while_dead, 1, *([3] if members.missing_lines(3, while_hung) else []))
-    programs.by_node[2].start()
-    wait_rejoined(2)
-    members.wait_stored(members.send(1, "last"), 1, 2, 3)
-    wait_for(
-        lambda: members.count_added(1) == 4 * LINE_COUNT,
-        30,
-        "the sender to report all of its lines as added",
-    )
-    return while_hung, while_dead
+    process = notes.by_node[node]
+    start = len(process.log_tail(0))
+    for line in lines:
+        process.send_line(line)
+    wait_for(lambda: len(process.log_tail(0)) >= start + len(lines), 60, "the replies")
+    return [line.strip() for line in process.log_tail(0)[start:]]
 
 
+@pytest.mark.ci
 @pytest.mark.time_limit(300)
-def test_libcpg_program_loses_lines():
-    """With libcpg, a program that is killed permanently misses the lines that were sent while it
-    hung or was down, although the sender reports them as added. This also happens when two of three
-    programs hang.
-    """
-    with Cluster() as cluster:
-        cluster.start_corosync()
-        with example.before(cluster) as programs:
-            members = Members(programs)
+def test_notes_survive_restart_kill_and_loss_of_store():
+    with example.attached_cluster(SMALL_LEDGER) as cluster, example.notes(cluster) as notes:
+        master = cluster.start()
+        notes.wait_healthy()
+        assert submit(notes, master.node, "color=blue", "col=umn") == ["ok: stored"] * 2
+        index = master.indexes()["applied"]
+        for node in cluster.hosts:
+            assert submit(notes, node, "color") == ["ok: color=blue"]
+            assert submit(notes, node, "colo", "") == ["ok:"] * 2
+        for invalid in ("long=" + "x" * 59, "x=" + "x" * 5000):
+            assert submit(notes, 1, invalid)[0].startswith("cancelled:")
+        for invalid in ("", "no separator", "a\0=b"):
+            assert master.ctl("debug", "write", input=invalid).rc == 109
 
-            def wait_rejoined(node: int) -> None:
-                wait_for(
-                    lambda: "3 members\n" in programs.by_node[node].log_tail(1),
-                    30,
-                    f"node {node} to see 3 members",
-                )
+        # A store with data can attach only if it has saved the cluster ID.
+        for process in notes.by_node.values():
+            process.stop()
+        for process in notes.by_node.values():
+            process.start()
+        notes.wait_healthy()
+        master = cluster.wait_master()
+        lost, other = (host.node for host in cluster.others(master.node))
 
-            for node in cluster.hosts:
-                wait_for(
-                    lambda node=node: any(
-                        "members" in line for line in programs.by_node[node].log_tail(2)
-                    ),
-                    30,
-                    f"node {node} to have joined",
-                )
-            wait_for(
-                lambda: any(line == "3 members\n" for line in programs.by_node[1].log_tail()),
-                30,
-                "3 members",
-            )
-            while_hung, while_dead = run_scenario(members, wait_rejoined)
-            assert (
-                members.missing_lines(3, while_hung) == while_hung
-            ), "the killed program received the lines that were pending"
-            assert members.missing_lines(2, while_dead) == while_dead
-            for node in (2, 3):
-                programs.by_node[node].pause()
-            while_alone = members.send(1, "alone")
-            wait_for(
-                lambda: members.count_added(1) == 5 * LINE_COUNT,
-                30,
-                "the sender to report the lines as added",
-            )
-            for node in (1, 2, 3):
-                programs.restart(node)
-            for node in (1, 2, 3):
-                # A program that has not rejoined would also miss the next lines.
-                wait_rejoined(node)
-            members.wait_stored(members.send(2, "at-the-end"), 1, 2, 3)
-            assert [members.missing_lines(node, while_alone) for node in (1, 2, 3)] == [
-                [],
-                while_alone,
-                while_alone,
-            ]
-            print(
-                f"# libcpg: of 100 lines that were reported as added, node 3 lacks "
-                f"{len(members.missing_lines(3, while_hung + while_dead + while_alone))}, "
-                "node 2 "
-                f"{len(members.missing_lines(2, while_hung + while_dead + while_alone))}"
-            )
+        notes.by_node[lost].pause()
+        assert submit(notes, other, "color=red") == ["ok: stored"]
+        for node in (master.node, other):
+            assert example.read_notes(notes.store[node]) == ["color=red", "col=umn"]
+        notes.restart(lost)
+        assert notes.check_same_stores(example.read_notes) == ["color=red", "col=umn"]
 
+        replies = submit(notes, other, *(f"{number}=x" for number in range(255)))
+        assert sorted(replies) == ["ok: full"] + ["ok: stored"] * 254
+        assert submit(notes, other, "color=" + "x" * 57) == ["ok: stored"]
+        expected = notes.check_same_stores(example.read_notes)
 
-@pytest.mark.time_limit(300)
-def test_libcpg_program_loses_no_lines_on_libassent_cpg():
-    with Cluster(assent="groups: counters\ncounters {\napplication: subscribers\n}") as cluster:
-        cluster.start()
-        with example.switched(cluster) as programs:
+        def has_compacted() -> bool:
+            assert master.ctl("debug", "write", input="x" * 400_000).rc == 109
+            return all(host.indexes()["first"] > index for host in cluster)
 
-            def wait_rejoined(node: int) -> None:
-                wait_for(
-                    lambda: "3 members\n" in programs.by_node[node].log_tail(1),
-                    30,
-                    f"node {node} to see 3 members",
-                )
-
-            for node in cluster.hosts:
-                wait_rejoined(node)
-            members = Members(programs)
-            while_hung, while_dead = run_scenario(members, wait_rejoined)
-            for node in (2, 3):
-                assert not members.missing_lines(node, while_hung + while_dead)
+        wait_for(has_compacted, 60, "the ledgers to discard the first notes")
+        notes.by_node[lost].kill()
+        os.truncate(notes.store[lost], 100)
+        notes.by_node[lost].start()
+        assert notes.by_node[lost].wait_exit(30) == 1
+        os.unlink(notes.store[lost])
+        notes.by_node[lost].start()
+        wait_for(
+            lambda: os.path.exists(notes.store[lost])
+            and example.read_notes(notes.store[lost]) == expected,
+            60,
+            "the snapshot",
+        )
+        # The next start needs the cluster ID and the index that came with the snapshot.
+        notes.restart(lost)
+        written = master.ctl("debug", "write", "--acks", "all", input="col=or", timeout=30)
+        assert written.rc == 0, str(written)
+        assert notes.check_same_stores(example.read_notes) == [expected[0], "col=or", *expected[2:]]
 
 
 @pytest.mark.time_limit(300)
 @pytest.mark.default_timeouts
-def test_libassent_program_loses_no_lines():
-    """With libassent, every node stores each line that was reported as added exactly once. No line
-    is reported as added while two of three programs hang.
-    """
-    with example.attached_cluster() as cluster, example.after(cluster) as programs:
+def test_notes_are_not_confirmed_while_two_applications_hang():
+    with example.attached_cluster() as cluster, example.notes(cluster) as notes:
         cluster.start()
-        programs.wait_healthy()
-        members = Members(programs)
-        while_hung, while_dead = run_scenario(members, lambda node: programs.wait_healthy([node]))
-        programs.check_same_stores(read_bytes)
-        assert not members.missing_lines(3, while_hung + while_dead) and not members.missing_lines(
-            2, while_hung + while_dead
-        )
+        notes.wait_healthy()
         for node in (2, 3):
-            programs.by_node[node].pause()
-        while_alone = members.send(1, "alone")
+            notes.by_node[node].pause()
+        assert submit(notes, 1, "alone=1")[0].startswith(("unknown:", "not done:"))
+        assert not example.read_notes(notes.store[1])
+        for node in cluster.hosts:
+            notes.restart(node)
+        notes.wait_healthy()
+        wait_for(lambda: submit(notes, 2, "last=2") == ["ok: stored"], 60, "writes to resume")
+        assert notes.check_same_stores(example.read_notes) in (["last=2"], ["alone=1", "last=2"])
 
-        def count_unconfirmed() -> int:
-            with open(programs.by_node[1].log, encoding="utf-8") as log:
-                return sum(line.startswith(("unknown", "refused")) for line in log)
 
-        wait_for(
-            lambda: count_unconfirmed() == LINE_COUNT,
-            60,
-            "the sender to report the lines as refused or unknown",
-        )
-        assert members.count_added(1) == 4 * LINE_COUNT
-        for node in (1, 2, 3):
-            programs.restart(node)
-        programs.wait_healthy()
-        members.wait_stored(members.send(2, "at-the-end"), 1, 2, 3)
-        programs.check_same_stores(read_bytes)
-        lines = members.stored(1)
-        assert len(lines) == len(set(lines)), "a line was stored twice"
-        print(
-            f"# libassent: all nodes have the 80 added lines; of {len(while_alone)} unconfirmed "
-            f"lines, all have the same {LINE_COUNT - len(members.missing_lines(1, while_alone))}"
-        )
+# ---- jobbus: one scenario for both libcpg and libassent-cpg
+
+
+class Bus:
+    """Controls the job bus on every host through its standard input."""
+
+    def __init__(self, programs: example.Example) -> None:
+        self.programs = programs
+        self.wait_joined(*programs.by_node)
+
+    def wait_joined(self, *nodes: int) -> None:
+        for node in nodes:
+            wait_for(
+                lambda node=node: "3 members\n" in self.programs.by_node[node].log_tail(1),
+                30,
+                f"node {node} to see 3 members",
+            )
+
+    def send(self, name: str, *receivers: int) -> list[str]:
+        """Sends jobs from node 1, and waits until the receivers have run them."""
+        jobs = [f"{name} {number}" for number in range(JOB_COUNT)]
+        for job in jobs:
+            self.programs.by_node[1].send_line(job)
+        for node in receivers:
+            wait_for(
+                lambda node=node: not self.find_missed(node, jobs), 60, f"node {node} to run {name}"
+            )
+        return jobs
+
+    def find_missed(self, node: int, jobs: list[str]) -> list[str]:
+        log = self.programs.by_node[node].log_tail(0)
+        return [job for job in jobs if f"ran {job}\n" not in log]
+
+    def run_scenario(self) -> list[tuple[int, list[str]]]:
+        """Sends jobs while programs hang or are down, and restarts those programs. Returns each
+        such node with the jobs of its outage.
+        """
+        outages = []
+        processes = self.programs.by_node
+        self.send("first", 1, 2, 3)
+        for name, nodes in (("hung", [3]), ("dead", [2]), ("alone", [2, 3])):
+            for node in nodes:
+                if name == "dead":
+                    processes[node].kill()
+                else:
+                    processes[node].pause()
+            jobs = self.send(name, *(set(processes) - set(nodes)))
+            for node in nodes:
+                self.programs.restart(node)
+                self.wait_joined(node)
+                outages.append((node, jobs))
+            self.send(f"after {name}", 1, 2, 3)
+        return outages
+
+
+@pytest.mark.time_limit(300)
+def test_jobbus_loses_jobs_on_libcpg():
+    with Cluster() as cluster:
+        cluster.start_corosync()
+        with example.jobbus(cluster) as programs:
+            bus = Bus(programs)
+            for node, jobs in bus.run_scenario():
+                assert bus.find_missed(node, jobs) == jobs
+
+
+@pytest.mark.time_limit(300)
+def test_jobbus_loses_no_jobs_on_libassent_cpg():
+    with Cluster(assent="groups: jobs\njobs {\napplication: subscribers\n}") as cluster:
+        cluster.start()
+        with example.jobbus(cluster, "jobbus-ported") as programs:
+            bus = Bus(programs)
+            for node, jobs in bus.run_scenario():
+                assert not bus.find_missed(node, jobs)
 
 
 # ---- Python
@@ -399,7 +375,7 @@ async def exercise_counter(assent, cluster: Cluster, counters: example.Example) 
 @pytest.mark.ci
 @pytest.mark.time_limit(300)
 def test_python_binding_survives_application_and_daemon_kills():
-    """Uses the counter example as the application and the Python binding as a client of each node.
+    """Uses counter.py as the application and the Python binding as a client of each node.
     Checks results, rejection reasons and outcomes while an application and a daemon are killed.
     """
     with example.attached_cluster() as cluster, example.counter(cluster) as counters:

@@ -352,29 +352,29 @@ def test_sqlite_survives_kills():
                 assert seat in seats.values(), f"{write} was cancelled although its seat is free"
 
 
-# ---- port-from-cpg
+# ---- notes
 
 
 @pytest.mark.time_limit(TIME_LIMIT_S)
-def test_ported_cpg_program_survives_kills():
-    with example.attached_cluster() as cluster, example.after(cluster) as after:
-        rng, number = random.Random(SEED), iter(range(1, 1 << 30))
+def test_notes_survive_kills():
+    """Each write has a key of its own, so the store keeps the first 256 and refuses the others."""
+    with example.attached_cluster() as cluster, example.notes(cluster) as notes:
+        rng, number = random.Random(SEED), itertools.count()
 
         def make() -> bytes:
-            return f"w{next(number)} {rng.choice([1, 1, 1, 1, 'x'])}".encode()
+            return f"w{next(number)}{rng.choice('==== ')}x".encode()
 
-        def read(path: str) -> list[str]:
-            with open(path, encoding="ascii") as store:
-                return store.read().splitlines()
-
-        tally, lines = run_with_kills(cluster, after, make, read)
-        texts = dict(line.split(" ", 1) for line in lines if not line.startswith("cluster"))
-        check_texts(tally, list(texts.values()))
-        for write in tally.confirmed:
-            assert (
-                texts[str(write.reply.index)] == write.data.decode()
-            ), f"the store has different data at the index of {write}"
-        assert not any(write.data.endswith(b"x") for write in tally.confirmed)
+        tally, stored = run_with_kills(cluster, notes, make, example.read_notes)
+        assert not tally.unknown, f"writes with an unknown outcome: {tally.unknown}"
+        assert all(b"=" in write.data for write in tally.confirmed)
+        assert stored == [write.data.decode() for write in tally.confirmed[:256]]
+        check_results(
+            tally,
+            {
+                w.reply.index: b"stored" if n < 256 else b"full"
+                for n, w in enumerate(tally.confirmed)
+            },
+        )
 
 
 # ---- Python

@@ -69,7 +69,7 @@ def describe_machine():
 
 
 def check_python_counter(installation, isolation):
-    """Replicates the example counter, which imports the installed module and library."""
+    """Replicates counter.py, which imports the installed module and library."""
     cluster = TrialCluster(
         installation,
         ORDINARY_USER,

@@ -4,9 +4,11 @@ The kind of a code block determines what the test does with it:
 
 - A block that follows a paragraph such as "Save it as `FILE`:" is written to that file.
 - A "diff" block is applied to the file that the preceding paragraph names.
+- A "c" block is an excerpt of an example, which tests/manual/test_manual.py compares with it.
 - In a "console" block, each command must succeed and print the lines below it, in which "..."
-  matches any text. A command that starts a cluster is left running. After the comment
-  "<!-- repeat -->", the block's last command is repeated until it has that result.
+  matches any text. A command that starts a cluster is left running until the next such command.
+  After the comment "<!-- repeat -->", the block's last command is repeated until it has that
+  result.
 """
 
 import contextlib
@@ -61,6 +63,8 @@ class Reader:
 
     def run(self, command, expected, should_repeat):
         if re.match(r"assent-try($| --)", command):
+            if self.cluster:
+                self.stop_cluster()
             argv = self.wrap_command(f"exec {command}")
             self.cluster = TrialCluster(self.installation, ORDINARY_USER, *argv)
             assert is_expected_output(self.cluster.read_log(), expected), self.cluster.read_log()
@@ -83,6 +87,8 @@ class Reader:
         blocks = BLOCK.findall(text)
         assert len(blocks) == len(FENCE.findall(text)) > 0, "a code block was not recognized"
         for paragraph, repeat, kind, content in blocks:
+            if kind == "c":
+                continue
             if kind == "console":
                 steps = re.split(r"^\$ ", content, flags=re.M)[1:]
                 for number, step in enumerate(steps, 1):
@@ -123,17 +129,11 @@ def test_tutorial_in_python():
         reader.follow(read_tutorial("5.", "The same service in Python"))
 
 
-def test_porting_tutorial():
+@pytest.mark.parametrize("name", ["own-storage", "porting"])
+def test_tutorial_with_example(name):
     with create_reader() as reader:
-        example = "examples/port-from-cpg"
-        shutil.copytree(f"{TOP}/{example}", reader.directory / example)
-        reader.follow(read_document("doc/tutorials/porting.md"))
-
-
-def test_guide_to_own_storage():
-    with create_reader() as reader:
-        shutil.copy(f"{TOP}/bindings/python/counter.py", reader.directory)
-        reader.follow(read_document("doc/how-to/own-storage.md"))
+        shutil.copytree(f"{TOP}/examples", reader.directory / "examples")
+        reader.follow(read_document(f"doc/tutorials/{name}.md"))
 
 
 def test_guide_to_the_store():

@@ -190,14 +190,14 @@ def add_and_remove_group(site):
 def import_group(site):
     source, store = site.choose_node(), f"{APPLICATION_DISK}/imported"
     site.is_intact = False
-    source.shell(f"echo alice 10 >{store}; sync -f {store}")
+    source.shell(f"""echo '{{"sum": 10}}' >{store}; sync -f {store}""")
     site.complete(source, "group add imported application=attached")
     for node in site.nodes:
         node.systemctl("enable", "imported")
     # Only the repetition of an interrupted import needs --force.
     site.administer(source, "group import --yes --force=unsaved-data imported", [ALREADY_EXISTS])
     for node in site.nodes:
-        site.wait(lambda: "alice 10" in node.path(store).read_text("ascii"), "the imported data")
+        site.wait(lambda: '"sum": 10' in node.path(store).read_text("ascii"), "the imported data")
     site.administer(site.choose_node(), "group remove --yes imported")
     for node in site.nodes:
         node.systemctl("disable", "imported")

@@ -7,6 +7,7 @@ import threading
 import time
 from contextlib import suppress
 
+from ..example import COUNTER, SOCKET
 from ..matrix.disks import APPLICATION_DISK, ARBITER_DISK, NODE_DISKS, Disks
 from ..process import Process
 from ..wait import wait_for
@@ -168,7 +169,13 @@ def create_node(host, switch, log, planted_bug):
         "assent-etcd": [program("assent-etcd")],
         "machine": ["/usr/bin/python3", machine, f"{APPLICATION_DISK}/machine"],
         "cpg": [program("assent-test-libassent-cpg"), "cpg"],
-        "imported": [program("after"), "-g", "imported", f"{APPLICATION_DISK}/imported"],
+        "imported": [
+            "/usr/bin/python3",
+            COUNTER,
+            f"{APPLICATION_DISK}/imported",
+            SOCKET,
+            "imported",
+        ],
     }
     units = {"corosync": host.corosync, "assentd": host.daemon}
     for name, argv in commands.items():

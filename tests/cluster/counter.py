@@ -1,5 +1,9 @@
 #!/usr/bin/python3
-"""counter FILE [SOCKET [GROUP]]: a replicated, non-negative counter. Write +5 or -3 to it."""
+"""counter.py FILE [SOCKET [GROUP]]: an attached application that uses the Python binding.
+
+It keeps a sum that must not become negative, and accepts writes such as +5 and -3. A file with only
+the key "sum" counts as data from before assent, which "assentctl group import" can import.
+"""
 import asyncio
 import json
 import os
@@ -13,15 +17,14 @@ class Counter(Application):
     def __init__(
         self, path: str, address: str = "/run/assent/assentd.sock", group: str = "counter"
     ) -> None:
-        super().__init__(group, address, max_pending=1)
         self.path, self.directory = path, os.open(
             os.path.dirname(os.path.abspath(path)), os.O_RDONLY
         )
-        self.store = (
-            json.load(open(path))
-            if os.path.exists(path)
-            else {"applied": 0, "sum": 0, "high": 0, "low": 0}
-        )
+        self.store = {"applied": 0, "sum": 0, "high": 0, "low": 0}
+        if os.path.exists(path):
+            self.store.update(json.load(open(path)))
+        has_existing_data = self.store["sum"] > 0 and not self.store["applied"]
+        super().__init__(group, address, max_pending=1, existing_data=has_existing_data)
 
     def save(self, **changes: int) -> None:  # replaces the file atomically
         self.store.update(changes)
@@ -47,6 +50,20 @@ class Counter(Application):
 
     def query(self, data: bytes) -> bytes:
         return str(self.store["sum"]).encode()
+
+    def digest(self, index: int) -> int:
+        return self.store["sum"]
+
+    def snapshot_save(self, fd: int) -> int:
+        os.write(fd, self.query(b""))
+        return self.store["applied"]
+
+    def snapshot_test(self, fd: int, length: int) -> None:
+        int(os.pread(fd, length, 0))
+
+    def snapshot_load(self, fd: int, length: int, index: int, cluster: ClusterId) -> None:
+        total = int(os.pread(fd, length, 0))
+        self.save(applied=index, sum=total, high=cluster.high, low=cluster.low)
 
     def attached(self, state: Attachment, reason: str, cluster: ClusterId) -> None:
         if state == Attachment.REFUSED:
