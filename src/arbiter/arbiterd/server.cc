@@ -11,6 +11,7 @@
 #include "common/base/log.h"
 #include "common/base/version.h"
 #include "common/net/tcp.h"
+#include "consensus/core/arbiters/loss_meter.h"
 #include "proto/arbiter.pb.h"
 
 namespace assent::arbiter {
@@ -51,6 +52,9 @@ struct Server::Connection {
     std::optional<NodeReport> report;
     int64_t report_received_us = 0;
     std::optional<wire::NodeSummary> summary;
+    // The loss of this arbiter's responses, and the socket's counter at the previous request.
+    LossMeter response_loss;
+    uint32_t retransmissions = 0;
     // How long the pending probe has gone unanswered, or nullopt if no probe is pending.
     std::optional<int64_t> probe_age_us;
     // The number of requests whose response has not been queued on the stream.
@@ -418,6 +422,7 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         return close_connection(id, request.error());
     }
     if (request->probe_reply) return handle_probe_reply(id, connection, request->probe_reply);
+    measure_response_loss(connection);
     RecordStore::RequestResult result;
     if (request->report) {
         connection.cluster->winner.record_report(NodeId(connection.hello.node()), *request->report,
@@ -448,6 +453,16 @@ void Server::handle_request(Id id, Connection& connection, std::string_view fram
         return send_response(id, wire::encode(result.response));
     connection.deferred.push_back({result.batch, wire::encode(result.response)});
     awaiting_disk_.insert(id);
+}
+
+// A node does not notice a lost response if this host retransmits that response before the node
+// retransmits its request (rule R26).
+void Server::measure_response_loss(Connection& connection) {
+    const uint32_t count = net::count_retransmissions(connection.stream->fd());
+    const bool was_lost = std::exchange(connection.retransmissions, count) < count;
+    connection.response_loss.record_exchange({}, was_lost, raw_now_us());
+    connection.cluster->winner.record_response_loss(NodeId(connection.hello.node()),
+                                                    connection.response_loss.percent());
 }
 
 void Server::record_contact(Connection& connection, const wire::ArbiterRequestFrame& request) {

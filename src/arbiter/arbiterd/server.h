@@ -109,6 +109,7 @@ class Server {
     void expire_probes();
     void expire_refused_clones(int64_t now_us);
     void handle_request(Id id, Connection& connection, std::string_view frame);
+    void measure_response_loss(Connection& connection);
     void record_contact(Connection& connection, const wire::ArbiterRequestFrame& request);
     std::vector<Id> connections_of(const ClusterRecord& cluster) const;
     void send_response(Id id, const std::string& response);

@@ -26,7 +26,13 @@ bool can_serve_group(NodeId node, const GroupReadiness& group, const ArbiterReco
 
 void WinnerSelector::record_report(NodeId node, NodeReport report, int64_t now_us,
                                    uint32_t loss_percent) {
-    reports_[node] = {std::move(report), now_us, loss_percent};
+    ReceivedReport& received = reports_[node];
+    received = {std::move(report), now_us, loss_percent, received.response_loss_percent};
+}
+
+void WinnerSelector::record_response_loss(NodeId node, uint32_t percent) {
+    if (const auto found = reports_.find(node); found != reports_.end())
+        found->second.response_loss_percent = percent;
 }
 
 bool WinnerSelector::admit_request(const ClusterId& group, const ArbiterRequest& request,
@@ -73,9 +79,9 @@ std::vector<NodeId> WinnerSelector::find_best_nodes(const ClusterId& group,
 void WinnerSelector::remove_lossy_nodes(std::vector<NodeId>& nodes) const {
     constexpr uint32_t kMaxLossRatio = 3;
     uint32_t lowest = 100;
-    for (const NodeId node : nodes) lowest = std::min(lowest, reports_.at(node).loss_percent);
+    for (const NodeId node : nodes) lowest = std::min(lowest, reports_.at(node).loss_percent());
     std::erase_if(nodes, [&](NodeId node) {
-        return reports_.at(node).loss_percent > kMaxLossRatio * lowest;
+        return reports_.at(node).loss_percent() > kMaxLossRatio * lowest;
     });
 }
 

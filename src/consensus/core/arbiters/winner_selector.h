@@ -5,6 +5,7 @@
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once
 
+#include <algorithm>
 #include <functional>
 #include <map>
 #include <optional>
@@ -27,6 +28,9 @@ class WinnerSelector {
 
     // Replaces the report of `node`. `loss_percent` is its packet loss (see LossMeter).
     void record_report(NodeId node, NodeReport report, int64_t now_us, uint32_t loss_percent = 0);
+    // Records the share of the arbiter's own responses to `node` that needed a retransmission. Does
+    // nothing before the node's first report.
+    void record_response_loss(NodeId node, uint32_t percent);
     // Discards the report of a node whose connection has ended.
     void forget_node(NodeId node) { reports_.erase(node); }
     // Returns whether `request` for `group` may be passed to apply_arbiter_request(). Otherwise the
@@ -38,7 +42,12 @@ class WinnerSelector {
     struct ReceivedReport {
         NodeReport groups;
         int64_t received_us = 0;
-        uint32_t loss_percent = 0;
+        uint32_t reported_loss_percent = 0;
+        uint32_t response_loss_percent = 0;
+
+        uint32_t loss_percent() const {
+            return std::max(reported_loss_percent, response_loss_percent);
+        }
     };
     struct Reservation {
         NodeId node;

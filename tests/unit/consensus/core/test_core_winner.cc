@@ -86,6 +86,14 @@ TEST_F(WinnerSelectorTest, NodeWithClearlyWorsePathCannotExcludeTheOther) {
     EXPECT_TRUE(bid(kKv, kVoter1)) << "node 2 cannot take over";
 }
 
+TEST_F(WinnerSelectorTest, LostResponsesCountAlthoughTheNodeReportsNoLoss) {
+    selector.record_response_loss(kVoter1.node, 6);
+    advance(1);
+    EXPECT_FALSE(admit(kKv, InSyncSet{Epoch(1), 2, {kVoter1}}));
+    selector.record_response_loss(kVoter1.node, 0);
+    EXPECT_TRUE(admit(kKv, InSyncSet{Epoch(1), 2, {kVoter1}}));
+}
+
 TEST_F(WinnerSelectorTest, RetirementIsAlwaysAdmitted) {
     set_in_sync(kKv, {kVoter1});
     EXPECT_TRUE(admit(kEtcd, InSyncSet{kAbandonedEpoch, 1, {kVoter2}}));
