@@ -21,13 +21,11 @@ from .disks import ARBITER_DISK, NODE_DISKS, Disks
 
 # Maps each topology to its numbers of nodes and arbiters.
 TOPOLOGIES = {"three_nodes": (3, 0), "arbiter": (2, 1)}
-# The ledger is small so that it is compacted soon. The timeout is long because several clusters
-# share the machine.
+# The ledger is small so that it is compacted soon.
 SETTINGS = """
 max_write_bytes: 262144
 ledger_segment_bytes: 1M
 ledger_retain_bytes: 1M
-master_timeout_ms: 2000
 """
 BALLAST = "0123456789" * 20_000
 DEADLINE_S = 60
@@ -42,6 +40,9 @@ def deploy(application, topology, can_skip_syncs=False, startup_wait=None):
     """
     node_count, arbiter_count = TOPOLOGIES[topology]
     settings = Arbiters.conf(arbiter_count) + SETTINGS
+    # The timeout is long because several clusters share the machine, but it must fit the quorum
+    # device that a pair gets when its second node joins.
+    settings += f"master_timeout_ms: {1400 if arbiter_count else 2000}\n"
     settings += f"startup_wait_ms: {startup_wait}\n" if startup_wait else ""
     settings += f"kv {{\n{application.settings}}}\n" if application.settings else ""
     with ExitStack() as stack:
