@@ -97,7 +97,9 @@ void Reporter::fill_status(status::Status& out) const {
     out.index.applied = out.application.applied = application_.applied_index().value;
     out.writes.confirmed = outcomes_.counters().confirmed;
     out.writes.cancelled = outcomes_.counters().cancelled;
-    out.is_disk_stalled = suitability_.is_local_disk_stalled();
+    // A write that waits for space also seems to be stalled.
+    out.is_disk_stalled =
+        suitability_.is_local_disk_stalled() && storage_.disk_space() != DiskSpace::exhausted;
     out.lacks_confirmed_writes = availability_.lacks_confirmed_entries();
     for (const Loss& loss : log_.list_unacknowledged_losses())
         out.losses.push_back({loss.last.position.epoch.value, loss.last.position.index.value,
