@@ -197,6 +197,12 @@ void check_replica(const status::Status& status, Findings& findings) {
              "that was not imported",
              fmt::format("Run 'assentctl group import {}' on the node whose data you want to keep",
                          status.group)});
+    if (application.lacks_snapshots)
+        add({"no-snapshots", advice,
+             "The application of $GROUPS on $NODES does not support snapshots, so it cannot be "
+             "backed up, or rebuilt once the ledgers have dropped old entries",
+             "Implement the callbacks snapshot_save and snapshot_load; see "
+             "assent_snapshot_saved(3)"});
     if (application.is_checkpoint_overdue)
         add({"checkpoint-overdue", warning,
              "The application of $GROUPS on $NODES has not written its checkpoint, so the ledger "

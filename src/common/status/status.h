@@ -129,6 +129,8 @@ struct Application {
     bool is_checkpoint_overdue = false;
     // The application has existing data that `assentctl group import` has not imported.
     bool awaits_import = false;
+    // The attached application can neither save nor load a snapshot.
+    bool lacks_snapshots = false;
     // These two fields are set only if the application reports a version.
     std::optional<uint32_t> active_version;
     std::optional<bool> is_upgrade_held;

@@ -285,7 +285,8 @@ def test_empty_store_is_refused_without_snapshot_support():
                 30,
                 "every node to apply the write",
             )
-        assert "not support snapshots" in lost.status()["application"]["reason"]
+        assert lost.status()["application"]["lacks_snapshots"]
+        assert "no-snapshots" in lost.ctl("check", timeout=20).out
         assert sum("not support snapshots" in line for line in lost.daemon.log_tail(2000)) == 1
         lost.daemon.kill()
         applications[lost.node].kill()

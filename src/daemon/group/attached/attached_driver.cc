@@ -851,9 +851,8 @@ ApplicationStatus AttachedDriver::status_at(int64_t now_us) const {
             "the application returns different write results than the other nodes: {}; clients may "
             "receive either result. Check that all nodes run the same version of the application",
             attachment_->result_mismatch);
-    } else if (status.reason.empty() && !socket().supports_snapshots()) {
-        status.reason = kNoSnapshotsWarning;
     }
+    status.lacks_snapshots = !socket().supports_snapshots();
     return status;
 }
 

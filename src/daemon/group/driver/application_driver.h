@@ -93,6 +93,7 @@ struct ApplicationStatus {
     std::shared_ptr<const pb::ApplicationReport> report{};
     // The application has existing data, and the group has confirmed no write without it.
     bool awaits_import = false;
+    bool lacks_snapshots = false;
     // The application is hung, and only this node's disk can be the cause.
     bool is_waiting_for_disk = false;
 };

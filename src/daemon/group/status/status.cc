@@ -216,6 +216,7 @@ void fill_application(status::Status& out, const ApplicationStatus& local,
     application.durable = local.durable.value;
     application.is_checkpoint_overdue = local.is_checkpoint_overdue;
     application.awaits_import = local.awaits_import;
+    application.lacks_snapshots = local.lacks_snapshots;
     if (local.report) fill_application_report(application, *local.report);
     // The built-in application's version is a store format, which "application.format" reports.
     if (application.kind != status::ApplicationKind::attached)

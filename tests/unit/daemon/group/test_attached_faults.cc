@@ -27,8 +27,7 @@ TEST_F(AttachedTest, RefusesIncompatibleStores) {
     EXPECT_NE(older.reason().find("copy its store to this node"), std::string::npos)
         << older.reason();
     EXPECT_EQ(try_attach(store(7), make_process(1)).code(), pb::DONE);
-    EXPECT_NE(driver_->status().reason.find("not support snapshots"), std::string::npos)
-        << driver_->status().reason;
+    EXPECT_TRUE(driver_->status().lacks_snapshots);
 }
 
 // An incompatible store may be the only copy of the group's data, so the advice to start with an
