@@ -629,7 +629,7 @@ class TestNames(unittest.TestCase):
         self.assertEqual(in_cpp - names, {"member_event"})
 
     def test_structures(self) -> None:
-        for name in "Entry MemberEvent Membership Process Receipt Reply State WriteId".split():
+        for name in "Entry Receipt Reply State WriteId".split():
             c_name = "assent" + re.sub("([A-Z])", r"_\1", name).lower() + "_t"
             (body,) = find_in_header("assent.h", rf"\{{([^{{}}]*)\}} {c_name};")
             fields = set(getattr(assent, name).__annotations__)

@@ -135,50 +135,6 @@ typedef struct {
     int is_privileged;
 } assent_caller_t;
 
-/** Why a process has joined or left a group. */
-typedef enum {
-    ASSENT_MEMBER_UNCHANGED = 0,
-    ASSENT_MEMBER_JOINED = 1,
-    /** The member has called assent_leave(). */
-    ASSENT_MEMBER_LEFT = 2,
-    /** The member's process has exited, or has closed its handle. */
-    ASSENT_MEMBER_DISCONNECTED = 3,
-    /** The member's node is lost. The node of a subscriber has then left corosync's ring. */
-    ASSENT_MEMBER_NODE_LOST = 4,
-    /** The master has had no contact with the member within the member's timeout. */
-    ASSENT_MEMBER_UNRESPONSIVE = 5,
-    /** Another process on the node has joined under the member's name, or as the application. */
-    ASSENT_MEMBER_REPLACED = 6
-} assent_member_reason_t;
-
-/** A process that is or was a member of a group. See assent_join(). */
-typedef struct {
-    uint64_t id;
-    /** The corosync ID of the node through which the process has joined. */
-    uint32_t node;
-    /** The process ID as the process has reported it. It is not authenticated. */
-    uint32_t pid;
-    /** Never NULL. */
-    const char* name;
-    /** The index of the entry that has added the member. */
-    uint64_t join_index;
-    /** A combination of the values of assent_join_flag. */
-    uint32_t flags;
-    /** Set in the lists 'left' and 'joined' of assent_membership_t. */
-    assent_member_reason_t reason;
-} assent_process_t;
-
-/** A change of the members. The departures precede the joins. */
-typedef struct {
-    /** All members after the change, sorted by ID. */
-    const assent_process_t* members;
-    size_t member_count;
-    const assent_process_t* left;
-    size_t left_count;
-    const assent_process_t* joined;
-    size_t joined_count;
-} assent_membership_t;
-
 /** A write, as passed to the `prepare`, `promised` and `confirm` callbacks. */
 typedef struct {
     uint64_t index;
@@ -234,7 +190,7 @@ typedef struct {
     assent_caller_t caller;
     /** The process ID that the sender of a stamped write has reported. */
     uint32_t pid;
-    /** The sender's member ID, or 0 if it had not joined. The write of a member is stamped. */
+    /** 0 unless the sender has used the unstable function assent_join(). */
     uint64_t member;
 } assent_entry_t;
 
@@ -417,14 +373,6 @@ typedef struct {
      */
     void (*snapshot_test)(assent_handle_t handle, uint64_t snapshot, int fd, uint64_t length,
                           void* context);
-    /**
-     * Delivers the members of the group, in index order among the confirmed writes. Treat the call
-     * like a write without data: 'entry' is stamped, and you must call assent_applied() for it. The
-     * lists 'left' and 'joined' may both be empty. After a restore, 'members' lacks the earlier
-     * members although 'left' does not name them. See assent_join().
-     */
-    void (*members)(assent_handle_t handle, const assent_entry_t* entry,
-                    const assent_membership_t* membership, void* context);
 } assent_model_v1_data_t;
 
 /* ---- Handles ---- */
@@ -887,9 +835,9 @@ typedef struct {
  *   at the position of the write, which excludes an absent one whose position is kept.
  *
  * A node has processed a write when its application has called assent_applied(). In a group with
- * `application: subscribers`, at least one subscriber on the node must have called
- * assent_acknowledge(), and so must all others on that node that are still members. A subscriber
- * that restarts under the same name acknowledges in place of its predecessor.
+ * `application: subscribers`, at least one subscriber on the node must have acknowledged the write,
+ * and so must all others on that node that are still members. A subscriber that restarts under the
+ * same name acknowledges in place of its predecessor. See assent_porting(7).
  *
  * `reply->receipts` lists the applications with their results, and those that are missing. If the
  * timeout expires during the wait, the outcome is `ASSENT_CONFIRMED`, the error is `CS_ERR_TIMEOUT`
@@ -1460,197 +1408,6 @@ cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint3
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_unwatch(assent_handle_t handle, uint64_t watch);
-
-/* ---- Members and subscribers ---- */
-
-/** The flags of assent_join_options_t. See assent_join(). */
-enum assent_join_flag {
-    ASSENT_JOIN_SUBSCRIBE = 1,
-    ASSENT_JOIN_START_NOW = 2,
-    ASSENT_JOIN_KEEPALIVE = 4,
-    ASSENT_JOIN_APPLICATION = 8
-};
-
-/** The options of a membership. An option that is NULL or 0 has its default value. */
-typedef struct {
-    /** Must be sizeof(assent_join_options_t). */
-    uint32_t size;
-    /** A combination of the values of assent_join_flag. */
-    uint32_t flags;
-    /** At most 64 printable ASCII characters. No two members on one node can share a name. */
-    const char* name;
-    /** The member's ID, which must be unique in the group. The default is a random number. */
-    uint64_t id;
-    /** How long the master waits for a silent member: 500 ms to one hour. The default is 3000. */
-    uint32_t member_timeout_ms;
-    /** The time limit for joining. The default is the handle's timeout. */
-    uint32_t timeout_ms;
-} assent_join_options_t;
-
-/** The type of an event of a member. See assent_join(). */
-typedef enum {
-    ASSENT_EVENT_JOINED = 1,
-    ASSENT_EVENT_MESSAGE = 2,
-    ASSENT_EVENT_CHANGE = 3,
-    ASSENT_EVENT_GAP = 4,
-    ASSENT_EVENT_CUT_OFF = 5,
-    ASSENT_EVENT_RECONNECTED = 6,
-    ASSENT_EVENT_ENDED = 7
-} assent_member_event_kind_t;
-
-/** An event of a member. The fields that do not apply to its kind are 0 or empty. */
-typedef struct {
-    /** The size of this structure in the library. New fields are added only at the end. */
-    uint32_t size;
-    assent_member_event_kind_t kind;
-    /** The index of the message, the change or the join, or the last index of a gap. */
-    uint64_t index;
-    /** The number of a message or a change. Unlike 'index', it also grows across a restore. */
-    uint64_t fencing_number;
-    /** 1 if an earlier subscriber with this name may already have received the event. */
-    int may_be_repeated;
-    /** The member that has joined, or the ID, node and process ID of a message's sender. */
-    assent_process_t process;
-    const void* data;
-    size_t length;
-    assent_membership_t membership;
-    /** The first index of a gap. */
-    uint64_t gap_from;
-    /** With ASSENT_EVENT_JOINED, the size of the largest write that the group accepts. */
-    uint64_t max_write_bytes;
-    /** Why the member is cut off or its membership has ended, as in assent_reply_t. */
-    cs_error_t error;
-    int32_t exit_code;
-    assent_cause_t cause;
-    const char* reason;
-} assent_member_event_t;
-
-/** Receives an event of a member, which is valid until the callback returns. */
-typedef void (*assent_member_fn_t)(assent_handle_t handle, const assent_member_event_t* event,
-                                   void* user);
-
-/**
- * @brief Join a group, and optionally subscribe to its messages.
- *
- * Makes the process a member of the handle's group. Joins and departures are entries in the ledger,
- * so all subscribers and applications see them in the same order as the writes. The function does
- * not wait. assent_dispatch() passes the events of the membership to `callback`.
- *
- * The membership survives a restart of the daemon and an outage of the whole group. It ends when
- * the process calls assent_leave(), finalizes the handle or exits, or when a working master has
- * lacked contact for `member_timeout_ms`.
- *
- * From the join until assent_leave(), the handle's writes carry the member's ID. Such a write is
- * cancelled if the membership has ended, so no message follows the departure of its sender.
- *
- * @par Flags
- * - `ASSENT_JOIN_SUBSCRIBE`: the member receives all confirmed writes and all changes of the
- *   members, starting with its own join. If it has a name, the group keeps its position under that
- *   name and its node. The next subscriber with the name then starts after the last acknowledged
- *   event, and its own join follows the events that it has missed. The handle's only address must
- *   be the daemon's Unix socket.
- * - `ASSENT_JOIN_START_NOW`: the subscriber starts with its own join even though it has a name. Any
- *   position that was kept under the name is discarded, and no new one is kept.
- * - `ASSENT_JOIN_KEEPALIVE`: the member is alive only while it dispatches the handle, and not while
- *   its connection is open. It is removed if it hangs, but its exit is noticed only after the
- *   timeout. The flag is implied unless the handle's only address is a Unix socket.
- * - `ASSENT_JOIN_APPLICATION`: the member represents the node's attached application, and replaces
- *   any earlier such member. Its writes carry no member ID. This requires the application's user or
- *   admin permission.
- *
- * @par Events
- * - `ASSENT_EVENT_JOINED`: `process` is a member. Unless the join fails, this is the first event.
- * - `ASSENT_EVENT_MESSAGE`: `data` is a confirmed write, and `process` is its sender. The sender is
- *   known in a group of subscribers, and otherwise if it was a member or has stamped the write.
- * - `ASSENT_EVENT_CHANGE`: `membership` describes a change of the members.
- * - `ASSENT_EVENT_GAP`: the entries from `gap_from` to `index` cannot be delivered, because the
- *   ledger no longer has them or was restored. A gap also marks the index at which a forced
- *   recovery or a bad disk may have lost writes. Obtain the missed information in another way.
- * - `ASSENT_EVENT_CUT_OFF`: for `member_timeout_ms`, the member has had no contact with a group
- *   that can write. The others may have seen its departure. This event and the following two are
- *   local, and have no place in the order.
- * - `ASSENT_EVENT_RECONNECTED`: contact has resumed. If the member was removed in the meantime,
- *   `ASSENT_EVENT_ENDED` follows.
- * - `ASSENT_EVENT_ENDED`: this is the last event, and the handle may join again. `error` is `CS_OK`
- *   after assent_leave(), `CS_ERR_FAILED_OPERATION` if the member was removed, `CS_ERR_EXIST` if
- *   its name is in use, `CS_ERR_TIMEOUT` if it could not join or leave in time, or another error of
- *   assent_write().
- *
- * Only a subscriber receives messages, changes and gaps. It must pass each of them, or a later one,
- * to assent_acknowledge(). A slow subscriber delays nobody else. One process receives no event
- * twice. Its successor may, and every such event has `may_be_repeated` set.
- *
- * @par Example
- * @code
- * #include <assent/assent.h>
- * #include <stdio.h>
- *
- * static void print_event(assent_handle_t handle,
- *                         const assent_member_event_t *event, void *user)
- * {
- *     if (event->kind == ASSENT_EVENT_MESSAGE)
- *         printf("%zu bytes from node %u\n", event->length, event->process.node);
- *     if (event->kind == ASSENT_EVENT_MESSAGE ||
- *         event->kind == ASSENT_EVENT_CHANGE || event->kind == ASSENT_EVENT_GAP)
- *         assent_acknowledge(handle, event->index, NULL, 0);
- * }
- *
- * cs_error_t subscribe(assent_handle_t handle)
- * {
- *     assent_join_options_t options = {
- *         .size = sizeof options,
- *         .flags = ASSENT_JOIN_SUBSCRIBE,
- *         .name = "printer",
- *     };
- *
- *     return assent_join(handle, &options, print_event, NULL);
- * }
- * @endcode
- *
- * @retval CS_OK The join has started, and `callback` will receive at least one event.
- * @retval CS_ERR_EXIST The handle's previous membership has not reported `ASSENT_EVENT_ENDED`.
- * @retval CS_ERR_NOT_SUPPORTED A subscriber has another address than one Unix socket.
- * @retval CS_ERR_INVALID_PARAM A pointer is NULL, or an option is invalid.
- * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_join(assent_handle_t handle, const assent_join_options_t* options,
-                       assent_member_fn_t callback, void* user);
-
-/**
- * @brief Acknowledge the events of a subscriber.
- *
- * Reports that the subscriber has processed all of its events up to `index`. You may call this
- * function in the callback or later, from any thread. `result` is for the senders that wait for the
- * message at `index` with assent_write_acked(). It may be NULL if `length` is 0.
- *
- * The daemon stops sending when 4096 events or 4 MiB are unacknowledged. The group stores a kept
- * position about once per second. If the daemon crashes together with the subscriber, recently
- * acknowledged events can therefore be delivered again.
- *
- * @retval CS_OK Success, or the index was already acknowledged.
- * @retval CS_ERR_NOT_EXIST The handle is not a member.
- * @retval CS_ERR_INVALID_PARAM The event has not been delivered, or `result` is invalid.
- * @retval CS_ERR_TOO_BIG The result exceeds 64 KiB. Nothing was acknowledged.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_acknowledge(assent_handle_t handle, uint64_t index, const void* result,
-                              size_t length);
-
-/**
- * @brief Leave a group.
- *
- * Starts to end the handle's membership. The departure follows the handle's earlier writes. A
- * subscriber still receives and must acknowledge the events up to its own departure, and keeps its
- * position. `ASSENT_EVENT_ENDED` then reports the result, at the latest after `timeout_ms`. A
- * timeout of 0 selects the handle's default.
- *
- * @retval CS_OK `ASSENT_EVENT_ENDED` will follow.
- * @retval CS_ERR_NOT_EXIST The handle is not a member. Its writes no longer carry a member ID.
- * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_leave(assent_handle_t handle, uint32_t timeout_ms);
 
 /* ---- Claims and transactions, which require the kv application ---- */
 

@@ -225,15 +225,13 @@ struct Callbacks {
     std::function<void(uint64_t index)> digest;
     std::function<void(uint64_t index)> checkpoint_requested;
     std::function<void(bool valid, const char* reason)> validity;
-    // Receives the members in index order among the confirmed writes. Respond with applied().
-    std::function<void(const assent_entry_t&, const assent_membership_t&)> members;
-    // Receives the events of the membership that join() starts.
+    // Unstable: receives the events of the membership that join() starts.
     std::function<void(const assent_member_event_t&)> member_event;
     // Asks whether snapshot_load would succeed. Respond with snapshot_loaded().
     std::function<void(uint64_t snapshot, int fd, uint64_t length)> snapshot_test;
 };
 
-// A client, a member or an application of one group. A method that takes a `Done` callback returns
+// A client or an application of one group. A method that takes a `Done` callback returns
 // false if the queue is full, and Callbacks::writable then reports when to retry. A method that
 // returns a Reply does not throw if the request itself fails. A method that responds to a callback
 // returns false if the daemon no longer expects the response.
@@ -374,7 +372,7 @@ class Handle {
         });
     }
 
-    // Starts to join the group. The events go to Callbacks::member_event. `size` is ignored.
+    // Unstable: starts to join the group. The events go to Callbacks::member_event.
     void join(assent_join_options_t options = {}) {
         options.size = sizeof options;
         const auto deliver = [](assent_handle_t handle, const assent_member_event_t* event,
@@ -384,12 +382,12 @@ class Handle {
         };
         check(assent_join(handle_, &options, deliver, shared_.get()));
     }
-    // Acknowledges the events up to `index`, or returns false if the handle is not a member. See
-    // assent_acknowledge(3).
+    // Unstable: acknowledges the events up to `index`, or returns false if the handle is not a
+    // member. See assent_acknowledge(3).
     bool acknowledge(uint64_t index, std::string_view result = {}) {
         return check_response(assent_acknowledge(handle_, index, result.data(), result.size()));
     }
-    // Starts to leave, or returns false if the handle is not a member. See assent_leave(3).
+    // Unstable: starts to leave, or returns false if the handle is no member. See assent_leave(3).
     bool leave(uint32_t timeout_ms = 0) {
         return check_response(assent_leave(handle_, timeout_ms));
     }
@@ -550,19 +548,12 @@ class Handle {
         model.withdraw = nullptr, model.query = nullptr, model.role = nullptr,
         model.attached = nullptr, model.digest = nullptr, model.checkpoint_requested = nullptr;
         model.snapshot_save = nullptr, model.snapshot_load = nullptr, model.promised = nullptr;
-        model.validity = nullptr, model.members = nullptr, model.snapshot_test = nullptr;
+        model.validity = nullptr, model.snapshot_test = nullptr;
         if (c.snapshot_test)
             model.snapshot_test = [](assent_handle_t handle, uint64_t snapshot, int fd,
                                      uint64_t length, void* context) {
                 run_callback(handle, shared_state(context), [&] {
                     shared_state(context)->callbacks.snapshot_test(snapshot, fd, length);
-                });
-            };
-        if (c.members)
-            model.members = [](assent_handle_t handle, const assent_entry_t* entry,
-                               const assent_membership_t* membership, void* context) {
-                run_callback(handle, shared_state(context), [&] {
-                    shared_state(context)->callbacks.members(*entry, *membership);
                 });
             };
         if (c.connection)

@@ -88,7 +88,6 @@ static void model(void) {
     FIELD(assent_model_v1_data_t, version);
     FIELD(assent_model_v1_data_t, validity);
     FIELD(assent_model_v1_data_t, snapshot_test);
-    FIELD(assent_model_v1_data_t, members);
     NUMBER(ASSENT_FAIL_FAST);
     NUMBER(ASSENT_STAMP_WRITES);
     NUMBER(ASSENT_USE_DISK_RESERVE);
@@ -99,7 +98,7 @@ static void model(void) {
     NUMBER(ASSENT_EXISTING_DATA);
 }
 
-static void members(void) {
+static void receipts(void) {
     SIZE(assent_receipt_t);
     FIELD(assent_receipt_t, pid);
     FIELD(assent_receipt_t, member);
@@ -111,6 +110,10 @@ static void members(void) {
     SIZE(assent_acks_t);
     FIELD(assent_acks_t, nodes);
     FIELD(assent_acks_t, node_count);
+    NUMBER(ASSENT_ACKS_ALL);
+}
+
+static void members(void) {
     SIZE(assent_process_t);
     FIELD(assent_process_t, node);
     FIELD(assent_process_t, pid);
@@ -145,7 +148,6 @@ static void members(void) {
     FIELD(assent_member_event_t, exit_code);
     FIELD(assent_member_event_t, cause);
     FIELD(assent_member_event_t, reason);
-    NUMBER(ASSENT_ACKS_ALL);
     NUMBER(ASSENT_MEMBER_REPLACED);
     NUMBER(ASSENT_JOIN_APPLICATION);
     NUMBER(ASSENT_EVENT_ENDED);
@@ -332,13 +334,14 @@ static void machines(void) {
 
 int main(int argc, char** argv) {
     if (argc > 1 && strcmp(argv[1], "unstable") == 0) {
+        members();
         hooks();
         machines();
         return 0;
     }
     requests();
     model();
-    members();
+    receipts();
     claims();
     NUMBER(ASSENT_MODEL_V1);
     NUMBER(ASSENT_ANSWERED);

@@ -67,12 +67,7 @@ __all__ = [
     "ErrorCode",
     "Later",
     "LibraryError",
-    "MemberEvent",
-    "MemberEventKind",
-    "MemberReason",
-    "Membership",
     "Outcome",
-    "Process",
     "ReadLevel",
     "Receipt",
     "Refused",
@@ -568,7 +563,6 @@ _EVENT_ENDED = 7
 _ReplyFn = CFUNCTYPE(None, c_uint64, POINTER(_Reply), c_void_p)
 _WatchFn = CFUNCTYPE(None, c_uint64, POINTER(_Watched), c_void_p)
 _MemberFn = CFUNCTYPE(None, c_uint64, POINTER(_MemberEvent), c_void_p)
-_MembersFn = CFUNCTYPE(None, c_uint64, POINTER(_Entry), POINTER(_Membership), c_void_p)
 _ConnectionFn = CFUNCTYPE(None, c_uint64, c_int, c_char_p, c_void_p)
 _ValidityFn = CFUNCTYPE(None, c_uint64, c_int, c_char_p, c_void_p)
 _PlainFn = CFUNCTYPE(None, c_uint64, c_void_p)
@@ -617,7 +611,6 @@ class _Model(ctypes.Structure):
         ("reserved", c_uint32),
         ("validity", _ValidityFn),
         ("snapshot_test", _TestFn),
-        ("members", _MembersFn),
     ]
 
 
@@ -880,8 +873,8 @@ class _Handle:
         keepalive: bool = False,
         member_timeout_ms: int = 0,
     ) -> Process:
-        """Makes this process a member of the group, and returns it. Raises LibraryError if the
-        join fails. An Application joins as its node's application. See assent_join(3).
+        """Unstable: makes this process a member of the group, and returns it. Raises LibraryError
+        if the join fails. An Application joins as its node's application. See assent_join(3).
         """
         flags = _JOIN_SUBSCRIBE * subscribe | _JOIN_START_NOW * start_now
         flags |= _JOIN_KEEPALIVE * keepalive | _JOIN_APPLICATION * isinstance(self, Application)
@@ -896,8 +889,9 @@ class _Handle:
         raise first or LibraryError(ErrorCode.BAD_HANDLE, "the handle has left or was closed")
 
     async def events(self) -> AsyncIterator[MemberEvent]:
-        """Yields the events that follow join(), and ends after leave(). Raises LibraryError if the
-        membership ends for another reason. Asking for the next event acknowledges the previous one.
+        """Unstable: yields the events that follow join(), and ends after leave(). Raises
+        LibraryError if the membership ends for another reason. Asking for the next event
+        acknowledges the previous one.
         """
         while isinstance(event := await self._member_events.get(), MemberEvent):
             self._unacknowledged = event.index
@@ -908,7 +902,7 @@ class _Handle:
             raise event
 
     def acknowledge(self, result: bytes = b"") -> None:
-        """Acknowledges the current event at once. Waiting senders receive `result`."""
+        """Unstable: acknowledges the current event at once. Waiting senders receive `result`."""
         if self._unacknowledged and self._fd >= 0:
             index = self._unacknowledged
             error = _library().assent_acknowledge(self._handle, index, result, len(result))
@@ -917,7 +911,7 @@ class _Handle:
         self._unacknowledged = 0
 
     def leave(self) -> None:
-        """Starts to leave the group. events() ends after the departure."""
+        """Unstable: starts to leave the group. events() ends after the departure."""
         _check(_library().assent_leave(self._handle, 0))
 
     def _on_closed(self) -> None:
@@ -1264,8 +1258,6 @@ class Application(_Handle):
             m.snapshot_load = _LoadFn(wrap(self._restore))
         if type(self).snapshot_test is not Application.snapshot_test:
             m.snapshot_test = _TestFn(wrap(self._test_snapshot))
-        if type(self).members is not Application.members:
-            m.members = _MembersFn(wrap(self._members))
         if type(self).digest is not Application.digest:
             m.digest = _IndexFn(wrap(self._digest))
         if type(self).checkpoint_requested is not Application.checkpoint_requested:
@@ -1306,11 +1298,6 @@ class Application(_Handle):
         The default reports nothing as durable, so the ledger keeps every write and replays it after
         a restart. No data is lost, but writes are refused once the ledger reaches its quota."""
         return 0
-
-    def members(self, entry: Entry, membership: Membership) -> Later[None]:
-        """Receives the members in index order among the confirmed writes. Store `entry.index` as
-        for a write. `left` and `joined` may both be empty.
-        """
 
     def cancel(self, index: int, reason: str) -> None:
         """Reports that the write at `index` will never take effect."""
@@ -1466,13 +1453,6 @@ class Application(_Handle):
             self._report_applied(write.index, (yield self.confirm(write)))
 
         self._enqueue_call(steps(_entry(entry)))
-
-    def _members(self, _handle: int, entry: Any, membership: Any, _context: int) -> None:
-        def steps(change: Entry, lists: Membership) -> _Steps:
-            yield self.members(change, lists)
-            self._report_applied(change.index, b"")
-
-        self._enqueue_call(steps(_entry(entry), _membership(membership.contents)))
 
     def _report_applied(self, index: int, result: bytes) -> None:
         self._durable_index = max(self._durable_index, self.durable(index))

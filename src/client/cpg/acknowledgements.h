@@ -3,7 +3,7 @@
 // earlier events. All methods are thread-safe.
 #pragma once
 
-#include <assent/assent.h>
+#include <assent/runtime.h>
 
 #include <deque>
 #include <map>

@@ -138,7 +138,7 @@ void ApplicationRole::on_up() {
     attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
     attach.set_has_common_digests(model_.flags & ASSENT_COMMON_DIGESTS);
     attach.set_longest_lease_ms(longest_lease_ms_);
-    attach.set_wants_members(model_.members != nullptr);
+    attach.set_wants_members(on_members_ != nullptr);
     attach.set_has_existing_data((model_.flags & ASSENT_EXISTING_DATA) && !delivered_index_);
     attach.set_unusable_from(unusable_from_);
     session_.expect_descriptors();
@@ -403,10 +403,10 @@ void ApplicationRole::call_confirm(const ConfirmedRun& run) {
     entry.skipped_step_count = size_t(run.message.skipped_steps_size());
     if (entry.skipped_step_count) entry.skipped_steps = run.message.skipped_steps().data();
     progress_.begin_step(index, 0, "");
-    if (model_.members && run.message.has_members()) {
+    if (on_members_ && run.message.has_members()) {
         const MembershipView lists(run.message.members(), index);
         const assent_membership_t membership = lists.get();
-        model_.members(events_.owner.handle, &entry, &membership, events_.owner.context);
+        on_members_(events_.owner.handle, &entry, &membership, events_.owner.context);
     } else {
         model_.confirm(events_.owner.handle, &entry, events_.owner.context);
     }

@@ -60,6 +60,11 @@ class ApplicationRole {
     // attributes the failure to the write that the application was processing.
     cs_error_t detach(bool graceful = true);
     bool is_attach_requested() const { return stage_ != Stage::none; }
+    cs_error_t set_members_callback(assent_members_fn_t callback) {
+        if (is_attach_requested()) return CS_ERR_EXIST;
+        on_members_ = callback;
+        return CS_OK;
+    }
 
     cs_error_t accept(uint64_t token);
     cs_error_t reject(uint64_t token, const char* reason);
@@ -175,6 +180,7 @@ class ApplicationRole {
     void send_run_response();
 
     const assent_model_v1_data_t& model_;
+    assent_members_fn_t on_members_ = nullptr;
     Events& events_;
     DaemonSession session_;
     ApplicationSnapshots snapshots_;

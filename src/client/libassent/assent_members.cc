@@ -127,6 +127,13 @@ cs_error_t assent_acknowledge(assent_handle_t handle, uint64_t index, const void
     });
 }
 
+cs_error_t assent_members_callback_set(assent_handle_t handle, assent_members_fn_t callback) {
+    return api::with_handle(handle, [callback](assent::lib::Handle& self) {
+        return self.with_application(
+            [callback](auto& role) { return role.set_members_callback(callback); });
+    });
+}
+
 cs_error_t assent_subscribers_list(assent_handle_t handle, const char* cpg_name, size_t length,
                                    assent_subscriber_fn_t each, void* user) {
     return api::with_handle(handle, [&](assent::lib::Handle& self) {

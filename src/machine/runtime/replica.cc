@@ -100,6 +100,12 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
         require_ok(assent_step_begin(handle_.get(), index, step, name));
     });
     reactor_.add_without_source(stop_event_.fd());
+    require_ok(assent_members_callback_set(handle_.get(),
+                                           [](assent_handle_t, const assent_entry_t* entry,
+                                              const assent_membership_t* membership, void* self) {
+                                               invoke<&Replica::handle_members>(self, entry,
+                                                                                membership);
+                                           }));
     require_ok(assent_application_attach(handle_.get(), nullptr, machine_.applied_index(),
                                          &checkpointer_.cluster()));
 }
@@ -146,9 +152,6 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     model.confirm = [](assent_handle_t, const assent_entry_t* entry, void* self) {
         invoke<&Replica::handle_confirm>(self, entry);
     };
-    model.members = [](assent_handle_t, const assent_entry_t* entry,
-                       const assent_membership_t* membership,
-                       void* self) { invoke<&Replica::handle_members>(self, entry, membership); };
     model.query = [](assent_handle_t, uint64_t token, const void* data, size_t length, void* self) {
         invoke<&Replica::handle_query>(self, token, data, length);
     };
