@@ -485,6 +485,20 @@ class TestApplication(unittest.TestCase):
 
 class TestAsyncCallbacks(unittest.TestCase):
     @async_test
+    async def test_ordered_method_cannot_await_its_own_group(self) -> None:
+        class Writer(SlowApp):
+            async def confirm(self, entry: Entry) -> bytes:
+                return (await client.write(entry.data)).data
+
+        async with Daemon() as daemon, Writer(daemon.path) as app:
+            app.attach()
+            peer = await daemon.application()
+            async with Client("jobs", daemon.path) as client:
+                peer.confirm(1, b"again")
+                with self.assertRaisesRegex(assent.LibraryError, "its own group"):
+                    await app.wait_closed()
+
+    @async_test
     async def test_entries_stay_in_order_while_queries_run_concurrently(self) -> None:
         async with Daemon() as daemon, SlowApp(daemon.path) as app:
             app.attach()

@@ -462,6 +462,14 @@ class ReplicaTest(unittest.TestCase):
             client.call(Bank.roll)
         self.open_replica().close()
 
+    def test_thread_of_the_replica_cannot_block_on_another_client(self) -> None:
+        with self.open_replica() as replica, am.Client(
+            Bank, "bank", address=self.address
+        ) as client:
+            replica.dispatch()
+            self.assertRaisesRegex(am.NotDone, "its own thread", client.call, Bank.roll)
+            self.assertRaisesRegex(am.NotDone, "its own thread", client.join)
+
     def test_stop_ends_run(self) -> None:
         replica = self.open_replica()
         replica.stop()

@@ -786,12 +786,16 @@ cs_error_t assent_write(assent_handle_t handle, const void* data, size_t length,
  * assent_reply_free(), even if the function returns an error.
  *
  * You may call this function while another thread dispatches the handle, and from a callback.
- * However, an application cannot respond to the daemon while one of its callbacks is blocked, so a
- * write from a callback to the application's own group might time out.
+ * However, the thread that has last dispatched an application must not block on a write, a read or
+ * an outcome of that application's group, because it could wait for itself. Such a call is refused
+ * on every node, and also through another handle that has the same socket. In a program with
+ * several threads, the library knows that thread only after the first assent_dispatch().
  *
  * @return If there is a reply, the function returns `reply->error`, as described in assent_write().
  *   Otherwise it returns one of the following:
  * @retval CS_ERR_TRY_AGAIN The queue stayed full until the timeout. Nothing was submitted.
+ * @retval CS_ERR_BAD_OPERATION The calling thread dispatches the group's application. Nothing was
+ *   submitted. Use assent_write(), or call from another thread.
  * @retval CS_ERR_TOO_BIG The request exceeds the `max_request_bytes` limit that assent_state_get()
  *   reports. Nothing was submitted.
  * @retval CS_ERR_INVALID_PARAM `data` is NULL but `length` is not 0, or `timeout_ms` exceeds one
@@ -844,7 +848,8 @@ typedef struct {
  * and the code is 113. Do not repeat such a write, because the missing applications may still
  * receive it. The same reply arrives at once if `ASSENT_ACKS_ALL` finds no subscriber.
  *
- * A process that waits for its own acknowledgement must keep dispatching its handle.
+ * A process that waits for its own acknowledgement must keep dispatching its handle, so the thread
+ * that dispatches an application or a subscriber cannot use assent_write_acked_wait().
  *
  * @par Example
  * @code

@@ -528,7 +528,7 @@ typedef struct {
     /**
      * A replica in this process, which provides the defaults for 'group' and 'address'. It answers
      * local queries without the daemon. A blocking call in the thread that dispatches the replica
-     * keeps dispatching it.
+     * keeps dispatching it. Without this option, such a call fails with CS_ERR_BAD_OPERATION.
      */
     assent_replica_t* replica;
     /** If not 0, commands run only while this is the group's current fencing number. */

@@ -357,6 +357,17 @@ cs_error_t assent_ring_join(assent_handle_t handle, const assent_join_options_t*
 cs_error_t assent_disk_reserve_set(assent_handle_t handle, int is_allowed);
 
 /**
+ * @brief Check whether the calling thread may wait for the handle's group.
+ *
+ * Performs the check of assent_write_wait() for a caller that implements its own waiting.
+ *
+ * @retval CS_OK The thread may wait.
+ * @retval CS_ERR_BAD_OPERATION The thread dispatches the application of the group.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_wait_check(assent_handle_t handle);
+
+/**
  * @brief Hand mastership over to another node.
  *
  * Asks the master to hand over to `node`, or to the most suitable voter if `node` is 0, and passes

@@ -742,6 +742,9 @@ def _reason(cause: BaseException) -> bytes:
 
 _T = TypeVar("_T", bound="_Handle")
 
+# The tasks that run the ordered methods of an Application, with its group and address.
+_ordered_tasks: dict[Optional[asyncio.Task[Any]], tuple[bytes, Optional[bytes]]] = {}
+
 
 def _exit_child(error: BaseException) -> None:
     """Exits a child process that a callback forked, because the child must not return to the event
@@ -1026,7 +1029,14 @@ class Client(_Handle):
         # Wake the requests that wait for room, so that they fail with BAD_HANDLE.
         self._has_room.set()
 
-    async def _request(self, call: Callable[[int], int]) -> Reply:
+    async def _request(self, call: Callable[[int], int], needs_application: bool = True) -> Reply:
+        application = _ordered_tasks.get(asyncio.current_task()) if _ordered_tasks else None
+        if needs_application and application == (self._model.group, self._model.address):
+            raise LibraryError(
+                ErrorCode.BAD_OPERATION,
+                "this method of an Application cannot await a request to its own group, because "
+                "the request could wait for the method to return. Await it in another task",
+            )
         self._last_token += 1
         number = self._last_token
         async with self._submit_order:
@@ -1058,7 +1068,8 @@ class Client(_Handle):
     async def identity(self, timeout_ms: int = 0) -> WriteId:
         """Returns a new client ID for write_as(), with sequence 1. Save it durably before use."""
         reply = await self._request(
-            lambda n: int(_library().assent_identity(self._handle, timeout_ms, self._done, n))
+            lambda n: int(_library().assent_identity(self._handle, timeout_ms, self._done, n)),
+            needs_application=False,
         )
         if not reply.ok:
             raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
@@ -1105,7 +1116,8 @@ class Client(_Handle):
     async def status(self, timeout_ms: int = 0) -> Status:
         """Returns the group's status. Raises LibraryError if the daemon does not answer."""
         reply = await self._request(
-            lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n))
+            lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n)),
+            needs_application=False,
         )
         if not reply.ok:
             raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
@@ -1391,11 +1403,16 @@ class Application(_Handle):
             self._start(self._drain_call_queue(awaited))
 
     async def _drain_call_queue(self, awaited: Optional[Awaitable[Any]]) -> None:
-        while self._call_queue:
-            if awaited is not None:
-                await _finish(self._call_queue[0], awaited)
-            self._call_queue.popleft()
-            awaited = _begin(self._call_queue[0]) if self._call_queue else None
+        task = asyncio.current_task()
+        _ordered_tasks[task] = self._model.group, self._model.address
+        try:
+            while self._call_queue:
+                if awaited is not None:
+                    await _finish(self._call_queue[0], awaited)
+                self._call_queue.popleft()
+                awaited = _begin(self._call_queue[0]) if self._call_queue else None
+        finally:
+            del _ordered_tasks[task]
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)

@@ -505,6 +505,10 @@ cs_error_t assent_application_attach(assent_handle_t handle, const char* group, 
     });
 }
 
+cs_error_t assent_wait_check(assent_handle_t handle) {
+    return with_handle(handle, [](Handle& self) { return self.check_wait(); });
+}
+
 cs_error_t assent_application_detach(assent_handle_t handle) {
     return with_handle(handle, [&](Handle& self) {
         return self.with_application([](ApplicationRole& role) { return role.detach(); });

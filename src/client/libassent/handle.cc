@@ -1,13 +1,16 @@
 #include "client/libassent/handle.h"
 
+#include <fmt/format.h>
 #include <poll.h>
 #include <sys/epoll.h>
 
 #include <algorithm>
 #include <cerrno>
+#include <filesystem>
 #include <stdexcept>
 
 #include "client/libassent/addresses.h"
+#include "client/libassent/errors.h"
 #include "client/libassent/member_views.h"
 #include "common/status/causes.h"
 
@@ -17,10 +20,18 @@ namespace {
 
 constexpr size_t kCallbacksPerIoPass = 64;
 
+// Resolves the symbolic links in the part of `path` that exists.
+std::string resolve_path(const std::string& path) {
+    std::error_code error;
+    const std::filesystem::path resolved = std::filesystem::weakly_canonical(path, error);
+    return error ? path : resolved.string();
+}
+
 }  // namespace
 
 Handle::Handle(assent_handle_t handle, const assent_model_v1_data_t& model, void* context)
-    : address_(model.address), group_(model.group), model_(model),
+    : address_(model.address), group_(model.group),
+      resolved_socket_(resolve_path(first_socket_path(address_))), model_(model),
       client_(io_reactor_, {address_,
                             group_,
                             model.program,
@@ -89,6 +100,7 @@ void Handle::process_io() {
     const Time now = Clock::now();
     client_.tick(now);
     application_.tick(now);
+    forget_ended_role();
     flush_output();
 }
 
@@ -123,6 +135,35 @@ void Handle::wait(Lock& lock, int fd, const EventFd* other, Time until) {
 
 // ---- Dispatching
 
+void Handle::begin_role(Dispatcher::Role role, const std::string& group) {
+    dispatcher_.emplace(role, group, resolved_socket_);
+    if (is_dispatching_thread()) dispatcher_->adopt_calling_thread();
+}
+
+void Handle::forget_ended_role() {
+    if (dispatcher_ && dispatcher_->role() == Dispatcher::Role::application &&
+        !application_.is_attach_requested())
+        dispatcher_.reset();
+}
+
+// The call is refused even if this node is not the master, because the mistake would otherwise stay
+// hidden until a failover.
+cs_error_t Handle::refuse_own_thread(Dispatcher::Role role) const {
+    if (!Dispatcher::is_calling_thread(role, group_, resolved_socket_)) return CS_OK;
+    return calls::set_error(
+        CS_ERR_BAD_OPERATION,
+        fmt::format("this blocking call could wait for its own thread, because that thread "
+                    "dispatches {} of group '{}'. Use the variant with a callback, or call from "
+                    "another thread",
+                    role == Dispatcher::Role::application ? "the application" : "a subscriber",
+                    group_));
+}
+
+cs_error_t Handle::check_wait() {
+    const Lock lock(mutex_);
+    return refuse_own_thread(Dispatcher::Role::application);
+}
+
 bool Handle::run_next_callback(Lock& lock) {
     while (!events_.empty()) {
         const Event event = events_.pop();
@@ -151,6 +192,7 @@ cs_error_t Handle::dispatch(cs_dispatch_flags_t flags) {
     } const dispatching{*this, lock};
     dispatching_ = true;
     dispatching_thread_ = std::this_thread::get_id();
+    if (dispatcher_) dispatcher_->adopt_calling_thread();
     const auto process_io_or_throw = [this] {
         process_io();
         (void)is_closed();
@@ -186,6 +228,7 @@ cs_error_t Handle::dispatch(cs_dispatch_flags_t flags) {
 void Handle::after_fork(bool in_child) {
     if (in_child && !closed_ && !detect_closed_descriptors()) {
         closed_ = true;
+        dispatcher_.reset();
         io_reactor_.close_in_child();
         user_reactor_.close_in_child();
         client_.membership.take_lock().reset();
@@ -202,6 +245,7 @@ void Handle::finalize() {
     finalizing_thread_ = std::this_thread::get_id();
     const bool in_callback = dispatching_ && dispatching_thread_ == finalizing_thread_;
     (void)application_.detach(!in_callback);
+    dispatcher_.reset();
     client_.membership.take_lock().reset();
     client_.session.stop();
     events_.clear();
@@ -277,6 +321,11 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     Lock lock(mutex_);
     (void)detect_closed_descriptors();
     if (is_closed()) return CS_ERR_BAD_HANDLE;
+    const bool needs_application =
+        request.has_write() || request.has_read() || request.has_outcome();
+    if ((needs_application && refuse_own_thread(Dispatcher::Role::application) != CS_OK) ||
+        (request.has_awaited_acks() && refuse_own_thread(Dispatcher::Role::subscriber) != CS_OK))
+        return CS_ERR_BAD_OPERATION;
     // The waiter is shared with the reply callback, because this thread may be cancelled while it
     // waits.
     const auto shared_waiter = std::make_shared<Waiter>();
@@ -347,6 +396,7 @@ cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_memb
         member.set_needs_keepalives(true);
     }
     client_.session.start(Clock::now());
+    const bool is_subscriber = member.is_subscriber();
     Membership::RingListener ring_listener;
     if (on_ring)
         ring_listener = [=, handle = owner_.handle](const auto& ring) {
@@ -356,6 +406,7 @@ cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_memb
         std::move(member), deadline(timeout_ms),
         [handle = owner_.handle, fn, user](const auto& event) { fn(handle, &event, user); },
         std::move(ring_listener));
+    if (error == CS_OK && is_subscriber) begin_role(Dispatcher::Role::subscriber, group_);
     flush_unless_dispatching();
     return error;
 }
@@ -364,6 +415,7 @@ cs_error_t Handle::leave(uint32_t timeout_ms) {
     const Lock lock(mutex_);
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     const cs_error_t error = client_.membership.leave(deadline(timeout_ms));
+    if (dispatcher_ && dispatcher_->role() == Dispatcher::Role::subscriber) dispatcher_.reset();
     flush_unless_dispatching();
     return error;
 }
@@ -462,6 +514,7 @@ cs_error_t Handle::attach(const char* group, uint64_t applied, const assent_clus
     if (first_socket_path(address_).empty()) return CS_ERR_NOT_SUPPORTED;
     const cs_error_t error =
         application_.attach(group ? group : group_, applied, cluster, Clock::now());
+    if (error == CS_OK) begin_role(Dispatcher::Role::application, group ? group : group_);
     flush_unless_dispatching();
     return error;
 }

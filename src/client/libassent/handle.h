@@ -13,6 +13,7 @@
 #include "client/libassent/application_role.h"
 #include "client/libassent/borrowed_reactor.h"
 #include "client/libassent/client.h"
+#include "client/libassent/dispatcher.h"
 #include "client/libassent/sentinel_file.h"
 
 namespace assent::lib {
@@ -63,6 +64,8 @@ class Handle {
     // Submits a request and waits for its reply. Any error other than CS_ERR_BAD_HANDLE means that
     // the request was not submitted.
     cs_error_t call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply);
+    // Implements assent_wait_check().
+    cs_error_t check_wait();
     cs_error_t watch(const WatchStart& start, assent_watch_fn_t fn, void* user, uint64_t& watch);
     cs_error_t unwatch(uint64_t watch);
 
@@ -88,6 +91,7 @@ class Handle {
         if (is_closed()) return CS_ERR_BAD_HANDLE;
         const cs_error_t error = fn(application_);
         if (application_.is_attach_requested()) flush_unless_dispatching();
+        forget_ended_role();
         return error;
     }
 
@@ -120,6 +124,10 @@ class Handle {
     // Returns whether the calling thread is inside dispatch().
     bool is_dispatching_thread() const;
     void flush_unless_dispatching();
+    void begin_role(Dispatcher::Role role, const std::string& group);
+    void forget_ended_role();
+    // Returns an error if the calling thread dispatches a handle that has `role` in this group.
+    cs_error_t refuse_own_thread(Dispatcher::Role role) const;
     bool run_next_callback(Lock& lock);
     void wait(Lock& lock, int fd, const EventFd* other, Time until);
     void wake_waiters();
@@ -130,6 +138,8 @@ class Handle {
 
     std::mutex mutex_;
     const std::string address_, group_;
+    // Identifies the local daemon, however `address_` spells its socket.
+    const std::string resolved_socket_;
     const assent_model_v1_data_t model_;
     std::atomic<bool> may_use_disk_reserve_ = (model_.flags & ASSENT_USE_DISK_RESERVE) != 0;
     // Declared before the other descriptors so that it is closed last.
@@ -145,6 +155,7 @@ class Handle {
     Events& events_ = client_.events;
     Owner& owner_ = events_.owner;
     ApplicationRole application_;
+    std::optional<Dispatcher> dispatcher_;
     std::set<Waiter*> waiters_;
     bool closed_ = false;
     // True if the program has closed the library's descriptors.

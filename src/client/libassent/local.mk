@@ -43,6 +43,7 @@ src_client_libassent_libassent_la_LIBADD = src/client/libassent/libassent_client
 	src/common/net/libassent_channel.la proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) \
 	$(GNUTLS_LIBS)
 libassent_sources = \
+	src/client/libassent/dispatcher.h \
 	src/common/base/clock.cc src/common/base/clock.h \
 	src/common/base/event_fd.cc src/common/base/event_fd.h \
 	src/common/base/service_manager.cc src/common/base/service_manager.h \

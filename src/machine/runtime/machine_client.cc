@@ -95,6 +95,16 @@ void MachineClient::require_uncancelled() const {
     if (is_cancelled_) throw FatalError(kTaskIsCancelled, CS_ERR_INTERRUPT);
 }
 
+// A client with a replica keeps dispatching that replica while it waits.
+void MachineClient::require_ability_to_wait() const {
+    require_outside_callback();
+    if (replica_ || assent_wait_check(handle_.get()) == CS_OK) return;
+    throw FatalError(
+        "this blocking call could wait for its own thread, because that thread runs a replica of "
+        "the group. Create the client with that replica, or call from another thread",
+        CS_ERR_BAD_OPERATION);
+}
+
 // ---- Calls
 
 bool MachineClient::try_local_query(PendingCall& call) {
@@ -148,7 +158,7 @@ void MachineClient::start_call(const assent_call_t& call, assent_result_fn_t don
 }
 
 void MachineClient::call_and_wait(const assent_call_t& call, assent_result_fn_t done, void* user) {
-    require_outside_callback();
+    require_ability_to_wait();
     const CallPtr pending = make_call(call);
     if (!try_local_query(*pending)) complete_call(pending);
     deliver_result(*pending, done, user);
@@ -163,7 +173,7 @@ uint64_t MachineClient::add_ticket(Ticket&& ticket) {
 }
 
 uint64_t MachineClient::begin_call(const assent_call_t& call) {
-    require_outside_callback();
+    require_ability_to_wait();
     const CallPtr pending = make_call(call);
     pending->is_finished = try_local_query(*pending);
     const Lock lock(mutex_);
@@ -174,7 +184,7 @@ uint64_t MachineClient::begin_call(const assent_call_t& call) {
 
 uint64_t MachineClient::begin_join(uint32_t timeout_ms) {
     require_uncancelled();
-    require_outside_callback();
+    require_ability_to_wait();
     const auto pending = std::make_shared<PendingCall>();
     const auto listener = [this, pending](assent_handle_t handle,
                                           const assent_member_event_t& event) {
@@ -257,7 +267,7 @@ uint64_t MachineClient::watch(const assent_call_t& call, assent_result_fn_t chan
 
 void MachineClient::wait_for_change(uint64_t watch, lib::Time until, assent_result_fn_t done,
                                     void* user) {
-    require_outside_callback();
+    require_ability_to_wait();
     Lock lock(mutex_);
     wait(lock, until, [&] { return watches_.request_change(watch) || !watches_.is_active(watch); });
     require_uncancelled();
@@ -377,6 +387,7 @@ void MachineClient::announce_changes() {
 
 void MachineClient::dispatch(lib::Time until) {
     require_outside_callback();
+    if (until == lib::kNever) require_ability_to_wait();
     Lock lock(mutex_);
     if (is_dispatching_) throw FatalError("the client is already being dispatched", CS_ERR_BUSY);
     struct DispatchScope {

@@ -55,6 +55,7 @@ class MachineClient {
 
     // Throws FatalError with CS_ERR_INTERRUPT after cancel().
     void require_uncancelled() const;
+    void require_ability_to_wait() const;
     // Stores a ticket and returns its number. The caller holds the lock.
     uint64_t add_ticket(Ticket&& ticket);
     assent_model_v1_data_t make_model() const;

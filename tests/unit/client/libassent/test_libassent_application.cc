@@ -489,10 +489,42 @@ TEST_F(LibassentApplication, PingProvesThatCallbacksAreCalled) {
     peer.send_application([](auto& m) { m.mutable_ping()->set_id(5); });
     assent_reply_t* reply = nullptr;
     // A blocking call performs I/O, but does not run application callbacks.
-    EXPECT_EQ(assent_read_wait(handle, ASSENT_READ_LOCAL, 0, "q", 1, 50, &reply), CS_ERR_TIMEOUT);
+    EXPECT_EQ(assent_status_wait(handle, 50, &reply), CS_ERR_TIMEOUT);
     assent_reply_free(reply);
     EXPECT_TRUE(peer.is_silent(0));
     EXPECT_EQ(peer.receive_application(handle).pong().id(), 5u);
+}
+
+TEST_F(LibassentApplication, RefusesBlockingCallsOfItsOwnThread) {
+    Peer peer = attach();
+    wait_for("attached ");
+    assent_handle_t client = 0;
+    ASSERT_EQ(assent_initialize(&client, ("/." + daemon.path()).c_str(), "jobs"), CS_OK);
+    const auto write = [&client] { return assent_write_wait(client, "x", 1, 10, nullptr); };
+    const assent_write_id_t id{1, 1, 1};
+    EXPECT_EQ(write(), CS_ERR_BAD_OPERATION);
+    EXPECT_EQ(assent_read_wait(client, ASSENT_READ_LOCAL, 0, "q", 1, 10, nullptr),
+              CS_ERR_BAD_OPERATION);
+    EXPECT_EQ(assent_outcome_wait(client, &id, 10, nullptr), CS_ERR_BAD_OPERATION);
+    EXPECT_EQ(assent_status_wait(client, 10, nullptr), CS_ERR_TIMEOUT);
+    std::thread([&] { EXPECT_EQ(write(), CS_ERR_TIMEOUT); }).join();
+
+    std::thread([this] { dispatch_all(handle); }).join();
+    EXPECT_EQ(write(), CS_ERR_TIMEOUT) << "another thread has taken over the dispatching";
+    dispatch_all(handle);
+    EXPECT_EQ(write(), CS_ERR_BAD_OPERATION);
+    EXPECT_EQ(assent_application_detach(handle), CS_OK);
+    EXPECT_EQ(write(), CS_ERR_TIMEOUT);
+    EXPECT_EQ(assent_finalize(client), CS_OK);
+}
+
+TEST_F(LibassentApplication, AttachingThreadMayBlockIfAnotherThreadExists) {
+    ASSERT_EQ(assent_application_attach(handle, "jobs", 0, nullptr), CS_OK);
+    std::thread([] {}).join();
+    assent_handle_t client = 0;
+    ASSERT_EQ(assent_initialize(&client, daemon.path().c_str(), "jobs"), CS_OK);
+    EXPECT_EQ(assent_write_wait(client, "x", 1, 10, nullptr), CS_ERR_TIMEOUT);
+    EXPECT_EQ(assent_finalize(client), CS_OK);
 }
 
 TEST_F(LibassentApplication, AnswersQueries) {
