@@ -439,7 +439,6 @@ std::vector<EntryPtr> Disk::stored(Index from) {
 // Disk space.
 
 void Disk::fill(uint64_t space, int64_t for_us) {
-    has_endangered_backlog_ = true;
     env_.set_free_bytes(space);
     full_until_ = schedule_.now() + for_us;
     if (store_) check_space();
@@ -467,7 +466,6 @@ void Disk::check_space() {
     if (!store_->shortage_reason().empty())
         found = store_->is_segment_nearly_full() ? DiskSpace::exhausted : DiskSpace::low;
     if (waiting_for_space_) found = DiskSpace::exhausted;
-    has_endangered_backlog_ |= found != DiskSpace::sufficient;
     if (std::exchange(space_, found) != found) hooks_.space(found);
 }
 
@@ -534,7 +532,6 @@ void Disk::restore(const Copy& copy) {
 }
 
 std::string Disk::damage(std::string_view in_path) {
-    has_endangered_backlog_ = true;
     auto files = env_.durable();
     std::erase_if(files, [in_path](const auto& file) {
         return file.second.empty() || file.first.find("/aside-") != std::string::npos ||

@@ -79,6 +79,7 @@ class Disk {
     void retain_backlog(std::optional<Index> after) { store_->retain_backlog(after); }
     uint64_t measure_backlog(Index after) const { return store_->measure_backlog(after); }
     CompactionPointPtr read_backlog_point() const { return store_->read_backlog_point(); }
+    Index backlog_held_upto() const { return store_->backlog_held_upto(); }
     // Returns the first index of the ledger. If it is closed, that is the last known value.
     Index first() const { return store_ ? store_->first() : first_at_close_; }
     Index compaction_point() const { return store_->outline().compaction_point.index; }
@@ -123,8 +124,6 @@ class Disk {
     bool is_damaged() const { return damaged_; }
     // Returns whether the running node reports damage that it has failed to repair in place.
     bool reports_damage() const { return damaged_ && scrubber_ && !scrubber_->damage().empty(); }
-    // Returns whether the disk has ever been full or damaged, which can cost a backlog (rule R30).
-    bool has_endangered_backlog() const { return has_endangered_backlog_; }
     // Ends all injected faults. Existing damage remains.
     void clear_faults();
     // Replaces the disk with an empty one. The daemon must be stopped.
@@ -225,7 +224,6 @@ class Disk {
     uint64_t end_at_start_ = 0;
     bool damaged_ = false;
     Index first_at_close_;
-    bool has_endangered_backlog_ = false;
     // The damaged file is not a segment that had a successor with records.
     bool is_damage_near_tail_ = false;
     std::optional<repair::Scrubber> scrubber_;

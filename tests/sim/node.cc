@@ -245,6 +245,8 @@ void Node::run(std::unique_ptr<Replica> replica, const Transport& transport) {
     };
     options.one_way_hash = [](uint64_t client) { return ~client; };
     options.hang_timeout_us = options_.master_timeout_us;
+    // A third of the runs has a limit that the subscribers reach easily.
+    options.backlog_limit_bytes = world_.setup().segment_bytes * (world_.setup().seed % 3 ? 32 : 1);
     options.digest_every = world_.setup().digest_every;
     options.divergence = diverged_;
     options.invalid_from = invalid_from_;
@@ -644,21 +646,13 @@ void Node::read(ports::Reader, Index from, Index last_index, uint64_t max_bytes,
     });
 }
 
-uint64_t Node::measure_backlog(Index after) const {
-    const uint64_t bytes = disk_.measure_backlog(after);
-    has_exceeded_backlog_limit_ |= bytes > stats().backlog_limit_bytes;
-    return bytes;
-}
-
 void Node::read_backlog_point(ports::Reader, PointFn done) {
     enqueue(kFromDisk, [done, point = disk_.read_backlog_point()](Group&) { done(point); });
 }
 
-// A third of the runs has a limit that the subscribers reach easily.
 ports::LedgerStats Node::stats() const {
     return {.compaction_point = disk_.compaction_point(),
-            .backlog_limit_bytes =
-                world_.setup().segment_bytes * (world_.setup().seed % 3 ? 32 : 1)};
+            .backlog_held_upto = disk_.backlog_held_upto()};
 }
 
 // The daemon's event loop.

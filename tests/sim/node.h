@@ -156,10 +156,9 @@ class Node : private ports::Clients,
     WriteAvailability availability() const { return replica().evaluate_availability(); }
     const App& app() const { return app_; }
     App& app() { return app_; }
-    // Returns whether this node has ever had a reason to drop a backlog (rule R30).
-    bool may_have_dropped_backlog() const {
-        return has_exceeded_backlog_limit_ || disk_.has_endangered_backlog();
-    }
+    // Returns the last index that this node had at a time when it was master and full disks had
+    // stopped the writes, or 0. Such a master may release a backlog (rule R30).
+    Index last_index_without_space() const { return last_index_without_space_; }
     Disk& disk() { return disk_; }
     const Disk& disk() const { return disk_; }
     // Returns whether the application needs entries that the ledger no longer has. The node must be
@@ -201,7 +200,7 @@ class Node : private ports::Clients,
     Index first() const override { return disk_.first(); }
     void release(Index applied) override { disk_.release(applied); }
     void retain_backlog(std::optional<Index> after) override { disk_.retain_backlog(after); }
-    uint64_t measure_backlog(Index after) const override;
+    uint64_t measure_backlog(Index after) const override { return disk_.measure_backlog(after); }
     void read_backlog_point(ports::Reader peer, PointFn done) override;
     void record_divergence(const std::string& reason) override;
     bool record_invalid_from(Index from) override {
@@ -300,7 +299,7 @@ class Node : private ports::Clients,
     // The events since the daemon started, if they are being recorded.
     std::shared_ptr<MachineSnapshot> memory_;
     Disk disk_;
-    mutable bool has_exceeded_backlog_limit_ = false;
+    Index last_index_without_space_;
 
     App app_;
     // The application is hung.

@@ -100,6 +100,10 @@ void Node::check_cpg_backlog(const Message& multicast) {
 
 void Node::check_step(const ReplicaView& after, const Update& update) {
     check_votes(after);
+    if (const ReasonCode code = replica().availability().reason.code;
+        replica().is_master() &&
+        (code == ReasonCode::disks_full || code == ReasonCode::master_disk_full))
+        last_index_without_space_ = replica().last().index;
     if (update.persist) {
         const int64_t age_us =
             2 * (clock().including_suspend_us() - last_clock_.including_suspend_us());

@@ -225,7 +225,7 @@ std::string Subscribers::find_mismatch(const Subscriber& subscriber,
         if (first == index && (last.kind == EntryKind::history || last.loss || last.config))
             return "";
         if (!is_gap_permitted(subscriber, first))
-            return "as a gap, although its backlog was within the limit";
+            return "as a gap, although no master has dropped its backlog";
         Node& node = world_.node(subscriber.node);
         const bool has_entry = node.is_running() && node.incarnation() == subscriber.incarnation &&
                                node.disk().first() <= index;
@@ -255,20 +255,40 @@ bool Subscribers::is_mark_permitted(const pb::GroupMember& member, Index index) 
            (index <= last_loss_ || (departure != departures_.end() && index <= departure->second));
 }
 
-// A gap from index 1 reports a lost position. Any node may have supplied the subscriber's ledger.
+// A gap from index 1 reports a lost position. A master without space releases the entries before it
+// can record that.
 bool Subscribers::is_gap_permitted(const Subscriber& subscriber, Index first) const {
     const pb::GroupMember& member = subscriber.process.join.member();
     if (!subscriber.keeps_position && !wire::find_member(table_, member.id())) return true;
-    for (uint32_t node = 1; node <= world_.size(); ++node) {
-        if (world_.node(NodeId(node)).may_have_dropped_backlog()) return true;
-    }
-    return first == Index(1);
+    if (first <= find_last_index_without_space()) return true;
+    const auto dropped = dropped_upto_.find(member.name());
+    return first == Index(1) || (dropped != dropped_upto_.end() && first <= dropped->second);
+}
+
+Index Subscribers::find_last_index_without_space() const {
+    Index last;
+    for (uint32_t node = 1; node <= world_.size(); ++node)
+        last = std::max(last, world_.node(NodeId(node)).last_index_without_space());
+    return last;
+}
+
+void Subscribers::record_drops(const Entry& entry) {
+    pb::MemberTable table;
+    table.ParseFromString(entry.data);
+    for (const pb::SubscriberPosition& kept : table.positions())
+        dropped_upto_[kept.name()] = Index(kept.dropped_upto());
+    for (const pb::SubscriberProgress& progress : table.progress())
+        dropped_upto_[wire::find_member(table, progress.member())->name()] =
+            Index(progress.dropped_upto());
 }
 
 void Subscribers::check_ledger() {
     while (are_checks_valid() && checked_index_ < world_.cluster().decided()) {
         const Entry& entry = *world_.cluster().decided(checked_index_ = next(checked_index_));
-        if (entry.kind == EntryKind::members) check_change(entry);
+        if (entry.kind == EntryKind::members) {
+            check_change(entry);
+            record_drops(entry);
+        }
         if (entry.kind == EntryKind::history || entry.loss) last_loss_ = entry.index;
         if (entry.kind == EntryKind::write && entry.stamp && entry.stamp->member)
             check_sender(entry);

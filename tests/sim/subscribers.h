@@ -70,6 +70,8 @@ class Subscribers {
                               const pb::MemberEvents::Event& event) const;
     bool is_mark_permitted(const pb::GroupMember& member, Index index) const;
     bool is_gap_permitted(const Subscriber& subscriber, Index first) const;
+    Index find_last_index_without_space() const;
+    void record_drops(const Entry& entry);
     void check_ledger();
     void check_change(const Entry& entry);
     void check_departure(const pb::GroupMember& member);
@@ -89,6 +91,8 @@ class Subscribers {
     // Among those entries, the last departure of each name, and the last report of lost writes.
     std::map<std::string, Index> departures_;
     Index last_loss_;
+    // By name, the index up to which the last of those tables has dropped the backlog.
+    std::map<std::string, Index> dropped_upto_;
 };
 
 }  // namespace assent::sim

@@ -121,17 +121,48 @@ class GroupRules {
     }
 
     void check_backlogs() {
-        for (const Status::LaggingSubscriber& item : status_.backlog.lagging)
+        const uint64_t limit_bytes = status_.backlog.limit_bytes;
+        const std::string limit = format_size(limit_bytes);
+        for (const Status::LaggingSubscriber& item : status_.backlog.lagging) {
+            // A subscriber cannot acknowledge the messages that its node cannot store.
+            const auto is_its_disk_full = [&item](const status::Participant& voter) {
+                return voter.node == item.node && voter.disk == status::DiskState::nearly_full;
+            };
+            if (!item.has_gap && item.bytes <= limit_bytes / 4 &&
+                std::ranges::any_of(status_.voters, is_its_disk_full))
+                continue;
+            Finding finding{"subscriber-backlog",
+                            advice,
+                            fmt::format("The subscriber {} of $GROUPS on $NODES ",
+                                        item.name.empty() ? fmt::format("process {}", item.pid)
+                                                          : "'" + item.name + "'"),
+                            item.pid ? "Check that program" : "Start it",
+                            {item.node}};
+            finding.remedy += ", or see \"A subscriber is behind\" in the runbook";
+            if (item.is_stalled || item.bytes > limit_bytes / 2) finding.severity = warning;
+            if (item.has_gap) {
+                finding.severity = danger;
+                finding.cause += "is so far behind that its backlog was dropped";
+            } else if (item.is_stalled && item.bytes <= limit_bytes / 4) {
+                finding.cause += "is running, but has not acknowledged a waiting message for 20 s";
+            } else {
+                finding.cause += fmt::format("{} {} behind, and can lose its backlog above {}",
+                                             item.is_stalled ? "has stalled" : "is",
+                                             format_size(item.bytes), limit);
+            }
+            add(std::move(finding));
+        }
+        // The other half covers the segments around the backlog, and the reserve of the disk.
+        const uint64_t room = status_.ledger.bytes + status_.ledger.disk_free_bytes;
+        const bool has_subscribers =
+            status_.backlog.bytes ||
+            status_.application.kind == status::ApplicationKind::subscribers;
+        if (has_subscribers && status_.ledger.disk_free_bytes && room / 2 < limit_bytes)
             add({"subscriber-backlog",
-                 item.has_gap ? danger : advice,
-                 fmt::format("The subscriber {} of $GROUPS on $NODES is {} behind, and {} messages "
-                             "beyond {}",
-                             item.name.empty() ? fmt::format("process {}", item.pid)
-                                               : "'" + item.name + "'",
-                             format_size(item.bytes), item.has_gap ? "has lost the" : "will lose",
-                             format_size(status_.backlog.limit_bytes)),
-                 "Start it, or see \"A subscriber is behind\" in the runbook",
-                 {item.node}});
+                 warning,
+                 "The disk of $NODES is too small for a backlog of " + limit + " in $GROUPS",
+                 "Provide twice that space for each ledger, or lower backlog_limit_bytes",
+                 {status_.node}});
     }
 
     // ---- The network

@@ -17,7 +17,7 @@ std::string format_duration(double us) {
 }
 
 std::string format_size(uint64_t bytes) {
-    if (bytes < 1u << 20) return fmt::format("{} KiB", bytes >> 10);
+    if (bytes < 1u << 20) return fmt::format("{} KiB", (bytes + 1023) >> 10);
     if (bytes < 1u << 30) return fmt::format("{} MiB", bytes >> 20);
     return fmt::format("{:.1f} GiB", double(bytes) / (1u << 30));
 }

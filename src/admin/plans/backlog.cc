@@ -58,8 +58,11 @@ void save_backlog(lib::Client& client, TransferDeadline& time_limit, const Snaps
     pb::RestoredBacklog& range = *request.mutable_backlog()->mutable_read();
     range.set_after(snapshot.index);
     range.set_index(snapshot.index);
-    for (const pb::SubscriberPosition& kept : table.positions())
-        add_saved_position(range, kept, std::min(kept.index(), snapshot.index));
+    for (const pb::SubscriberPosition& kept : table.positions()) {
+        // A position of 0 saves no event, and yields a gap.
+        const bool is_dropped = kept.dropped_upto() == wire::kAllDropped;
+        add_saved_position(range, kept, is_dropped ? 0 : std::min(kept.index(), snapshot.index));
+    }
     SnapshotWriter writer(path, snapshot.group);
     throw_on_error(writer.open());
     throw_on_error(writer.append(wire::encode_backlog_record(range.SerializeAsString())));
@@ -119,7 +122,8 @@ void forget_position(lib::Client& client, TimePoint deadline,
             throw Failure(fmt::format("process {} on that node is using the name. Stop it first",
                                       owner->pid()),
                           pb::COMPARE_FAILED);
-        *request.mutable_backlog()->mutable_forget() = *kept;
+        pb::SubscriberPosition& name = *request.mutable_backlog()->mutable_forget() = *kept;
+        if (name.node() == client.requests.node()) name.clear_node();
         table = parse_member_table(
             call_for_backlog(client, request, deadline, "cannot discard the position"));
     }

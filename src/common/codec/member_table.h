@@ -19,6 +19,8 @@ constexpr uint32_t kMaxMemberTimeoutMs = 3'600'000;
 // The maximum size of the result with which a subscriber acknowledges a write.
 constexpr size_t kMaxSubscriberResultBytes = 64 << 10;
 constexpr size_t kMaxBacklogPieceBytes = 256 << 10;
+// The SubscriberPosition.dropped_upto of a name for which nothing is retained.
+constexpr uint64_t kAllDropped = UINT64_MAX;
 
 // The successive memberships of one handle that follows the ring have IDs that differ only in this
 // many low bits. The other bits identify the lock that proves the handle to be open.

@@ -48,6 +48,7 @@ void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& 
     config.is_segment_size_default = !values.has("ledger_segment_bytes");
     config.is_retention_default = !values.has("ledger_retain_bytes");
     config.ledger_quota_bytes = values.number("ledger_quota_bytes");
+    config.backlog_limit_bytes = values.number("backlog_limit_bytes");
     config.kv_cache_bytes = values.number("kv_cache_bytes");
     config.max_write_bytes = values.number("max_write_bytes");
     config.max_attached_write_bytes = values.has("max_write_bytes")
@@ -60,11 +61,17 @@ void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& 
         config.ledger_quota_bytes = std::min(config.ledger_quota_bytes, max_quota);
     // A full ledger can drop entries only after the next compaction point and after the store has
     // flushed its memory. Both require further writes, for which the quota must leave room.
-    if (const uint64_t min_quota = config.ledger_retain_bytes + 6 * segment + (64u << 20);
+    const uint64_t overhead = 6 * segment + (64u << 20);
+    if (!values.has("backlog_limit_bytes"))
+        config.backlog_limit_bytes =
+            std::min(config.backlog_limit_bytes,
+                     std::max(config.ledger_quota_bytes, overhead) - overhead);
+    if (const uint64_t min_quota =
+            std::max(config.ledger_retain_bytes, config.backlog_limit_bytes) + overhead;
         config.ledger_quota_bytes < min_quota)
         problems.push_back(
-            fmt::format("ledger_quota_bytes must be at least {} "
-                        "(ledger_retain_bytes plus six segments plus 64M)",
+            fmt::format("ledger_quota_bytes must be at least {} (the greater of "
+                        "ledger_retain_bytes and backlog_limit_bytes, plus six segments, plus 64M)",
                         min_quota));
     if (config.ledger_quota_bytes > max_quota)
         problems.push_back(fmt::format(

@@ -65,6 +65,7 @@ struct DaemonConfig {
     // requests of 1.5 MiB, as etcd does.
     uint64_t max_write_bytes = 0, max_attached_write_bytes = 0;
     uint64_t ledger_segment_bytes = 0, ledger_retain_bytes = 0, ledger_quota_bytes = 0;
+    uint64_t backlog_limit_bytes = 0;
     // Whether these sizes are defaults, which a node lowers if its volume is small.
     bool is_segment_size_default = false, is_retention_default = false;
     uint64_t kv_cache_bytes = 0;

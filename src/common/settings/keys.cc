@@ -47,6 +47,7 @@ constexpr Setting kSettings[] = {
     {"ledger_segment_bytes", size, kCluster, kRestart, "64M", kMiB, kGiB},         // tuning
     {"ledger_retain_bytes", size, kCluster, kRestart, "256M", kMiB, 1024 * kGiB},  // tuning
     {"ledger_quota_bytes", size, kCluster, kRestart, "8G", 16 * kMiB, 8192 * kGiB},
+    {"backlog_limit_bytes", size, kCluster, kRestart, "256M", kMiB, 1024 * kGiB},
 
     {"*.application", choice, kCluster, kRestart, "kv", 0, 0, "kv,attached,subscribers"},
     {"*.user", text, kCluster, kRestart},

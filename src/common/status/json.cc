@@ -182,7 +182,7 @@ void visit(auto& field, Status::Ledger& value) {
 }
 void visit(auto& field, Status::LaggingSubscriber& value) {
     field("node", value.node)("pid", value.pid, kNullIfEmpty)("name", value.name);
-    field("bytes", value.bytes)("has_gap", value.has_gap);
+    field("bytes", value.bytes)("has_gap", value.has_gap)("is_stalled", value.is_stalled);
 }
 void visit(auto& field, Status::Backlog& value) {
     field("bytes", value.bytes)("limit_bytes", value.limit_bytes)("lagging", value.lagging);

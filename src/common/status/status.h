@@ -229,7 +229,7 @@ struct Status : Participants {
         uint32_t node = 0, pid = 0;
         std::string name;
         uint64_t bytes = 0;
-        bool has_gap = false;
+        bool has_gap = false, is_stalled = false;
     };
     struct Backlog {
         uint64_t bytes = 0, limit_bytes = 0;

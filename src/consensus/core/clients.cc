@@ -9,6 +9,7 @@ namespace assent {
 void ClientTable::record_decided(const DecidedEntry& decided_entry, uint32_t hash) {
     const Entry& entry = *decided_entry.entry;
     if (entry.kind == EntryKind::write) {
+        if (!decided_entry.cancel) last_confirmed_ = entry.index;
         if (entry.client.random == 0 || is_expired(entry.client)) return;
         Client& client = mark_active(entry.client, entry.index);
         client.first_unanswered = std::max(client.first_unanswered, entry.first_unanswered);
@@ -101,6 +102,13 @@ ClientRecords ClientTable::records() const {
 }
 
 void ClientTable::restore(const ClientRecords& records) {
+    last_confirmed_ = {};
+    for (const ClientRecord& client : records.clients) {
+        for (const auto& [sequence, recorded] : client.outcomes) {
+            if (recorded.outcome == Outcome::confirmed)
+                last_confirmed_ = std::max(last_confirmed_, recorded.index);
+        }
+    }
     horizon_ = records.horizon;
     clients_.clear();
     lru_order_.clear();

@@ -71,6 +71,8 @@ class ClientTable {
     uint64_t digest() const;
     size_t size() const { return clients_.size(); }
     Index horizon() const { return horizon_; }
+    // Returns the index of the last confirmed write. After restore(), it can be lower.
+    Index last_confirmed() const { return last_confirmed_; }
 
   private:
     struct Client {
@@ -88,6 +90,7 @@ class ClientTable {
     uint32_t max_outcomes_;
     // The highest index at which any evicted client has written.
     Index horizon_;
+    Index last_confirmed_;
     // An ordered map is used because clients choose their IDs and could provoke hash collisions.
     std::map<ClientId, Client> clients_;
     // The least recently active client comes first.

@@ -566,6 +566,12 @@ bool Replica::is_in_ring(NodeId node) const {
     return impl_->view.contains(node) || impl_->view.is_in_ring(node);
 }
 
+bool Replica::is_unlisted(NodeId node) const {
+    const std::vector<ListedNode>& nodelist = impl_->view.nodelist();
+    return !nodelist.empty() && !std::ranges::count(nodelist, node, &ListedNode::node) &&
+           !std::ranges::count(config().voters, node, &Voter::node);
+}
+
 bool Replica::can_accept_renewals() const {
     switch (availability().reason.code) {
         case ReasonCode::disks_full:

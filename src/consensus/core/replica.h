@@ -75,6 +75,8 @@ class Replica {
     RingId ring() const;
     // Returns whether corosync runs on `node`, with or without assentd.
     bool is_in_ring(NodeId node) const;
+    // Returns whether `node` is no voter, and corosync's nodelist is known and lacks it.
+    bool is_unlisted(NodeId node) const;
     // Returns whether every voter has reported at least this application version since this process
     // started, and no other node of the nodelist has reported a lower one. A future change of the
     // store format must wait for this.

@@ -181,6 +181,7 @@ class ThreadedLedger : public Ledger {
         stats_.free_bytes = free_bytes_;
         stats_.exceeds_retention = store_->exceeds_retention();
         stats_.is_low_on_space = is_low_on_space();
+        stats_.backlog_held_upto = store_->backlog_held_upto();
         stats_.compaction_point = store_->outline().compaction_point.index;
         has_ended_ = stop || !result;
         if (!result && stopped_waiting_for_space_) return;
@@ -255,7 +256,6 @@ class ThreadedLedger : public Ledger {
         affordable_retention_bytes_ = space.free < space.reserve() / 2 + segment_bytes_
                                           ? 0
                                           : std::min<uint64_t>(space.reserve(), 16 << 20);
-        publish_backlog_limit(space);
         LedgerSpace status;
         if (const std::string& shortage = store_->shortage_reason(); !shortage.empty()) {
             status = {store_->is_segment_nearly_full() ? DiskSpace::exhausted : DiskSpace::low,
@@ -272,17 +272,6 @@ class ThreadedLedger : public Ledger {
                       fmt::format("the file system of {} has {} MiB left", dir_, space.free >> 20)};
         }
         publish_space(std::move(status));
-    }
-
-    // A backlog may use half of the room that the ledger has before space is low. The other half
-    // remains for the application's store, for other groups and for new writes.
-    void publish_backlog_limit(const FileSystemSpace& space) {
-        const auto subtract = [](uint64_t a, uint64_t b) { return a - std::min(a, b); };
-        const uint64_t usable =
-            std::min(subtract(space.free, space.reserve() / 2 * 3), UINT64_MAX / 2);
-        const uint64_t room = std::min(quota_bytes_, store_->kept_bytes() + usable);
-        const std::lock_guard guard(mutex_);
-        stats_.backlog_limit_bytes = is_low_on_space() ? 0 : subtract(room, 6 * segment_bytes_) / 2;
     }
 
     // Publishes the disk space status, and wakes the event loop if its level has changed.

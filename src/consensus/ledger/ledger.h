@@ -79,8 +79,9 @@ struct LedgerStats {
     // The CLOCK_MONOTONIC time at which the oldest unfinished persist request was submitted, or 0
     // if there is none.
     int64_t oldest_pending_us = 0;
-    // The size of the largest backlog that the ledger can afford (rule R30).
-    uint64_t backlog_limit_bytes = 0;
+    // If space is low and only a backlog retains the oldest segment, the position that the backlog
+    // must reach to release that segment (rule R30). Otherwise 0.
+    Index backlog_held_upto;
 };
 
 // Whether the ledger has enough disk space for new writes.
@@ -134,7 +135,7 @@ class Ledger {
     // recycled, except for LedgerOptions::retain_bytes (rule R11). No entry above `applied` is
     // deleted after this call returns, so the caller can check with first() which of them remain.
     virtual void release(Index applied) = 0;
-    // Unless space is low, also keeps the entries above `after`, back to the preceding compaction
+    // Also keeps the entries above `after` even if space is low, back to the preceding compaction
     // point, at which another node's ledger can start (rule R30). Thread-safe.
     virtual void retain_backlog(std::optional<Index> after) = 0;
     // Returns the number of bytes that the stored entries above `after` occupy. Thread-safe.

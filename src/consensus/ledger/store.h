@@ -43,12 +43,13 @@ class Store {
     CompactionPointPtr read_backlog_point() const;
     // Removes the segments that are no longer needed. Must not be called between write() and
     // sync(). If `is_low_on_space` is set, it also removes spare files and the segments retained
-    // for peers and subscribers.
-    // Up to `affordable_bytes` of those segments remain even then.
+    // for peers, except for `affordable_bytes` of those segments.
     Result<void> compact(bool is_low_on_space = false, uint64_t affordable_bytes = 0);
     // Returns whether the store keeps more old segments than LedgerOptions::retain_bytes requires,
     // as of the last compact().
     bool exceeds_retention() const;
+    // Returns LedgerStats::backlog_held_upto as of the last compact().
+    Index backlog_held_upto() const { return backlog_held_upto_; }
     // Returns whether the current segment is full enough to start preallocating the next one.
     bool needs_next_segment() const;
     // Returns whether preallocation has fallen behind the records, so that a step is due even while
@@ -166,7 +167,9 @@ class Store {
     Result<void> create_next_segment(uint64_t step_bytes = UINT64_MAX);
     Result<void> install_segment(const std::string& from, std::unique_ptr<File> file,
                                  uint64_t capacity);
-    std::vector<Segment> drop_segments(bool keeps_backlog);
+    uint32_t find_first_needed_segment(Index after, uint32_t point_segment) const;
+    Index find_releasing_point() const;
+    std::vector<Segment> drop_segments(bool is_low_on_space);
     std::map<Index, Location>::const_iterator find_backlog_point() const;
     Result<void> recycle_segments(const std::vector<Segment>& dropped,
                                   size_t max_spares = kMaxSpares);
@@ -192,6 +195,7 @@ class Store {
     std::string shortage_reason_;
     // The number of segments before the current one that are retained for lagging peers.
     uint64_t retained_segments_ = 0;
+    Index backlog_held_upto_;
 
     Outline outline_;
     // The location of the newest compaction point record.

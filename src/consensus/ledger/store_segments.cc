@@ -164,7 +164,7 @@ Result<void> Store::compact(bool is_low_on_space, uint64_t affordable_bytes) {
     retained_segments_ = (options_.retain_bytes + segment_bytes - 1) / segment_bytes;
     if (is_low_on_space)
         retained_segments_ = std::min(retained_segments_, affordable_bytes / segment_bytes);
-    const std::vector<Segment> dropped = drop_segments(!is_low_on_space);
+    const std::vector<Segment> dropped = drop_segments(is_low_on_space);
     if (dropped.empty()) return {};
     if (Result<void> result = save_state(); !result) return result;
     return recycle_segments(dropped, is_low_on_space ? 0 : kMaxSpares);
@@ -216,24 +216,43 @@ CompactionPointPtr Store::read_backlog_point() const {
     return point && (*point)->position.index == index ? *point : nullptr;
 }
 
+// Returns the first segment that the entries above `after` and the record of a compaction point in
+// `point_segment` need. Requires the lock.
+uint32_t Store::find_first_needed_segment(Index after, uint32_t point_segment) const {
+    if (next(after) >= table_.end() || table_.locations.empty()) return point_segment;
+    return std::min(point_segment, table_[std::max(next(after), table_.first)].segment);
+}
+
+// Returns the oldest compaction point that does not need the first segment. Requires the lock.
+Index Store::find_releasing_point() const {
+    for (const auto& [index, location] : points_) {
+        if (find_first_needed_segment(index, location.segment) > state_.first_segment) return index;
+    }
+    return {};
+}
+
 // Removes the unneeded segments from the in-memory state and returns them. The lock is held from
 // reading released_ until table_ is updated, so that first() is accurate as soon as release()
 // returns, however slow the disk is.
-std::vector<Segment> Store::drop_segments(bool keeps_backlog) {
-    if (!outline_.compaction_point.index) return {};
-    uint32_t first_kept_segment = compaction_point_.segment;
+std::vector<Segment> Store::drop_segments(bool is_low_on_space) {
+    backlog_held_upto_ = {};
+    if (!outline_.compaction_point.index || !exceeds_retention()) return {};
     const std::lock_guard guard(mutex_);
-    Index first_needed_index = next(std::min(released_index_, outline_.compaction_point.index));
-    if (keeps_backlog && backlog_after_) {
+    const Index unneeded = std::min(released_index_, outline_.compaction_point.index);
+    uint32_t first_kept_segment = find_first_needed_segment(unneeded, compaction_point_.segment);
+    if (first_kept_segment <= state_.first_segment) return {};
+    if (backlog_after_) {
         const auto point = find_backlog_point();
         const bool is_usable = point != points_.end() && point->first <= *backlog_after_;
-        first_needed_index = std::min(first_needed_index, next(is_usable ? point->first : Index()));
-        if (is_usable) first_kept_segment = std::min(first_kept_segment, point->second.segment);
+        first_kept_segment =
+            std::min(first_kept_segment,
+                     is_usable ? find_first_needed_segment(point->first, point->second.segment)
+                               : find_first_needed_segment(Index(), first_kept_segment));
     }
-    if (first_needed_index < table_.end() && !table_.locations.empty())
-        first_kept_segment = std::min(first_kept_segment,
-                                      table_[std::max(first_needed_index, table_.first)].segment);
-    if (first_kept_segment <= state_.first_segment || !exceeds_retention()) return {};
+    if (first_kept_segment <= state_.first_segment) {
+        if (is_low_on_space) backlog_held_upto_ = find_releasing_point();
+        return {};
+    }
     first_kept_segment =
         std::min(first_kept_segment, uint32_t(current_.number - retained_segments_));
     state_.first_segment = first_kept_segment;

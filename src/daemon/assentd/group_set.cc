@@ -65,6 +65,7 @@ LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const Group
     options.ledger_segment_bytes = config.ledger_segment_bytes;
     options.ledger_retain_bytes = config.ledger_retain_bytes;
     options.ledger_quota_bytes = config.ledger_quota_bytes;
+    options.backlog_limit_bytes = config.backlog_limit_bytes;
     options.fits_segments_to_volume = config.is_segment_size_default;
     if (config.is_retention_default)
         options.retention_divisor = 8 * std::max<size_t>(config.groups.size(), 1);
@@ -99,6 +100,12 @@ LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const Group
                         [=, this] { request_retirement(env_, make_path(name), record); });
             open_group(name);
         });
+    };
+    options.request_space = [this](const std::vector<NodeId>& nodes) {
+        const auto largest = std::ranges::max_element(groups_, {}, [](const auto& item) {
+            return (*item.second)->backlogs().report().bytes;
+        });
+        if (largest != groups_.end()) (*largest->second)->backlogs().request_space(nodes);
     };
     options.on_damage = [this, name = group.name](const std::string& reason) {
         loop_.defer([this, name, reason] {

@@ -276,6 +276,8 @@ LocalGroup::LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& op
     group_options_.request_timeout_us = options_.request_timeout_us;
     group_options_.hang_timeout_us = core.master_timeout_us;
     group_options_.max_write_bytes = options_.max_write_bytes;
+    group_options_.backlog_limit_bytes = options_.backlog_limit_bytes;
+    group_options_.request_space = options_.request_space;
     group_options_.digest_every = options_.digest_interval;
     group_options_.serves_subscribers = options_.application == ApplicationKind::subscribers;
     // Every node runs the settings, so that group reports the changes for all groups.
@@ -433,7 +435,7 @@ ports::LedgerStats LocalGroup::stats() const {
             quarantine_directories_,
             replaced_directories_,
             disk_space_ == DiskSpace::exhausted,
-            stats.backlog_limit_bytes};
+            stats.backlog_held_upto};
 }
 
 std::string LocalGroup::diverged_file() const { return options_.state_dir + kDivergedFile; }

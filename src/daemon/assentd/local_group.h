@@ -43,6 +43,7 @@ struct LocalGroupOptions {
     // If not 0, the retention is at most the size of the volume divided by this number.
     uint64_t retention_divisor = 0;
     uint64_t ledger_quota_bytes = 8ull << 30;
+    uint64_t backlog_limit_bytes = 256ull << 20;
     uint64_t max_write_bytes = 1 << 20;
     // The cache that all kv groups share. If it is null, the store creates its own.
     std::shared_ptr<kv::ValueCache> kv_cache;
@@ -51,6 +52,8 @@ struct LocalGroupOptions {
     Options core;
     // Implements ports::Ledger::retire().
     std::function<void(const std::string& record)> retire;
+    // See GroupOptions::request_space.
+    std::function<void(const std::vector<NodeId>&)> request_space;
     // Called on the loop's thread if a stored entry cannot be read. The group must then be closed,
     // because other nodes could otherwise wait indefinitely for an entry that only this node has.
     std::function<void(const std::string& reason)> on_damage;

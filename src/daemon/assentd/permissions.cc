@@ -36,6 +36,10 @@ Permission required_permission(const pb::Request& request) {
         case pb::Request::kWatch: return Permission::read;
         case pb::Request::kJoin:
             return request.join().member().is_listener() ? Permission::read : Permission::write;
+        case pb::Request::kBacklog:
+            return request.backlog().has_forget() && !request.backlog().forget().node()
+                       ? Permission::write
+                       : Permission::admin;
         case pb::Request::kWrite:
         case pb::Request::kAcks:
         case pb::Request::kOutcome: return Permission::write;

@@ -25,8 +25,12 @@ class Core {
     virtual bool is_application_healthy() const = 0;
     virtual bool has_healthy_peer_application() const { return false; }
     virtual Index highest_known_confirmed() const { return {}; }
+    // See ClientTable::last_confirmed().
+    virtual Index last_confirmed_write() const { return {}; }
     virtual Index applied() const = 0;
     virtual bool is_in_ring(NodeId) const { return true; }
+    // See Replica::is_unlisted().
+    virtual bool is_unlisted(NodeId) const { return false; }
     // Returns the nodes in the current view, in ascending order.
     virtual const std::vector<NodeId>& online_nodes() const = 0;
     // Returns the newest recorded voter configuration.

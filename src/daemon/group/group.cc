@@ -164,7 +164,10 @@ void Group::execute_update(Update&& update) {
     for (const ReadEntriesRequest& serve_request : update.ledger_reads)
         serve_entries(serve_request);
     for (const LogLine& line : update.log_lines) log_core_line(name(), line);
-    for (const Response& response : update.responses) requests_.on_core_response(response);
+    for (const Response& response : update.responses) {
+        if (response.kind == ResponseKind::busy && response.detail) members_.record_refused_write();
+        requests_.on_core_response(response);
+    }
     deadline_us_ = update.deadline_us;
     track_master_change(ballot);
     if (catch_up_index_) track_catch_up();
@@ -586,6 +589,12 @@ MemberService::Options Group::member_options() {
     MemberService::Options result{name(), {}, {}};
     result.members.node = result.waits.node = options_.node;
     result.members.max_write_bytes = options_.max_write_bytes;
+    result.members.backlog_limit_bytes = options_.backlog_limit_bytes;
+    result.members.request_space = options_.request_space;
+    if (!options_.request_space)
+        result.members.request_space = [this](const auto& nodes) {
+            backlogs().request_space(nodes);
+        };
     result.members.redact = [this](std::string_view data) {
         return driver_->redact_secrets(data, options_.one_way_hash);
     };

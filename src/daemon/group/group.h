@@ -112,6 +112,7 @@ class Group : private ReplicaCore, private DriverCallbacks {
     // or failed. The callback must not destroy the group.
     void leave(std::function<void()> done);
     GroupReporter& reporter() { return reporter_; }
+    const Backlogs& backlogs() const { return members_.backlogs(); }
     // Returns the secret for the arbiters, which survives a restore. It is empty before a
     // bootstrap.
     const std::string& arbiter_key() const {

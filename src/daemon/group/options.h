@@ -3,6 +3,7 @@
 
 #include <functional>
 #include <string>
+#include <vector>
 
 #include "consensus/core/types.h"
 #include "proto/restore.pb.h"
@@ -24,6 +25,11 @@ struct GroupOptions {
     int64_t hang_timeout_us = 1'000'000;
     // The maximum size of a write to an attached application.
     uint64_t max_write_bytes = 1 << 20;
+    // The size of a subscriber's backlog above which the master drops it (rule R30).
+    uint64_t backlog_limit_bytes = 256 << 20;
+    // Called while the disks of these nodes make the group refuse writes. It selects the group that
+    // must drop a backlog, because all groups share the disks. The default selects this group.
+    std::function<void(const std::vector<NodeId>&)> request_space;
     // The number of entries after which the replicas are compared again. 0 disables comparisons.
     uint64_t digest_every = 0;
     // The value that was last passed to ports::Ledger::record_divergence().

@@ -142,8 +142,8 @@ struct LedgerStats {
     std::vector<std::string> replaced{};
     // Whether the disk is so full that the ledger stores no further writes.
     bool is_space_exhausted = false;
-    // The size of the largest backlog that the ledger can afford (rule R30).
-    uint64_t backlog_limit_bytes = 0;
+    // See ledger::LedgerStats.
+    Index backlog_held_upto{};
 };
 
 // A range of decided entries, (after, upto], that contains no confirmed write. An application that

@@ -23,8 +23,10 @@ class ReplicaCore : public Core {
     bool has_healthy_peer_application() const override {
         return replica_->has_healthy_peer_application();
     }
+    Index last_confirmed_write() const override { return replica_->clients().last_confirmed(); }
     Index applied() const override { return replica_->applied(); }
     bool is_in_ring(NodeId node) const override { return replica_->is_in_ring(node); }
+    bool is_unlisted(NodeId node) const override { return replica_->is_unlisted(node); }
     const std::vector<NodeId>& online_nodes() const override { return replica_->online_nodes(); }
     const Config& config() const override { return replica_->config(); }
     const std::vector<EntryPtr>& configs() const override { return replica_->configs(); }

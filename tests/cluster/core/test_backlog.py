@@ -1,5 +1,6 @@
 """Tests that compaction, rebuilds and backups keep the backlogs of subscribers (rule R30)."""
 
+import os
 import shutil
 
 import pytest
@@ -8,12 +9,12 @@ from assentcluster import Cluster, small_disk, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.cpg_members import Members, subscriber_cluster, wait_view
+from assentcluster.diagnostics import find_outage_risks
 
 pytestmark = pytest.mark.time_limit(300)
 
 SMALL_LEDGER = "max_write_bytes: 524288\nledger_segment_bytes: 1M\nledger_retain_bytes: 1M\n"
-# The limit of a backlog is then 32.5 MiB.
-SMALL_QUOTA = SMALL_LEDGER + "ledger_quota_bytes: 71M\n"
+SMALL_LIMIT = SMALL_LEDGER + "backlog_limit_bytes: 16M\n"
 GAP = {"error": 22, "call": "dispatch"}
 
 
@@ -88,34 +89,196 @@ def test_backlog_survives_the_rebuild_of_every_node():
         assert not successor.read("error")
 
 
-@pytest.mark.parametrize("limit", ["quota", "disk"])
-def test_forgotten_name_causes_a_warning_and_later_a_gap_only_for_itself(limit):
-    settings = SMALL_QUOTA if limit == "quota" else SMALL_LEDGER
-    with subscriber_cluster(settings, size=1) as cluster, Members() as members:
-        if limit == "disk":
-            small_disk.mount(cluster[1], 96)
+def test_forgotten_name_causes_a_warning_and_later_a_gap_only_for_itself():
+    with subscriber_cluster(SMALL_LIMIT, size=1) as cluster, Members() as members:
         host = cluster.start()
         leave_name(members, host, "forgotten")
         first = send(host, 0)
         assert "subscriber-backlog" not in host.ctl("check", timeout=20).out
-        count = host.status()["backlog"]["limit_bytes"] // 800_000
-        send(host, *range(count))
+        send(host, *range(24))
         assert [item["name"] for item in host.status()["backlog"]["lagging"]] == ["forgotten"]
         assert [item["warning"] for item in list_members(host)] == ["behind"]
         assert "subscriber-backlog" in host.ctl("check", timeout=20).out
         assert "'forgotten' on node node1 is" in "".join(host.daemon.log_tail(50))
 
         leave_name(members, host, "recent")
-        send(host, *range(count))
+        send(host, *range(24))
         wait_compacted([host], first)
         assert [item["warning"] for item in list_members(host)] == ["gap", "behind"]
         recent = members.start(host, redelivery="recent")
-        assert wait_labels(recent, count - 1) == list(range(count))
-        # These messages would exceed the quota or the disk.
-        send(host, *range(3 * count))
+        assert wait_labels(recent, 23) == list(range(24))
+
+        # The dropped backlog does not grow again, and the backups omit it.
+        later = send(host, 0)
+        send(host, *range(15))
+        wait_compacted([host], later)
+        assert os.path.getsize(host.back_up()) < 4_000_000
         forgotten = members.start(host, redelivery="forgotten")
         wait_view([recent, forgotten])
         assert GAP in forgotten.read("error") and not recent.read("error")
+
+        # After its return, the name has a backlog again.
+        forgotten.kill()
+        wait_view([recent])
+        send(host, *range(20))
+        successor = members.start(host, redelivery="forgotten")
+        assert (wait_labels(successor, 19), successor.read("error")) == (list(range(20)), [])
+
+
+def wait_short_of_space(host):
+    """Waits until the node would free space if a subscriber did not need its oldest entries."""
+    wait_for(
+        lambda: "a subscriber" in host.status()["ledger"]["retention_reason"]
+        and "disk-full" in find_outage_risks(host),
+        30,
+        f"node {host.node} to run out of space",
+    )
+
+
+@pytest.mark.parametrize("size", [3, 2])
+def test_full_disk_of_one_node_drops_no_backlog(size):
+    settings = SMALL_LEDGER + (Arbiters.conf(1) + "\n" if size == 2 else "")
+    with subscriber_cluster(settings, size=size) as cluster, Members() as members, Arbiters(
+        cluster, 3 - size
+    ) as arbiters:
+        small_disk.mount(cluster[2], 96)
+        cluster.start()
+        if size == 2:
+            arbiters.start(cluster[1])
+            arbiters.wait_agreed()
+        leave_name(members, cluster[2], "r")
+        send(cluster[1], *range(20))
+        small_disk.fill(cluster[2])
+        wait_short_of_space(cluster[2])
+        send(cluster[1], *range(20, 40))
+        small_disk.empty(cluster[2])
+        member = members.start(cluster[2], redelivery="r")
+        assert (wait_labels(member, 39), member.read("error")) == (list(range(40)), [])
+
+
+def test_full_disks_that_delay_no_write_drop_no_backlog():
+    with subscriber_cluster(SMALL_LEDGER, size=1) as cluster, Members() as members:
+        small_disk.mount(cluster[1], 96)
+        host = cluster.start()
+        leave_name(members, host, "r")
+        send(host, *range(20))
+        small_disk.fill(host)
+        wait_short_of_space(host)
+        # The outage outlasts the time after which a waiting write would cause the drop.
+        assert host.ctl("wait", timeout=5).rc != 0
+        small_disk.empty(host)
+        member = members.start(host, redelivery="r")
+        assert (wait_labels(member, 19), member.read("error")) == (list(range(20)), [])
+
+
+def test_backlog_of_an_idle_group_does_not_stop_another_group():
+    groups = "groups: kv,b\nkv {\napplication: subscribers\n}\nb {\napplication: subscribers\n}"
+    with Cluster(1, SMALL_LEDGER + groups) as cluster, Members() as members:
+        small_disk.mount(cluster[1], 96)
+        host = cluster.start()
+        leave_name(members, host, "r")
+        send(host, *range(50))
+        small_disk.fill(host)
+        wait_short_of_space(host)
+        assert host.ctl("-g", "b", "send", "--acks", "none", "x", timeout=60).rc == 0
+        wait_for(lambda: list_members(host)[0]["warning"] == "gap", 30, "the drop")
+
+
+def test_oldest_backlog_is_dropped_if_it_stops_the_group():
+    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+        for host in cluster:
+            small_disk.mount(host, 48)
+        host = cluster.start()
+        assert "too small for a backlog" in find_outage_risks(host)["subscriber-backlog"]["cause"]
+        leave_name(members, cluster[2], "old")
+        send(host, *range(70))
+        leave_name(members, cluster[2], "recent")
+        send(host, *range(50))
+        wait_for(lambda: list_members(cluster[3])[0]["warning"] == "gap", 30, "the drop")
+        recent = members.start(cluster[2], redelivery="recent")
+        assert (wait_labels(recent, 49), recent.read("error")) == (list(range(50)), [])
+        old = members.start(cluster[2], redelivery="old")
+        wait_view([old, recent])
+        assert old.read("error") == [GAP]
+
+
+@pytest.mark.parametrize("remedy", ["acknowledge", "forget", "lose-node"])
+def test_node_that_a_backlog_has_filled_recovers(remedy):
+    """The node is too far behind to store the entry that would let it free the space."""
+    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+        small_disk.mount(cluster[3], 32)
+        cluster.start()
+        leave_name(members, cluster[1], "r")
+        last = send(cluster[1], *range(100))
+        wait_short_of_space(cluster[3])
+        assert cluster[3].indexes()["last"] < last
+        if remedy == "acknowledge":
+            member = members.start(cluster[1], redelivery="r")
+            assert (wait_labels(member, 99), member.read("error")) == (list(range(100)), [])
+        elif remedy == "forget":
+            assert cluster[1].ctl("member", "forget", "r").rc == 0
+        else:
+            cluster[2].daemon.kill()
+            wait_for(lambda: cluster[1].ctl("send", "--acks", "none", "x").rc == 0, 60, "a write")
+        wait_for(lambda: cluster[3].indexes()["applied"] >= last, 60, "node 3 to catch up")
+
+
+def test_acknowledgements_and_forget_work_on_full_disks():
+    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+        for host in cluster:
+            small_disk.mount(host, 48)
+        follower = cluster.others(cluster.start().node)[0]
+        leave_name(members, follower, "unused")
+        member = members.start_joined([follower], redelivery="r")[0]
+        member.pause()
+        last = send(follower, 0)
+        for host in cluster:
+            small_disk.fill(host)
+        wait_for(lambda: not follower.status()["can_write"], 30, "the writes to stop")
+        member.resume()
+        wait_for(lambda: list_members(follower)[0]["position"] >= last, 30, "the position")
+        assert follower.ctl("member", "forget", "unused", timeout=20).rc == 0
+        assert [item["name"] for item in list_members(follower)] == ["r"]
+
+
+def test_nothing_is_retained_for_a_removed_node():
+    with subscriber_cluster(SMALL_LEDGER) as cluster, Members() as members:
+        cluster.start()
+        leave_name(members, cluster[3], "r")
+        first = send(cluster[1], 0)
+        send(cluster[1], *range(15))
+        cluster[3].daemon.kill()
+        cluster[3].corosync.kill()
+        cluster.wait_corosync([1, 2])
+        assert cluster[1].indexes()["first"] <= first
+        cluster.write_conf(nodes=[1, 2])
+        cluster[1].reload_corosync()
+        cluster.wait_voters([1, 2])
+        wait_compacted(cluster.others(3), first)
+        assert os.path.getsize(cluster[1].back_up()) < 400_000
+        assert "subscriber-backlog" not in cluster[1].ctl("check", timeout=20).out
+
+
+def test_hung_subscribers_cause_a_warning_on_every_node():
+    with subscriber_cluster() as cluster, Members() as members:
+        cluster.start()
+        healthy, unnamed = members.start(cluster[1]), members.start(cluster[2])
+        named = members.start(cluster[3], redelivery="r")
+        wait_view([healthy, unnamed, named])
+        unnamed.pause()
+        named.pause()
+        healthy.ask("send one message", "message")
+
+        def list_warnings(host):
+            return [item["warning"] for item in list_members(host)]
+
+        restart(cluster, cluster[1])
+        for host in cluster:
+            wait_for(lambda: list_warnings(host) == [None, "stalled", "stalled"], 60, "the warning")
+            assert "not acknowledged" in find_outage_risks(host)["subscriber-backlog"]["cause"]
+        unnamed.resume()
+        named.resume()
+        wait_for(lambda: not any(list_warnings(cluster[1])), 60, "the end of the warning")
 
 
 def test_name_of_a_lost_node_can_be_forgotten():
@@ -161,6 +324,18 @@ def test_restore_delivers_the_backlog():
         member = members.start(cluster[2], redelivery="early")
         assert wait_labels(member, 25) == list(range(26))
         assert all(item["repeated"] for item in member.read("message")[:16])
+
+
+def test_restored_backlog_does_not_count_against_another_name():
+    with subscriber_cluster(SMALL_LIMIT, size=1) as cluster, Members() as members:
+        host = cluster.start()
+        leave_name(members, host, "early")
+        send(host, *range(35))
+        leave_name(members, host, "late")
+        host.restore(host.back_up())
+        send(host, *range(25))
+        member = members.start(host, redelivery="late")
+        assert wait_labels(member, 24) == list(range(25))
 
 
 def test_running_process_receives_a_restored_backlog_from_before_its_start():

@@ -207,10 +207,11 @@ struct ListMembers : Command {
                                : member.is_application() ? "application"
                                                          : "client";
             const pb::SubscriberBacklog* backlog = find_backlog(table, member);
-            const std::string warning = !backlog              ? ""
-                                        : backlog->has_gap()  ? "gap"
-                                        : backlog->is_large() ? "behind"
-                                                              : "";
+            const std::string warning = !backlog                ? ""
+                                        : backlog->has_gap()    ? "gap"
+                                        : backlog->is_stalled() ? "stalled"
+                                        : backlog->is_large()   ? "behind"
+                                                                : "";
             rows.push_back({context.names().name(member.node()), show(member.pid()),
                             escape_text(member.name()), kind, show(member.join_index()),
                             show(position), backlog ? diagnosis::format_size(backlog->bytes()) : "",
@@ -237,7 +238,6 @@ struct ListMembers : Command {
     }
 };
 
-// The join of a subscriber that keeps no position discards the one under its name.
 struct ForgetMember : Command {
     std::string name, node;
 
@@ -257,20 +257,8 @@ struct ForgetMember : Command {
                                     "the group keeps no position under that name for the node",
                                     fmt::format("Run '{} member list'",
                                                 diagnosis::name_assentctl(context.session.group)));
-        if (kept->node() != client.requests.node()) {
-            admin::forget_position(client, context.session.deadline(), *kept);
-            return {"done\n", {{"outcome", "done"}}};
-        }
-        const auto output = std::make_shared<std::optional<Output>>();
-        client.membership.join(make_subscriber(name, false), context.session.deadline(),
-                               [output](const assent_member_event_t& event) {
-                                   if (*output) return;
-                                   *output = event.kind == ASSENT_EVENT_JOINED
-                                                 ? Output{"done\n", {{"outcome", "done"}}}
-                                                 : make_member_error(event);
-                               });
-        client.run(TimePoint::max(), [&output] { return output->has_value(); });
-        return **output;
+        admin::forget_position(client, context.session.deadline(), *kept);
+        return {"done\n", {{"outcome", "done"}}};
     }
 };
 

@@ -207,7 +207,7 @@ std::string format_application_lines(const status::Status& status) {
 
 std::string format_backlog_line(const status::Status& status) {
     if (!status.backlog.bytes) return "";
-    return fmt::format("backlog:     {} of at most {}; see '{} member list'\n",
+    return fmt::format("backlog:     {}, with a limit of {}; see '{} member list'\n",
                        format_size(status.backlog.bytes), format_size(status.backlog.limit_bytes),
                        diagnosis::name_assentctl(escape_text(status.group)));
 }

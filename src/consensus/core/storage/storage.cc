@@ -43,8 +43,14 @@ Index Storage::matched_accepted_index() const {
     return std::min(durability_.accepted_index(), matched_durable_index());
 }
 
+// A small table with unchanged members records acknowledgements or discards a backlog (rule R30).
+// Such entries free space, and they stop when the subscribers have caught up.
 bool Storage::has_space_for(const Entry& entry) const {
-    return disk_space_ != DiskSpace::exhausted || !is_for_application(entry.kind);
+    constexpr size_t kMaxTableBytes = 64 << 10;
+    if (disk_space_ != DiskSpace::exhausted || !is_for_application(entry.kind)) return true;
+    const EntryPtr& previous = outcomes_.latest_members();
+    return entry.kind == EntryKind::members && entry.data.size() <= kMaxTableBytes && previous &&
+           *entry.member_ids == *previous->member_ids;
 }
 
 void Storage::start() { stamp_clock_.restart(context_.now_us()); }

@@ -25,6 +25,8 @@ void BacklogRequests::start(uint64_t session, const pb::Request& request) {
     pb::MemberReport report;
     *report.mutable_decided() = history_point(core_, cache_.last());
     *report.mutable_backlog() = backlog;
+    if (backlog.has_forget() && !backlog.forget().node())
+        report.mutable_backlog()->mutable_forget()->set_node(options_.node.value);
     options_.send_report(std::move(report));
 }
 

@@ -402,17 +402,22 @@ std::vector<Index> LocalMembers::list_sent_indexes() const {
     return indexes;
 }
 
-// Progress only lets the ledgers drop entries, so a small step is not worth a MEMBERS entry.
-void LocalMembers::report_progress(pb::MemberReport& report) const {
+// Progress only lets the ledgers drop entries and shows that the subscriber is not stalled, so a
+// small step can wait for several seconds.
+void LocalMembers::report_progress(pb::MemberReport& report) {
+    constexpr int64_t kMaxDelayUs = 5'000'000;
     if (!has_subscribers()) return;
     const ports::Ledger& ledger = ports_.ledger;
-    const uint64_t step_bytes =
-        std::min<uint64_t>(ledger.stats().backlog_limit_bytes / 16, 256 << 10);
-    for (const auto& [key, local] : members_) {
+    const int64_t now_us = ports_.clock.raw_us();
+    const uint64_t step_bytes = std::min<uint64_t>(options_.backlog_limit_bytes / 16, 256 << 10);
+    for (auto& [key, local] : members_) {
         if (!local.subscription || !find_row(local.member)) continue;
         const Index index = local.subscription->progress();
         const std::optional<Index> recorded = roster_.find_progress(local.member);
-        if (recorded && (index <= *recorded || (next(*recorded) >= core_.first() &&
+        if (recorded != std::exchange(local.recorded_progress, recorded) || index <= recorded)
+            local.progress_recorded_us = now_us;
+        if (recorded && (index <= *recorded || (now_us - local.progress_recorded_us < kMaxDelayUs &&
+                                                next(*recorded) >= core_.first() &&
                                                 ledger.measure_backlog(*recorded) <
                                                     ledger.measure_backlog(index) + step_bytes)))
             continue;

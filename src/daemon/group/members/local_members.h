@@ -21,9 +21,12 @@ class LocalMembers {
         std::string group;
         NodeId node;
         uint64_t max_write_bytes = 0;
+        uint64_t backlog_limit_bytes = 0;
         Subscription::Redactor redact;
         // Sends a report to the master, which may be this node. The report may be lost.
         std::function<void(pb::MemberReport)> send_report;
+        // Calls Backlogs::request_space() for the group that has the largest backlog.
+        std::function<void(const std::vector<NodeId>&)> request_space;
         // Returns whether a write of this session may still enter the ledger.
         std::function<bool(uint64_t session)> has_pending_writes;
         // Returns why no MEMBERS entry can be decided now, or an empty string.
@@ -75,6 +78,10 @@ class LocalMembers {
         std::optional<Index> catch_up_index;
         // The last time at which the member was cut off and the group could not write.
         int64_t last_outage_us = 0;
+        // The subscriber's progress in the roster, and the last time at which it changed or was
+        // current.
+        std::optional<Index> recorded_progress;
+        int64_t progress_recorded_us = 0;
         bool wants_to_leave = false;
         // Whether the member has sent a keepalive since the last report.
         bool has_sent_keepalive = true;
@@ -123,7 +130,7 @@ class LocalMembers {
                      pb::GroupMember::Reason reason = pb::GroupMember::NONE);
     pb::MemberReport make_report();
     void report_departures(pb::MemberReport& report, int64_t now_us);
-    void report_progress(pb::MemberReport& report) const;
+    void report_progress(pb::MemberReport& report);
 
     const Options options_;
     const Roster& roster_;

@@ -39,7 +39,7 @@ class MemberKeeper::TableEditor {
             positions_[{position.node(), position.name()}] = position;
         result_.set_changed_index(previous.changed_index());
         for (const pb::SubscriberProgress& progress : previous.progress())
-            progress_[progress.member()] = progress.index();
+            progress_[progress.member()] = progress;
         if (previous.has_restored()) *result_.mutable_restored() = previous.restored();
     }
 
@@ -94,6 +94,8 @@ class MemberKeeper::TableEditor {
             position.set_index(is_position_lost ? 0 : index_ - 1);
             position.set_received_upto(index_ - 1);
         }
+        if (member.keeps_position() && positions_[key].dropped_upto() == wire::kAllDropped)
+            positions_[key].set_dropped_upto(index_ - 1);
         if (member.is_subscriber() && !member.keeps_position()) positions_.erase(key);
         member.set_join_index(index_);
         member.clear_reason();
@@ -119,16 +121,41 @@ class MemberKeeper::TableEditor {
         if (!member || !member->is_subscriber() || member->node() != node.value || index >= index_)
             return;
         if (member->keeps_position()) return advance_position(node, member->name(), index);
-        const uint64_t progress = std::max({progress_[id], index, member->join_index() - 1});
-        has_changed_positions_ |= std::exchange(progress_[id], progress) != progress;
+        pb::SubscriberProgress& progress = progress_[id];
+        index = std::max(index, member->join_index() - 1);
+        if (index <= progress.index()) return;
+        progress.set_member(id);
+        progress.set_index(index);
+        has_changed_positions_ = true;
+    }
+
+    // Drops the backlogs that `backlogs` selects, and returns whether there was any. The backlog of
+    // a running subscriber then grows again.
+    bool drop_backlogs(const Backlogs& backlogs) {
+        bool has_dropped = false;
+        const auto review = [&](auto& row, uint32_t node, const pb::GroupMember* member) {
+            const Index after = find_backlog_start(result_, member, row.index());
+            if (!backlogs.should_drop(NodeId(node), std::max(after, Index(row.dropped_upto())),
+                                      member != nullptr))
+                return;
+            row.set_dropped_upto(member ? index_ - 1 : wire::kAllDropped);
+            has_dropped = true;
+        };
+        std::map<std::pair<uint32_t, std::string>, const pb::GroupMember*> owners;
+        for (const auto& [id, member] : members_) {
+            if (member.keeps_position()) owners[{member.node(), member.name()}] = &member;
+        }
+        for (auto& [key, position] : positions_) {
+            if (owners[key] || position.index()) review(position, key.first, owners[key]);
+        }
+        for (auto& [id, progress] : progress_) {
+            if (const pb::GroupMember* member = find(id)) review(progress, member->node(), member);
+        }
+        return has_dropped;
     }
 
     pb::MemberTable finish() {
-        for (const auto& [id, index] : progress_) {
-            pb::SubscriberProgress& progress = *result_.add_progress();
-            progress.set_member(id);
-            progress.set_index(index);
-        }
+        for (auto& [id, progress] : progress_) *result_.add_progress() = std::move(progress);
         for (auto& [id, member] : members_) *result_.add_members() = std::move(member);
         for (auto& [key, position] : positions_) *result_.add_positions() = std::move(position);
         return std::move(result_);
@@ -144,7 +171,7 @@ class MemberKeeper::TableEditor {
     std::map<uint64_t, pb::GroupMember> members_;
     std::map<std::pair<uint32_t, std::string>, pb::SubscriberPosition> positions_;
     // By member ID.
-    std::map<uint64_t, uint64_t> progress_;
+    std::map<uint64_t, pb::SubscriberProgress> progress_;
     pb::MemberTable result_;
     bool has_changed_members_ = false;
     bool has_changed_positions_ = false;
@@ -198,6 +225,10 @@ void MemberKeeper::tick() {
             last_reported_us_.try_emplace({member.id(), member.join_index()}, now_us).first->second;
         has_silent_member_ |= now_us - reported_us > int64_t(member.timeout_ms()) * 1000;
     }
+    has_backlog_to_drop_ = std::ranges::any_of(backlogs_.list(), [this](const auto& backlog) {
+        return backlogs_.should_drop(NodeId(backlog.node()), Index(backlog.retained_after()),
+                                     backlog.member() != 0);
+    });
     is_review_due_ = true;
 }
 
@@ -207,24 +238,25 @@ void MemberKeeper::flush(Index index) {
         is_review_due_ = false;
         return propose(index, *table);
     }
-    if (!std::exchange(is_review_due_, false) || (reports_.empty() && !has_silent_member_) ||
-        !core_.is_master() || !core_.can_accept_renewals())
+    if (!std::exchange(is_review_due_, false) || !core_.is_master() ||
+        (reports_.empty() && !has_silent_member_ && !has_backlog_to_drop_))
         return;
+    // Even full disks store the positions, because those free space.
+    const bool can_change_members = core_.can_accept_renewals();
+    if (!can_change_members && list_blocking_disks(core_).empty()) return;
     TableEditor editor(roster_.table(), index);
     for (const auto& [node, report] : reports_) {
         for (const pb::SubscriberPosition& position : report.message.positions())
             editor.advance_position(node, position.name(), position.index());
         for (const pb::SubscriberProgress& progress : report.message.progress())
             editor.advance_progress(node, progress.member(), progress.index());
-        for (const pb::GroupMember& member : report.message.leaving())
-            editor.remove(member, member.reason());
     }
-    remove_silent_members(editor);
-    for (const auto& [node, report] : reports_) add_members(node, report.message, editor);
+    if (can_change_members) change_members(editor);
+    const bool has_dropped = has_backlog_to_drop_ && editor.drop_backlogs(backlogs_);
 
     const int64_t raw_us = clock_.raw_us();
     const bool are_positions_due = editor.has_changed_positions() && raw_us >= next_positions_us_;
-    if (!editor.has_changed_members() && !are_positions_due) return;
+    if (!editor.has_changed_members() && !has_dropped && !are_positions_due) return;
     next_positions_us_ = raw_us + kPositionIntervalUs;
     propose(index, editor.finish());
 }
@@ -265,6 +297,15 @@ std::optional<pb::MemberTable> MemberKeeper::edit_backlog() {
 void MemberKeeper::propose(Index index, const pb::MemberTable& table) {
     core_.run(event::ProposeMembers{index, table.SerializeAsString(), wire::list_member_ids(table),
                                     uint64_t(std::max<int64_t>(clock_.wall_us(), 1))});
+}
+
+void MemberKeeper::change_members(TableEditor& editor) const {
+    for (const auto& [node, report] : reports_) {
+        for (const pb::GroupMember& member : report.message.leaving())
+            editor.remove(member, member.reason());
+    }
+    remove_silent_members(editor);
+    for (const auto& [node, report] : reports_) add_members(node, report.message, editor);
 }
 
 void MemberKeeper::remove_silent_members(TableEditor& editor) const {

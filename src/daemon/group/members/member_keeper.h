@@ -8,6 +8,7 @@
 #include <map>
 
 #include "common/base/lease_clock.h"
+#include "daemon/group/members/backlogs.h"
 #include "daemon/group/members/ring_membership.h"
 #include "daemon/group/ports.h"
 #include "proto/members.pb.h"
@@ -17,9 +18,9 @@ namespace assent {
 class MemberKeeper {
   public:
     // The arguments must outlive this object.
-    MemberKeeper(const Roster& roster, const RingMembership& ring, Core& core,
-                 const ports::Clock& clock)
-        : roster_(roster), ring_(ring), core_(core), clock_(clock) {}
+    MemberKeeper(const Roster& roster, const RingMembership& ring, const Backlogs& backlogs,
+                 Core& core, const ports::Clock& clock)
+        : roster_(roster), ring_(ring), backlogs_(backlogs), core_(core), clock_(clock) {}
 
     // Does nothing unless this node is master.
     void handle_report(NodeId from, pb::MemberReport report);
@@ -43,11 +44,13 @@ class MemberKeeper {
     // Returns the next table if a BacklogRequest or the timeout of a restore requires one.
     std::optional<pb::MemberTable> edit_backlog();
     void propose(Index index, const pb::MemberTable& table);
+    void change_members(TableEditor& editor) const;
     void remove_silent_members(TableEditor& editor) const;
     void add_members(NodeId node, const pb::MemberReport& report, TableEditor& editor) const;
 
     const Roster& roster_;
     const RingMembership& ring_;
+    const Backlogs& backlogs_;
     Core& core_;
     const ports::Clock& clock_;
     // Timeouts are measured on this clock, so that an outage of the group removes no member.
@@ -58,6 +61,7 @@ class MemberKeeper {
     // The recent reports that request a change.
     std::map<NodeId, ReceivedReport> reports_;
     bool has_silent_member_ = false;
+    bool has_backlog_to_drop_ = false;
     bool is_review_due_ = false;
     // The earliest time for an entry that only advances positions.
     int64_t next_positions_us_ = 0;

@@ -10,13 +10,13 @@ MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
                              const DecidedEntryCache& cache, ApplicationDriver& driver, Core& core,
                              const Ports& ports)
     : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
-      roster_(last_entry), keeper_(roster_, ring_, core, ports.clock),
+      roster_(last_entry), backlogs_(connect(options.members), roster_, cache, core, ports),
+      keeper_(roster_, ring_, backlogs_, core, ports.clock),
       local_(connect(options.members), roster_, ring_, cache, core, ports),
       listeners_(options.members, local_, roster_, cache, core, ports),
       receipts_(options.waits.counts_subscribers ? &local_ : nullptr, driver, core, ports.clock,
                 std::bind_front(&MemberService::send_receipts, this)),
       waits_(connect(options.waits), roster_, cache, core, ports),
-      backlogs_(group_, roster_, cache, core, ports.ledger),
       backlog_requests_(connect(options.members), roster_, cache, core, ports) {}
 
 LocalMembers::Options MemberService::connect(LocalMembers::Options options) {
@@ -78,7 +78,7 @@ bool MemberService::handle_forwarded(NodeId from, const pb::Forwarded& forwarded
         if (!report.ParseFromString(forwarded.member_report())) return true;
         ring_.handle_peer_ring(report.ring());
         if (report.has_ring()) local_.handle_ring_change();
-        keeper_.handle_report(from, std::move(report));
+        handle_report(from, std::move(report));
     } else if (!forwarded.receipt_query().empty()) {
         if (pb::ReceiptQuery query; query.ParseFromString(forwarded.receipt_query()))
             receipts_.handle_query(from, query);
@@ -89,6 +89,23 @@ bool MemberService::handle_forwarded(NodeId from, const pb::Forwarded& forwarded
         return false;
     }
     return true;
+}
+
+void MemberService::handle_report(NodeId from, pb::MemberReport report) {
+    if (report.released_upto()) {
+        if (from == core_.master()) backlogs_.release(Index(report.released_upto()));
+    } else if (!report.full_nodes().empty()) {
+        backlogs_.release_for_full_disks(report);
+    } else if (!report.held_upto()) {
+        keeper_.handle_report(from, std::move(report));
+    } else if (const Index upto = backlogs_.handle_held_entries(from, report);
+               upto && from != node_) {
+        pb::MemberReport response;
+        response.set_released_upto(upto.value);
+        pb::Forwarded forwarded = make_envelope();
+        response.SerializeToString(forwarded.mutable_member_report());
+        ports_.peers.forward_urgent(from, forwarded.SerializeAsString());
+    }
 }
 
 bool MemberService::handle_query_response(Token token, const Result<std::string>& response) {
@@ -139,6 +156,7 @@ void MemberService::handle_ledger_reset(const EntryPtr& last_entry) {
 
 void MemberService::tick() {
     local_.tick();
+    backlogs_.tick();
     keeper_.tick();
     receipts_.tick();
     listeners_.tick();
@@ -157,7 +175,7 @@ void MemberService::flush(Index next_index) {
 void MemberService::retain_backlogs() {
     std::vector<Index> positions = local_.list_sent_indexes();
     if (const auto position = backlog_requests_.read_position()) positions.push_back(*position);
-    backlogs_.retain(std::move(positions));
+    backlogs_.retain(positions);
 }
 
 uint64_t MemberService::longest_timeout_ms() const {
@@ -196,7 +214,7 @@ pb::Forwarded MemberService::make_envelope() const {
 
 // The report overtakes queued writes, so that a busy link does not make members time out.
 void MemberService::send_report(pb::MemberReport report) {
-    if (core_.is_master()) return keeper_.handle_report(node_, std::move(report));
+    if (core_.is_master()) return handle_report(node_, std::move(report));
     if (!core_.master() || core_.master() == node_) return;
     pb::Forwarded forwarded = make_envelope();
     report.SerializeToString(forwarded.mutable_member_report());

@@ -58,6 +58,7 @@ class MemberService {
 
     // Makes the ledger keep the subscribers' backlogs. Must precede each release of entries.
     void retain_backlogs();
+    void record_refused_write() { backlogs_.record_refused_write(); }
     const Backlogs& backlogs() const { return backlogs_; }
 
     bool has_subscribers() const { return local_.has_subscribers() || !listeners_.empty(); }
@@ -69,6 +70,7 @@ class MemberService {
   private:
     LocalMembers::Options connect(LocalMembers::Options options);
     AckWaits::Options connect(AckWaits::Options options);
+    void handle_report(NodeId from, pb::MemberReport report);
     void send_report(pb::MemberReport report);
     void send_query(NodeId to, const pb::ReceiptQuery& query);
     void send_receipts(NodeId to, const pb::ReceiptReport& report);
@@ -82,12 +84,12 @@ class MemberService {
     const Ports ports_;
     Roster roster_;
     RingMembership ring_{roster_, core_};
+    Backlogs backlogs_;
     MemberKeeper keeper_;
     LocalMembers local_;
     Listeners listeners_;
     ReceiptSource receipts_;
     AckWaits waits_;
-    Backlogs backlogs_;
     BacklogRequests backlog_requests_;
 };
 

@@ -76,6 +76,14 @@ bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b) {
     return identify(a) == identify(b);
 }
 
+// A subscriber whose position was lost continues at its join. The restored events are in the
+// entries that follow the snapshot.
+Index find_backlog_start(const pb::MemberTable& table, const pb::GroupMember* member,
+                         uint64_t position) {
+    return Index(
+        std::max(position ? position : member->join_index() - 1, table.restored().index()));
+}
+
 pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Reason reason) {
     pb::GroupMember leaving;
     leaving.set_id(row.id());

@@ -51,6 +51,11 @@ class Roster {
 // Returns whether the two describe the same process, apart from the values that the group assigns.
 bool has_same_identity(const pb::GroupMember& a, const pb::GroupMember& b);
 
+// Returns the index after which a subscriber with this position or progress needs the ledger's
+// entries. `member` is null if the subscriber is not running, and `position` must then not be 0.
+Index find_backlog_start(const pb::MemberTable& table, const pb::GroupMember* member,
+                         uint64_t position);
+
 // Returns the element of MemberReport.leaving that requests the departure of `row`.
 pb::GroupMember describe_leaving(const pb::GroupMember& row, pb::GroupMember::Reason reason);
 

@@ -48,13 +48,14 @@ std::string describe_local_retention(const status::Status& status,
 std::string describe_retention(const status::Status& status, const ports::LedgerStats& ledger,
                                NodeId held_for) {
     if (!status.index.first) return "nothing (the ledger is empty)";
+    const char* const backlog = "a subscriber that is behind (see 'assentctl member list')";
+    if (ledger.backlog_held_upto) return backlog;
     if (ledger.is_space_low)
         return describe_local_retention(status, ledger) +
                "; there is not enough disk space to keep entries for offline nodes";
     if (ledger.exceeds_retention && held_for)
         return fmt::format("node {}, which is catching up", held_for);
-    if (ledger.exceeds_retention && status.backlog.bytes > ledger.retain_bytes)
-        return "a subscriber that is behind (see 'assentctl member list')";
+    if (ledger.exceeds_retention && status.backlog.bytes > ledger.retain_bytes) return backlog;
     if (ledger.exceeds_retention) return describe_local_retention(status, ledger);
     std::string text = fmt::format(
         "nodes that may be offline: at least the last {} MiB (assent.ledger_retain_bytes)",

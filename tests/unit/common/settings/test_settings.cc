@@ -197,7 +197,13 @@ TEST(DaemonConfig, RejectsContradictoryValues) {
     EXPECT_TRUE(contains_text(config_error({{"ledger_segment_bytes", "1M"}}),
                               "at least twice max_write_bytes"));
     EXPECT_TRUE(contains_text(config_error({{"ledger_quota_bytes", "703M"}}),
-                              "at least 738197504 (ledger_retain_bytes plus six segments"));
+                              "at least 738197504 (the greater of ledger_retain_bytes"));
+}
+
+TEST(DaemonConfig, RequiresQuotaToCoverBacklogLimit) {
+    EXPECT_EQ(config_error({{"backlog_limit_bytes", "7744M"}}), "");
+    EXPECT_TRUE(contains_text(config_error({{"backlog_limit_bytes", "7745M"}}),
+                              "ledger_quota_bytes must be at least"));
 }
 
 // Each segment uses a file descriptor, so a ledger with too many segments could not be reopened.

@@ -48,7 +48,8 @@ TEST_F(MemberResumptionTest, OldJoinReportDoesNotUndoDepartureInTheSameEntry) {
     master_node = self;
     Roster roster(nullptr);
     const RingMembership ring(roster, *this);
-    MemberKeeper keeper(roster, ring, *this, *this);
+    const Backlogs backlogs({}, roster, cache(), *this, ports());
+    MemberKeeper keeper(roster, ring, backlogs, *this, *this);
     const auto decide_next_entry = [&](Index index) {
         keeper.flush(index);
         ASSERT_FALSE(events.empty());
