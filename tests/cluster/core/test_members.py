@@ -243,6 +243,27 @@ def test_master_with_a_hung_corosync_does_not_readmit_its_members():
         assert list_departures(others[0]) == [lost.address + [NODEDOWN]]
 
 
+def test_removed_member_receives_the_ring_while_it_cannot_join_again():
+    with subscriber_cluster() as cluster, Members() as members:
+        master = cluster.start()
+        lost, *others = members.start_joined([master, *cluster.others(master.node)])
+        lost.pause()
+        cluster.switch.cut(master.node, "corosync")
+        wait_view(others)
+        cluster.switch.heal()
+        wait_for(lambda: len(list_members(master)) == 2, 60, "the removal on the member's node")
+        cluster.switch.cut(master.node, "corosync")
+        cluster.wait_corosync([master.node], is_quorate=False)
+        lost.resume()
+        wait_for(
+            lambda: [ring["nodes"] for ring in lost.read("ring")].count([master.node]) == 2,
+            30,
+            "the ring of the second cut",
+        )
+        cluster.switch.heal()
+        wait_view([lost, *others])
+
+
 def test_loss_that_is_recorded_after_the_return_is_seen_once_by_both_sides():
     with subscriber_cluster() as cluster, Members() as members:
         cluster.start()

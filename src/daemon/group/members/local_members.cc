@@ -207,7 +207,7 @@ const pb::GroupMember* LocalMembers::find_row(const pb::GroupMember& member) con
 std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
     if (local.resumption) {
         std::optional<pb::Reply> failure = verify_resumption(local);
-        if (!failure && local.resumption) report_cut_while_resuming(key, local);
+        if (!failure && local.resumption) report_cut_without_subscription(key, local);
         if (failure || local.resumption) return failure;
     }
     const pb::GroupMember* row = find_row(local.member);
@@ -217,6 +217,7 @@ std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
             if (!catch_up_for(local)) return std::nullopt;
             return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, spelling.error());
         }
+        if (!row && local.member.is_returning()) report_cut_without_subscription(key, local);
         if (row && row->timeout_ms() == local.member.timeout_ms()) finish_join(key, local, *row);
         return std::nullopt;
     }
@@ -319,13 +320,14 @@ void LocalMembers::follow_ring(Local& local) const {
                       has_returned ? find_previous_epoch_end(core_, cache_.last()) : Index());
 }
 
-// A node in a minority may be unable to verify a resumption until it returns.
-void LocalMembers::report_cut_while_resuming(const Key& key, Local& local) {
+// A node in a minority may be unable to verify a resumption until it returns. A member that was
+// removed before its own node saw the cut cannot join again until then.
+void LocalMembers::report_cut_without_subscription(const Key& key, Local& local) {
     const std::optional<pb::MemberEvents::Ring> ring = ring_.describe_ring();
     if (!local.member.follows_ring() || !ring || !ring->is_cut_off() ||
         ports_.clients.queued_bytes(key.first))
         return;
-    local.resumption->set_is_cut_off(true);
+    if (local.resumption) local.resumption->set_is_cut_off(true);
     local.catch_up_index.reset();
     pb::MemberEvents events;
     *events.mutable_ring() = *ring;

@@ -119,7 +119,7 @@ class LocalMembers {
     // Returns whether the process of a member that follows the ring still has its handle.
     bool is_handle_open(const pb::GroupMember& member) const;
     void follow_ring(Local& local) const;
-    void report_cut_while_resuming(const Key& key, Local& local);
+    void report_cut_without_subscription(const Key& key, Local& local);
     void finish_join(const Key& key, Local& local, const pb::GroupMember& row);
     void subscribe(Local& local, Subscription::Start start);
     pb::Reply describe_departure(const Local& local) const;
