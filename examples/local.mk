@@ -23,6 +23,14 @@ if WITH_TESTS
 noinst_PROGRAMS += examples/jobbus examples/jobbus-ported examples/notes examples/sqlite
 example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
 	-Wno-unused-parameter
+noinst_PROGRAMS += examples/store/leader examples/store/watcher examples/store/service
+examples_store_leader_SOURCES = examples/store/leader.cc
+examples_store_leader_LDADD = src/client/libassent/libassent.la
+examples_store_watcher_SOURCES = examples/store/watcher.cc
+examples_store_watcher_LDADD = src/client/libassent/libassent.la
+examples_store_service_SOURCES = examples/store/service.c
+examples_store_service_CFLAGS = $(example_cflags)
+examples_store_service_LDADD = src/client/libassent/libassent.la
 examples_sqlite_SOURCES = examples/sqlite.c
 examples_sqlite_CFLAGS = $(example_cflags) $(SQLITE_CFLAGS)
 examples_sqlite_LDADD = src/client/libassent/libassent.la $(SQLITE_LIBS)
@@ -36,4 +44,5 @@ examples_notes_SOURCES = examples/notes.c
 examples_notes_CFLAGS = $(example_cflags)
 examples_notes_LDADD = src/client/libassent/libassent.la
 endif
-EXTRA_DIST += examples/worker.py
+EXTRA_DIST += examples/worker.py examples/store/leader.py examples/store/leader_async.py \
+	examples/store/watcher.py examples/store/watcher_async.py

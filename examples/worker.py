@@ -4,88 +4,70 @@
 usage: worker.py add TEXT...   add jobs to the queue
        worker.py work          process jobs until none is left
 
-A worker holds a job's claim while it works, so no two workers process the same job. One transaction
-checks that the claim is still held, stores the result and removes the job. If a worker is killed,
+A worker holds a job's lock while it works, so no two workers process the same job. One transaction
+checks that the lock is still held, stores the result and removes the job. If a worker is killed,
 another worker starts the job again, but only one result is stored.
 """
 
-import asyncio
 import os
 import sys
-from typing import Optional
+import time
+from contextlib import suppress
 
-from assent import Client, LibraryError
-from assent.kv import Claim, ClaimTaken, delete, get, if_absent, if_claim, if_value, put, txn
+from assent import CompareFailed, LockLost, LockTaken, NotDone, Op, OutcomeUnknown, Store
 
-COUNT = b"queue/count"
-
-
-async def value_of(client: Client, key: bytes) -> Optional[bytes]:
-    return (await txn(client, [get(key)])).found[0].value
+COUNT = "queue/count"
 
 
-async def add(client: Client, text: str) -> None:
+def add(store: Store, text: str) -> None:
     while True:
-        count = await value_of(client, COUNT)
-        number = int(count or 0) + 1
-        unchanged = if_value(COUNT, count) if count else if_absent(COUNT)
-        if (
-            await txn(
-                client,
-                [
-                    unchanged,
-                    put(COUNT, b"%d" % number),
-                    put(b"queue/job/%d" % number, text.encode()),
-                ],
-            )
-        ).succeeded:
+        count = store.get(COUNT)
+        number = int(count.value) + 1 if count else 1
+        unchanged = Op.if_version(COUNT, count.version if count else 0)
+        with suppress(CompareFailed):
+            store.txn([unchanged, Op.put(COUNT, str(number)), Op.put(f"queue/job/{number}", text)])
             return
 
 
-async def do(job: bytes) -> bytes:
+def do(job: bytes) -> bytes:
     """Simulates the work for one job and returns its result."""
-    await asyncio.sleep(0.2)
+    time.sleep(0.2)
     return job.upper()
 
 
-async def attempt(client: Client, number: int) -> bool:
-    """Tries to process one job. Returns True if the job is no longer in the queue."""
-    key = b"queue/job/%d" % number
-    try:
-        async with Claim(client, key.decode(), ttl_ms=3000, wait=False) as claim:
-            job = await value_of(client, key)
-            if job is None:
-                return True
-            result = b"%s by %d" % (await do(job), os.getpid())
-            finished = await txn(
-                client, [if_claim(claim), delete(key), put(b"queue/done/%d" % number, result)]
-            )
-            if finished.succeeded:
-                print("done", number, flush=True)
-            return finished.succeeded
-    except ClaimTaken:
-        return False
-    except LibraryError as error:  # the next attempt finds out whether the job was completed
-        print(f"job {number}: {error}", file=sys.stderr)
-        return False
+def attempt(store: Store, key: str) -> None:
+    """Processes one job, unless another worker is processing it or has finished it."""
+    number = key.removeprefix("queue/job/")
+    with suppress(LockTaken), store.lock(key, timeout=0, ttl=3) as lock:
+        if job := store.get(key):
+            result = b"%s by %d" % (do(job.value), os.getpid())
+            store.txn([Op.if_held(lock), Op.delete(key), Op.put(f"queue/done/{number}", result)])
+            print("done", number, flush=True)
 
 
-async def work(client: Client) -> None:
-    left = list(range(1, int(await value_of(client, COUNT) or 0) + 1))
-    while left := [number for number in left if not await attempt(client, number)]:
-        await asyncio.sleep(0.2)  # other workers hold the remaining jobs, but may be killed
+def work(store: Store) -> None:
+    while True:
+        try:
+            if not (jobs := store.scan("queue/job/")):
+                return
+            for job in jobs:
+                attempt(store, job.key.decode())
+        except (LockLost, NotDone, OutcomeUnknown) as error:
+            # The next scan shows whether the job was completed.
+            print(error, file=sys.stderr)
+        time.sleep(0.2)  # Other workers hold the remaining jobs, but may be killed.
 
 
-async def main(verb: str = "", *texts: str) -> None:
-    async with Client() as client:
+def main(verb: str = "", *texts: str) -> None:
+    with Store() as store:
         if verb == "add":
             for text in texts:
-                await add(client, text)
+                add(store, text)
         elif verb == "work":
-            await work(client)
+            work(store)
         else:
             sys.exit(__doc__)
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:]))
+    main(*sys.argv[1:])

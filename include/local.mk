@@ -1,5 +1,6 @@
 # The header-only C++ interfaces. src/client/libassent/local.mk lists the other headers.
-assentinclude_HEADERS += include/assent/acks.hpp include/assent/errors.hpp
+assentinclude_HEADERS += include/assent/acks.hpp include/assent/errors.hpp \
+	include/assent/store.hpp
 assentdetaildir = $(assentincludedir)/detail
 assentdetail_HEADERS = include/assent/detail/handle.hpp
 if WITH_MACHINE

@@ -1,6 +1,7 @@
 # The Python bindings, which load the C library.
 assentpackagedir = $(assentpythondir)/assent
-dist_assentpackage_DATA = bindings/python/assent/kv.py bindings/python/assent/py.typed
+dist_assentpackage_DATA = bindings/python/assent/_store.py bindings/python/assent/asyncio.py \
+	bindings/python/assent/py.typed
 EXTRA_DIST += bindings/python/assent/__init__.py
 if WITH_MACHINE
 assentmachinedir = $(assentpackagedir)/machine

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import inspect
 import os
 import re
 import subprocess
@@ -32,7 +33,7 @@ from assent import (  # noqa: E402
     Refused,
     WriteId,
 )  # noqa: E402
-from assent import kv  # noqa: E402
+import assent.asyncio  # noqa: E402
 from scripted_daemon import STEP_TIMEOUT, Daemon, message, parse  # noqa: E402
 
 
@@ -587,25 +588,49 @@ class TestAsyncCallbacks(unittest.TestCase):
 
 
 class TestStore(unittest.TestCase):
-    @async_test
-    async def test_claim_without_wait_reports_a_missing_daemon(self) -> None:
-        async with Client("kv", "/no/daemon/is/here", timeout_ms=50) as client:
-            with self.assertRaisesRegex(assent.Error, "/no/daemon/is/here") as caught:
-                await kv.Claim(client, "job", wait=False).take()
-        self.assertIs(type(caught.exception), LibraryError)
-        self.assertEqual(caught.exception.exit_code, 69)
+    def setUp(self) -> None:
+        self.store = self.enterContext(assent.Store("/no/daemon/is/here", timeout=0.05))
+
+    def test_lock_without_wait_reports_a_missing_daemon(self) -> None:
+        with self.assertRaisesRegex(assent.NotDone, "/no/daemon/is/here") as caught:
+            self.store.lock("job", timeout=0).acquire()
+        self.assertEqual(
+            (caught.exception.exit_code, caught.exception.cause), (69, "not_reachable")
+        )
 
     @async_test
     async def test_failed_request_has_the_exit_code_of_assentctl(self) -> None:
-        async with Client("kv", "/no/daemon/is/here", timeout_ms=50) as client:
-            with self.assertRaises(assent.Error) as caught:
-                await kv.txn(client, [kv.get(b"key")])
+        async with assent.asyncio.Store("/no/daemon/is/here", timeout=0.05) as store:
+            with self.assertRaises(assent.NotDone) as caught:
+                await store.get("key")
         self.assertEqual(caught.exception.exit_code, 69)
+
+    def test_mistaken_arguments_are_refused_before_the_request(self) -> None:
+        store: Any = self.store
+        self.assertRaises(TypeError, store.put, "key", 5)
+        self.assertRaises(TypeError, store.put, "key", "value", if_version=None)
+        self.assertRaises(TypeError, store.put, "key", "value", if_held=None)
+        self.assertRaises(ValueError, store.put, "key", "value", if_version=-1)
+        self.assertRaises(assent.LockLost, store.put, "key", "value", if_held=store.lock("job"))
+        self.assertRaises(assent.LockLost, assent.Op.put, "key", "v", attach_to=store.lock("job"))
+        self.assertRaises(ValueError, store.lock, "job\0two")
+        self.assertRaises(ValueError, store.lock, "job", timeout=-1)
+        self.assertRaises(RuntimeError, store.lock("job").release)
+
+    def test_both_clients_have_the_same_methods_and_defaults(self) -> None:
+        def describe(cls: type) -> dict[str, object]:
+            methods = inspect.getmembers(cls, inspect.isfunction)
+            return {n: inspect.signature(f).parameters for n, f in methods if n[0] != "_"}
+
+        for name in assent.asyncio.__all__:
+            self.assertEqual(
+                describe(getattr(assent, name)), describe(getattr(assent.asyncio, name))
+            )
 
 
 class TestImport(unittest.TestCase):
     def test_old_python_is_told_the_required_version(self) -> None:
-        for module in ("assent", "assent.kv", "assent.machine", "assent.machine.testing"):
+        for module in ("assent", "assent.asyncio", "assent.machine", "assent.machine.testing"):
             program = f"import sys; sys.version_info = (3, 9); import {module}"
             result = subprocess.run(
                 [sys.executable, "-B", "-c", program],
@@ -649,7 +674,10 @@ class TestNames(unittest.TestCase):
             fields = set(getattr(assent, name).__annotations__)
             self.assertEqual(fields - set(re.findall(r"(\w+);", body)), set(), name)
         in_cpp = find_in_header("assent.hpp", r"\nstruct (\w+)")
-        self.assertEqual(in_cpp - {*assent.__all__, *kv.__all__}, {"Callbacks"})
+        self.assertEqual(in_cpp - set(assent.__all__), {"Callbacks"})
+        in_cpp = find_in_header("store.hpp", r"\n(?:struct|class) (?:\S+] )?(\w+)")
+        keywords = {"Conditions", "LockOptions", "ScanOptions", "StoreOptions"}
+        self.assertEqual(in_cpp - set(assent.__all__), keywords)
 
 
 class TestLayout(unittest.TestCase):
@@ -665,6 +693,13 @@ class TestLayout(unittest.TestCase):
             "assent_application_state_t": assent._State,
             "assent_model_v1_data_t": assent._Model,
             "assent_state_t": assent._HandleState,
+            "assent_op_t": assent._store._Op,
+            "assent_item_t": assent._store._Item,
+            "assent_range_t": assent._store._Range,
+            "assent_change_t": assent._store._Change,
+            "assent_lock_options_t": assent._store._LockOptions,
+            "assent_lock_state_t": assent._store._LockState,
+            "assent_lock_info_t": assent._store._LockInfo,
         }.items():
             self.assertEqual(ctypes.sizeof(struct_type), int(sizes[name]), name)
         self.assertEqual(

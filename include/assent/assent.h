@@ -259,7 +259,7 @@ typedef struct {
     uint32_t timeout_ms;
     /**
      * The maximum number of requests whose replies have not been delivered, at most 4096. Requests
-     * that are waiting for a claim do not count. The default is 1024.
+     * that are waiting for a lock do not count. The default is 1024.
      */
     uint32_t max_outstanding;
     /**
@@ -707,8 +707,8 @@ const char* assent_version(void);
  * `ASSENT_UNKNOWN` takes effect before the later writes, or never. If a write depends on the
  * success of an earlier write, wait for the reply to the earlier write before you submit it.
  *
- * The ordering guarantee also covers assent_txn() and assent_release(). It does not cover reads,
- * assent_write_as(), or the writes that the library uses to acquire and renew claims.
+ * The ordering guarantee also covers assent_txn() and assent_unlock(). It does not cover reads,
+ * assent_write_as(), or the writes that the library uses to acquire and renew locks.
  *
  * @par Outcomes
  * `reply->outcome` is one of the following. The codes are the values of `reply->exit_code`, which
@@ -1247,13 +1247,7 @@ typedef enum {
     /** All confirmed writes up to 'index' have been reported. */
     ASSENT_WATCH_PROGRESS = 2,
     /** The watch has ended. This is its last event. */
-    ASSENT_WATCH_ENDED = 3,
-    /**
-     * The key in 'data' was deleted because its lease ended. Requires ASSENT_WATCH_DELETED_KEYS.
-     */
-    ASSENT_WATCH_DELETED = 4,
-    /** The daemon cannot determine which keys were deleted. Requires ASSENT_WATCH_DELETED_KEYS. */
-    ASSENT_WATCH_DELETED_UNKNOWN = 5
+    ASSENT_WATCH_ENDED = 3
 } assent_watch_event_t;
 
 /** A watch event. */
@@ -1288,6 +1282,9 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  * the watch starts with the next write. Each write is reported exactly once and in index order,
  * even if the daemon restarts. A slow watcher does not delay other clients, because the daemon
  * sends more writes only after the earlier ones have been dispatched.
+ *
+ * To follow the keys of a key-value store, use assent_watch_keys() instead, because a confirmed
+ * write changes nothing if its comparison fails.
  *
  * The function stores an ID for assent_unwatch() in `*watch`. The `watched` callback receives the
  * handle, a pointer to an `assent_watched_t`, and `user`. The `event` field of that structure is
@@ -1353,9 +1350,6 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
 cs_error_t assent_watch(assent_handle_t handle, uint64_t from, assent_watch_fn_t watched,
                         void* user, uint64_t* watch);
 
-/** The flags of assent_watch_from(). */
-enum assent_watch_flag { ASSENT_WATCH_DELETED_KEYS = 1 };
-
 /**
  * @brief Start or resume a watch at a saved position.
  *
@@ -1375,23 +1369,7 @@ enum assent_watch_flag { ASSENT_WATCH_DELETED_KEYS = 1 };
  * that it reported has been cancelled, or a write that was cancelled has been confirmed. The check
  * might also cover a few entries that directly followed the event.
  *
- * @par Keys that are deleted with their lease
- * In the `kv` application, a write that ends a lease does not list the keys that are deleted with
- * it. If you pass `ASSENT_WATCH_DELETED_KEYS` in `flags`, such a write is preceded by the following
- * events, which have the same `index` as the write:
- *
- * - `ASSENT_WATCH_DELETED`: the key in `data` and `length` was deleted. There is one event for each
- *   key.
- * - `ASSENT_WATCH_DELETED_UNKNOWN`: the daemon cannot determine which keys were deleted, if any.
- *   Read the keys that you are interested in again.
- *
- * Each daemon keeps the names of the most recently deleted keys in memory, up to 32 MiB per group.
- * The daemon cannot determine the deleted keys in these cases:
- *
- * - The write predates the oldest key name in memory, the daemon's last start, or the last snapshot
- *   that the node installed.
- * - A single write deleted keys whose names total more than 16 MiB.
- * - Writes are pending, but the node's store has not applied any for 10 seconds.
+ * `flags` must be 0.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_INVALID_PARAM `watched` or `watch` is NULL, or `position` or `flags` is invalid.
@@ -1405,8 +1383,8 @@ cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint3
 /**
  * @brief Stop a watch.
  *
- * Stops a watch that was started with assent_watch() or assent_watch_from(). Its callback is not
- * called again.
+ * Stops a watch that was started with assent_watch(), assent_watch_from() or assent_watch_keys().
+ * Its callback is not called again.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST The watch does not exist or has already ended.
@@ -1414,364 +1392,106 @@ cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint3
  */
 cs_error_t assent_unwatch(assent_handle_t handle, uint64_t watch);
 
-/* ---- Claims and transactions, which require the kv application ---- */
-
-/** Determines when a claim ends if it is not released. */
-typedef enum {
-    /** The claim ends one TTL after its last renewal. */
-    ASSENT_ENDS_WITH_SESSION = 0,
-    /**
-     * The claim ends one TTL after its last renewal. If the daemon is on the same host, the claim
-     * also ends as soon as this process exits.
-     */
-    ASSENT_ENDS_WITH_PROCESS = 1,
-    /**
-     * The claim ends one TTL after this host leaves the corosync membership, or when the host has
-     * rebooted.
-     */
-    ASSENT_ENDS_WITH_HOST = 2,
-    /** The claim ends only when this host has rebooted. */
-    ASSENT_ENDS_WITH_BOOT = 3
-} assent_ends_with_t;
-
-/** The flags of assent_claim_options_t. */
-enum assent_claim_flag { ASSENT_CLAIM_NO_WAIT = 1 };
-
-/** The options of a claim. */
-typedef struct {
-    /** Must be sizeof(assent_claim_options_t). */
-    uint32_t size;
-    /** With ASSENT_CLAIM_NO_WAIT, the claim ends with CS_ERR_EXIST if another client holds it. */
-    uint32_t flags;
-    /**
-     * The name of the claim, 1 to 256 bytes. If this is NULL, only a lease is created, to which
-     * assent_txn() can attach keys.
-     */
-    const char* name;
-    /**
-     * A human-readable description of the holder, at most 128 bytes. The default contains the
-     * program name, process ID and host name.
-     */
-    const char* holder;
-    assent_ends_with_t ends_with;
-    /** The time to live, from one second to one week. The default is 10000 ms. */
-    uint32_t ttl_ms;
-} assent_claim_options_t;
-
-/** The stage of a claim. */
-typedef enum {
-    /** The claim has not been granted yet. */
-    ASSENT_CLAIM_WAITING = 0,
-    /** The claim is held. No other client can acquire it for 'valid_for_ms' milliseconds. */
-    ASSENT_CLAIM_HELD = 1,
-    /** No renewal was confirmed in time. Stop using the protected resource. */
-    ASSENT_CLAIM_IN_DOUBT = 2,
-    /** The claim has ended permanently. */
-    ASSENT_CLAIM_ENDED = 3
-} assent_claim_stage_t;
-
-/** The state of a claim. */
-typedef struct {
-    /** Before you call assent_claim_check(), set this to sizeof(assent_claim_state_t). */
-    uint32_t size;
-    assent_claim_stage_t stage;
-    /**
-     * The fencing number, which is greater than that of every earlier holder. It is 0 until the
-     * claim is granted.
-     */
-    uint64_t fencing_number;
-    /**
-     * How long the claim is guaranteed to remain held, measured from the time of the call. This is
-     * at most half the TTL.
-     */
-    uint32_t valid_for_ms;
-    /** For ASSENT_CLAIM_ENDED, one of the errors that assent_claim() describes. */
-    cs_error_t error;
-    int32_t exit_code;
-    /**
-     * A human-readable explanation; never NULL. If assent_claim_check() set this field, the string
-     * is valid until the thread's next library call.
-     */
-    const char* reason;
-} assent_claim_state_t;
-
-/** Reports that the stage of a claim has changed. */
-typedef void (*assent_claim_fn_t)(assent_handle_t handle, uint64_t claim,
-                                  const assent_claim_state_t* state, void* user);
-
-/**
- * @brief Acquire a claim, which is a distributed lock.
- *
- * Starts acquiring a claim. If another client holds it, the request waits in first-come,
- * first-served order, without a time limit. assent_claims(7) explains what a claim guarantees.
- *
- * The function stores an ID in `*claim`. You must eventually pass that ID to assent_release(), even
- * if the claim is never granted or has ended. assent_finalize() does not release claims. An
- * unreleased claim ends as specified by `options->ends_with`.
- *
- * The library does not use a background thread for renewals. It renews the claim ten times per TTL,
- * inside assent_dispatch(), assent_claim_check() and the blocking functions. You must call one of
- * them at least that often.
- *
- * If `changed` is not NULL, it is called with the handle, the ID, the new state and `user` whenever
- * `state->stage` changes:
- *
- * - `ASSENT_CLAIM_HELD`: you hold the claim, and `state->fencing_number` is its fencing number. No
- *   other client can acquire the claim for the next `state->valid_for_ms` milliseconds.
- * - `ASSENT_CLAIM_IN_DOUBT`: no renewal was confirmed in time. Stop using the protected resource
- *   immediately. Later, the claim either ends or returns to `ASSENT_CLAIM_HELD` with the same
- *   fencing number.
- * - `ASSENT_CLAIM_ENDED`: the claim has ended permanently. The `error`, `exit_code` and `reason`
- *   fields describe the cause.
- *
- * @par Why a claim ends
- * - `CS_ERR_EXIST` (code 108): another client holds the claim, and `ASSENT_CLAIM_NO_WAIT` was set.
- * - `CS_ERR_FAILED_OPERATION` (code 109): the claim was not renewed in time, or an administrator
- *   released it.
- * - `CS_ERR_TIMEOUT` (code 75): the group has reached its maximum number of leases.
- * - `CS_ERR_ACCESS` (code 77): the client does not have the `write` permission.
- * - `CS_ERR_INVALID_PARAM`: a host or boot claim was requested over TCP, the group does not run the
- *   `kv` application, or a node runs a version that does not support claims.
- *
- * @par Example
- * This example uses the blocking variant, assent_claim_wait().
- *
- * @code
- * #include <assent/assent.h>
- * #include <stdio.h>
- *
- * int main(void)
- * {
- *     assent_claim_options_t options = {
- *         .size = sizeof options,
- *         .name = "backup",
- *         .ends_with = ASSENT_ENDS_WITH_PROCESS,
- *     };
- *     assent_claim_state_t state = {.size = sizeof state};
- *     assent_handle_t handle;
- *     uint64_t claim, number;
- *
- *     if (assent_initialize(&handle, NULL, NULL) != CS_OK)
- *         return 1;
- *     if (assent_claim_wait(handle, &options, 500, &claim, &number) != CS_OK) {
- *         printf("not acquired: %s\n", assent_error_detail());
- *         return 0;
- *     }
- *     for (int step = 0; step < 10; step++) {
- *         if (assent_claim_check(handle, claim, &state) != CS_OK ||
- *             state.valid_for_ms < 1000)
- *             break;
- *         printf("step %d with number %llu\n", step, (unsigned long long)number);
- *     }
- *     assent_release_wait(handle, claim, 0);
- *     return assent_finalize(handle) != CS_OK;
- * }
- * @endcode
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_INVALID_PARAM `options` or `claim` is NULL, or an option is out of range.
- * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 1024 claims.
- * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_claim(assent_handle_t handle, const assent_claim_options_t* options,
-                        assent_claim_fn_t changed, void* user, uint64_t* claim);
-
-/**
- * @brief Acquire a claim and wait until it is held.
- *
- * Works like assent_claim(), but blocks until the claim is held or `timeout_ms` has expired. A
- * timeout of 0 selects the handle's default. On success, the function stores the fencing number in
- * `*fencing_number`, unless `fencing_number` is NULL. After an error, there is nothing to release.
- *
- * @return If the claim ends during the wait, the function returns the cause, as described in
- *   assent_claim(). Otherwise it returns one of the following:
- * @retval CS_OK The claim is held.
- * @retval CS_ERR_TIMEOUT The claim was not granted in time. With ASSENT_CLAIM_NO_WAIT, this means
- *   that the group is unavailable, not that another client holds the claim.
- * @retval CS_ERR_INVALID_PARAM `options` or `claim` is NULL, or an option or the timeout is out of
- *   range.
- * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 1024 claims.
- * @retval CS_ERR_NO_RESOURCES The process has run out of file descriptors.
- * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_claim_wait(assent_handle_t handle, const assent_claim_options_t* options,
-                             uint32_t timeout_ms, uint64_t* claim, uint64_t* fencing_number);
-
-/**
- * @brief Get the current state of a claim.
- *
- * Fills in `*state` without blocking, and sends a renewal if one is due. Set `state->size` before
- * the call. Call this function before each step that only the holder may perform. assent_claim()
- * describes the stages.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_NOT_EXIST The handle has no claim with this ID.
- * @retval CS_ERR_INVALID_PARAM `state` is NULL, or its size is too small.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_claim_check(assent_handle_t handle, uint64_t claim, assent_claim_state_t* state);
-
-/**
- * @brief Release a claim.
- *
- * Releases a claim that was requested with assent_claim(), or stops waiting for it. The keys that
- * are attached to its lease are deleted. The release is a write, and `done` receives a reply as
- * described in assent_write(). Unlike other writes, it is accepted even if the queue is full.
- *
- * The library stops renewing the claim immediately. Even if the write fails, the claim therefore
- * still ends as specified by its `ends_with` option.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_NOT_EXIST The handle has no claim with this ID.
- * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
- * @retval CS_ERR_NO_MEMORY Out of memory.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_release(assent_handle_t handle, uint64_t claim, uint32_t timeout_ms,
-                          assent_reply_fn_t done, void* user);
-
-/**
- * @brief Release a claim and wait for the confirmation.
- *
- * Works like assent_release(), but blocks until the release is confirmed or `timeout_ms` has
- * expired.
- *
- * @return The return values are those of assent_write_wait(), and include the following:
- * @retval CS_OK The release is confirmed.
- * @retval CS_ERR_TIMEOUT The release was not confirmed in time.
- * @retval CS_ERR_NOT_EXIST The handle has no claim with this ID.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_release_wait(assent_handle_t handle, uint64_t claim, uint32_t timeout_ms);
-
-/** A client that holds a claim or is waiting for it. */
-typedef struct {
-    uint32_t size;
-    assent_ends_with_t ends_with;
-    const char* name;
-    const char* holder;
-    /** The fencing number, or 0 if the client is waiting. */
-    uint64_t fencing_number;
-    /**
-     * The wall-clock time at which the client acquired the claim or began waiting for it, in
-     * milliseconds since the Unix epoch.
-     */
-    uint64_t since_ms;
-    /** The client's node ID, or 0 if it connected over TCP. */
-    uint32_t node;
-    uint32_t ttl_ms;
-} assent_claimant_t;
-
-/**
- * @brief List the clients that hold claims or are waiting for them.
- *
- * Asks the master for the claims whose names begin with `prefix`, or for all claims if `prefix` is
- * NULL. `done` receives a reply as described in assent_read(). Pass that reply to
- * assent_claims_each(). See also assent_claims(7).
- *
- * @retval CS_OK The request was queued.
- * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
- *   callback is called.
- * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
- * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_claims(assent_handle_t handle, const char* prefix, uint32_t timeout_ms,
-                         assent_reply_fn_t done, void* user);
-
-/**
- * @brief Request the list of claims and wait for it.
- *
- * Works like assent_claims(), but blocks until the reply arrives. If `reply` is not NULL, `*reply`
- * is set to the reply, or to NULL if there is none. Free it with assent_reply_free().
- *
- * @return If there is a reply, the function returns `reply->error`. Otherwise it returns one of the
- *   errors listed for assent_claims() or assent_write_wait().
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_claims_wait(assent_handle_t handle, const char* prefix, uint32_t timeout_ms,
-                              assent_reply_t** reply);
-
-/**
- * @brief Iterate over a list of claims.
- *
- * Calls `each` for every holder and waiter in a reply to assent_claims(). The claims are sorted by
- * name. For each claim, the holder comes first, followed by the waiters in queue order.
- *
- * Each claimant has the `name`, `holder`, `ends_with` and `ttl_ms` that were passed to
- * assent_claim(). `fencing_number` is its fencing number, or 0 if it is waiting. `node` is its node
- * ID, or 0 if it connected over TCP. `since_ms` is the wall-clock time at which it acquired the
- * claim or began waiting for it, in milliseconds since the Unix epoch.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_TOO_BIG Only the first 2000 claimants were reported. Use a longer prefix.
- * @retval CS_ERR_INVALID_PARAM A pointer is NULL, or `reply` is not a successful reply to
- *   assent_claims().
- */
-cs_error_t assent_claims_each(const assent_reply_t* reply,
-                              void (*each)(const assent_claimant_t* one, void* user), void* user);
+/* ---- The key-value store ---- */
 
 /** The type of an operation in a transaction. See assent_txn(). */
 typedef enum {
     ASSENT_IF_VALUE = 1,
     ASSENT_IF_VERSION = 2,
     ASSENT_IF_ABSENT = 3,
-    ASSENT_IF_CLAIM = 4,
+    ASSENT_IF_HELD = 4,
     ASSENT_GET = 5,
-    ASSENT_GET_VERSION = 6,
     ASSENT_PUT = 7,
     ASSENT_DELETE = 8
 } assent_op_kind_t;
 
-/** An operation in a transaction, or the result of a get operation. */
+/** An operation in a transaction. */
 typedef struct {
     assent_op_kind_t kind;
     const void* key;
     size_t key_length;
-    /** In the result of a get operation, this is NULL if the key does not exist. */
     const void* value;
     size_t value_length;
-    /** A version, fencing number or claim ID, depending on the kind. */
+    /** A version, fencing number or lock ID, depending on the kind. */
     uint64_t number;
 } assent_op_t;
 
+/** A key with its value. */
+typedef struct {
+    const void* key;
+    size_t key_length;
+    /** NULL if the key does not exist. */
+    const void* value;
+    size_t value_length;
+    /** A number that changes with each write to the key, or 0 if the key does not exist. */
+    uint64_t version;
+} assent_item_t;
+
+/** Receives an item, which is valid until the callback returns. */
+typedef void (*assent_item_fn_t)(const assent_item_t* item, void* user);
+
 /**
- * @brief Compare and change several keys atomically.
+ * @brief Get, put or delete keys, atomically and under conditions.
  *
- * Submits 1 to 128 operations to the `kv` application as a single write. Comparisons and gets see
- * the state before the transaction. If all comparisons succeed, the puts and deletes are performed
- * in order. Otherwise none of them is performed.
+ * Submits 1 to 128 operations to the key-value store. Comparisons and gets see the state before the
+ * transaction. If all comparisons succeed, the puts and deletes are performed in order. Otherwise
+ * none of them is performed.
  *
- * Each operation has a `key` and one of the following kinds:
+ * A transaction without a put or a delete is a linearizable read, and adds no entry to the ledger.
+ * A transaction with one operation costs no more than that operation, so this function also serves
+ * for a plain get, put or delete.
+ *
+ * Each operation has a `key` of 1 to 4096 bytes, and one of the following kinds:
  *
  * - `ASSENT_IF_VALUE`: requires that the key has the given `value`.
  * - `ASSENT_IF_VERSION`: requires that the version of the key is `number`. Version 0 means that the
  *   key does not exist.
  * - `ASSENT_IF_ABSENT`: requires that the key does not exist.
- * - `ASSENT_IF_CLAIM`: requires that the claim named `key` is held with the fencing number
- *   `number`. See assent_claims(7).
- * - `ASSENT_GET`: reads the value of the key.
- * - `ASSENT_GET_VERSION`: reads the value and the version of the key.
- * - `ASSENT_PUT`: sets the key to `value`. If `number` is not 0, it must be a claim ID that
- *   assent_claim() returned for this handle. The key is then deleted when that claim ends.
+ * - `ASSENT_IF_HELD`: requires that the lock named `key` is held with the fencing number `number`.
+ * - `ASSENT_GET`: reads the value and the version of the key.
+ * - `ASSENT_PUT`: sets the key to `value`. If `number` is not 0, it must be the ID of a lock that
+ *   this handle holds. The key is then deleted when that lock ends.
  * - `ASSENT_DELETE`: deletes the key.
  *
- * `done` receives a reply as described in assent_write(), and assent_txn_each() extracts the
- * results of the get operations. The reply can report two additional errors, both of which mean
- * that nothing was changed:
+ * `done` receives a reply as described in assent_write() or assent_read(), and assent_txn_each()
+ * extracts the results of the get operations. The reply can report two additional errors, both of
+ * which mean that nothing was changed:
  *
- * - `CS_ERR_EXIST` (code 108), with the outcome `ASSENT_CONFIRMED`: a comparison failed, or a put
- *   operation refers to a lease that has ended. The `reason` field identifies the operation.
+ * - `CS_ERR_EXIST` (code 108): a comparison failed. If the cause is `ASSENT_CAUSE_LEASE_ENDED`, a
+ *   lock is no longer held. The `reason` field identifies the operation.
  * - `CS_ERR_INVALID_PARAM`: the get operations would return more than 2 MiB, or the lease quota is
  *   exhausted.
+ *
+ * @par Example
+ * This example uses the blocking variant, assent_txn_wait().
+ *
+ * @code
+ * #include <assent/assent.h>
+ * #include <stdio.h>
+ *
+ * static void print_item(const assent_item_t *item, void *user)
+ * {
+ *     if (item->value)
+ *         printf("%.*s\n", (int)item->value_length, (const char *)item->value);
+ * }
+ *
+ * int print_color(assent_handle_t handle)
+ * {
+ *     assent_op_t get = {.kind = ASSENT_GET, .key = "color", .key_length = 5};
+ *     assent_reply_t *reply;
+ *     cs_error_t error = assent_txn_wait(handle, &get, 1, 0, &reply);
+ *
+ *     if (error == CS_OK)
+ *         error = assent_txn_each(reply, print_item, NULL);
+ *     assent_reply_free(reply);
+ *     return error == CS_OK ? 0 : -1;
+ * }
+ * @endcode
  *
  * @retval CS_OK The request was queued.
  * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
  *   callback is called.
- * @retval CS_ERR_NOT_EXIST A put operation refers to a claim that does not belong to the handle or
- *   has no lease yet.
+ * @retval CS_ERR_NOT_EXIST A put operation refers to a lock that the handle does not hold.
  * @retval CS_ERR_INVALID_PARAM `ops` is NULL, or `count`, `timeout_ms` or an operation is invalid.
  * @retval CS_ERR_TOO_BIG The request exceeds the `max_request_bytes` limit that assent_state_get()
  *   reports. Nothing was submitted.
@@ -1797,16 +1517,487 @@ cs_error_t assent_txn_wait(assent_handle_t handle, const assent_op_t* ops, size_
 /**
  * @brief Iterate over the results of a transaction.
  *
- * Calls `each` with the result of every get operation in a confirmed reply to assent_txn(), in
- * order, whether or not the comparisons succeeded. `found->value` is NULL if the key does not
- * exist. For `ASSENT_GET_VERSION`, `found->number` is the version.
+ * Calls `each` with the result of every get operation in a reply to assent_txn(), in order, whether
+ * or not the comparisons succeeded. The `value` of an `assent_item_t` is NULL if the key does not
+ * exist.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_INVALID_PARAM A pointer is NULL, or `reply` does not contain the result of a
  *   transaction.
  */
-cs_error_t assent_txn_each(const assent_reply_t* reply,
-                           void (*each)(const assent_op_t* found, void* user), void* user);
+cs_error_t assent_txn_each(const assent_reply_t* reply, assent_item_fn_t each, void* user);
+
+/** The size of a buffer that holds any position of a watch, including the null byte. */
+#define ASSENT_POSITION_SIZE 144
+
+/** The keys that assent_scan() reads. If all fields are 0, it reads all keys. */
+typedef struct {
+    const void* prefix;
+    size_t prefix_length;
+    /** Only the keys that sort after this one are read. */
+    const void* start_after;
+    size_t start_after_length;
+    /** The maximum number of keys, or 0 for no limit. */
+    uint32_t limit;
+} assent_range_t;
+
+/**
+ * @brief Read the keys with a prefix.
+ *
+ * Reads the keys in `range` with their values and versions, in byte order and from one state of the
+ * store. The read is linearizable. `done` receives one reply as described in assent_read(). Pass
+ * that reply to assent_scan_each().
+ *
+ * The library fetches a large result in pages of 1 MiB, and starts again if the master changes in
+ * between. `timeout_ms` applies to each page. If the result exceeds 256 MiB, the reply has the
+ * error `CS_ERR_INVALID_PARAM`. Read such a range in parts with `limit` and `start_after`.
+ *
+ * @retval CS_OK The request was queued.
+ * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
+ *   callback is called.
+ * @retval CS_ERR_INVALID_PARAM `range` is NULL or invalid, or `timeout_ms` exceeds one hour.
+ * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_scan(assent_handle_t handle, const assent_range_t* range, uint32_t timeout_ms,
+                       assent_reply_fn_t done, void* user);
+
+/**
+ * @brief Read the keys with a prefix and wait for them.
+ *
+ * Works like assent_scan(), but blocks until the reply arrives. If `reply` is not NULL, `*reply` is
+ * set to the reply, or to NULL if there is none. Free it with assent_reply_free().
+ *
+ * @return If there is a reply, the function returns `reply->error`. Otherwise it returns one of the
+ *   errors listed for assent_scan() or assent_write_wait().
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_scan_wait(assent_handle_t handle, const assent_range_t* range,
+                            uint32_t timeout_ms, assent_reply_t** reply);
+
+/**
+ * @brief Iterate over the result of a scan.
+ *
+ * Calls `each`, unless it is NULL, with an `assent_item_t` for every key in a reply to
+ * assent_scan(). Unless `position` is NULL, it must point to `ASSENT_POSITION_SIZE` bytes, and
+ * receives the position from which assent_watch_keys() reports exactly the later changes.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `reply` is not a successful reply to assent_scan().
+ */
+cs_error_t assent_scan_each(const assent_reply_t* reply, assent_item_fn_t each, void* user,
+                            char* position);
+
+/** Reports that assent_change_take() may have a new result for `watch`. */
+typedef void (*assent_ready_fn_t)(assent_handle_t handle, uint64_t watch, void* user);
+
+/**
+ * @brief Follow the changes of the keys with a prefix.
+ *
+ * Starts a watch of the keys that begin with `prefix`, and stores its ID in `*watch`. Receive the
+ * changes with assent_change_take(), and pass the ID to assent_unwatch() even if the watch has
+ * ended.
+ *
+ * The watch reports each put and each deletion that has taken effect after `position`, once and in
+ * order, also across restarts of the daemons and changes of master. That includes the keys that are
+ * deleted with their lock or lease, and a deletion of a key that does not exist. `position` comes
+ * from assent_scan_each() or from an earlier change, and is valid on every node and in every
+ * process. To start with the next change, use the position of a scan whose `limit` is 1.
+ *
+ * If `ready` is not NULL, assent_dispatch() calls it when changes have arrived or the watch has
+ * ended. Call assent_change_take() until it fails, because `ready` is not called again before then.
+ * A slow watcher delays no other client, and its queue holds about 1 MiB.
+ *
+ * @par Example
+ * @code
+ * #include <assent/assent.h>
+ * #include <stdio.h>
+ *
+ * static void print_key(const assent_item_t *item, void *user)
+ * {
+ *     printf("%.*s %s\n", (int)item->key_length, (const char *)item->key,
+ *            item->value ? "is set" : "is deleted");
+ * }
+ *
+ * // If the result is CS_ERR_NOT_EXIST, discard the keys and call this again.
+ * cs_error_t follow_config(assent_handle_t handle)
+ * {
+ *     assent_range_t range = {.prefix = "config/", .prefix_length = 7};
+ *     assent_change_t change = {.size = sizeof change};
+ *     char position[ASSENT_POSITION_SIZE];
+ *     assent_reply_t *reply;
+ *     uint64_t watch;
+ *     cs_error_t error = assent_scan_wait(handle, &range, 0, &reply);
+ *
+ *     if (error == CS_OK)
+ *         error = assent_scan_each(reply, print_key, NULL, position);
+ *     assent_reply_free(reply);
+ *     if (error == CS_OK)
+ *         error = assent_watch_keys(handle, "config/", 7, position, NULL, NULL,
+ *                                   &watch);
+ *     if (error != CS_OK)
+ *         return error;
+ *     do {
+ *         error = assent_change_take(handle, watch, 60000, &change);
+ *         if (error == CS_OK)
+ *             print_key(&change.item, NULL);
+ *     } while (error == CS_OK || error == CS_ERR_TRY_AGAIN);
+ *     assent_unwatch(handle, watch);
+ *     return error;
+ * }
+ * @endcode
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `watch` is NULL, or the prefix or the position is invalid.
+ * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 64 watches.
+ * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_watch_keys(assent_handle_t handle, const void* prefix, size_t prefix_length,
+                             const char* position, assent_ready_fn_t ready, void* user,
+                             uint64_t* watch);
+
+/** A put or a deletion that has taken effect. */
+typedef struct {
+    /** Set this to sizeof(assent_change_t). The library fills in at most this many bytes. */
+    uint32_t size;
+    /** If the watch has ended, the exit code of assentctl(8) for the cause. */
+    int32_t exit_code;
+    /** The index of the write. */
+    uint64_t index;
+    /** The key after the change. Its value is NULL if it was deleted. */
+    assent_item_t item;
+    /** 1 if the key was deleted because its lock or lease ended. */
+    int has_expired;
+    /** 1 if the next change belongs to the same transaction. */
+    int has_more;
+    /** Pass this string to assent_watch_keys() to resume with the next change. */
+    const char* position;
+} assent_change_t;
+
+/**
+ * @brief Take the next change from a watch of keys.
+ *
+ * Fills in `*change` with the next change of a watch that assent_watch_keys() has started. If there
+ * is none, the function first waits up to `wait_ms`, which may be 0. It needs no assent_dispatch().
+ * Set `change->size` before the call. The pointers in `*change` are valid until the thread calls
+ * this function again.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_TRY_AGAIN No key has changed. Only `change->position` is set, and it advances with
+ *   the writes to other keys.
+ * @retval CS_ERR_NOT_EXIST The watch has ended, because its position has been compacted or the
+ *   group was restored from a backup. Scan the keys again, and start a new watch.
+ * @retval CS_ERR_ACCESS The watch has ended, because the client lacks the permission.
+ * @retval CS_ERR_INVALID_PARAM `change` is invalid, or the watch has ended because the group does
+ *   not exist or is not a key-value store.
+ * @retval CS_ERR_LIBRARY The watch has ended for another reason. See assent_error_detail().
+ * @retval CS_ERR_BAD_HANDLE The watch has been stopped, or the handle has been finalized.
+ */
+cs_error_t assent_change_take(assent_handle_t handle, uint64_t watch, uint32_t wait_ms,
+                              assent_change_t* change);
+
+/** Determines when a lock ends if it is not released. */
+typedef enum {
+    /**
+     * The lock ends one TTL after its last renewal. If the daemon is on the same host, the lock
+     * also ends as soon as this process exits.
+     */
+    ASSENT_ENDS_WITH_PROCESS = 0,
+    /** The lock ends one TTL after its last renewal. */
+    ASSENT_ENDS_WITH_SESSION = 1,
+    /**
+     * The lock ends one TTL after this host leaves the corosync membership, or when the host has
+     * rebooted.
+     */
+    ASSENT_ENDS_WITH_HOST = 2,
+    /** The lock ends only when this host has rebooted. */
+    ASSENT_ENDS_WITH_BOOT = 3
+} assent_ends_with_t;
+
+/** The flags of assent_lock_options_t. */
+enum assent_lock_flag { ASSENT_LOCK_NO_WAIT = 1 };
+
+/** The options of a lock. An option that is NULL or 0 has its default value. */
+typedef struct {
+    /** Must be sizeof(assent_lock_options_t). */
+    uint32_t size;
+    /** With ASSENT_LOCK_NO_WAIT, the request ends with CS_ERR_EXIST if the lock is in use. */
+    uint32_t flags;
+    /** The name of the lock, 1 to 256 bytes. It is required. */
+    const char* name;
+    /**
+     * A human-readable description of the holder, at most 128 bytes. The default contains the
+     * program name, process ID and host name.
+     */
+    const char* holder;
+    assent_ends_with_t ends_with;
+    /** The time to live, from one second to one week. The default is 10000 ms. */
+    uint32_t ttl_ms;
+    /**
+     * How long the request waits for the lock. By default there is no limit, or with
+     * ASSENT_LOCK_NO_WAIT, the handle's timeout for the group's response.
+     */
+    uint32_t timeout_ms;
+    /** Must be 0. */
+    uint32_t reserved;
+} assent_lock_options_t;
+
+/** The stage of a lock. It never returns to an earlier one. */
+typedef enum {
+    /** The lock has not been granted yet. */
+    ASSENT_LOCK_WAITING = 0,
+    /** The lock is held. No other client can acquire it for 'valid_for_ms' milliseconds. */
+    ASSENT_LOCK_HELD = 1,
+    /** The request has failed, or the lock has been lost. Stop using the protected resource. */
+    ASSENT_LOCK_ENDED = 2
+} assent_lock_stage_t;
+
+/** The state of a lock. */
+typedef struct {
+    /** Before you call assent_lock_check(), set this to sizeof(assent_lock_state_t). */
+    uint32_t size;
+    assent_lock_stage_t stage;
+    /**
+     * The fencing number, which is greater than that of every earlier holder. It is 0 until the
+     * lock is granted.
+     */
+    uint64_t fencing_number;
+    /**
+     * How long the lock is guaranteed to remain held, measured from the time of the call. This is
+     * at most half the TTL.
+     */
+    uint32_t valid_for_ms;
+    /** For ASSENT_LOCK_ENDED, one of the errors that assent_lock() describes. */
+    cs_error_t error;
+    int32_t exit_code;
+    /**
+     * A human-readable explanation; never NULL. If assent_lock_check() set this field, the string
+     * is valid until the thread's next library call.
+     */
+    const char* reason;
+} assent_lock_state_t;
+
+/** Reports that the stage of a lock has changed. */
+typedef void (*assent_lock_fn_t)(assent_handle_t handle, uint64_t lock,
+                                 const assent_lock_state_t* state, void* user);
+
+/**
+ * @brief Acquire a distributed lock.
+ *
+ * Starts acquiring a lock. If another client holds it, the request waits in first-come,
+ * first-served order. assent_claims(7) explains what a lock guarantees.
+ *
+ * The function stores an ID in `*lock`. You must eventually pass that ID to assent_unlock(), even
+ * if the lock is never granted or has ended. Until then, another request of this handle for the
+ * same name waits or fails, even in the same thread. assent_finalize() does not release locks. An
+ * unreleased lock ends as specified by `options->ends_with`.
+ *
+ * While the handle has locks, a thread of the library renews them ten times per TTL, so the program
+ * may block. That thread receives no signals and runs no callbacks. It performs all I/O of the
+ * handle, which includes the keepalives of a member.
+ *
+ * If `changed` is not NULL, assent_dispatch() calls it with the handle, the ID, the new state and
+ * `user` whenever `state->stage` changes:
+ *
+ * - `ASSENT_LOCK_HELD`: you hold the lock, and `state->fencing_number` is its fencing number. No
+ *   other client can acquire the lock for the next `state->valid_for_ms` milliseconds.
+ * - `ASSENT_LOCK_ENDED`: the lock has ended permanently. Stop using the protected resource
+ *   immediately. The `error`, `exit_code` and `reason` fields describe the cause.
+ *
+ * @par Why a lock ends
+ * - `CS_ERR_EXIST` (code 108): the lock is in use, and `ASSENT_LOCK_NO_WAIT` was set or
+ *   `options->timeout_ms` has expired.
+ * - `CS_ERR_FAILED_OPERATION` (code 109): the lock is lost, because it was not renewed in time or
+ *   an administrator released it.
+ * - `CS_ERR_TIMEOUT`: the group has not granted or queued the request in time, with the codes of
+ *   assent_write(), or it has reached its maximum number of leases (code 75).
+ * - `CS_ERR_ACCESS` (code 77): the client does not have the `write` permission.
+ * - `CS_ERR_INVALID_PARAM`: a host or boot lock was requested over TCP, or the group does not exist
+ *   or is not a key-value store.
+ *
+ * @par Example
+ * This example uses the blocking variant, assent_lock_wait().
+ *
+ * @code
+ * #include <assent/assent.h>
+ * #include <stdio.h>
+ *
+ * int main(void)
+ * {
+ *     assent_lock_options_t options = {
+ *         .size = sizeof options,
+ *         .name = "backup",
+ *         .timeout_ms = 500,
+ *     };
+ *     assent_lock_state_t state = {.size = sizeof state};
+ *     assent_handle_t handle;
+ *     uint64_t lock, number;
+ *
+ *     if (assent_initialize(&handle, NULL, NULL) != CS_OK)
+ *         return 1;
+ *     if (assent_lock_wait(handle, &options, &lock, &number) != CS_OK) {
+ *         printf("not acquired: %s\n", assent_error_detail());
+ *         return assent_finalize(handle) != CS_OK;
+ *     }
+ *     for (int step = 0; step < 10; step++) {
+ *         if (assent_lock_check(handle, lock, &state) != CS_OK ||
+ *             state.valid_for_ms < 1000)
+ *             break;
+ *         printf("step %d with number %llu\n", step, (unsigned long long)number);
+ *     }
+ *     assent_unlock_wait(handle, lock, 0);
+ *     return assent_finalize(handle) != CS_OK;
+ * }
+ * @endcode
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_INVALID_PARAM `options` or `lock` is NULL, or an option is out of range.
+ * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 1024 locks.
+ * @retval CS_ERR_NO_RESOURCES The process cannot create a thread or a file descriptor.
+ * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_lock(assent_handle_t handle, const assent_lock_options_t* options,
+                       assent_lock_fn_t changed, void* user, uint64_t* lock);
+
+/**
+ * @brief Acquire a lock and wait until it is held.
+ *
+ * Works like assent_lock(), but blocks until the lock is held or the request has failed. On
+ * success, the function stores the fencing number in `*fencing_number`, unless `fencing_number` is
+ * NULL. After an error, there is nothing to release.
+ *
+ * @return If the lock ends during the wait, the function returns the cause, as described in
+ *   assent_lock(). Otherwise it returns one of the values listed for that function.
+ * @retval CS_OK The lock is held.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_lock_wait(assent_handle_t handle, const assent_lock_options_t* options,
+                            uint64_t* lock, uint64_t* fencing_number);
+
+/**
+ * @brief Get the current state of a lock.
+ *
+ * Fills in `*state` without blocking. Set `state->size` before the call. Call this function before
+ * each step that only the holder may perform. assent_lock() describes the stages.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The handle has no lock with this ID.
+ * @retval CS_ERR_INVALID_PARAM `state` is NULL, or its size is too small.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_lock_check(assent_handle_t handle, uint64_t lock, assent_lock_state_t* state);
+
+/**
+ * @brief Wait until a lock is granted or lost.
+ *
+ * Works like assent_lock_check(), but first waits up to `wait_ms` for as long as the lock's stage
+ * is `known`. Pass `ASSENT_LOCK_HELD` to wait for the loss of a lock.
+ *
+ * @return The return values are those of assent_lock_check(), and include the following:
+ * @retval CS_OK `*state` is filled in, whether or not the stage has changed.
+ * @retval CS_ERR_NOT_EXIST The handle has no lock with this ID, or another thread has released it.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_lock_check_wait(assent_handle_t handle, uint64_t lock, assent_lock_stage_t known,
+                                  uint32_t wait_ms, assent_lock_state_t* state);
+
+/**
+ * @brief Release a lock.
+ *
+ * Releases a lock that was requested with assent_lock(), or stops waiting for it. The keys that are
+ * attached to it are deleted. The release is a write, and `done` receives a reply as described in
+ * assent_write(). Unlike other writes, it is accepted even if the queue is full.
+ *
+ * The library stops renewing the lock immediately. Even if the write fails, the lock therefore
+ * still ends as specified by its `ends_with` option.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_NOT_EXIST The handle has no lock with this ID.
+ * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
+ * @retval CS_ERR_NO_MEMORY Out of memory.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_unlock(assent_handle_t handle, uint64_t lock, uint32_t timeout_ms,
+                         assent_reply_fn_t done, void* user);
+
+/**
+ * @brief Release a lock and wait for the confirmation.
+ *
+ * Works like assent_unlock(), but blocks until the release is confirmed or `timeout_ms` has
+ * expired.
+ *
+ * @return The return values are those of assent_write_wait(), and include the following:
+ * @retval CS_OK The release is confirmed.
+ * @retval CS_ERR_TIMEOUT The release was not confirmed in time.
+ * @retval CS_ERR_NOT_EXIST The handle has no lock with this ID.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_unlock_wait(assent_handle_t handle, uint64_t lock, uint32_t timeout_ms);
+
+/** A client that holds a lock or is waiting for it. */
+typedef struct {
+    uint32_t size;
+    assent_ends_with_t ends_with;
+    const char* name;
+    const char* holder;
+    /** The fencing number, or 0 if the client is waiting. */
+    uint64_t fencing_number;
+    /**
+     * The wall-clock time at which the client acquired the lock or began waiting for it, in
+     * milliseconds since the Unix epoch.
+     */
+    uint64_t since_ms;
+    /** The client's node ID, or 0 if it connected over TCP. */
+    uint32_t node;
+    uint32_t ttl_ms;
+} assent_lock_info_t;
+
+/**
+ * @brief List the clients that hold locks or are waiting for them.
+ *
+ * Asks the master for the locks whose names begin with `prefix`, or for all locks if `prefix` is
+ * NULL. `done` receives a reply as described in assent_read(). Pass that reply to
+ * assent_locks_each().
+ *
+ * @retval CS_OK The request was queued.
+ * @retval CS_ERR_TRY_AGAIN The queue is full, and nothing was submitted. Retry when the `writable`
+ *   callback is called.
+ * @retval CS_ERR_INVALID_PARAM `timeout_ms` exceeds one hour.
+ * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_locks(assent_handle_t handle, const char* prefix, uint32_t timeout_ms,
+                        assent_reply_fn_t done, void* user);
+
+/**
+ * @brief Request the list of locks and wait for it.
+ *
+ * Works like assent_locks(), but blocks until the reply arrives. If `reply` is not NULL, `*reply`
+ * is set to the reply, or to NULL if there is none. Free it with assent_reply_free().
+ *
+ * @return If there is a reply, the function returns `reply->error`. Otherwise it returns one of the
+ *   errors listed for assent_locks() or assent_write_wait().
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_locks_wait(assent_handle_t handle, const char* prefix, uint32_t timeout_ms,
+                             assent_reply_t** reply);
+
+/**
+ * @brief Iterate over a list of locks.
+ *
+ * Calls `each` with an `assent_lock_info_t` for every holder and waiter in a reply to
+ * assent_locks(). The locks are sorted by name. For each lock, the holder comes first, followed by
+ * the waiters in queue order.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_TOO_BIG Only the first 2000 clients were reported. Use a longer prefix.
+ * @retval CS_ERR_INVALID_PARAM A pointer is NULL, or `reply` is not a successful reply to
+ *   assent_locks().
+ */
+cs_error_t assent_locks_each(const assent_reply_t* reply,
+                             void (*each)(const assent_lock_info_t* info, void* user), void* user);
 
 /* ---- Application role ---- */
 

@@ -1,6 +1,6 @@
 // A header-only C++ wrapper for libassent. Handles close themselves, callbacks are std::function
 // objects, and errors throw LibraryError. Each method has the contract of the corresponding
-// function in assent.h.
+// function in assent.h. `<assent/store.hpp>` has the client of the key-value store.
 //
 // Exceptions never pass through the C library. If a callback throws, the handle is finalized so
 // that no further callback runs, and dispatch() rethrows the exception. An application must then
@@ -13,17 +13,12 @@
 #include <assent/acks.hpp>
 #include <assent/detail/handle.hpp>
 #include <assent/errors.hpp>
-#include <chrono>
-#include <condition_variable>
-#include <cstring>
 #include <exception>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <utility>
 #include <vector>
 
@@ -79,131 +74,6 @@ struct Reply {
 inline std::string_view bytes_of(const assent_entry_t& entry) {
     return detail::view_bytes(entry.data, entry.length);
 }
-
-// Builds an operation for txn_wait(). The operation refers to `key` and `value` without copying
-// them, so both must outlive it.
-inline assent_op_t op(assent_op_kind_t kind, std::string_view key, std::string_view value = {},
-                      uint64_t number = 0) {
-    return {kind, key.data(), key.size(), value.data(), value.size(), number};
-}
-
-// The result of one get operation of a transaction.
-struct Found {
-    std::string key;
-    // Empty if the key does not exist.
-    std::optional<std::string> value;
-    uint64_t version = 0;
-};
-
-// The reply to a transaction.
-struct TxnResult : Reply {
-    // The results of the transaction's get operations, in order.
-    std::vector<Found> found{};
-};
-
-// A client that holds a claim or is waiting for it. See assent_claims_each(3).
-struct Claimant {
-    std::string name;
-    std::string holder;
-    // 0 if the client is waiting.
-    uint64_t fencing_number = 0;
-    uint64_t since_ms = 0;
-    uint32_t node = 0;
-};
-
-// An acquired claim. The destructor releases the claim but cannot report whether it had already
-// been lost. The claim is renewed only during calls to the library, so use run() for blocking work.
-// A Claim must not outlive its Handle.
-class Claim {
-  public:
-    Claim(Claim&& other) noexcept
-        : handle_(other.handle_), claim_id_(std::exchange(other.claim_id_, 0)),
-          fencing_number_(other.fencing_number_), ttl_ms_(other.ttl_ms_) {}
-    Claim& operator=(Claim&&) = delete;
-    ~Claim() { release(); }
-
-    // Returns the claim ID, which ASSENT_PUT uses to attach a key to the claim.
-    uint64_t get() const { return claim_id_; }
-    // Returns a number that is greater than that of every earlier holder.
-    uint64_t fencing_number() const { return fencing_number_; }
-    // Returns how long the claim is guaranteed to remain held, and sends a renewal if one is due.
-    // If the result is 0, stop using the protected resource.
-    uint32_t valid_for_ms() const noexcept {
-        assent_claim_state_t state{};
-        state.size = sizeof state;
-        return assent_claim_check(handle_, claim_id_, &state) == CS_OK ? state.valid_for_ms : 0;
-    }
-    // Throws a LibraryError with CS_ERR_FAILED_OPERATION if the claim is no longer guaranteed to be
-    // held.
-    void require_held() const {
-        if (valid_for_ms() == 0)
-            throw LibraryError(CS_ERR_FAILED_OPERATION,
-                               "the claim is lost: it was released, or not renewed in time", 109,
-                               ASSENT_CALL_FENCED, ASSENT_CAUSE_LEASE_ENDED);
-    }
-    // Calls `work` while a background thread renews the claim. Throws like require_held() if the
-    // claim is not held before or after the call. `work` is not interrupted if the claim is lost,
-    // so long-running work must check valid_for_ms() itself.
-    template <typename Work> void run(Work&& work) const {
-        require_held();
-        const Renewer renewer(handle_, claim_id_, ttl_ms_);
-        std::forward<Work>(work)();
-        require_held();
-    }
-    // Releases the claim. Returns false if the release was not confirmed, in which case the claim
-    // ends as specified by its `ends_with` option.
-    bool release(uint32_t timeout_ms = 0) noexcept {
-        return !claim_id_ ||
-               assent_release_wait(handle_, std::exchange(claim_id_, 0), timeout_ms) == CS_OK;
-    }
-
-  private:
-    // Renews a claim in a background thread for as long as this object exists.
-    class Renewer {
-      public:
-        Renewer(assent_handle_t handle, uint64_t name, uint32_t ttl_ms)
-            : thread_([this, handle, name, ttl_ms] { renew(handle, name, ttl_ms); }) {}
-        ~Renewer() {
-            {
-                const std::lock_guard<std::mutex> lock(mutex_);
-                stopping_ = true;
-            }
-            wake_.notify_one();
-            thread_.join();
-        }
-
-      private:
-        // Calls assent_claim_check() periodically, which performs one round of the library's I/O.
-        // The normal interval is short enough for the minimum TTL. A shorter one is used while a
-        // renewal is overdue, because the renewal or its reply might be queued behind megabytes of
-        // other messages, and each round transfers only one socket buffer of data.
-        void renew(assent_handle_t handle, uint64_t claim_id, uint32_t ttl_ms) {
-            assent_claim_state_t state{};
-            state.size = sizeof state;
-            std::unique_lock<std::mutex> lock(mutex_);
-            bool is_overdue = false;
-            while (!wake_.wait_for(lock, std::chrono::milliseconds(is_overdue ? 1 : 20),
-                                   [this] { return stopping_; })) {
-                is_overdue = assent_claim_check(handle, claim_id, &state) == CS_OK &&
-                             state.valid_for_ms > 0 && state.valid_for_ms < ttl_ms / 8 * 3;
-            }
-        }
-
-        std::mutex mutex_;
-        std::condition_variable wake_;
-        bool stopping_ = false;
-        std::thread thread_;
-    };
-
-    friend class Handle;
-    Claim(assent_handle_t handle, uint64_t claim_id, uint64_t number, uint32_t ttl_ms)
-        : handle_(handle), claim_id_(claim_id), fencing_number_(number), ttl_ms_(ttl_ms) {}
-
-    assent_handle_t handle_;
-    uint64_t claim_id_;
-    uint64_t fencing_number_;
-    uint32_t ttl_ms_;
-};
 
 // The callbacks of a handle. They are called from dispatch(). Leave any that you do not need empty.
 // assent_model_initialize(3) describes each of them.
@@ -390,57 +260,6 @@ class Handle {
     // Unstable: starts to leave, or returns false if the handle is no member. See assent_leave(3).
     bool leave(uint32_t timeout_ms = 0) {
         return check_response(assent_leave(handle_, timeout_ms));
-    }
-
-    // Acquires a claim. With ASSENT_CLAIM_NO_WAIT, std::nullopt means that another client holds the
-    // claim, and a timeout throws, because it means that the group is unavailable. Without that
-    // flag, std::nullopt means that the timeout has expired. See also assent_error_detail().
-    std::optional<Claim> claim_wait(const std::string& name, assent_claim_options_t options = {},
-                                    uint32_t timeout_ms = 0) {
-        options.size = sizeof options;
-        options.name = name.empty() ? nullptr : name.c_str();
-        uint64_t claim = 0, number = 0;
-        const cs_error_t error = assent_claim_wait(handle_, &options, timeout_ms, &claim, &number);
-        if (error == (options.flags & ASSENT_CLAIM_NO_WAIT ? CS_ERR_EXIST : CS_ERR_TIMEOUT))
-            return std::nullopt;
-        check(error);
-        constexpr uint32_t kDefaultTtlMs = 10'000;
-        return Claim(handle_, claim, number, options.ttl_ms ? options.ttl_ms : kDefaultTtlMs);
-    }
-    // Lists the holders and waiters of the claims that begin with `prefix`. See assent_claims(3).
-    std::vector<Claimant> claims_wait(const std::string& prefix = {}, uint32_t timeout_ms = 0) {
-        std::vector<Claimant> claimants;
-        const auto add = [](const assent_claimant_t* c, void* output) {
-            static_cast<std::vector<Claimant>*>(output)->push_back(
-                {c->name, c->holder, c->fencing_number, c->since_ms, c->node});
-        };
-        assent_reply_t* raw = nullptr;
-        const cs_error_t error = assent_claims_wait(handle_, prefix.c_str(), timeout_ms, &raw);
-        const OwnedReply reply(raw, assent_reply_free);
-        if (reply && error != CS_OK)
-            throw LibraryError(error, reply->reason, reply->exit_code, ASSENT_CALL_NOT_DONE,
-                               reply->cause);
-        check(error);
-        check(assent_claims_each(raw, add, &claimants));
-        return claimants;
-    }
-    // Performs several operations atomically. See assent_txn(3).
-    // If a comparison failed, the outcome is ASSENT_CONFIRMED and the error is CS_ERR_EXIST.
-    TxnResult txn_wait(const std::vector<assent_op_t>& ops, uint32_t timeout_ms = 0) {
-        const auto add = [](const assent_op_t* result, void* output) {
-            auto& found = static_cast<TxnResult*>(output)->found.emplace_back();
-            found.key.assign(static_cast<const char*>(result->key), result->key_length);
-            if (result->value)
-                found.value.emplace(static_cast<const char*>(result->value), result->value_length);
-            found.version = result->number;
-        };
-        assent_reply_t* raw = nullptr;
-        const cs_error_t error = assent_txn_wait(handle_, ops.data(), ops.size(), timeout_ms, &raw);
-        const OwnedReply reply(raw, assent_reply_free);
-        if (!reply) check(error);
-        TxnResult result{Reply(*reply)};
-        if (reply->length) check(assent_txn_each(raw, add, &result));
-        return result;
     }
 
     // ---- Application role

@@ -1,6 +1,6 @@
-// The exceptions of the C++ interfaces, which all derive from assent::Error. Each class after
-// LibraryError stands for one assent_call_status_t. Mistakes in the use of an interface throw the
-// standard std::logic_error or std::invalid_argument instead.
+// The exceptions of the C++ interfaces, which all derive from assent::Error. Each class from
+// Refused to Fatal stands for one assent_call_status_t. Mistakes in the use of an interface throw
+// the standard std::logic_error or std::invalid_argument instead.
 #ifndef ASSENT_ERRORS_HPP
 #define ASSENT_ERRORS_HPP
 
@@ -33,15 +33,13 @@ class Error : public std::runtime_error {
     assent_cause_t cause_;
 };
 
-// A function of `<assent/assent.h>` has failed, or a Claim has been lost. The status is
-// ASSENT_CALL_FENCED for a lost claim, and ASSENT_CALL_NOT_DONE otherwise. The exit code is 1
-// unless libassent has reported a more specific code.
+// A function of `<assent/assent.h>` has failed. The status is ASSENT_CALL_NOT_DONE. The exit code
+// is 1 unless libassent has reported a more specific code.
 class LibraryError : public Error {
   public:
     LibraryError(cs_error_t error, const std::string& message, int exit_code = 1,
-                 assent_call_status_t status = ASSENT_CALL_NOT_DONE,
                  assent_cause_t cause = ASSENT_CAUSE_NONE)
-        : Error(status, exit_code, message, cause), error_(error) {}
+        : Error(ASSENT_CALL_NOT_DONE, exit_code, message, cause), error_(error) {}
 
     cs_error_t error() const { return error_; }
 
@@ -109,6 +107,29 @@ struct OutcomeUnknown : ErrorWithStatus<ASSENT_CALL_OUTCOME_UNKNOWN, 112> {
 // that the other replicas may not share. std::bad_alloc has the same effect.
 struct Fatal : ErrorWithStatus<ASSENT_CALL_FATAL, 1> {
     using ErrorWithStatus::ErrorWithStatus;
+};
+
+// A condition of a Store's transaction does not hold, so nothing was changed.
+struct CompareFailed : Error {
+    explicit CompareFailed(const std::string& message) : Error(ASSENT_CALL_REFUSED, 108, message) {}
+};
+
+// A Lock was not acquired within its timeout, because it is in use.
+struct LockTaken : Error {
+    explicit LockTaken(const std::string& message)
+        : Error(ASSENT_CALL_REFUSED, 108, message, ASSENT_CAUSE_CLAIM_HELD) {}
+};
+
+// A Lock is no longer held. A transaction that throws this has changed nothing.
+struct LockLost : Error {
+    explicit LockLost(const std::string& message)
+        : Error(ASSENT_CALL_FENCED, 109, message, ASSENT_CAUSE_LEASE_ENDED) {}
+};
+
+// A KeyWatch cannot continue, because its position has been compacted or the group was restored
+// from a backup. Scan the keys again, and start a new watch.
+struct PositionLost : Error {
+    explicit PositionLost(const std::string& message) : Error(ASSENT_CALL_NOT_DONE, 105, message) {}
 };
 
 }  // namespace errors

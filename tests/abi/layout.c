@@ -153,38 +153,59 @@ static void members(void) {
     NUMBER(ASSENT_EVENT_ENDED);
 }
 
-static void claims(void) {
-    SIZE(assent_claim_options_t);
-    FIELD(assent_claim_options_t, flags);
-    FIELD(assent_claim_options_t, name);
-    FIELD(assent_claim_options_t, holder);
-    FIELD(assent_claim_options_t, ends_with);
-    FIELD(assent_claim_options_t, ttl_ms);
-    SIZE(assent_claim_state_t);
-    FIELD(assent_claim_state_t, stage);
-    FIELD(assent_claim_state_t, fencing_number);
-    FIELD(assent_claim_state_t, valid_for_ms);
-    FIELD(assent_claim_state_t, error);
-    FIELD(assent_claim_state_t, exit_code);
-    FIELD(assent_claim_state_t, reason);
-    SIZE(assent_claimant_t);
-    FIELD(assent_claimant_t, ends_with);
-    FIELD(assent_claimant_t, name);
-    FIELD(assent_claimant_t, holder);
-    FIELD(assent_claimant_t, fencing_number);
-    FIELD(assent_claimant_t, since_ms);
-    FIELD(assent_claimant_t, node);
-    FIELD(assent_claimant_t, ttl_ms);
+static void store(void) {
     SIZE(assent_op_t);
     FIELD(assent_op_t, key);
     FIELD(assent_op_t, key_length);
     FIELD(assent_op_t, value);
     FIELD(assent_op_t, value_length);
     FIELD(assent_op_t, number);
-    NUMBER(ASSENT_ENDS_WITH_BOOT);
-    NUMBER(ASSENT_CLAIM_NO_WAIT);
-    NUMBER(ASSENT_CLAIM_ENDED);
+    SIZE(assent_item_t);
+    FIELD(assent_item_t, key_length);
+    FIELD(assent_item_t, value);
+    FIELD(assent_item_t, value_length);
+    FIELD(assent_item_t, version);
+    SIZE(assent_range_t);
+    FIELD(assent_range_t, prefix_length);
+    FIELD(assent_range_t, start_after);
+    FIELD(assent_range_t, start_after_length);
+    FIELD(assent_range_t, limit);
+    SIZE(assent_change_t);
+    FIELD(assent_change_t, exit_code);
+    FIELD(assent_change_t, index);
+    FIELD(assent_change_t, item);
+    FIELD(assent_change_t, has_expired);
+    FIELD(assent_change_t, has_more);
+    FIELD(assent_change_t, position);
+    SIZE(assent_lock_options_t);
+    FIELD(assent_lock_options_t, flags);
+    FIELD(assent_lock_options_t, name);
+    FIELD(assent_lock_options_t, holder);
+    FIELD(assent_lock_options_t, ends_with);
+    FIELD(assent_lock_options_t, ttl_ms);
+    FIELD(assent_lock_options_t, timeout_ms);
+    SIZE(assent_lock_state_t);
+    FIELD(assent_lock_state_t, stage);
+    FIELD(assent_lock_state_t, fencing_number);
+    FIELD(assent_lock_state_t, valid_for_ms);
+    FIELD(assent_lock_state_t, error);
+    FIELD(assent_lock_state_t, exit_code);
+    FIELD(assent_lock_state_t, reason);
+    SIZE(assent_lock_info_t);
+    FIELD(assent_lock_info_t, ends_with);
+    FIELD(assent_lock_info_t, name);
+    FIELD(assent_lock_info_t, holder);
+    FIELD(assent_lock_info_t, fencing_number);
+    FIELD(assent_lock_info_t, since_ms);
+    FIELD(assent_lock_info_t, node);
+    FIELD(assent_lock_info_t, ttl_ms);
+    NUMBER(ASSENT_GET);
     NUMBER(ASSENT_DELETE);
+    NUMBER(ASSENT_POSITION_SIZE);
+    NUMBER(ASSENT_ENDS_WITH_SESSION);
+    NUMBER(ASSENT_ENDS_WITH_BOOT);
+    NUMBER(ASSENT_LOCK_NO_WAIT);
+    NUMBER(ASSENT_LOCK_ENDED);
 }
 
 static void hooks(void) {
@@ -342,7 +363,7 @@ int main(int argc, char** argv) {
     requests();
     model();
     receipts();
-    claims();
+    store();
     NUMBER(ASSENT_MODEL_V1);
     NUMBER(ASSENT_ANSWERED);
     NUMBER(ASSENT_CONFIRMED);
@@ -358,8 +379,5 @@ int main(int argc, char** argv) {
     NUMBER(ASSENT_WATCH_WRITE);
     NUMBER(ASSENT_WATCH_PROGRESS);
     NUMBER(ASSENT_WATCH_ENDED);
-    NUMBER(ASSENT_WATCH_DELETED);
-    NUMBER(ASSENT_WATCH_DELETED_UNKNOWN);
-    NUMBER(ASSENT_WATCH_DELETED_KEYS);
     return 0;
 }

@@ -185,7 +185,7 @@ class Application {
         if (::connect(fd_, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0)
             return false;
         pb::ClientFrame hello;
-        hello.mutable_hello()->set_protocol(7);
+        hello.mutable_hello()->set_protocol(8);
         hello.mutable_hello()->set_program("test application");
         queue_frame(hello);
         pb::ClientFrame frame;

@@ -8,9 +8,9 @@ tests_cluster_assent_test_history_SOURCES = tests/cluster/history.cc tests/clust
 tests_cluster_assent_test_history_LDADD = src/common/codec/libassent_codec.a \
 	src/consensus/wire/libassent_wire.a src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS)
 
-noinst_PROGRAMS += tests/cluster/assent-test-claims
-tests_cluster_assent_test_claims_SOURCES = tests/cluster/claims.cc
-tests_cluster_assent_test_claims_LDADD = src/client/libassent/libassent.la
+noinst_PROGRAMS += tests/cluster/assent-test-store
+tests_cluster_assent_test_store_SOURCES = tests/cluster/store.cc
+tests_cluster_assent_test_store_LDADD = src/client/libassent/libassent.la
 
 noinst_PROGRAMS += tests/cluster/assent-test-sites
 tests_cluster_assent_test_sites_SOURCES = tests/cluster/sites.cc
@@ -41,8 +41,8 @@ tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
 EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
 	tests/cluster/integrations tests/cluster/machine tests/cluster/programs tests/cluster/vm
-# Without this rule, make would try to build these directories from claims.cc and machine.cc.
-tests/cluster/claims tests/cluster/machine: ;
+# Without this rule, make would try to build this directory from machine.cc.
+tests/cluster/machine: ;
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
 	tests/cluster/corosync-conf tests/cluster/day tests/cluster/other-formats \
 	tests/cluster/nemesis tests/cluster/old-data tests/cluster/counter.py

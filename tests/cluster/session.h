@@ -52,7 +52,7 @@ class Session {
             return false;
         }
         pb::ClientFrame frame;
-        frame.mutable_hello()->set_protocol(7);
+        frame.mutable_hello()->set_protocol(8);
         frame.mutable_hello()->set_program(program);
         frame.mutable_hello()->set_group(group);
         send(frame);

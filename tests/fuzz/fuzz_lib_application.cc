@@ -220,7 +220,7 @@ class Library {
     }
     void on_library_message(const pb::ClientFrame& frame) {
         if (!session_model_.has_hello_reply) {
-            ASSENT_ASSERT(frame.has_hello() && frame.hello().protocol() == 7);
+            ASSENT_ASSERT(frame.has_hello() && frame.hello().protocol() == 8);
             session_model_.has_hello_reply = true;
         } else if (!session_model_.attach) {
             ASSENT_ASSERT(frame.has_attach() &&
@@ -256,7 +256,7 @@ class Library {
         if (!daemon_.accept()) return;
         session_model_ = SessionModel();
         pb::ServerFrame frame;
-        frame.mutable_hello()->set_protocol(7);
+        frame.mutable_hello()->set_protocol(8);
         send_from_daemon(fuzz::framed(frame.SerializeAsString()));
         if (!attached) return;
         frame.mutable_attach()->set_next(attached_.applied_index() + 1);

@@ -88,14 +88,22 @@ struct WatchModel {
     uint64_t from = 0;
     bool is_finished = false;
 
+    // Checks that the queued changes of a watch of keys are in order, and that none is repeated.
+    void take_changes(lib::Subscriptions& watches) const {
+        std::pair<uint64_t, uint64_t> last(from, 0);
+        for (auto taken = watches.take_change(id); taken && taken->change;
+             taken = watches.take_change(id)) {
+            const std::pair next(taken->change->index(), taken->change->ordinal());
+            ASSENT_ASSERT(std::exchange(last, next) < next);
+        }
+    }
+
     static void check_event(assent_handle_t, const assent_watched_t* w, void* user) {
         WatchModel& self = *static_cast<WatchModel*>(user);
         ASSENT_ASSERT(!self.is_finished && w->reason);
-        const bool is_deletion =
-            w->event == ASSENT_WATCH_DELETED || w->event == ASSENT_WATCH_DELETED_UNKNOWN;
         if (const auto position = lib::WatchPosition::parse(w->position))
             ASSENT_ASSERT(lib::WatchPosition::parse(position->to_text()) == position);
-        if (w->event == ASSENT_WATCH_WRITE || is_deletion)
+        if (w->event == ASSENT_WATCH_WRITE)
             ASSENT_ASSERT(w->index >= self.from);
         else if (w->event == ASSENT_WATCH_PROGRESS)
             self.from = std::max(self.from, w->index + 1);
@@ -198,7 +206,7 @@ class Library {
         if (selector & 8) return;
         pb::ServerFrame frame;
         pb::HelloReply& hello = *frame.mutable_hello();
-        hello.set_protocol(7);
+        hello.set_protocol(8);
         hello.set_cluster_high(selector % 4);
         hello.mutable_client()->set_random(selector & 4 ? 0 : ++randoms_ << 32);
         send_from_daemon(fuzz::framed(frame.SerializeAsString()));
@@ -243,12 +251,12 @@ class Library {
         w.set_upto(input.byte());
         if (w.upto() & 128) {
             w.mutable_point()->set_index(input.byte());
-            pb::WatchedKeys& deleted = *w.mutable_deleted_keys();
-            deleted.set_index(input.byte());
-            deleted.set_skipped(input.byte() % 4);
-            deleted.set_unknown(input.byte() & 1);
-            deleted.add_keys(std::string(input.piece()));
-            if (const auto position = lib::WatchPosition::parse(deleted.keys(0));
+            pb::KeyChange& change = *w.add_key_changes();
+            change.set_index(input.byte());
+            change.set_ordinal(input.byte() % 4);
+            change.set_has_more(input.byte() & 1);
+            change.set_key(std::string(input.piece()));
+            if (const auto position = lib::WatchPosition::parse(change.key());
                 position && position->from)
                 ASSENT_ASSERT(lib::WatchPosition::parse(position->to_text()) == position);
         }
@@ -282,12 +290,12 @@ class Library {
         if (add && watched_.size() < 8) {
             WatchModel& w = watched_.emplace_back();
             w.from = number;
-            w.id = watches_.add({.position = {.from = number},
-                                 .reports_positions = true,
-                                 .reports_deleted_keys = true},
-                                &WatchModel::check_event, &w);
+            const lib::WatchPosition start{.from = number};
+            w.id = number & 64 ? watches_.add_key_watch("", start, nullptr)
+                               : watches_.add({start, true}, &WatchModel::check_event, &w);
         } else if (!watched_.empty()) {
             WatchModel& w = watched_[number % watched_.size()];
+            w.take_changes(watches_);
             (void)watches_.remove(w.id);
             w.is_finished = true;
         }

@@ -171,6 +171,21 @@ async def lacks_a_receipt(test: unittest.TestCase, peer: Peer) -> None:
     peer.send(_2=reply(request, _2=113, _16=message(_1=3, _5=1)))
 
 
+async def answers_a_get(test: unittest.TestCase, peer: Peer) -> None:
+    request = await peer.request(8)
+    test.assertEqual(parse(request[8][0]), {1: [message(_1=message(_1=b"color"))]})
+    peer.send(_2=reply(request, _8=message(_3=b"blue", _8=7)))
+
+
+async def scans_and_deletes(test: unittest.TestCase, peer: Peer) -> None:
+    page = message(_2=5, _4=message(_1=b"config/a", _2=b"1", _3=7))
+    peer.send(_2=reply(await peer.request(8), _8=page))
+    request = await peer.request(14)
+    test.assertEqual(parse(request[14][0])[1], [6], "the watch must start after the scan")
+    peer.send(_5=message(_1=request[1][0], _3=6, _49=message(_1=6, _2=1, _3=b"config/a")))
+    peer.send(_2=reply(request, _2=105))
+
+
 async def gets_an_empty_write(test: unittest.TestCase, peer: Peer) -> None:
     test.assertEqual(parse((await peer.request(7))[7][0]), {})
 
@@ -205,6 +220,14 @@ HARNESSES: Dict[str, Harness] = {
         gets_an_empty_write,
         begin='assent_write(handle, "", 0, 0, NULL, NULL); print_queue(handle);',
         expected_stdout="1 of 1024 requests without reply\n",
+    ),
+    "assent_txn": Harness(
+        answers_a_get, begin="if (print_color(handle) != 0) return 1;", expected_stdout="blue\n"
+    ),
+    "assent_watch_keys": Harness(
+        scans_and_deletes,
+        begin="if (follow_config(handle) != CS_ERR_NOT_EXIST) return 1;",
+        expected_stdout="config/a is set\nconfig/a is deleted\n",
     ),
     "assent_watch": Harness(
         shows_writes,

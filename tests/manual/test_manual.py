@@ -158,6 +158,7 @@ def run(command: List[str]) -> Tuple[int, str]:
 
 IN_CPP = """
 #include <assent/assent.hpp>
+#include <assent/store.hpp>
 int main() {
     assent_model_v1_data_t options{};
     options.address = "/no/daemon/is/here";

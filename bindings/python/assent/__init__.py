@@ -1,8 +1,9 @@
-"""Python bindings for libassent, based on ctypes and asyncio.
+"""Python bindings for libassent, based on ctypes.
 
-Use Client to write to a group and read from it. Subclass Application to implement a replicated
-program. Both need a running event loop, which polls the library's descriptor. This module never
-blocks and starts no threads.
+Store is the client of the built-in key-value store, and assent.asyncio has its counterpart for
+coroutines. Use Client to write to any other group and read from it. Subclass Application to
+implement a replicated program. These two need a running event loop, which polls the library's
+descriptor, and they never block.
 
 See libassent_overview(3) for errors, outcomes and the rules for applications. The environment
 variable ASSENT_LIBRARY overrides the path of the C library.
@@ -10,7 +11,7 @@ variable ASSENT_LIBRARY overrides the path of the C library.
 
 from __future__ import annotations
 
-import asyncio
+import asyncio as aio  # The name "asyncio" in this package belongs to assent.asyncio.
 import ctypes
 import enum
 import inspect
@@ -60,25 +61,40 @@ __all__ = [
     "Acks",
     "Application",
     "Attachment",
+    "Change",
     "Client",
     "ClusterId",
+    "CompareFailed",
+    "EndsWith",
     "Entry",
     "Error",
     "ErrorCode",
+    "Item",
+    "KeyWatch",
     "Later",
     "LibraryError",
+    "Lock",
+    "LockInfo",
+    "LockLost",
+    "LockTaken",
+    "NotDone",
+    "Op",
     "Outcome",
+    "OutcomeUnknown",
+    "PositionLost",
     "ReadLevel",
     "Receipt",
     "Refused",
     "Reply",
+    "Scan",
     "State",
     "Status",
+    "Store",
+    "TxnResult",
     "Watched",
     "WriteId",
 ]
 
-_DEFAULT_TIMEOUT_MS = 5_000
 _FAIL_FAST = 1
 _LATE_DIGESTS = 2
 _STAMP_WRITES = 4
@@ -175,8 +191,8 @@ class MemberReason(enum.IntEnum):
 
 
 class Error(Exception):
-    """The base of all errors of assent, assent.kv and assent.machine. `exit_code` is the exit code
-    that a program should use for the error, as assentctl(8) does.
+    """The base of all errors of assent, assent.asyncio and assent.machine. `exit_code` is the exit
+    code that a program should use for the error, as assentctl(8) does.
     """
 
     exit_code = 1
@@ -202,6 +218,16 @@ class LibraryError(Error):
 
 class CallError(Error):
     """A call did not return a result."""
+
+
+class NotDone(CallError):
+    """The call had no effect, so it is safe to retry. `cause` gives the reason."""
+
+
+class OutcomeUnknown(CallError):
+    """The command or write timed out, and may or may not take effect."""
+
+    exit_code = 112
 
 
 class Refused(CallError):
@@ -345,8 +371,6 @@ class Watched:
     epoch: int
     id: Optional[WriteId]
     data: bytes
-    deleted_keys: Optional[tuple[bytes, ...]] = ()
-    """The keys that this write deleted by ending their leases; None if the daemon cannot tell."""
     position: str = field(default="", compare=False)
     """Pass this to Client.watch() to resume after this event."""
 
@@ -555,8 +579,7 @@ class _Watched(ctypes.Structure):
     ]
 
 
-_WATCH_WRITE, _WATCH_PROGRESS, _WATCH_ENDED, _WATCH_DELETED, _WATCH_DELETED_UNKNOWN = range(1, 6)
-_WATCH_DELETED_KEYS = 1
+_WATCH_WRITE, _WATCH_PROGRESS, _WATCH_ENDED = range(1, 4)
 _JOIN_SUBSCRIBE, _JOIN_START_NOW, _JOIN_KEEPALIVE, _JOIN_APPLICATION = 1, 2, 4, 8
 _EVENT_ENDED = 7
 
@@ -722,6 +745,13 @@ def _receipt(r: _Receipt) -> Receipt:
     return Receipt(r.node, r.pid, _text(r.name), bool(r.has_acknowledged), result)
 
 
+def _reply(r: _Reply) -> Reply:
+    outcome = Outcome(r.outcome), _to_error(r.error), r.exit_code
+    contents = _bytes(r.data, r.length), _text(r.reason), _name_cause(r.cause)
+    receipts = tuple(map(_receipt, r.receipts[: r.receipt_count]))
+    return Reply(*outcome, r.index, r.epoch, _id(r.id), *contents, receipts)
+
+
 def _process(p: _Process) -> Process:
     return Process(p.id, p.node, p.pid, _text(p.name), MemberReason(p.reason))
 
@@ -743,7 +773,7 @@ def _reason(cause: BaseException) -> bytes:
 _T = TypeVar("_T", bound="_Handle")
 
 # The tasks that run the ordered methods of an Application, with its group and address.
-_ordered_tasks: dict[Optional[asyncio.Task[Any]], tuple[bytes, Optional[bytes]]] = {}
+_ordered_tasks: dict[Optional[aio.Task[Any]], tuple[bytes, Optional[bytes]]] = {}
 
 
 def _exit_child(error: BaseException) -> None:
@@ -790,15 +820,15 @@ class _Handle:
         self._fd = -1
         self._process = os.getpid()
         self._callback_error: Optional[BaseException] = None
-        self._ended: Optional[asyncio.Future[None]] = None
+        self._ended: Optional[aio.Future[None]] = None
         # The daemon's window bounds this queue. None or an error marks its end.
-        self._member_events: asyncio.Queue[Union[MemberEvent, LibraryError, None]] = asyncio.Queue()
+        self._member_events: aio.Queue[Union[MemberEvent, LibraryError, None]] = aio.Queue()
         self._member_events.put_nowait(LibraryError(ErrorCode.NOT_EXIST, "call join() first"))
         self._member_callback = _MemberFn(self._wrap_callback(self._on_member_event))
         self._unacknowledged = 0
 
     def _open(self) -> None:
-        loop = asyncio.get_running_loop()
+        loop = aio.get_running_loop()
         fd = c_int(-1)
         _check(_library().assent_model_initialize(byref(self._handle), 1, byref(self._model), None))
         _check(_library().assent_fd_get(self._handle, byref(fd)))
@@ -806,6 +836,16 @@ class _Handle:
         self._ended = loop.create_future()
         loop.add_reader(self._fd, self._dispatch)
         self._dispatch()
+
+    def _require_loop(self) -> aio.AbstractEventLoop:
+        """Returns the running loop, which must be the one that polls this handle."""
+        loop = aio.get_running_loop()
+        if self._ended is None or self._ended.get_loop() is not loop:
+            raise RuntimeError(
+                f"this {type(self).__name__} was not opened in the running event loop. Open one "
+                "with 'async with' in each loop"
+            )
+        return loop
 
     def _dispatch(self) -> None:
         if os.getpid() != self._process:
@@ -843,7 +883,7 @@ class _Handle:
         """Closes the handle. Writes that were already submitted may still take effect."""
         if self._fd < 0:
             return
-        asyncio.get_running_loop().remove_reader(self._fd)
+        aio.get_running_loop().remove_reader(self._fd)
         self._fd = -1
         _library().assent_finalize(self._handle)
         self._member_events.put_nowait(None)
@@ -884,7 +924,7 @@ class _Handle:
         size = ctypes.sizeof(_JoinOptions)
         options = _JoinOptions(size, flags, name.encode(), 0, member_timeout_ms)
         _check(_library().assent_join(self._handle, byref(options), self._member_callback, None))
-        self._member_events = asyncio.Queue()
+        self._member_events = aio.Queue()
         self._unacknowledged = 0
         first = await self._member_events.get()
         if isinstance(first, MemberEvent):
@@ -941,7 +981,7 @@ class _Handle:
         callbacks run afterwards, so an application must exit or restart from its store.
         """
         assert self._ended is not None
-        await asyncio.shield(self._ended)
+        await aio.shield(self._ended)
 
     async def __aenter__(self: _T) -> _T:
         self._open()
@@ -983,13 +1023,11 @@ class Client(_Handle):
         flags = (_FAIL_FAST if fail_fast else 0) | (_STAMP_WRITES if stamp_writes else 0)
         flags |= _USE_DISK_RESERVE if use_disk_reserve else 0
         super().__init__(group, address, timeout_ms, 0, key_file, flags, program)
-        self._pending: dict[int, asyncio.Future[Reply]] = {}
-        self._watches: dict[int, asyncio.Queue[Optional[Watched]]] = {}
+        self._pending: dict[int, aio.Future[Reply]] = {}
+        self._watches: dict[int, aio.Queue[Optional[Watched]]] = {}
         self._errors: dict[int, LibraryError] = {}
-        # For each watch, the keys that its next write deleted. None means that they are unknown.
-        self._deleted_keys: dict[int, list[Optional[bytes]]] = {}
-        self._has_room = asyncio.Event()
-        self._submit_order = asyncio.Lock()  # keeps sender order among requests that wait for room
+        self._has_room = aio.Event()
+        self._submit_order = aio.Lock()  # keeps sender order among requests that wait for room
         self._last_token = 0
         self._done = _ReplyFn(self._wrap_callback(self._on_reply))
         self._watched = _WatchFn(self._wrap_callback(self._on_watch_event))
@@ -999,22 +1037,8 @@ class Client(_Handle):
 
     def _on_reply(self, _handle: int, reply: Any, user: int) -> None:
         future = self._pending.pop(user)
-        r = reply.contents
         if not future.done():
-            future.set_result(
-                Reply(
-                    Outcome(r.outcome),
-                    _to_error(r.error),
-                    r.exit_code,
-                    r.index,
-                    r.epoch,
-                    _id(r.id),
-                    _bytes(r.data, r.length),
-                    _text(r.reason),
-                    _name_cause(r.cause),
-                    tuple(map(_receipt, r.receipts[: r.receipt_count])),
-                )
-            )
+            future.set_result(_reply(reply.contents))
 
     def _on_closed(self) -> None:
         for future in self._pending.values():
@@ -1030,13 +1054,14 @@ class Client(_Handle):
         self._has_room.set()
 
     async def _request(self, call: Callable[[int], int], needs_application: bool = True) -> Reply:
-        application = _ordered_tasks.get(asyncio.current_task()) if _ordered_tasks else None
+        application = _ordered_tasks.get(aio.current_task()) if _ordered_tasks else None
         if needs_application and application == (self._model.group, self._model.address):
             raise LibraryError(
                 ErrorCode.BAD_OPERATION,
                 "this method of an Application cannot await a request to its own group, because "
                 "the request could wait for the method to return. Await it in another task",
             )
+        loop = self._require_loop()
         self._last_token += 1
         number = self._last_token
         async with self._submit_order:
@@ -1047,7 +1072,7 @@ class Client(_Handle):
                     break
                 await self._has_room.wait()  # the queue is full, so nothing was submitted
         _check(error)
-        future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        future: aio.Future[Reply] = loop.create_future()
         # The reply cannot arrive before this, because callbacks run only from the event loop.
         self._pending[number] = future
         return await future
@@ -1137,20 +1162,10 @@ class Client(_Handle):
         if w.event == _WATCH_ENDED:
             self._errors[user] = LibraryError(w.error, _text(w.reason), w.exit_code)
             self._watches[user].put_nowait(None)
-        elif w.event in (_WATCH_DELETED, _WATCH_DELETED_UNKNOWN):
-            key = _bytes(w.data, w.length) if w.event == _WATCH_DELETED else None
-            self._deleted_keys.setdefault(user, []).append(key)
-        elif w.event == _WATCH_WRITE:
-            reported = self._deleted_keys.pop(user, [])
-            keys = None if None in reported else tuple(filter(None, reported))
+        else:
+            write_id = _id(w.id) if w.event == _WATCH_WRITE else None
             self._watches[user].put_nowait(
-                Watched(
-                    w.index, w.epoch, _id(w.id), _bytes(w.data, w.length), keys, _text(w.position)
-                )
-            )
-        elif user not in self._deleted_keys:  # otherwise the position would skip the collected keys
-            self._watches[user].put_nowait(
-                Watched(w.index, w.epoch, None, b"", (), _text(w.position))
+                Watched(w.index, w.epoch, write_id, _bytes(w.data, w.length), _text(w.position))
             )
 
     async def watch(self, first: Union[int, str] = 0) -> AsyncIterator[Watched]:
@@ -1165,17 +1180,12 @@ class Client(_Handle):
         """
         self._last_token += 1
         number, watch = self._last_token, c_uint64(0)
-        queue: asyncio.Queue[Optional[Watched]] = asyncio.Queue()
+        queue: aio.Queue[Optional[Watched]] = aio.Queue()
         self._watches[number] = queue
         try:
             _check(
                 _library().assent_watch_from(
-                    self._handle,
-                    str(first).encode(),
-                    _WATCH_DELETED_KEYS,
-                    self._watched,
-                    number,
-                    byref(watch),
+                    self._handle, str(first).encode(), 0, self._watched, number, byref(watch)
                 )
             )
             while (item := await queue.get()) is not None:
@@ -1184,7 +1194,6 @@ class Client(_Handle):
             if self._fd >= 0:
                 _library().assent_unwatch(self._handle, watch)
             del self._watches[number]  # no callback runs after assent_unwatch()
-            self._deleted_keys.pop(number, None)
         if number in self._errors:
             raise self._errors.pop(number)
 
@@ -1245,7 +1254,7 @@ class Application(_Handle):
         super().__init__(group, address, 0, max_pending, flags=flags, program=program)
         self._model.version = version
         self._call_queue: deque[_Steps] = deque()  # the first call is in progress
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[aio.Task[None]] = set()
         self._failure_callback: Any = None
         self._durable_index = 0  # the highest durable index reported to the library
         wrap, m = self._wrap_callback, self._model
@@ -1403,7 +1412,7 @@ class Application(_Handle):
             self._start(self._drain_call_queue(awaited))
 
     async def _drain_call_queue(self, awaited: Optional[Awaitable[Any]]) -> None:
-        task = asyncio.current_task()
+        task = aio.current_task()
         _ordered_tasks[task] = self._model.group, self._model.address
         try:
             while self._call_queue:
@@ -1415,11 +1424,11 @@ class Application(_Handle):
             del _ordered_tasks[task]
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
+        task = aio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._task_ended)
 
-    def _task_ended(self, task: asyncio.Task[None]) -> None:
+    def _task_ended(self, task: aio.Task[None]) -> None:
         """Closes the handle if the task raised an exception, as for a plain method. A cancelled
         task also closes it, because its response would never be sent.
         """
@@ -1493,7 +1502,7 @@ class Application(_Handle):
             _library().assent_answer(self._handle, query, _reason(cause), None, 0)
         except Exception as error:  # pylint: disable=broad-except
             # A query changes no state, so report the error to the client and keep running.
-            asyncio.get_running_loop().call_exception_handler(
+            aio.get_running_loop().call_exception_handler(
                 {
                     "message": "assent: query() failed, and the error was sent to the client",
                     "exception": error,
@@ -1556,3 +1565,22 @@ class Application(_Handle):
                 self._durable_index = index
 
         self._enqueue_call(steps(ClusterId(cluster.contents.high, cluster.contents.low)))
+
+
+# This import comes last, because the module uses the definitions above.
+from ._store import (  # noqa: E402
+    Change,
+    CompareFailed,
+    EndsWith,
+    Item,
+    KeyWatch,
+    Lock,
+    LockInfo,
+    LockLost,
+    LockTaken,
+    Op,
+    PositionLost,
+    Scan,
+    Store,
+    TxnResult,
+)

@@ -81,7 +81,7 @@ const CommandTable& get_command_table() {
         {"cas", "set a key to NEW if its current value is OLD", make_cas},
         {"scan", "print the keys that start with PREFIX, and their values", make_scan},
         {"txn", "compare and change several keys atomically", make_txn},
-        {"watch", "print confirmed writes to keys as they occur", make_watch},
+        {"watch", "print the changes of keys as they occur", make_watch},
         {"lock", "run a command while holding a claim", make_lock},
         {"claim", "acquire and hold a claim, or list or release claims", make_claim},
         {"lease", "manage leases, which limit the lifetime of keys and claims"},

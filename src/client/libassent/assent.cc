@@ -1,4 +1,4 @@
-// The C interface, except for members, claims and transactions. Each function validates its
+// The C interface, except for members and the key-value store. Each function validates its
 // arguments and forwards the call to a Handle.
 #include "assent/runtime.h"
 
@@ -468,16 +468,12 @@ cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint3
     return with_handle(handle, [&](Handle& self) {
         if (!watched || !watch)
             return invalid_argument("the 'watched' or 'watch' argument is NULL");
-        if (flags & ~uint32_t(ASSENT_WATCH_DELETED_KEYS))
-            return invalid_argument("'flags' contains an unknown flag");
+        if (flags) return invalid_argument("'flags' contains an unknown flag");
         const auto start = assent::lib::WatchPosition::parse(position ? position : "0");
         if (!start)
             return invalid_argument(
                 "invalid position: expected an index or the position of a watch event");
-        return self.watch({.position = *start,
-                           .reports_positions = true,
-                           .reports_deleted_keys = flags != 0},
-                          watched, user, *watch);
+        return self.watch({.position = *start, .reports_positions = true}, watched, user, *watch);
     });
 }
 

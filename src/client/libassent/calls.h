@@ -96,12 +96,12 @@ inline assent_reply_t* copy_reply(const assent_reply_t& source) {
 // Submits a request and waits for its reply. If `out` is not null, stores a copy of the reply
 // there.
 inline cs_error_t call_and_wait(Handle& handle, pb::Request&& request, uint32_t timeout_ms,
-                                assent_reply_t** out, Handle::ReplyDecoder explain = nullptr) {
+                                assent_reply_t** out, const Exchange& exchange = nullptr) {
     const pb::Request::WhatCase request_type = request.what_case();
     pb::Reply reply;
-    if (const cs_error_t error = handle.call(std::move(request), timeout_ms, reply); error != CS_OK)
+    if (const cs_error_t error = handle.call(std::move(request), timeout_ms, reply, exchange);
+        error != CS_OK)
         return error;
-    if (explain) explain(reply);
     const ReplyView view(reply, request_type);
     if (out) *out = copy_reply(view);
     if (view.error != CS_OK) last_error_detail = view.reason;

@@ -15,8 +15,6 @@ namespace assent::lib {
 
 namespace {
 
-constexpr size_t kMaxClaims = 1'024;
-
 // Each renewal starts 10% of the TTL after the previous one, and the holder must stop using the
 // claim at 50%. The following two timeouts leave enough time to give up on one server and to skip
 // another that is unreachable. Their lower bounds keep a client with a short TTL from giving up on
@@ -231,7 +229,8 @@ ClaimState Claims::state_of(const Claim& claim) const {
         return {
             holder.stage(boot_now_us()), 0, holder.terms().secret(), 0, code, std::move(reason)};
     return {holder.stage(boot_now_us()), holder.fencing_number(), holder.terms().secret(),
-            holder.good_until_us(),      holder.code(),           holder.reason()};
+            holder.good_until_us(),      holder.code(),           holder.reason(),
+            holder.is_queued()};
 }
 
 std::optional<ClaimState> Claims::state(uint64_t claim) const {

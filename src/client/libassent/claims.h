@@ -14,6 +14,7 @@
 namespace assent::lib {
 
 constexpr uint32_t kDefaultTtlMs = 10'000;
+constexpr size_t kMaxClaims = 1'024;
 
 // Returns a random nonzero secret for a lease. Throws Failure if getrandom() fails.
 uint64_t generate_lease_secret();
@@ -31,6 +32,8 @@ struct ClaimState {
     // See Holder::code().
     pb::Code code = pb::DONE;
     std::string reason{};
+    // See Holder::is_queued().
+    bool is_queued = false;
 };
 
 class Claims {

@@ -66,6 +66,7 @@ void Client::handle_session_down() {
     const bool is_permanent =
         session.has_tried_all_addresses() &&
         (refused || (requests.rules().fail_if_no_majority && first_connect_failed));
+    is_refused_ = is_permanent;
     requests.on_down(is_permanent ||
                      (session.has_tried_all_addresses() && requests.rules().fail_fast));
     watches.on_down(is_permanent);

@@ -55,6 +55,9 @@ class Client {
     // frame ends the session.
     std::function<void(const pb::ServerFrame&)> on_frame;
 
+    // Returns whether the session is down for a reason that a retry does not remove.
+    bool is_refused() const { return is_refused_ && !session.up(); }
+
     // The pending callbacks, which run() calls.
     Events events;
     DaemonSession session;
@@ -69,6 +72,7 @@ class Client {
 
     Reactor& reactor_;
     std::optional<Time> denied_since_;
+    bool is_refused_ = false;
 };
 
 }  // namespace assent::lib

@@ -21,7 +21,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-constexpr uint32_t kProtocolVersion = 7;
+constexpr uint32_t kProtocolVersion = 8;
 constexpr size_t kMaxFrameBytes = 128u << 20;
 // Effectively unlimited, because the owners of the session limit what they queue.
 constexpr size_t kMaxQueuedBytes = size_t(1) << 40;

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <poll.h>
+#include <signal.h>
 #include <sys/epoll.h>
 
 #include <algorithm>
@@ -99,6 +100,7 @@ void Handle::process_io() {
     io_reactor_.run_ready();
     const Time now = Clock::now();
     client_.tick(now);
+    locks_.tick(now);
     application_.tick(now);
     forget_ended_role();
     flush_output();
@@ -107,7 +109,8 @@ void Handle::process_io() {
 void Handle::flush_output() {
     client_.flush(Clock::now());
     application_.flush();
-    io_reactor_.wake_at(std::min(client_.next_tick(), application_.next_tick()));
+    io_reactor_.wake_at(
+        std::min({client_.next_tick(), locks_.next_tick(), application_.next_tick()}));
     // dispatch() usually runs all queued callbacks before it returns, so signalling them would only
     // waste two system calls.
     if (events_.empty() || !is_dispatching_thread()) update_readable();
@@ -239,7 +242,7 @@ void Handle::after_fork(bool in_child) {
 }
 
 void Handle::finalize() {
-    const Lock lock(mutex_);
+    Lock lock(mutex_);
     closed_ = true;
     (void)detect_closed_descriptors();
     finalizing_thread_ = std::this_thread::get_id();
@@ -251,6 +254,8 @@ void Handle::finalize() {
     events_.clear();
     wake_waiters();
     callback_reactor_->set_readable(true);
+    lock.unlock();
+    if (renewal_thread_.joinable()) renewal_thread_.join();
 }
 
 // ---- Client role
@@ -271,7 +276,7 @@ Time Handle::deadline(uint32_t timeout_ms) const {
 }
 
 cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t fn,
-                          void* user, ReplyDecoder explain, Admission admission) {
+                          void* user, const Exchange& exchange, Admission admission) {
     const Lock lock(mutex_);
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     if (admission == Admission::bounded && !client_.requests.admit(request))
@@ -283,24 +288,27 @@ cs_error_t Handle::submit(pb::Request&& request, uint32_t timeout_ms, assent_rep
     client_.session.start(Clock::now());
     const pb::Request::WhatCase request_type = request.what_case();
     set_write_options(request);
-    client_.requests.submit(
-        std::move(request), until,
-        [this, request_type, fn, user, explain](pb::Reply&& reply) {
-            if (!fn) return;
-            if (explain) explain(reply);
-            client_.requests.reserve_slot();
-            const auto release_slot = [this] {
-                client_.requests.release_slot();
-                return true;
-            };
-            events_.push({release_slot,
-                          [this, request_type, fn, user, r = std::move(reply)] {
-                              const ReplyView view(r, request_type);
-                              fn(owner_.handle, &view, user);
-                          },
-                          0});
-        },
-        is_kept ? ClientRequests::AllowRetry::beyond_deadline : ClientRequests::AllowRetry::yes);
+    const auto done = [this, request_type, fn, user](pb::Reply&& reply) {
+        if (!fn) return;
+        client_.requests.reserve_slot();
+        const auto release_slot = [this] {
+            client_.requests.release_slot();
+            return true;
+        };
+        events_.push({release_slot,
+                      [this, request_type, fn, user, r = std::move(reply)] {
+                          const ReplyView view(r, request_type);
+                          fn(owner_.handle, &view, user);
+                      },
+                      0});
+    };
+    if (exchange) {
+        exchange(client_.requests, std::move(request), until, done);
+    } else {
+        client_.requests.submit(std::move(request), until, done,
+                                is_kept ? ClientRequests::AllowRetry::beyond_deadline
+                                        : ClientRequests::AllowRetry::yes);
+    }
     flush_unless_dispatching();
     return CS_OK;
 }
@@ -317,7 +325,8 @@ cs_error_t Handle::wait_for_room(Lock& lock, Waiter& waiter, const pb::Request& 
     return CS_OK;
 }
 
-cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply) {
+cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply,
+                        const Exchange& exchange) {
     Lock lock(mutex_);
     (void)detect_closed_descriptors();
     if (is_closed()) return CS_ERR_BAD_HANDLE;
@@ -337,10 +346,15 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     cs_error_t error = wait_for_room(lock, waiter, request, until);
     if (error == CS_OK) {
         set_write_options(request);
-        client_.requests.submit(std::move(request), until, [shared_waiter](pb::Reply&& r) {
+        const auto done = [shared_waiter](pb::Reply&& r) {
             shared_waiter->reply = std::move(r);
             shared_waiter->wakeup.signal();
-        });
+        };
+        if (exchange) {
+            exchange(client_.requests, std::move(request), until, done);
+        } else {
+            client_.requests.submit(std::move(request), until, done);
+        }
         process_io_until(lock, waiter, kNever, [&waiter] { return waiter.reply.has_value(); });
         if (waiter.reply)
             reply = std::move(*waiter.reply);
@@ -364,6 +378,19 @@ void Handle::process_io_until(Lock& lock, Waiter& waiter, Time until,
     }
 }
 
+// Performs I/O until `done` returns true or `until` is reached. `done` runs under the lock.
+cs_error_t Handle::wait_until(Time until, const std::function<bool()>& done) {
+    Lock lock(mutex_);
+    process_io();
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    if (done() || Clock::now() >= until) return CS_OK;
+    Waiter waiter;
+    const WaiterScope waiting{*this, lock, &waiter};
+    waiters_.insert(&waiter);
+    process_io_until(lock, waiter, until, [&] { return closed_ || done(); });
+    return is_closed() ? CS_ERR_BAD_HANDLE : CS_OK;
+}
+
 void Handle::wake_waiters() {
     for (Waiter* w : waiters_) w->wakeup.signal();
 }
@@ -378,10 +405,48 @@ cs_error_t Handle::watch(const WatchStart& start, assent_watch_fn_t fn, void* us
     return watch ? CS_OK : CS_ERR_TRY_AGAIN;
 }
 
+cs_error_t Handle::watch_keys(std::string prefix, const WatchPosition& start, assent_ready_fn_t fn,
+                              void* user, uint64_t& watch) {
+    const Lock lock(mutex_);
+    if (is_closed()) return CS_ERR_BAD_HANDLE;
+    client_.session.start(Clock::now());
+    struct Notice {
+        uint64_t watch = 0;
+        bool is_queued = false;
+    };
+    const auto notice = std::make_shared<Notice>();
+    const auto on_ready = [this, notice, fn, user] {
+        wake_waiters();
+        if (!fn || std::exchange(notice->is_queued, true)) return;
+        events_.push({[this, notice] {
+                          notice->is_queued = false;
+                          return client_.watches.contains(notice->watch);
+                      },
+                      [this, fn, user, id = notice->watch] { fn(owner_.handle, id, user); }});
+    };
+    watch = notice->watch = client_.watches.add_key_watch(std::move(prefix), start, on_ready);
+    flush_unless_dispatching();
+    return watch ? CS_OK : CS_ERR_TRY_AGAIN;
+}
+
+cs_error_t Handle::take_change(uint64_t watch, uint32_t wait_ms, TakenChange& taken) {
+    std::optional<TakenChange> found;
+    const cs_error_t error = wait_until(Clock::now() + std::chrono::milliseconds(wait_ms), [&] {
+        found = client_.watches.take_change(watch);
+        // The daemon may be waiting for the acknowledgement that take_change() has queued.
+        flush_output();
+        return !found || found->change || found->end;
+    });
+    if (error != CS_OK || !found) return CS_ERR_BAD_HANDLE;
+    taken = std::move(*found);
+    return CS_OK;
+}
+
 cs_error_t Handle::unwatch(uint64_t watch) {
     const Lock lock(mutex_);
     if (closed_) return CS_ERR_BAD_HANDLE;
     const bool existed = client_.watches.remove(watch);
+    wake_waiters();
     flush_unless_dispatching();
     return existed ? CS_OK : CS_ERR_NOT_EXIST;
 }
@@ -430,69 +495,91 @@ cs_error_t Handle::acknowledge(uint64_t index, std::string_view result) {
 }
 
 // The callback receives the state at the time it runs, not the state at the time it was queued,
-// because a late report of "held" would break the claim's guarantee.
-cs_error_t Handle::claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim) {
+// because a late report of "held" would break the lock's guarantee.
+cs_error_t Handle::add_lock(pb::KvOpen&& terms, uint32_t timeout_ms, assent_lock_fn_t fn,
+                            void* user, uint64_t& id) {
     const Lock lock(mutex_);
-    if (is_closed()) return CS_ERR_BAD_HANDLE;
-    struct ReportedClaim {
-        uint64_t claim = 0;
-        ClaimState state;
-    };
-    const auto reported = std::make_shared<ReportedClaim>();
-    const auto refresh_stage = [this, reported] {
-        std::optional<ClaimState> current = client_.claims.state(reported->claim);
-        if (!current || current->stage == reported->state.stage) return false;
-        reported->state = std::move(*current);
-        return true;
-    };
-    const auto notify = [this, reported, fn, user] {
-        const assent_claim_state_t state = view_of(reported->state);
-        fn(owner_.handle, reported->claim, &state, user);
-    };
-    claim = reported->claim =
-        client_.claims.acquire(std::move(terms), [this, fn, refresh_stage, notify] {
-            if (fn) events_.push({refresh_stage, notify, 0});
-        });
-    client_.claims.tick(Clock::now());
-    flush_unless_dispatching();
-    return claim ? CS_OK : CS_ERR_TRY_AGAIN;
-}
-
-cs_error_t Handle::claim_wait(pb::KvOpen&& terms, uint32_t timeout_ms, uint64_t& claim,
-                              ClaimState& state) {
-    Lock lock(mutex_);
     (void)detect_closed_descriptors();
     if (is_closed()) return CS_ERR_BAD_HANDLE;
-    Waiter waiter;
-    const WaiterScope waiting{*this, lock, &waiter};
-    waiters_.insert(&waiter);
-    claim = client_.claims.acquire(std::move(terms), [this] { wake_waiters(); });
-    if (!claim) return CS_ERR_TRY_AGAIN;
+    start_renewal_thread();
+    const auto reported = std::make_shared<ClaimState>();
+    const auto on_changed = [this, reported, fn, user](uint64_t changed) {
+        wake_waiters();
+        if (!fn) return;
+        const auto refresh_stage = [this, reported, changed] {
+            std::optional<ClaimState> current = locks_.check(changed);
+            if (!current || current->stage == reported->stage) return false;
+            *reported = std::move(*current);
+            return true;
+        };
+        events_.push({refresh_stage, [this, reported, changed, fn, user] {
+                          const assent_lock_state_t state = view_of(*reported);
+                          fn(owner_.handle, changed, &state, user);
+                      }});
+    };
+    const Time until = timeout_ms || terms.no_wait() ? deadline(timeout_ms) : kNever;
+    id = locks_.add(std::move(terms), until, on_changed);
     client_.claims.tick(Clock::now());
-    process_io_until(lock, waiter, deadline(timeout_ms), [&] {
-        state = client_.claims.state(claim).value_or(ClaimState());
-        return state.stage == Holder::Stage::held || state.stage == Holder::Stage::ended;
-    });
-    if (is_closed()) return CS_ERR_BAD_HANDLE;
-    if (state.stage == Holder::Stage::held) return CS_OK;
-    std::optional<pb::Request> release_request = client_.claims.release(std::exchange(claim, 0));
-    if (state.stage == Holder::Stage::ended) return CS_OK;
-    state.stage = Holder::Stage::waiting;
-    if (release_request && state.secret)
-        client_.requests.submit(std::move(*release_request), deadline(0), nullptr);
     flush_output();
+    return id ? CS_OK : CS_ERR_TRY_AGAIN;
+}
+
+cs_error_t Handle::check_lock(uint64_t id, assent_lock_stage_t known, Time until,
+                              ClaimState& state) {
+    std::optional<ClaimState> found;
+    const cs_error_t error = wait_until(until, [&] {
+        found = locks_.check(id);
+        flush_output();
+        return !found || view_of(*found).stage != known;
+    });
+    if (error != CS_OK) return error;
+    if (!found) return CS_ERR_NOT_EXIST;
+    state = std::move(*found);
     return CS_OK;
 }
 
-std::optional<ClaimState> Handle::check_claim(uint64_t claim) {
+std::optional<pb::Request> Handle::remove_lock(uint64_t id) {
     const Lock lock(mutex_);
-    process_io();
-    return is_closed() ? std::nullopt : client_.claims.state(claim);
+    wake_waiters();
+    return locks_.remove(id);
 }
 
-std::optional<pb::Request> Handle::release(uint64_t claim) {
-    const Lock lock(mutex_);
-    return client_.claims.release(claim);
+// The thread blocks all signals, so that it does not receive those that the program expects.
+void Handle::start_renewal_thread() {
+    if (is_renewing_) return;
+    // An earlier thread no longer needs the lock, because it has cleared is_renewing_.
+    if (renewal_thread_.joinable()) renewal_thread_.join();
+    auto waiter = std::make_unique<Waiter>();
+    struct BlockedSignals {
+        sigset_t previous;
+        BlockedSignals() {
+            sigset_t all;
+            ::sigfillset(&all);
+            ::pthread_sigmask(SIG_SETMASK, &all, &previous);
+        }
+        ~BlockedSignals() { ::pthread_sigmask(SIG_SETMASK, &previous, nullptr); }
+    } const blocked;
+    try {
+        renewal_thread_ = std::thread([this, waiter = std::move(waiter)] { renew_locks(*waiter); });
+    } catch (const std::system_error& error) {
+        throw Failure(std::string("cannot start the thread that renews locks: ") + error.what());
+    }
+    is_renewing_ = true;
+}
+
+// The thread also completes the pending requests, which include the releases.
+void Handle::renew_locks(Waiter& waiter) {
+    Lock lock(mutex_);
+    try {
+        const WaiterScope waiting{*this, lock, &waiter};
+        waiters_.insert(&waiter);
+        if (!closed_ && !descriptors_lost_)
+            process_io_until(lock, waiter, kNever,
+                             [this] { return locks_.empty() && !client_.requests.has_pending(); });
+    } catch (const std::exception&) {
+        // The process is out of memory. Its locks report their loss when they are not renewed.
+    }
+    is_renewing_ = false;
 }
 
 void Handle::report_connection(bool connected, const std::string& reason) {
@@ -576,10 +663,12 @@ ReplyView::ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type)
                                                      : ASSENT_NOT_DONE;
 }
 
-assent_claim_state_t view_of(const ClaimState& state) {
-    assent_claim_state_t view{};
+assent_lock_state_t view_of(const ClaimState& state) {
+    assent_lock_state_t view{};
     view.size = sizeof view;
-    view.stage = assent_claim_stage_t(state.stage);
+    view.stage = state.stage == Holder::Stage::waiting ? ASSENT_LOCK_WAITING
+                 : state.stage == Holder::Stage::held  ? ASSENT_LOCK_HELD
+                                                       : ASSENT_LOCK_ENDED;
     view.fencing_number = state.stage == Holder::Stage::waiting ? 0 : state.number;
     if (state.stage == Holder::Stage::held)
         view.valid_for_ms =

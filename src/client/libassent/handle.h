@@ -14,7 +14,9 @@
 #include "client/libassent/borrowed_reactor.h"
 #include "client/libassent/client.h"
 #include "client/libassent/dispatcher.h"
+#include "client/libassent/locks.h"
 #include "client/libassent/sentinel_file.h"
+#include "client/libassent/store_requests.h"
 
 namespace assent::lib {
 
@@ -31,7 +33,7 @@ class ReplyView : public assent_reply_t {
     const std::vector<assent_receipt_t> receipts_;
 };
 
-assent_claim_state_t view_of(const ClaimState& state);
+assent_lock_state_t view_of(const ClaimState& state);
 
 class Handle {
   public:
@@ -52,21 +54,24 @@ class Handle {
     void state(assent_state_t& state);
     void set_disk_reserve(bool is_allowed) { may_use_disk_reserve_ = is_allowed; }
 
-    // A function that sets the code and reason of a reply according to the result that it contains.
-    using ReplyDecoder = void (*)(pb::Reply&);
     // Whether a request is subject to the queue limits. Use `exempt` only if the number of such
     // requests is limited in another way.
     enum class Admission : uint8_t { bounded, exempt };
     // Queues a request. A `timeout_ms` of 0 selects the handle's default.
     cs_error_t submit(pb::Request&& request, uint32_t timeout_ms, assent_reply_fn_t done,
-                      void* user, ReplyDecoder explain = nullptr,
+                      void* user, const Exchange& exchange = nullptr,
                       Admission admission = Admission::bounded);
     // Submits a request and waits for its reply. Any error other than CS_ERR_BAD_HANDLE means that
     // the request was not submitted.
-    cs_error_t call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply);
+    cs_error_t call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& reply,
+                    const Exchange& exchange = nullptr);
     // Implements assent_wait_check().
     cs_error_t check_wait();
     cs_error_t watch(const WatchStart& start, assent_watch_fn_t fn, void* user, uint64_t& watch);
+    cs_error_t watch_keys(std::string prefix, const WatchPosition& start, assent_ready_fn_t fn,
+                          void* user, uint64_t& watch);
+    // Waits up to `wait_ms` until the watch has a change or has ended.
+    cs_error_t take_change(uint64_t watch, uint32_t wait_ms, TakenChange& taken);
     cs_error_t unwatch(uint64_t watch);
 
     cs_error_t join(pb::GroupMember member, uint32_t timeout_ms, assent_member_fn_t fn,
@@ -74,13 +79,13 @@ class Handle {
     cs_error_t leave(uint32_t timeout_ms);
     cs_error_t acknowledge(uint64_t index, std::string_view result);
 
-    cs_error_t claim(pb::KvOpen&& terms, assent_claim_fn_t fn, void* user, uint64_t& claim);
-    // Waits until the claim is held or has ended. Releases the claim if the timeout expires first.
-    cs_error_t claim_wait(pb::KvOpen&& terms, uint32_t timeout_ms, uint64_t& claim,
-                          ClaimState& state);
-    // Returns the current state of the claim, or nothing if the ID is unknown.
-    std::optional<ClaimState> check_claim(uint64_t claim);
-    std::optional<pb::Request> release(uint64_t claim);
+    // Starts acquiring a lock. Without `no_wait` in `terms`, a `timeout_ms` of 0 sets no limit.
+    cs_error_t add_lock(pb::KvOpen&& terms, uint32_t timeout_ms, assent_lock_fn_t fn, void* user,
+                        uint64_t& id);
+    // Gets the state of a lock. First waits until its stage is not `known`, but not past `until`.
+    cs_error_t check_lock(uint64_t id, assent_lock_stage_t known, Time until, ClaimState& state);
+    // See Locks::remove().
+    std::optional<pb::Request> remove_lock(uint64_t id);
 
     cs_error_t attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster);
     // The result may be used without the lock.
@@ -116,6 +121,9 @@ class Handle {
     void process_io();
     void process_io_until(Lock& lock, Waiter& waiter, Time until,
                           const std::function<bool()>& done);
+    cs_error_t wait_until(Time until, const std::function<bool()>& done);
+    void start_renewal_thread();
+    void renew_locks(Waiter& waiter);
     bool detect_closed_descriptors();
     bool is_closed() const;
     void flush_output();
@@ -156,7 +164,11 @@ class Handle {
     Owner& owner_ = events_.owner;
     ApplicationRole application_;
     std::optional<Dispatcher> dispatcher_;
+    Locks locks_{client_};
     std::set<Waiter*> waiters_;
+    // Performs the handle's I/O while it has locks. finalize() joins it.
+    std::thread renewal_thread_;
+    bool is_renewing_ = false;
     bool closed_ = false;
     // True if the program has closed the library's descriptors.
     bool descriptors_lost_ = false;

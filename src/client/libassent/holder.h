@@ -19,7 +19,6 @@ namespace assent::lib {
 // Times are in microseconds, on a clock that keeps running while the system is suspended.
 class Holder {
   public:
-    // The values match assent_claim_stage_t.
     enum class Stage : uint8_t { waiting, held, in_doubt, ended };
 
     // All fields of `terms` except now_ms must be set.
@@ -52,6 +51,8 @@ class Holder {
         return has_ended_ && !was_held_ && code_ == pb::CANCELLED;
     }
     bool is_opening() const { return is_write_pending_ && !id_; }
+    // Returns whether the lease exists and waits behind another holder.
+    bool is_queued() const { return id_ && !is_granted() && !has_ended_; }
     bool is_writing() const { return is_write_pending_; }
     const pb::KvOpen& terms() const { return terms_; }
     // The reason why the lease ended. While the lease still exists, this is the most recent error.

@@ -52,6 +52,8 @@ libassent_sources = \
 	src/client/libassent/assent_members.cc src/client/libassent/errors.h \
 	src/client/libassent/application_role.cc src/client/libassent/application_role.h \
 	src/client/libassent/handle.cc src/client/libassent/handle.h \
+	src/client/libassent/locks.cc src/client/libassent/locks.h \
+	src/client/libassent/store_requests.cc src/client/libassent/store_requests.h \
 	src/client/libassent/progress_writer.h \
 	src/client/libassent/application_snapshots.cc src/client/libassent/application_snapshots.h
 src_client_libassent_libassent_la_SOURCES = $(version_sources)

@@ -22,17 +22,55 @@ assent_watched_t make_watch_event(assent_watch_event_t event) {
 
 }  // namespace
 
+cs_error_t to_watch_error(pb::Code code) {
+    switch (code) {
+        case pb::USAGE:
+        case pb::BAD_REQUEST: return CS_ERR_INVALID_PARAM;
+        case pb::NOT_PERMITTED: return CS_ERR_ACCESS;
+        case pb::NO_SUCH_KEY: return CS_ERR_NOT_EXIST;
+        default: return CS_ERR_LIBRARY;
+    }
+}
+
 uint64_t Subscriptions::add(const WatchStart& start, assent_watch_fn_t fn, void* user) {
     if (table_.size() >= kMaxWatches) return 0;
     Watch& watch = table_[++last_watch_id_];
     watch.position = start.position;
     watch.reports_positions = start.reports_positions;
-    watch.reports_deleted_keys = start.reports_deleted_keys;
     watch.fn = fn;
     watch.user = user;
     watch.on_change = start.on_change;
     if (session_.up()) send_watch_request(watch);
     return last_watch_id_;
+}
+
+uint64_t Subscriptions::add_key_watch(std::string prefix, const WatchPosition& start,
+                                      std::function<void()> on_ready) {
+    if (table_.size() >= kMaxWatches) return 0;
+    Watch& watch = table_[++last_watch_id_];
+    watch.position = start;
+    watch.keys = KeyWatch{std::move(prefix), std::move(on_ready), start};
+    if (session_.up()) send_watch_request(watch);
+    return last_watch_id_;
+}
+
+std::optional<TakenChange> Subscriptions::take_change(uint64_t id) {
+    const auto found = table_.find(id);
+    if (found == table_.end() || !found->second.keys) return {};
+    Watch& watch = found->second;
+    KeyWatch& keys = *watch.keys;
+    TakenChange taken;
+    while (!taken.change && !keys.queue.empty()) {
+        QueuedChange& next = keys.queue.front();
+        if (!next.change) acknowledge(watch, next.request, next.upto);
+        taken.change = std::move(next.change);
+        keys.taken_position = next.position;
+        keys.queue.pop_front();
+    }
+    if (!taken.change) taken.end = keys.end;
+    taken.position = keys.taken_position;
+    if (!watch.request && watch.retry_at == kNever && session_.up()) send_watch_request(watch);
+    return taken;
 }
 
 bool Subscriptions::remove(uint64_t id) {
@@ -48,8 +86,11 @@ bool Subscriptions::remove(uint64_t id) {
 }
 
 void Subscriptions::send_watch_request(Watch& watch) {
-    watch.request = requests_.next_request_id();
     watch.retry_at = kNever;
+    // A watch of keys resumes only when its queue is empty, because each session could otherwise
+    // add another window to the queue.
+    if (watch.keys && (watch.keys->end || !watch.keys->queue.empty())) return;
+    watch.request = requests_.next_request_id();
     watch.was_requested = true;
     pb::ClientFrame frame;
     pb::Request& request = *frame.mutable_request();
@@ -57,7 +98,7 @@ void Subscriptions::send_watch_request(Watch& watch) {
     request.set_group(session_.group());
     request.mutable_watch()->set_from(watch.position.from);
     request.mutable_watch()->set_seen_from(watch.position.seen_from);
-    request.mutable_watch()->set_deleted_keys(watch.reports_deleted_keys);
+    if (watch.keys) request.mutable_watch()->set_key_prefix(watch.keys->prefix);
     request.mutable_watch()->set_window_bytes(kWatchWindowBytes);
     pb::HistoryPoint& after = *request.mutable_watch()->mutable_after();
     after.set_index(watch.position.index);
@@ -108,17 +149,10 @@ void Subscriptions::on_watched(const pb::Watched& batch) {
     if (batch.id() == 0 || it == table_.end()) return;
     Watch& watch = it->second;
     WatchPosition& position = watch.position;
-    if (batch.has_point()) {
-        position.index = batch.point().index();
-        position.epoch = batch.point().epoch();
-        position.digest = batch.point().digest();
-        position.epoch_digest = batch.point().epoch_digest();
-        position.cluster = batch.point().cluster();
-    }
+    if (batch.has_point()) position.set_point(batch.point());
     if (batch.point_only()) return;
     if (!position.seen_from) position.seen_from = position.from;
-    if (watch.reports_deleted_keys && batch.has_deleted_keys())
-        report_deleted_keys(it->first, watch, batch.deleted_keys());
+    if (watch.keys) return queue_key_changes(watch, batch);
     auto change = batch.changes().begin();
     for (const pb::WatchedWrite& write : batch.writes()) {
         for (; change != batch.changes().end() && change->changed_index() < write.index(); ++change)
@@ -138,34 +172,31 @@ std::string Subscriptions::position_text(const Watch& watch) {
     return watch.reports_positions ? watch.position.to_text() : std::string();
 }
 
-// Skips the keys that were reported before the watch was resumed.
-void Subscriptions::report_deleted_keys(uint64_t id, Watch& watch, const pb::WatchedKeys& deleted) {
-    if (deleted.index() != watch.position.from) return;
-    uint64_t count = deleted.skipped();
-    for (const std::string& key : deleted.keys()) {
-        if (++count <= watch.position.reported_key_count) continue;
-        watch.position.reported_key_count = count;
-        report_deletion(id, watch, ASSENT_WATCH_DELETED, key);
+// Skips the changes that were queued before the watch was resumed.
+void Subscriptions::queue_key_changes(Watch& watch, const pb::Watched& batch) {
+    WatchPosition& position = watch.position;
+    std::deque<QueuedChange>& queue = watch.keys->queue;
+    const bool was_empty = queue.empty();
+    for (const pb::KeyChange& change : batch.key_changes()) {
+        if (std::pair(change.index(), change.ordinal()) <=
+            std::pair(position.from, position.ordinal))
+            continue;
+        position.from = change.index();
+        position.ordinal = change.ordinal();
+        queue.push_back({change, position});
     }
-    if (deleted.unknown()) report_deletion(id, watch, ASSENT_WATCH_DELETED_UNKNOWN, {});
+    position.advance_past(batch.upto());
+    queue.push_back({std::nullopt, position, watch.request, batch.upto()});
+    if (was_empty && watch.keys->on_ready) watch.keys->on_ready();
 }
 
-// Queues an event about the write at the watch's position.
-void Subscriptions::report_deletion(uint64_t id, const Watch& watch, assent_watch_event_t kind,
-                                    const std::string& key) {
-    Event event;
-    event.bytes = key.size();
-    event.begin = [this, id] { return table_.count(id) != 0; };
-    event.run = [this, kind, key, index = watch.position.from, position = position_text(watch),
-                 fn = watch.fn, user = watch.user] {
-        assent_watched_t notification = make_watch_event(kind);
-        notification.index = index;
-        notification.data = key.empty() ? nullptr : key.data();
-        notification.length = key.size();
-        notification.position = position.c_str();
-        fn(events_.owner.handle, &notification, user);
-    };
-    events_.push(std::move(event));
+// Acknowledges a frame, unless it belongs to an earlier session.
+void Subscriptions::acknowledge(const Watch& watch, uint64_t request, uint64_t upto) {
+    if (watch.request != request) return;
+    pb::ClientFrame frame;
+    frame.mutable_watch_ack()->set_id(request);
+    frame.mutable_watch_ack()->set_upto(upto);
+    session_.push(frame);
 }
 
 void Subscriptions::report_write(uint64_t id, const Watch& watch, const pb::WatchedWrite& write) {
@@ -197,12 +228,7 @@ void Subscriptions::report_progress(uint64_t id, const Watch& watch, uint64_t up
     event.begin = [this, id, upto, request = watch.request] {
         const auto it = table_.find(id);
         if (it == table_.end()) return false;
-        if (it->second.request == request) {
-            pb::ClientFrame frame;
-            frame.mutable_watch_ack()->set_id(request);
-            frame.mutable_watch_ack()->set_upto(upto);
-            session_.push(frame);
-        }
+        acknowledge(it->second, request, upto);
         return true;
     };
     event.run = [this, upto, position = position_text(watch), fn = watch.fn, user = watch.user] {
@@ -233,17 +259,20 @@ bool Subscriptions::on_reply(const pb::Reply& reply, Time now) {
     return true;
 }
 
-void Subscriptions::report_end(uint64_t id, const Watch& watch, const pb::Reply& reply) {
+void Subscriptions::report_end(uint64_t id, Watch& watch, const pb::Reply& reply) {
+    if (watch.keys) {
+        if (watch.keys->end) return;
+        watch.keys->end = reply;
+        if (watch.keys->on_ready) watch.keys->on_ready();
+        return;
+    }
     Event event;
     event.begin = [this, id] { return table_.erase(id) != 0; };
     event.run = [this, code = reply.code(), reason = reply.reason(), fn = watch.fn,
                  user = watch.user] {
         assent_watched_t notification = make_watch_event(ASSENT_WATCH_ENDED);
         notification.exit_code = code;
-        notification.error = code == pb::USAGE || code == pb::BAD_REQUEST ? CS_ERR_INVALID_PARAM
-                             : code == pb::NOT_PERMITTED                  ? CS_ERR_ACCESS
-                             : code == pb::NO_SUCH_KEY                    ? CS_ERR_NOT_EXIST
-                                                                          : CS_ERR_LIBRARY;
+        notification.error = to_watch_error(code);
         notification.reason = reason.c_str();
         fn(events_.owner.handle, &notification, user);
     };

@@ -8,6 +8,8 @@
 #include <string>
 #include <string_view>
 
+#include "proto/client.pb.h"
+
 namespace assent::lib {
 
 struct WatchPosition {
@@ -15,8 +17,8 @@ struct WatchPosition {
     uint64_t from = 0;
     // See WatchRequest.seen_from in client.proto.
     uint64_t seen_from = 0;
-    // How many of the keys that the write at index `from` deleted have already been reported.
-    uint64_t reported_key_count = 0;
+    // The KeyChange.ordinal of the last reported change of the write at index `from`, or 0.
+    uint64_t ordinal = 0;
     // The fields of the newest HistoryPoint that the daemon has sent; all 0 if there is none.
     uint64_t index = 0;
     uint64_t epoch = 0;
@@ -26,11 +28,27 @@ struct WatchPosition {
 
     bool operator==(const WatchPosition&) const = default;
 
+    // Returns the position that follows the state at index `read_index`. `point` is the Reply.point
+    // of the read.
+    static WatchPosition after_read(uint64_t read_index, const pb::HistoryPoint& point) {
+        WatchPosition position{.from = read_index + 1};
+        position.set_point(point);
+        return position;
+    }
+
+    void set_point(const pb::HistoryPoint& point) {
+        index = point.index();
+        epoch = point.epoch();
+        digest = point.digest();
+        epoch_digest = point.epoch_digest();
+        cluster = point.cluster();
+    }
+
     // Moves the position past index `reported`, unless it is already past that index.
     void advance_past(uint64_t reported) {
         if (reported < from) return;
         from = reported + 1;
-        reported_key_count = 0;
+        ordinal = 0;
     }
 
     // Returns `from` in decimal, followed by the other fields in hexadecimal, each after a hyphen.
@@ -67,9 +85,8 @@ struct WatchPosition {
 
   private:
     static constexpr std::array<uint64_t WatchPosition::*, 7> hex_fields() {
-        return {&WatchPosition::seen_from, &WatchPosition::reported_key_count,
-                &WatchPosition::index,     &WatchPosition::epoch,
-                &WatchPosition::digest,    &WatchPosition::epoch_digest,
+        return {&WatchPosition::seen_from, &WatchPosition::ordinal, &WatchPosition::index,
+                &WatchPosition::epoch,     &WatchPosition::digest,  &WatchPosition::epoch_digest,
                 &WatchPosition::cluster};
     }
 };

@@ -178,10 +178,6 @@ bool is_conditional_deletion(const Write& write) {
     return has_deletion;
 }
 
-bool refers_to_version(const pb::KvOp& op) {
-    return op.kind() == pb::KvOp::IF_VERSION || op.kind() == pb::KvOp::GET_VERSION;
-}
-
 std::optional<std::string> redact_secrets(std::string_view request,
                                           const std::function<uint64_t(uint64_t)>& hash_secret) {
     pb::KvWrite write;

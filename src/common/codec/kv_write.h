@@ -11,7 +11,6 @@
 #include "common/base/failure.h"
 
 namespace assent::pb {
-class KvOp;
 class KvWrite;
 }  // namespace assent::pb
 
@@ -62,9 +61,6 @@ Result<Write> decode_write(std::string_view request);
 // Returns whether a compare-and-swap or a txn deletes keys, and stores neither values nor results
 // that contain values.
 bool is_conditional_deletion(const Write& write);
-
-// Returns whether the operation reads or compares the version of a key.
-bool refers_to_version(const pb::KvOp& op);
 
 // See Application::redact_secrets().
 std::optional<std::string> redact_secrets(std::string_view request,

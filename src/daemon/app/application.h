@@ -13,6 +13,7 @@
 #include "common/base/failure.h"
 #include "consensus/core/types.h"
 #include "daemon/app/lease.h"
+#include "daemon/app/write_effect.h"
 
 namespace assent {
 
@@ -105,6 +106,9 @@ class Application {
     // request receives the same reply. Returns an error if the result is no longer stored, in which
     // case the write may have had any result.
     virtual Result<std::string> find_result(Index index) = 0;
+    // Returns the effect of the write at `index`, or nothing if the application has no keys. Never
+    // waits for the disk. Thread-safe.
+    virtual std::optional<WriteEffect> find_effect(Index) const { return {}; }
     // Executes a query on the applied state, whose index is `applied`. Returns an error if the
     // query is malformed.
     virtual Result<std::string> query(std::string_view request, Index applied) = 0;

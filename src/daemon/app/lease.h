@@ -3,10 +3,7 @@
 // write that ends them when they expire.
 #pragma once
 
-#include <memory>
-#include <string>
-#include <string_view>
-#include <vector>
+#include <cstdint>
 
 #include "common/status/status.h"
 #include "consensus/core/types.h"
@@ -47,40 +44,6 @@ struct LeaseUsage {
     status::Status::Claims claims;
 };
 
-// A list of keys in one allocation, so that the event loop can free a long list quickly.
-class PackedKeys {
-  public:
-    static constexpr size_t kMaxBytes = 16 << 20;
-
-    // Returns null if the list would exceed kMaxBytes. Each key must be shorter than 64 KiB.
-    static std::shared_ptr<const PackedKeys> pack(const std::vector<std::string>& keys) {
-        size_t bytes = 0;
-        for (const std::string& key : keys) bytes += kLengthBytes + key.size();
-        if (bytes > kMaxBytes) return nullptr;
-        auto packed = std::make_shared<PackedKeys>();
-        packed->data_.reserve(bytes);
-        for (const std::string& key : keys) {
-            packed->data_ += char(key.size() >> 8);
-            packed->data_ += char(key.size() & 0xff);
-            packed->data_ += key;
-        }
-        return packed;
-    }
-
-    size_t bytes() const { return data_.size(); }
-
-    // Returns the key at `offset`, which must be below bytes(), and moves `offset` to the next key.
-    std::string_view read(size_t& offset) const {
-        const size_t length = size_t(uint8_t(data_[offset])) << 8 | uint8_t(data_[offset + 1]);
-        offset += kLengthBytes + length;
-        return std::string_view(data_).substr(offset - length, length);
-    }
-
-  private:
-    static constexpr size_t kLengthBytes = 2;
-    std::string data_;
-};
-
 // A change to the set of client leases, as reported by Application::take_lease_changes().
 struct LeaseChange {
     enum class Kind : uint8_t {
@@ -91,16 +54,9 @@ struct LeaseChange {
         // The state was replaced, so all known leases must be discarded. The leases of the new
         // state follow.
         reset,
-        // The write at `index` deleted `keys` by ending their leases.
-        keys_deleted,
-        // A snapshot taken at `index` was installed.
-        store_replaced,
     };
     Kind kind = Kind::set;
     Lease lease{};
-    Index index{};
-    // For keys_deleted: the deleted keys, or null if there were too many to list.
-    std::shared_ptr<const PackedKeys> keys{};
 };
 
 }  // namespace assent

@@ -1,2 +1,3 @@
 # The interface that the built-in stores implement.
-EXTRA_DIST += src/daemon/app/application.h src/daemon/app/lease.h
+EXTRA_DIST += src/daemon/app/application.h src/daemon/app/lease.h \
+	src/daemon/app/write_effect.h

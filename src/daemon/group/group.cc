@@ -569,6 +569,7 @@ void Group::on_attach(const AttachingProcess& process, const pb::Attach& attach,
 void Group::on_applied(Index upto, const std::vector<AppliedResult>& results) {
     cohort_.handle_applied();
     requests_.on_applied(upto, results);
+    watches_.on_applied();
     needs_flush_ = true;
 }
 

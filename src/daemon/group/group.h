@@ -146,9 +146,6 @@ class Group : private ReplicaCore, private DriverCallbacks {
     void on_results_digest(Index index, uint64_t digest) override {
         comparisons_.add_results_digest(index, digest);
     }
-    void on_lease_changes(Index upto, const std::vector<LeaseChange>& changes) override {
-        watches_.handle_applied(upto, changes);
-    }
     void on_store_replaced() override { comparisons_.handle_store_replaced(); }
     void submit_client_request(uint64_t session, pb::Request&& request) override;
     void submit_own_request(pb::Request&& request) override;

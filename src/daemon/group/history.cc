@@ -46,6 +46,11 @@ pb::HistoryPoint history_point(const Core& core, Index index) {
     return point;
 }
 
+pb::HistoryPoint with_cluster_id(const Core& core, pb::HistoryPoint point) {
+    point.set_cluster(core.cluster().high ^ core.cluster().low);
+    return point;
+}
+
 bool ledger_contains(const Core& core, const pb::HistoryPoint& point) {
     const std::optional<Position> local = core.position_at(Index(point.index()));
     if (!local) return false;

@@ -19,6 +19,8 @@ enum class HistoryMatch : uint8_t {
 pb::HistoryPoint history_point(const Core& core, const Position& position);
 // Returns the point at `index`. If the ledger does not reach `index`, only the index is filled in.
 pb::HistoryPoint history_point(const Core& core, Index index);
+// Adds the current cluster's ID to a point at which a watch can resume.
+pb::HistoryPoint with_cluster_id(const Core& core, pb::HistoryPoint point);
 
 // Returns whether the ledger contains the entry at `point`, decided or not. Digests are considered
 // equal if either of them is unknown.

@@ -109,7 +109,7 @@ group_sources = \
 	src/daemon/group/transfers/peer_snapshots.cc \
 	src/daemon/group/transfers/peer_snapshots.h \
 	src/daemon/group/transfers/snapshot_window.h \
-	src/daemon/group/watches/deleted_keys.h \
+	src/daemon/group/watches/key_changes.cc src/daemon/group/watches/key_changes.h \
 	src/daemon/group/watches/watches.cc \
 	src/daemon/group/watches/watches.h
 
@@ -117,7 +117,8 @@ group_sources = \
 noinst_LIBRARIES += src/daemon/group/libassent_descriptions.a
 src_daemon_group_libassent_descriptions_a_SOURCES = \
 	src/daemon/group/status/describe_reason.cc src/daemon/group/status/descriptions.h
-group_dependencies = src/daemon/group/libassent_descriptions.a $(status_library)
+group_dependencies = src/daemon/group/libassent_descriptions.a $(status_library) \
+	src/common/codec/libassent_codec.a
 
 nodist_src_daemon_group_libassent_group_a_SOURCES = src/daemon/group/libassent_group_a.parts.cc
 EXTRA_src_daemon_group_libassent_group_a_SOURCES = $(group_sources)

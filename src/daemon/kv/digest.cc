@@ -13,8 +13,7 @@ std::optional<uint64_t> contents_digest(KvStore::View& view, const std::atomic<b
     // Scan in pieces, so that the view can release files that have been compacted in the meantime.
     constexpr size_t kDigestPieceBytes = 4 << 20;
     uint64_t digest = 0;
-    for (const std::string_view prefix :
-         {kDataPrefix, kLeasedKeyPrefix, kLeasePrefix, kVersionPrefix}) {
+    for (const std::string_view prefix : {kDataPrefix, kLeasedKeyPrefix, kLeasePrefix}) {
         const std::string end = prefix_end(std::string(prefix));
         std::optional<std::string> resume_at(prefix);
         while (resume_at) {

@@ -52,6 +52,9 @@ class Kv : public KvApplicationBase {
         machine_.take_lease_changes(changes);
     }
     std::optional<LeaseUsage> lease_usage() const override { return machine_.lease_usage(); }
+    std::optional<WriteEffect> find_effect(Index index) const override {
+        return machine_.find_effect(index);
+    }
     uint64_t digest() override { return machine_.digest(); }
     DigestJob prepare_digest() override {
         return

@@ -227,7 +227,7 @@ pb::KvResult Leases::renew(const pb::KvRenew& renewal, Index index) {
 
 // All listed leases are removed before any claim is granted, so that each claim is granted at most
 // once per index and its fencing number identifies one holder.
-std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
+std::vector<std::string> Leases::end(const pb::KvEnd& end) {
     std::vector<std::string> keys;
     std::vector<std::string> claims;
     for (const pb::KvEnd::Lease& target : end.leases()) {
@@ -254,8 +254,6 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end, Index index) {
         next->lease.mutable_terms()->set_now_ms(end.now_ms());
         save(*next);
     }
-    if (!keys.empty())
-        changes_.push_back({LeaseChange::Kind::keys_deleted, {}, index, PackedKeys::pack(keys)});
     return keys;
 }
 

@@ -33,7 +33,7 @@ class Leases {
     pb::KvResult renew(const pb::KvRenew& renewal, Index index);
     // Ends the listed leases and grants their claims to the next waiters. Returns the attached
     // keys, which the caller must delete.
-    std::vector<std::string> end(const pb::KvEnd& end, Index index);
+    std::vector<std::string> end(const pb::KvEnd& end);
     // Sets the fencing number of the write that is about to be applied.
     void begin_write(const Entry& entry);
     // Returns the number with which the current write grants claims.
@@ -60,9 +60,6 @@ class Leases {
     uint64_t fencing_number_of(const std::string& claim) const;
     void list(const pb::KvClaims& query, bool with_secrets, pb::KvAnswer& answer) const;
 
-    void record_store_replaced(Index index) {
-        changes_.push_back({LeaseChange::Kind::store_replaced, {}, index});
-    }
     void take_changes(std::vector<LeaseChange>& changes);
     static std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms);
 

@@ -2,6 +2,7 @@
 noinst_LIBRARIES += src/daemon/kv/libassent_kvmachine.a
 kvmachine_sources = \
 	src/daemon/kv/digest.cc src/daemon/kv/digest.h \
+	src/daemon/kv/effect_log.cc src/daemon/kv/effect_log.h \
 	src/daemon/kv/format.h \
 	src/daemon/kv/leases.cc src/daemon/kv/leases.h \
 	src/daemon/kv/machine.cc src/daemon/kv/machine.h \

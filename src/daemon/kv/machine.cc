@@ -31,7 +31,7 @@ std::string encode_compare_failure(std::optional<std::string_view> current) {
 }  // namespace
 
 Machine::Machine(KvStore& store, const Limits& limits)
-    : store_(store), limits_(limits), leases_(store), scans_(limits) {
+    : store_(store), limits_(limits), leases_(store), effects_(store), scans_(limits) {
     load_state();
 }
 
@@ -43,10 +43,10 @@ void Machine::load_state() {
     check_format();
     applied_index_ = load_number(kAppliedKey);
     discarded_results_index_ = load_number(kDiscardedResultsKey);
-    default_version_ = load_number(kDefaultVersionKey);
     load_cluster();
     load_results();
     leases_.load();
+    effects_.load(applied_index_, load_number(kDiscardedEffectsKey));
     publish_lease_usage();
 }
 
@@ -182,6 +182,7 @@ size_t Machine::apply(const std::vector<EntryPtr>& entries, std::vector<AppliedR
     publish_lease_usage();
     store_.end_prefetch();
     applied_index_ = entries[applied_count - 1]->index;
+    effects_.set_applied(applied_index_);
     store_.put(kAppliedKey, encode_number(applied_index_.value));
     store_.commit(applied_index_, bytes);
     // Expire scans here, because an idle scan pins additional data only when keys are written.
@@ -241,7 +242,11 @@ std::string Machine::apply_write(const Write& write) {
         case WriteKind::del: set(write.key, std::nullopt); return {};
         case WriteKind::cas: {
             const auto current_value = read_value(write.key);
-            if (current_value != write.old_value) return encode_compare_failure(current_value);
+            if (current_value != write.old_value) {
+                std::string result = encode_compare_failure(current_value);
+                effects_.record_refusal(current_index_);
+                return result;
+            }
             set(write.key, write.value);
             return {};
         }
@@ -255,8 +260,9 @@ std::string Machine::apply_extended_write(const pb::KvWrite& write) {
         return leases_.open(write.open(), current_index_, Leases::Opener::client)
             .SerializeAsString();
     if (write.has_renew()) return leases_.renew(write.renew(), current_index_).SerializeAsString();
-    const std::vector<std::string> keys = leases_.end(write.end(), current_index_);
+    const std::vector<std::string> keys = leases_.end(write.end());
     for (const std::string& key : keys) store_value(key, std::nullopt);
+    if (!keys.empty()) effects_.record_deletion(current_index_, keys);
     expired_key_count_ += keys.size();
     return {};
 }
@@ -266,26 +272,27 @@ void Machine::set(std::string_view key, std::optional<std::string_view> value) {
     store_value(key, value);
 }
 
-// Writes or deletes the value and the version of a key that has no lease.
+// Writes or deletes a key that has no lease. Its version is the write's fencing number, because
+// indexes can repeat after a restore from backup.
 void Machine::store_value(std::string_view key, std::optional<std::string_view> value) {
     key_.assign(kDataPrefix).append(key);
-    if (value)
-        store_.put(key_, *value);
-    else
-        store_.erase(key_);
-    if (!default_version_) return;
-    key_.assign(kVersionPrefix).append(key);
-    if (value)
-        store_.put(key_, encode_number(current_version().value));
-    else
-        store_.erase(key_);
+    if (!value) return store_.erase(key_);
+    record_.clear();
+    put_number(leases_.fencing_number(), record_);
+    store_.put(key_, record_.append(*value));
 }
 
-// Returns the value of a user key, if it exists. The view is valid until the next call.
-std::optional<std::string_view> Machine::read_value(std::string_view key) {
+// Returns the value and the version of a user key, if it exists. The view is valid until the next
+// call.
+std::optional<VersionedValue> Machine::read_record(std::string_view key) {
     key_.assign(kDataPrefix).append(key);
     if (!store_.get(key_, value_)) return {};
-    return value_;
+    return decode_record(value_);
+}
+
+std::optional<std::string_view> Machine::read_value(std::string_view key) {
+    const auto record = read_record(key);
+    return record ? std::optional(record->value) : std::nullopt;
 }
 
 void Machine::apply_config(const Entry& entry) {
@@ -343,7 +350,6 @@ Result<void> Machine::install_snapshot(Index index, const ClusterId& cluster) {
     if (auto status = store_.install(index); !status) return status;
     loader_.reset();
     load_state();
-    leases_.record_store_replaced(applied_index_);
     return {};
 }
 

@@ -8,6 +8,7 @@
 
 #include "common/codec/kv_write.h"
 #include "daemon/app/application.h"
+#include "daemon/kv/effect_log.h"
 #include "daemon/kv/format.h"
 #include "daemon/kv/leases.h"
 #include "daemon/kv/scans.h"
@@ -52,6 +53,7 @@ class Machine {
     uint64_t digest();
     void take_lease_changes(std::vector<LeaseChange>& changes) { leases_.take_changes(changes); }
     LeaseUsage lease_usage() const;
+    WriteEffect find_effect(Index index) const { return effects_.find(index); }
     static bool is_point_query(std::string_view request);
     static bool is_secrets_query(std::string_view request);
     Result<SnapshotChunk> save_snapshot_chunk(size_t bytes);
@@ -82,10 +84,10 @@ class Machine {
     bool execute_reads(const pb::KvTxn& txn, pb::KvResult& result);
     void check_txn(const pb::KvTxn& txn, pb::KvResult& result);
     bool is_condition_met(const pb::KvOp& op);
-    Index version_of(std::string_view key);
-    Index current_version() const;
+    Result<std::string> query_txn(const pb::KvTxn& txn);
     void set(std::string_view key, std::optional<std::string_view> value);
     void store_value(std::string_view key, std::optional<std::string_view> value);
+    std::optional<VersionedValue> read_record(std::string_view key);
     std::optional<std::string_view> read_value(std::string_view key);
     void apply_config(const Entry& entry);
     void store_result(Index index, const std::string& result);
@@ -101,9 +103,8 @@ class Machine {
     Index current_index_;
     // The number of keys that were deleted with their leases in the current batch.
     size_t expired_key_count_ = 0;
-    // The version of keys that have no stored version, or 0 if versions are not tracked.
-    Index default_version_;
     Leases leases_;
+    EffectLog effects_;
     mutable std::mutex usage_mutex_;
     // A copy of leases_.usage() for other threads. Guarded by usage_mutex_.
     LeaseUsage usage_;
@@ -121,6 +122,7 @@ class Machine {
     std::vector<Write> writes_;
     std::string key_;
     std::string value_;
+    std::string record_;
     // Used only by query_from_memory(), which runs on another thread.
     std::string memory_query_key_;
 };

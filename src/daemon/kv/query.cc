@@ -25,12 +25,16 @@ std::optional<std::string_view> find_key_to_get(std::string_view request) {
     return get ? wire::find_sole_field(*get, pb::KvGet::kKeyFieldNumber) : std::nullopt;
 }
 
-std::string encode_get_reply(std::optional<std::string_view> value, Index applied) {
-    std::string answer(2 * wire::FieldWriter::kMaxFieldBytes + value.value_or("").size(), '\0');
+std::string encode_get_reply(std::optional<VersionedValue> record, Index applied) {
+    std::string answer(3 * wire::FieldWriter::kMaxFieldBytes + (record ? record->value.size() : 0),
+                       '\0');
     wire::FieldWriter writer(answer.data());
-    if (!value) writer.add_varint(pb::KvAnswer::kStatusFieldNumber, pb::KV_NOT_FOUND);
+    if (!record) writer.add_varint(pb::KvAnswer::kStatusFieldNumber, pb::KV_NOT_FOUND);
     writer.add_varint(pb::KvAnswer::kIndexFieldNumber, applied.value);
-    if (value) writer.add_bytes(pb::KvAnswer::kValueFieldNumber, *value);
+    if (record) {
+        writer.add_bytes(pb::KvAnswer::kValueFieldNumber, record->value);
+        writer.add_varint(pb::KvAnswer::kVersionFieldNumber, record->version);
+    }
     answer.resize(size_t(writer.end() - answer.data()));
     return answer;
 }
@@ -43,7 +47,8 @@ std::optional<std::string> Machine::query_from_memory(std::string_view request, 
     memory_query_key_.assign(kDataPrefix).append(*key);
     const KvStore::CachedValue cached = store_.get_cached(memory_query_key_);
     if (!cached) return {};
-    return encode_get_reply(*cached, applied);
+    return encode_get_reply(*cached ? std::optional(decode_record(**cached)) : std::nullopt,
+                            applied);
 }
 
 std::optional<Result<std::string>> Machine::query_from_store(std::string_view request,
@@ -53,8 +58,7 @@ std::optional<Result<std::string>> Machine::query_from_store(std::string_view re
     if (const Result<void> result = validate_key(*key); !result) return result.failure();
     key_.assign(kDataPrefix).append(*key);
     const bool found = store_.get_concurrently(key_, value_);
-    return encode_get_reply(found ? std::optional<std::string_view>(value_) : std::nullopt,
-                            applied);
+    return encode_get_reply(found ? std::optional(decode_record(value_)) : std::nullopt, applied);
 }
 
 void Machine::prefetch(const std::vector<std::string_view>& requests) {
@@ -86,7 +90,8 @@ Result<std::string> Machine::query(std::string_view request, Index applied) {
         case pb::KvQuery::kGet:
             if (const Result<void> result = validate_key(query.get().key()); !result)
                 return result.failure();
-            return encode_get_reply(read_value(query.get().key()), applied);
+            return encode_get_reply(read_record(query.get().key()), applied);
+        case pb::KvQuery::kTxn: return query_txn(query.txn());
         case pb::KvQuery::kScan: {
             const Scans::Scan cursor = find_or_start_scan(query.scan(), applied);
             return cursor.view ? read_page(query.scan(), cursor) : encode_scan_expired(applied);
@@ -154,7 +159,8 @@ bool Machine::fill_page(const pb::KvScan& scan, KvStore::View& view, pb::KvAnswe
         scan.limit() ? std::min(scan.limit(), limits_.max_scan_entries) : limits_.max_scan_entries;
     uint64_t bytes = 0;
     view.scan(std::max(from, first), prefix_end(first),
-              [&](std::string_view key, std::string_view value) {
+              [&](std::string_view key, std::string_view record) {
+                  const auto [version, value] = decode_record(record);
                   key.remove_prefix(kDataPrefix.size());
                   bytes += key.size() + value.size();
                   if (uint32_t(answer.entries_size()) == limit ||
@@ -165,6 +171,7 @@ bool Machine::fill_page(const pb::KvScan& scan, KvStore::View& view, pb::KvAnswe
                   pb::KvPair& pair = *answer.add_entries();
                   pair.set_key(key.data(), key.size());
                   pair.set_value(value.data(), value.size());
+                  pair.set_version(version);
                   return true;
               });
     return answer.more() && uint32_t(answer.entries_size()) != scan.limit();
@@ -178,7 +185,7 @@ uint64_t Machine::digest() {
     };
     const std::string first(kDataPrefix);
     store_.scan(first, prefix_end(first), [&add](std::string_view key, std::string_view value) {
-        for (std::string_view part : {key, value}) {
+        for (std::string_view part : {key, decode_record(value).value}) {
             add(encode_number(part.size()));
             add(part);
         }

@@ -417,7 +417,8 @@ void RocksStore::end_prefetch() { prefetched_.reset(); }
 bool RocksStore::get(std::string_view key, std::string& value) {
     const bool found = get_concurrently(key, value);
     if (key.starts_with(kDataPrefix))
-        value_sizes_.record_read(key.substr(kDataPrefix.size()), found ? value.size() : 0);
+        value_sizes_.record_read(key.substr(kDataPrefix.size()),
+                                 found ? decode_record(value).value.size() : 0);
     return found;
 }
 
@@ -431,7 +432,8 @@ void RocksStore::put(std::string_view key, std::string_view value) {
     is_committed_ = false;
     empty_ranges_.record_put(key);
     if (key.starts_with(kDataPrefix))
-        value_sizes_.record_write(key.substr(kDataPrefix.size()), value.size());
+        value_sizes_.record_write(key.substr(kDataPrefix.size()),
+                                  decode_record(value).value.size());
     active_buffer_->set(key, value);
 }
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/crc32c.h"
+#include "daemon/kv/effect_log.h"
 #include "daemon/kv/format.h"
 #include "proto/kv.pb.h"
 
@@ -90,15 +91,23 @@ Result<void> SnapshotLoader::add_chunk(std::string_view bytes) {
 }
 
 Result<void> SnapshotLoader::load_record(std::string_view key, std::string_view value) {
+    // Formats 3 and 4 kept the values under "k:", and only some of the versions, under "v:". The
+    // new version depends on the value, so that it differs between two backups with other values.
+    if (key.starts_with("v:") || key == "m:versions") return {};
+    if (key.starts_with("k:"))
+        return load_record(std::string(kDataPrefix).append(key.substr(2)),
+                           encode_number(uint64_t(crc32c(value)) + 1).append(value));
     if (key <= last_key_) return invalid_snapshot("the keys are not in ascending order");
     last_key_ = key;
     const bool is_number = key == kFormatKey || key == kAppliedKey || key == kDiscardedResultsKey ||
-                           key == kDefaultVersionKey || key == kRestoredKey ||
-                           key.starts_with(kVersionPrefix);
-    const bool is_result = key.substr(0, kResultPrefix.size()) == kResultPrefix;
+                           key == kDiscardedEffectsKey || key == kRestoredKey;
+    const bool has_index = key.starts_with(kResultPrefix) || key.starts_with(kEffectPrefix);
     if ((is_number && !read_number(value)) ||
-        (is_result && !read_number(key.substr(kResultPrefix.size()))))
+        (has_index && !read_number(key.substr(kResultPrefix.size()))) ||
+        (key.starts_with(kDataPrefix) && value.size() < kVersionBytes))
         return invalid_snapshot("a numeric field has the wrong size");
+    if (key.starts_with(kEffectPrefix) && !EffectLog::decode(value))
+        return invalid_snapshot("the record of a write's effect is damaged");
     if (key == kFormatKey) return load_format(*read_number(value));
     if (!track_lease(key, value)) return invalid_snapshot("a lease record is damaged");
     if (key == kAppliedKey) applied_ = value;

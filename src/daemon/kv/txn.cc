@@ -1,4 +1,4 @@
-// The part of the kv state machine that applies transactions and tracks the versions of keys.
+// The part of the kv state machine that executes transactions.
 #include "daemon/kv/format.h"
 #include "daemon/kv/machine.h"
 
@@ -12,14 +12,12 @@ constexpr uint64_t kMaxTxnResultBytes = 2 << 20;
 }  // namespace
 
 pb::KvResult Machine::apply_txn(const pb::KvTxn& txn) {
-    // Versions cost an additional key for each put, so they are tracked only after their first use.
-    if (!default_version_ && std::any_of(txn.ops().begin(), txn.ops().end(), refers_to_version)) {
-        default_version_ = prior(current_version());
-        store_.put(kDefaultVersionKey, encode_number(default_version_.value));
-    }
     pb::KvResult result;
     if (execute_reads(txn, result)) check_txn(txn, result);
-    if (result.status() != pb::KV_OK) return result;
+    if (result.status() != pb::KV_OK) {
+        effects_.record_refusal(current_index_);
+        return result;
+    }
     if (txn.has_open())
         result.set_id(leases_.open(txn.open(), current_index_, Leases::Opener::txn).id());
     for (const pb::KvOp& op : txn.ops()) {
@@ -30,6 +28,19 @@ pb::KvResult Machine::apply_txn(const pb::KvTxn& txn) {
     return result;
 }
 
+Result<std::string> Machine::query_txn(const pb::KvTxn& txn) {
+    if (txn.ops_size() > kMaxOperations || txn.has_open())
+        return Error{"invalid kv query: a transaction has more than 128 operations, or a lease"};
+    for (const pb::KvOp& op : txn.ops()) {
+        if (op.kind() < pb::KvOp::IF_VALUE || op.kind() > pb::KvOp::GET_VERSION)
+            return Error{"invalid kv query: a transaction may only compare and get keys"};
+        if (const Result<void> result = validate_key(op.key()); !result) return result.failure();
+    }
+    pb::KvResult result;
+    if (execute_reads(txn, result)) check_txn(txn, result);
+    return result.SerializeAsString();
+}
+
 // Adds the results of the txn's reads to `result`. Returns false if they exceed the size limit.
 bool Machine::execute_reads(const pb::KvTxn& txn, pb::KvResult& result) {
     uint64_t bytes = 0;
@@ -37,8 +48,10 @@ bool Machine::execute_reads(const pb::KvTxn& txn, pb::KvResult& result) {
         if (op.kind() != pb::KvOp::GET && op.kind() != pb::KvOp::GET_VERSION) continue;
         pb::KvItem& item = *result.add_items();
         item.set_key(op.key());
-        if (op.kind() == pb::KvOp::GET_VERSION) item.set_version(version_of(op.key()).value);
-        if (const auto value = read_value(op.key())) item.set_value(value->data(), value->size());
+        if (const auto record = read_record(op.key())) {
+            item.set_value(record->value.data(), record->value.size());
+            if (op.kind() == pb::KvOp::GET_VERSION) item.set_version(record->version);
+        }
         bytes += item.key().size() + item.value().size();
         if (bytes <= kMaxTxnResultBytes) continue;
         result.clear_items();
@@ -67,23 +80,13 @@ void Machine::check_txn(const pb::KvTxn& txn, pb::KvResult& result) {
 bool Machine::is_condition_met(const pb::KvOp& op) {
     switch (op.kind()) {
         case pb::KvOp::IF_VALUE: return read_value(op.key()) == std::string_view(op.value());
-        case pb::KvOp::IF_VERSION: return version_of(op.key()).value == op.number();
+        case pb::KvOp::IF_VERSION:
+            return read_record(op.key()).value_or(VersionedValue()).version == op.number();
         case pb::KvOp::IF_ABSENT: return !read_value(op.key());
         case pb::KvOp::IF_CLAIM:
             return op.number() && leases_.fencing_number_of(op.key()) == op.number();
         default: return true;
     }
-}
-
-// Returns the version that the current write assigns to its keys. The version is the write's
-// fencing number, because indexes can repeat after a restore from backup.
-Index Machine::current_version() const { return Index(leases_.fencing_number()); }
-
-// Returns the version of the key's last write, or 0 if the key does not exist. All keys that were
-// written before the store began to track versions have the same default version.
-Index Machine::version_of(std::string_view key) {
-    if (const Index written = load_number(std::string(kVersionPrefix).append(key))) return written;
-    return read_value(key) ? default_version_ : Index();
 }
 
 }  // namespace assent::kv

@@ -27,8 +27,8 @@
 namespace assent::net {
 
 // The lowest and highest values of Hello.protocol that the daemon accepts.
-constexpr uint32_t kMinClientProtocol = 7;
-constexpr uint32_t kClientProtocol = 7;
+constexpr uint32_t kMinClientProtocol = 8;
+constexpr uint32_t kClientProtocol = 8;
 
 // Identifies a session. IDs are never reused, and 0 is not a valid ID.
 using SessionId = uint64_t;

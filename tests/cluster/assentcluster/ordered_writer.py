@@ -8,21 +8,20 @@ import os
 import sys
 from collections import deque
 
-from assent import Client
-from assent.kv import put, txn
+from assent.asyncio import Store
 
 WINDOW = 256
 
 
 async def main():
-    async with Client(timeout_ms=60_000) as client:
+    async with Store(timeout=60) as store:
         in_flight = deque()
         confirmed = last_index = 0
         while not os.path.exists(sys.argv[1]):
             while len(in_flight) < WINDOW:
                 value = str(confirmed + len(in_flight)).encode()
-                in_flight.append(asyncio.create_task(txn(client, [put(b"key", value)])))
-            reply = (await in_flight.popleft()).reply
+                in_flight.append(asyncio.create_task(store.put("key", value)))
+            reply = await in_flight.popleft()
             assert (
                 reply.index > last_index
             ), f"write {confirmed} must follow index {last_index}: {reply}"

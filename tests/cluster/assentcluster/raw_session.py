@@ -32,7 +32,7 @@ def read_frame(connection):
 
 def greet(connection, program):
     """Sends Hello to open the session and returns the parsed HelloReply."""
-    connection.sendall(frame(message(_1=message(_1=7, _2=program))))
+    connection.sendall(frame(message(_1=message(_1=8, _2=program))))
     return parse(read_frame(connection)[1][0])
 
 

@@ -1,5 +1,7 @@
 """Tests claims, client leases and transactions through assentctl, C++ and Python."""
 
+import base64
+import json
 import os
 import shutil
 import signal
@@ -310,7 +312,7 @@ def test_transactions_and_leased_keys_work_on_follower():
     with Cluster(assent="kv {\nwrite: nobody\n}") as cluster, ProcessGroup() as processes:
         master = cluster.start()
         host = cluster.others(master.node)[0]
-        watch = processes.ctl(host, "watch", "--from", "1")
+        watch = processes.ctl(host, "-o", "json", "watch", "--raw", "--from", "1")
 
         def txn(*operations):
             return host.ctl("txn", "-", input="\n".join(operations))
@@ -339,12 +341,15 @@ def test_transactions_and_leased_keys_work_on_follower():
         wait_for(lambda: host.get("brief") is None, 20, "the key to be deleted with its lease")
         assert host.ctl("lease", "renew", lease).json["fencing_number"] == int(number)
 
-        shown = wait_for(
-            lambda: next(iter([line for line in output_lines(watch) if "leased" in line]), None),
-            20,
-            "the watch to report the leased key",
-        )
-        assert lease not in shown and len(shown.split("\t")[-1]) == 16, shown
+        def read_writes():
+            lines = (json.loads(line) for line in output_lines(watch) if line.endswith("}"))
+            return b"".join(
+                line.get("data", "").encode() + base64.b64decode(line.get("data_b64", ""))
+                for line in lines
+            )
+
+        wait_for(lambda: b"leased" in read_writes(), 20, "the watch to report the leased key")
+        assert bytes.fromhex(lease)[::-1] not in read_writes(), "a watcher has seen the secret"
         stolen = host.run(
             *NOBODY,
             host.build.program("assentctl"),
@@ -469,21 +474,6 @@ def test_holder_renews_claim_on_full_disks():
         assert master.put("new", "x", timeout=5).rc == 75
         refused = master.ctl("lock", "unused", "--", "true", as_json=False, timeout=2)
         assert refused.rc == 75 and "disk" in refused.err, str(refused)
-
-
-def test_claims_work_from_cpp_and_python():
-    with Cluster() as cluster, ProcessGroup() as processes:
-        cluster.start()
-        for argv in (
-            [cluster.build.program("assent-test-claims")],
-            [
-                sys.executable,
-                "-B",
-                os.path.join(TOP, "tests/cluster/assentcluster/claims_in_python.py"),
-            ],
-        ):
-            program = processes.start(cluster[2], *argv)
-            assert program.wait_exit(40) == 0, output_lines(program)
 
 
 def test_worker_example_completes_each_job_once():

@@ -44,6 +44,7 @@ def test_watches_end_after_restore():
             successor = cluster.others(cluster.wait_master().node)[0]
             assert successor.ctl("master", "move", successor.node, timeout=20).rc == 0
         put_keys(cluster[1], "old", 5)
+        scanned = cluster[2].ctl("scan").json["position"]
         with assentctl_watch(cluster[1], "--positions") as first, library_watch(
             cluster[2]
         ) as second:
@@ -56,10 +57,11 @@ def test_watches_end_after_restore():
         # A stored position is refused both before and after the cluster has reached its index.
         for count in (0, 12):
             put_keys(cluster[1], "new", count)
-            resumed = cluster[3].ctl(
-                "watch", "--from", position, "--limit", "1", timeout=30, limit=40
-            )
-            assert resumed.rc == 105 and "the history changed" in resumed.err, str(resumed)
+            for start in (position, scanned):
+                resumed = cluster[3].ctl(
+                    "watch", "--from", start, "--limit", "1", timeout=30, limit=40
+                )
+                assert resumed.rc == 105 and "the history changed" in resumed.err, str(resumed)
 
 
 def test_newer_snapshot_is_refused():

@@ -3,7 +3,6 @@
 ASSENT_CHURN_MINUTES sets the duration of the churn (default: 1).
 """
 
-import asyncio
 import os
 import random
 import statistics
@@ -32,24 +31,21 @@ class KvStore:
     def __init__(self, cluster, stack):
         self.processes = [host.daemon for host in cluster]
         self._assent = example.python_binding(cluster.build)
-        self._kv = example.python_binding(cluster.build, "assent.kv")
 
     def _run(self, host, operations):
-        async def run():
-            async with self._assent.Client("kv", host.unix_socket, 5000) as client:
-                return await self._kv.txn(client, operations)
-
         try:
-            return asyncio.run(run())
+            with self._assent.Store(host.unix_socket) as store:
+                return store.txn(operations)
         except self._assent.Error as error:
             raise ValueError(str(error)) from error
 
     def write(self, host, values):
-        kv, items = self._kv, [(key.encode(), value.encode()) for key, value in values.items()]
-        return self._run(host, [kv.put(*item) if item[1] else kv.delete(item[0]) for item in items])
+        op, items = self._assent.Op, values.items()
+        return self._run(host, [op.put(*item) if item[1] else op.delete(item[0]) for item in items])
 
     def read(self, host, key):
-        return (self._run(host, [self._kv.get(key.encode())]).found[0].value or b"").decode()
+        [item] = self._run(host, [self._assent.Op.get(key)]).items
+        return item.value.decode() if item else ""
 
 
 class EtcdStore:

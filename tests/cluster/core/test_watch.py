@@ -8,7 +8,8 @@ import pytest
 
 from assentcluster import Cluster, Load, wait_for
 from assentcluster.attached import Applications, write_entry
-from assentcluster.example import attached_cluster
+from assentcluster.episode import ASSENT as SMALL_LEDGER
+from assentcluster.example import attached_cluster, python_binding
 from assentcluster.watchers import LIBRARY_WATCH, assentctl_watch, library_watch
 
 
@@ -112,24 +113,16 @@ def test_watch_filters_by_prefix_and_ends_at_limit_or_timeout():
         assert host.put("app/a", "1").rc == 0
         assert host.put("other", "2").rc == 0
         assert host.ctl("cas", "app/a", "1", "3").rc == 0
+        assert host.ctl("cas", "app/a", "1", "loser").rc == 108
         assert host.ctl("del", "app/a").rc == 0
         result = host.ctl("watch", "--from", "1", "app/", timeout=2, limit=20, as_json=False)
         assert result.rc == 0, str(result)
         lines = [line.split("\t")[1:] for line in result.out.splitlines()]
-        assert lines == [
-            ["put", "app/a", "1"],
-            ["cas", "app/a", "1", "3"],
-            ["del", "app/a"],
-        ], result.out
+        assert lines == [["put", "app/a", "1"], ["put", "app/a", "3"], ["del", "app/a"]], result.out
         result = host.ctl("watch", "--from", "1", "--limit", "2", timeout=20)
         assert result.rc == 0 and len(result.out.splitlines()) == 2, str(result)
         result = host.ctl("watch", group="nobody", timeout=20)
         assert result.rc == 65 and "nobody" in result.err, str(result)
-
-
-DELETED_KEYS_WATCH = LIBRARY_WATCH.replace("if seen.id:", "if seen.deleted_keys != ():").replace(
-    "seen.index,", "seen.index, seen.deleted_keys,"
-)
 
 
 def watch_rows(host, *arguments: str) -> list[list[str]]:
@@ -141,13 +134,11 @@ def watch_rows(host, *arguments: str) -> list[list[str]]:
 
 def test_watch_reports_keys_deleted_with_their_lease():
     """A follower reports the keys of an expired and of an ended lease, both live and in a replay.
-    After a restart, a replay reports that the keys are unknown."""
+    A replay also has them after a snapshot and after a restart."""
     with Cluster() as cluster:
         master = cluster.start()
         host = cluster.others(master.node)[0]
-        with assentctl_watch(host, "app/") as live, library_watch(
-            host, DELETED_KEYS_WATCH
-        ) as library:
+        with assentctl_watch(host, "app/") as live:
 
             def deletions() -> list[tuple[str, str]]:
                 events = map(json.loads, live.lines())
@@ -164,14 +155,10 @@ def test_watch_reports_keys_deleted_with_their_lease():
                 assert master.ctl("put", "--lease", lease, key, "v", timeout=20).rc == 0
             assert master.put("app/kept", "without a lease", timeout=20).rc == 0
             assert master.ctl("lease", "end", lease, timeout=20).rc == 0
+            assert master.ctl("cas", "--create", "app/kept", "loser", timeout=20).rc == 108
             assert master.put("app/last", "v", timeout=20).rc == 0
-            wait_for(
-                lambda: "app/last" in live.lines()[-1] and len(library.lines()) == 2,
-                30,
-                "the last write",
-            )
+            wait_for(lambda: "app/last" in live.lines()[-1], 30, "the last write")
             assert deletions() == [("app/expired", "lease"), ("app/a", "lease"), ("app/b", "lease")]
-            assert library.writes() == ["(b'app/expired',)", "(b'app/a', b'app/b', b'other')"]
 
         # Stop after the first key of the ended lease, and resume with the second key.
         rows = watch_rows(host, "--from", "1", "--positions", "--limit", "7", "app/")
@@ -192,10 +179,29 @@ def test_watch_reports_keys_deleted_with_their_lease():
                 host.daemon.stop()
                 host.daemon.start()
                 cluster.wait_master()
-            rest = watch_rows(host, "--from", position, "--limit", "1", "app/")
-            assert [row[1] for row in rest] == ["unknown", "put"] and rest[0][0] == rows[-1][
-                1
-            ], rest
+            assert watch_rows(host, "--from", position, "--limit", "2", "app/") == rest
+
+
+def test_watch_starts_at_a_scan_until_its_position_is_compacted():
+    with Cluster(size=1, assent=SMALL_LEDGER) as cluster:
+        host = cluster.start()
+        api = python_binding(cluster.build)
+        assert host.put("app/a", "1").rc == 0
+        position = host.ctl("scan", "app/").json["position"]
+        assert host.put("app/b", "2").rc == 0
+        [row] = watch_rows(host, "--from", position, "--limit", "1", "app/")
+        assert row[1:] == ["put", "app/b", "2"]
+        with api.Store(host.unix_socket, timeout=30) as store:
+
+            def is_compacted():
+                store.put("padding", bytes(60_000))
+                return host.indexes()["first"] > int(row[0])
+
+            wait_for(is_compacted, 60, "the ledger to be compacted")
+            with pytest.raises(api.PositionLost, match="compacted"):
+                store.watch("app/", after=position).next(30)
+        result = host.ctl("watch", "--from", position, timeout=30, limit=40)
+        assert result.rc == 105 and "compacted" in result.err, str(result)
 
 
 def test_watch_on_attached_group_reports_only_confirmed_writes():
@@ -219,3 +225,5 @@ def test_watch_on_attached_group_reports_only_confirmed_writes():
                 )
                 assert watcher.writes() == ["first", "last"], watcher.lines()
                 assert watcher.process.alive
+        refused = host.ctl("watch", timeout=20)
+        assert refused.rc == 65 and "--raw" in refused.err, str(refused)

@@ -137,5 +137,8 @@ def test_tutorial_with_example(name):
 
 
 def test_guide_to_the_store():
+    guide = read_document("doc/how-to/use-the-store.md")
+    for example in pathlib.Path(TOP, "examples/store").glob("*er*.[cp][cy]"):
+        assert example.read_text() in guide, f"the nemesis tests another version of {example.name}"
     with create_reader() as reader:
-        reader.follow(read_document("doc/how-to/use-the-store.md"))
+        reader.follow(guide)

@@ -6,6 +6,8 @@ from typing import Any, Iterator
 
 from assent import CallError as CallError
 from assent import Error, ErrorCode, _name_cause
+from assent import NotDone as NotDone
+from assent import OutcomeUnknown as OutcomeUnknown
 from assent import Refused as Refused
 
 from ._codec import describe_doc
@@ -43,16 +45,6 @@ class TaskCancelled(Fenced):
 
     def __init__(self) -> None:
         super().__init__("the master's task has been cancelled")
-
-
-class NotDone(CallError):
-    """The call did not reach the replicas and had no effect. `cause` gives the reason."""
-
-
-class OutcomeUnknown(CallError):
-    """The command timed out, and may or may not take effect."""
-
-    exit_code = 112
 
 
 class Fatal(Error):

@@ -179,15 +179,20 @@ struct Scan : Command {
         std::optional<std::string> last_key;
         for (uint64_t scan_id = 0, count = 0;;) {
             const auto remaining = uint32_t(limit ? std::min<uint64_t>(limit - count, ~0u) : 0);
-            const pb::Reply reply =
-                context.send_read(kv::encode_scan(prefix, remaining, last_key, scan_id),
-                                  level.value());
+            pb::Request request;
+            request.mutable_read()->set_query(
+                kv::encode_scan(prefix, remaining, last_key, scan_id));
+            request.mutable_read()->set_level(level.value());
+            request.mutable_read()->set_wants_point(true);
+            const pb::Reply reply = context.send(std::move(request));
             require_done(reply);
             const auto page = kv::decode_scan(reply.result());
             if (!page) throw Failure(page.error());
             if (page->is_expired) return std::nullopt;
             if (context.is_json() && text.empty())
-                text = fmt::format(R"({{"schema":1,"index":{},"entries":[)", page->index.value);
+                text = fmt::format(
+                    R"({{"schema":1,"index":{},"position":"{}","entries":[)", page->index.value,
+                    lib::WatchPosition::after_read(page->index.value, reply.point()).to_text());
             for (const auto& [key, value] : page->entries) {
                 text += context.is_json() && count ? "," : "";
                 text += format_entry(key, value, context.is_json());

@@ -154,13 +154,6 @@ struct Txn : WriteCommand {
 
 }  // namespace
 
-const char* op_name(pb::KvOp::Kind kind) {
-    for (const OpSyntax& syntax : kOpSyntaxes) {
-        if (syntax.kind == kind) return syntax.name;
-    }
-    return "";
-}
-
 std::string format_lease(uint64_t secret) { return format_hex(secret); }
 
 uint64_t parse_lease(std::string_view text) {

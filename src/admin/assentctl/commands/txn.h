@@ -9,8 +9,6 @@ namespace assent::ctl {
 // Parses a transaction with one operation per line, in the syntax of assent_claims(7). An error
 // message includes the line number.
 Result<pb::KvTxn> parse_txn(std::string_view text);
-// Returns the keyword of an operation in that syntax, such as "if value".
-const char* op_name(pb::KvOp::Kind kind);
 // Formats the secret of a client lease as 16 hexadecimal digits.
 std::string format_lease(uint64_t secret);
 // Parses the output of format_lease(). Returns 0 if `text` is malformed.

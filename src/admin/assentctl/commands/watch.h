@@ -5,24 +5,17 @@
 #include <string>
 #include <string_view>
 
+#include "proto/client.pb.h"
+
 namespace assent::ctl {
 
-struct WatchFormat {
-    // Only the keys with this prefix are printed.
-    std::string prefix{};
-    bool is_raw = false;
+struct LineFormat {
     bool is_json = false;
-};
-
-// Identifies the ledger entry that a line of output describes.
-struct WatchedEntry {
-    uint64_t index = 0;
     // The token for --from. It is empty unless --positions was given.
-    std::string_view position;
+    std::string_view position{};
 };
 
-// Returns the output for the write in `data`, or an empty string if it does not match the prefix.
-std::string format_watched_write(const WatchedEntry& entry, std::string_view data,
-                                 const WatchFormat& format);
+std::string format_key_change(const pb::KeyChange& change, const LineFormat& format);
+std::string format_raw_write(uint64_t index, std::string_view data, const LineFormat& format);
 
 }  // namespace assent::ctl

@@ -150,7 +150,6 @@ void BuiltInDriver::look_up_result(Token token, Index index) {
 
 void BuiltInDriver::process_completions() {
     AppCompletions done = thread_.take_completions();
-    callbacks_.on_lease_changes(done.applied, done.leases);
     leases_.on_applied(done.applied, done.leases);
     // Digests are handled first, because they describe the store before any snapshot that has just
     // finished loading.
@@ -187,7 +186,7 @@ bool BuiltInDriver::handle_request(uint64_t session, pb::Request& request) {
 
 bool BuiltInDriver::is_urgent(const std::vector<DecidedEntry>& entries) const {
     return leases_.is_urgent() && std::ranges::any_of(entries, [this](const DecidedEntry& decided) {
-               return is_lease_end(decided.entry->data);
+               return application().is_lease_end(decided.entry->data);
            });
 }
 

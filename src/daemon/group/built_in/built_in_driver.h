@@ -89,8 +89,10 @@ class BuiltInDriver : public ApplicationDriver {
     bool is_renewal(std::string_view request) const override {
         return application().is_renewal(request);
     }
-    bool is_lease_end(std::string_view request) const override {
-        return application().is_lease_end(request);
+    std::optional<WriteEffect> find_effect(Index index) const override {
+        std::optional<WriteEffect> effect = application().find_effect(index);
+        if (effect && !divergence_reason_.empty()) effect = {WriteEffect::Kind::pending};
+        return effect;
     }
     bool is_point_query(std::string_view request) const override {
         return application().is_point_query(request);

@@ -46,10 +46,6 @@ class DriverCallbacks {
     // Reports the digest of an attached application's write results in the interval that ends at
     // `index`.
     virtual void on_results_digest(Index index, uint64_t digest) = 0;
-    // Reports the lease changes of the built-in application, which has applied the entries up to
-    // `upto`.
-    virtual void on_lease_changes([[maybe_unused]] Index upto,
-                                  [[maybe_unused]] const std::vector<LeaseChange>& changes) {}
     // Reports that the application has started with an empty store or has loaded a snapshot.
     virtual void on_store_replaced() = 0;
 
@@ -136,10 +132,11 @@ class ApplicationDriver {
     // See Application::is_point_query(). No query of an attached application qualifies, because a
     // query that a hung application has received must not be repeated on the master.
     virtual bool is_point_query(std::string_view) const { return false; }
+    // See Application::find_effect().
+    virtual std::optional<WriteEffect> find_effect(Index) const { return {}; }
     // These methods concern client leases, which only the built-in application has. See the methods
     // of Application that have the same names.
     virtual bool is_renewal(std::string_view) const { return false; }
-    virtual bool is_lease_end(std::string_view) const { return false; }
     virtual bool is_secrets_query(std::string_view) const { return false; }
     virtual std::optional<std::string> redact_secrets(std::string_view,
                                                       const Application::SecretHasher&) const {

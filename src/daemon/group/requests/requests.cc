@@ -605,6 +605,8 @@ void Requests::finish(PendingRequest& pending, pb::Code code, const std::string&
     message.set_no_result(pending.is_result_unknown);
     if (pending.barrier_point && !pending.is_follower_read())
         *message.mutable_point() = *pending.barrier_point;
+    if (pending.request.read().wants_point() && code == pb::DONE)
+        *message.mutable_point() = with_cluster_id(core_, history_point(core_, pending.index));
     update_statistics(pending, code);
     deliver(pending.origin, message);
 }

@@ -11,11 +11,10 @@ namespace assent {
 
 namespace {
 
-// Fixed overhead in bytes that is charged against the window for each frame, write and deleted key,
-// on top of the size of its data.
+// Fixed overhead in bytes that is charged against the window for each frame and write, on top of
+// the size of its data.
 constexpr uint64_t kFrameCost = 64;
 constexpr uint64_t kWriteCost = 64;
-constexpr uint64_t kKeyCost = 64;
 constexpr unsigned kMaxReadFailures = 20;
 // The per-session queue limit is divided by 1 + (number of watches / kWatchesPerQueueReduction).
 constexpr size_t kWatchesPerQueueReduction = 4;
@@ -79,6 +78,13 @@ void Watches::start_watch(uint64_t session, const pb::Request& request) {
             ? std::min<uint64_t>(request.watch().window_bytes(), options_.max_window_bytes)
             : options_.window_bytes;
     if (!admitted) return end_watch(key, pb::BUSY, admitted.error());
+    if (request.watch().has_key_prefix()) {
+        if (!driver_.find_effect(Index()))
+            return end_watch(key, pb::BAD_REQUEST,
+                             "cannot watch keys, because the group is not a key-value store. Watch "
+                             "its writes instead, for example with 'assentctl watch --raw'");
+        watch.key_changes.emplace(driver_, request.watch().key_prefix());
+    }
     const Index first = from ? from : next(cache_.last());
     const uint64_t min_read_bytes = std::min<uint64_t>(options_.read_bytes, 4096);
     watch.feed.emplace(cache_, reader_,
@@ -89,7 +95,6 @@ void Watches::start_watch(uint64_t session, const pb::Request& request) {
     needs_flush_ = true;
     watch.wants_history_points = request.watch().has_after();
     watch.resume_point = request.watch().after();
-    watch.wants_deleted_keys = request.watch().deleted_keys();
     if (watch.resume_point.index()) {
         watch.horizon.index = Index(watch.resume_point.index());
         watch.horizon.epoch = Epoch(watch.resume_point.epoch());
@@ -111,7 +116,7 @@ void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
     const Index start = std::min(prior(watch.next()), cache_.last());
     pb::Watched watched;
     if (watch.wants_history_points)
-        *watched.mutable_point() = with_cluster_id(history_point(core_, start));
+        *watched.mutable_point() = with_cluster_id(core_, history_point(core_, start));
     if (point_only) {
         watched.set_point_only(true);
         return ports_.clients.send(key.first, key.second,
@@ -123,11 +128,6 @@ void Watches::send_start(const Key& key, Watch& watch, bool point_only) {
 
 // ---- Resuming a watch in the same history
 
-pb::HistoryPoint Watches::with_cluster_id(pb::HistoryPoint point) const {
-    point.set_cluster(core_.cluster().high ^ core_.cluster().low);
-    return point;
-}
-
 HistoryMatch Watches::match_resume_point(const Watch& watch) const {
     // A CANCEL entry that has determined a write's outcome is final, even if the CANCEL entry
     // itself has not been decided yet.
@@ -138,7 +138,7 @@ HistoryMatch Watches::match_resume_point(const Watch& watch) const {
     if (match != HistoryMatch::same) return match;
     // Compare the cluster IDs too, because a cluster that was bootstrapped from a snapshot has no
     // digests for the entries in that snapshot.
-    return digests_agree(watch.resume_point.cluster(), with_cluster_id({}).cluster())
+    return digests_agree(watch.resume_point.cluster(), with_cluster_id(core_, {}).cluster())
                ? HistoryMatch::same
                : HistoryMatch::different;
 }
@@ -228,12 +228,22 @@ void Watches::handle_history_end(const pb::Reply& reply) {
 void Watches::end_watch_on_history_change(const Key& key) {
     const auto found = watches_.find(key);
     if (found == watches_.end()) return;
+    const Index point(found->second.resume_point.index());
+    if (point < core_.first() && !core_.position_at(point)) return end_compacted_watch(key);
     end_watch(
         key, pb::NO_SUCH_KEY,
         fmt::format("the history changed: the group's entries up to index {} no longer match those "
                     "that this watch has seen. This happens after a restore from backup. Read the "
                     "current state, and start a new watch after the index that the read returns",
-                    found->second.resume_point.index()));
+                    point));
+}
+
+void Watches::end_compacted_watch(const Key& key) {
+    end_watch(key, pb::NO_SUCH_KEY,
+              fmt::format("the watch's position has been compacted, and this node's ledger begins "
+                          "at index {}: read the current state, and start a new watch after the "
+                          "index that the read returns",
+                          core_.first()));
 }
 
 Result<void> Watches::check_limits(uint64_t session, const ports::User& user) const {
@@ -261,7 +271,7 @@ void Watches::handle_ack(uint64_t session, const pb::WatchAck& ack) {
         const SentFrame frame = watch.unacked_frames.front();
         watch.unacked_bytes -= frame.bytes;
         watch.unacked_frames.pop_front();
-        // Frames with deleted keys repeat `upto`, and are acknowledged one at a time.
+        // Frames with expired keys can repeat `upto`, and are acknowledged one at a time.
         if (frame.upto.value == ack.upto()) break;
     }
     needs_flush_ = true;
@@ -284,71 +294,52 @@ void Watches::on_session_closed(uint64_t session) {
     for (const Key& key : watches_.list_session_keys(session)) watches_.erase(key);
 }
 
-// ---- Keys that were deleted with their leases
+// ---- Sending the changes of keys
 
-void Watches::handle_applied(Index upto, const std::vector<LeaseChange>& changes) {
-    if (upto != deleted_keys_.applied()) stalled_ticks_ = 0;
-    deleted_keys_.record(upto, changes);
-    if (std::exchange(any_waiting_for_keys_, false)) needs_flush_ = true;
+// Returns whether the watch needs the effect of its next write, and that effect is not available.
+// In that case, requests another flush for the time when the application has made progress.
+bool Watches::is_blocked_by_effect(const Watch& watch) {
+    const bool is_waiting = watch.key_changes && watch.key_changes->is_waiting();
+    is_awaiting_effects_ = is_awaiting_effects_ || is_waiting;
+    return is_waiting || watch.has_lost_effect;
 }
 
-// Returns whether the watch must send deleted keys, or wait for them, before it sends this write.
-bool Watches::has_unreported_keys(const Watch& watch, const DecidedEntry& decided) const {
-    if (!watch.wants_deleted_keys || !window_cost(decided) ||
-        !driver_.is_lease_end(decided.entry->data))
-        return false;
-    if (watch.keys.index == decided.entry->index && watch.keys.is_done) return false;
-    return deleted_keys_.state_at(decided.entry->index) != DeletedKeys::State::none;
-}
-
-bool Watches::is_waiting_for_keys(const Watch& watch) const {
-    return watch.keys.index == watch.next() && !watch.keys.is_done &&
-           stalled_ticks_ < options_.max_stalled_ticks &&
-           deleted_keys_.state_at(watch.next()) == DeletedKeys::State::pending;
-}
-
-// Sends one frame with keys that `entry` deleted, and returns the frame's cost. Sends nothing while
-// the watch is waiting for the application.
-uint64_t Watches::send_deleted_keys(const Key& key, Watch& watch, const Entry& entry) {
-    KeyCursor& cursor = watch.keys;
-    if (cursor.index != entry.index) cursor = {entry.index};
-    if (is_waiting_for_keys(watch)) {
-        any_waiting_for_keys_ = true;
+// Sends one frame and returns its cost. Sends nothing if the first entry's effect is not available.
+uint64_t Watches::send_key_changes(const Key& key, Watch& watch, DecidedEntryFeed::Range entries,
+                                   uint64_t max_bytes) {
+    using Progress = KeyChanges::Progress;
+    KeyChanges::Frame frame{max_bytes};
+    Progress progress = Progress::complete;
+    size_t count = 0;
+    for (auto decided = entries.begin; decided != entries.end; ++decided, ++count) {
+        const uint64_t cost = window_cost(*decided);
+        if (count && frame.bytes + cost > max_bytes) break;
+        if (cost) progress = watch.key_changes->add_changes(*decided->entry, frame);
+        if (progress == Progress::pending || progress == Progress::forgotten) break;
+        frame.bytes += cost;
+        extend_horizon(watch.horizon, decided->cancel ? *decided->cancel : *decided->entry);
+        if (progress == Progress::partial) break;
+    }
+    watch.feed->pop(count);
+    if (progress == Progress::pending) {
+        is_awaiting_effects_ = true;
         driver_.request_apply(cache_.last());
-        return 0;
+    } else if (progress == Progress::forgotten) {
+        watch.has_lost_effect = true;
+        watches_without_effect_.push_back(key);
     }
-    pb::Watched watched;
-    pb::WatchedKeys& deleted = *watched.mutable_deleted_keys();
-    deleted.set_index(entry.index.value);
-    deleted.set_skipped(cursor.count);
-    uint64_t bytes = 0;
-    if (deleted_keys_.state_at(entry.index) == DeletedKeys::State::known) {
-        const PackedKeys& keys = deleted_keys_.keys_at(entry.index);
-        const uint64_t available_bytes =
-            std::min({options_.frame_bytes, queue_limit(), watch.window - watch.unacked_bytes});
-        while (cursor.offset < keys.bytes() && bytes < available_bytes) {
-            const std::string_view name = keys.read(cursor.offset);
-            deleted.add_keys(name.data(), name.size());
-            bytes += kKeyCost + name.size();
-            ++cursor.count;
-        }
-        cursor.is_done = cursor.offset >= keys.bytes();
-    } else {
-        deleted.set_unknown(true);
-        cursor.is_done = true;
-    }
-    watched.set_upto(prior(entry.index).value);
-    extend_horizon(watch.horizon, entry);
+    if (!count && progress != Progress::partial) return 0;
+    frame.watched.set_upto(prior(watch.next()).value);
     if (watch.wants_history_points)
-        *watched.mutable_point() = with_cluster_id(history_point(core_, watch.horizon));
-    return send(key, watch, std::make_shared<std::string>(watched.SerializeAsString()), bytes);
+        *frame.watched.mutable_point() =
+            with_cluster_id(core_, history_point(core_, watch.horizon));
+    return send(key, watch, std::make_shared<std::string>(frame.watched.SerializeAsString()),
+                frame.bytes);
 }
 
 // ---- Sending writes
 
 void Watches::tick() {
-    const bool has_backlog = deleted_keys_.applied() < cache_.last();
-    stalled_ticks_ = has_backlog ? std::min(stalled_ticks_ + 1, options_.max_stalled_ticks) : 0;
     if (watches_.empty()) return;
     needs_flush_ = true;
     ports_.clock.wake_now();
@@ -367,6 +358,11 @@ void Watches::flush() {
         watches_.serve(std::bind_front(&Watches::advance, this),
                        {options_.batch_bytes, options_.max_frames_per_batch});
     encoded_frames_.clear();
+    for (const Key& key : std::exchange(watches_without_effect_, {}))
+        end_watch(key, pb::NO_SUCH_KEY,
+                  "the watch's position has been compacted, and the store no longer knows which "
+                  "keys the next write has changed: scan the keys, and start a new watch after "
+                  "the scan");
     if (has_served_all) return;
     needs_flush_ = true;
     ports_.clock.wake_now();
@@ -394,11 +390,7 @@ uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
         watch.cancel_check_index = Index();
     }
     while (watch.is_verified && used < budget && watch.next() <= cache_.last() &&
-           has_room(key, watch)) {
-        if (is_waiting_for_keys(watch)) {
-            any_waiting_for_keys_ = true;
-            break;
-        }
+           has_room(key, watch) && !is_blocked_by_effect(watch)) {
         const DecidedEntryFeed::Range entries = watch.feed->peek(queue_limit());
         if (entries.empty()) break;
         used += send_frame(key, watch, entries);
@@ -406,21 +398,18 @@ uint64_t Watches::advance(const Key& key, Watch& watch, uint64_t budget) {
     return used;
 }
 
-// Sends one frame and returns its cost. The frame covers either deleted keys or at least one
-// decided entry.
+// Sends one frame and returns its cost. A frame of writes covers at least one decided entry.
 uint64_t Watches::send_frame(const Key& key, Watch& watch, DecidedEntryFeed::Range entries) {
     const auto [from, end] = entries;
-    if (has_unreported_keys(watch, *from)) return send_deleted_keys(key, watch, *from->entry);
     const uint64_t available_bytes =
         std::min({options_.frame_bytes, queue_limit(),
                   watch.window - std::min(watch.window, watch.unacked_bytes)});
+    if (watch.key_changes) return send_key_changes(key, watch, entries, available_bytes);
     uint64_t bytes = 0;
     auto upto = from;
     for (; upto != end; ++upto) {
         const uint64_t entry_cost = window_cost(*upto);
-        if (upto != from &&
-            (bytes + entry_cost > available_bytes || has_unreported_keys(watch, *upto)))
-            break;
+        if (upto != from && bytes + entry_cost > available_bytes) break;
         bytes += entry_cost;
         if (upto->cancel) extend_horizon(watch.horizon, *upto->cancel);
     }
@@ -445,7 +434,7 @@ std::shared_ptr<const std::string> Watches::encode(DecidedEntryFeed::Range entri
         if (v->entry->kind == EntryKind::members) add_change(watched, *v->entry);
     }
     watched.set_upto(last.value);
-    if (point.index) *watched.mutable_point() = with_cluster_id(history_point(core_, point));
+    if (point.index) *watched.mutable_point() = with_cluster_id(core_, history_point(core_, point));
     return encoded_frames_
         .emplace_back(EncodedFrame{first, last, point.index,
                                    std::make_shared<std::string>(watched.SerializeAsString())})
@@ -478,7 +467,7 @@ void Watches::handle_read(const Key& key, Watch& watch) {
         !extends_digest(watch.resume_point.digest(),
                         *first[std::ptrdiff_t(successor_offset)].entry))
         return end_watch_on_history_change(key);
-    while (has_room(key, watch) && !is_waiting_for_keys(watch) && feed.has_buffered_entries())
+    while (has_room(key, watch) && !is_blocked_by_effect(watch) && feed.has_buffered_entries())
         send_frame(key, watch, feed.peek());
     // Entries that do not fit into the window are read again later.
     feed.discard_buffer();
@@ -488,13 +477,7 @@ void Watches::handle_read(const Key& key, Watch& watch) {
 // A read can fail temporarily while the end of the ledger is being truncated, so it is retried on
 // the following ticks.
 void Watches::handle_read_error(const Key& key, Watch& watch, const std::string& error) {
-    if (watch.next() < core_.first()) {
-        return end_watch(
-            key, pb::NO_SUCH_KEY,
-            fmt::format("this node's ledger begins at index {}: read the current state, and start "
-                        "a new watch after the index that the read returns",
-                        core_.first()));
-    }
+    if (watch.next() < core_.first()) return end_compacted_watch(key);
     if (++watch.read_failure_count < kMaxReadFailures) return;
     end_watch(key, pb::OTHER_ERROR, "cannot read the confirmed writes: " + error);
 }

@@ -1,6 +1,6 @@
-// Streams the confirmed writes of one group to watching clients, each at its own pace. Recent
-// writes come from the in-memory cache, and older ones from the ledger. No writes are buffered for
-// a slow watcher; only its position is kept.
+// Streams the confirmed writes of one group, or the changes that they have made to its keys, to
+// watching clients, each at its own pace. Recent writes come from the in-memory cache, and older
+// ones from the ledger. No writes are buffered for a slow watcher; only its position is kept.
 #pragma once
 
 #include <array>
@@ -17,7 +17,7 @@
 #include "daemon/group/history.h"
 #include "daemon/group/streams/feed.h"
 #include "daemon/group/streams/stream_table.h"
-#include "daemon/group/watches/deleted_keys.h"
+#include "daemon/group/watches/key_changes.h"
 
 namespace assent {
 
@@ -26,11 +26,6 @@ struct WatchOptions {
     std::function<uint64_t(uint64_t)> one_way_hash;
     // Sends a HistoryEndRequest to the master. The reply must go to Watches::handle_history_end().
     std::function<void()> request_history_end = {};
-    // The maximum size of the history of keys that were deleted with their leases.
-    uint64_t deleted_keys_bytes = 32 << 20;
-    // If the application applies none of its backlog for this many ticks, watches stop waiting for
-    // deleted keys and report them as unknown.
-    unsigned max_stalled_ticks = 100;
     // The maximum number of watches of the group on this node.
     size_t max_watches = 1024;
     // How many of the max_watches slots are reserved for trusted users.
@@ -57,8 +52,7 @@ class Watches {
     Watches(const WatchOptions& options, ApplicationDriver& driver, const DecidedEntryCache& cache,
             const Ports& ports, const Core& core)
         : options_(options), driver_(driver), cache_(cache), ports_(ports), core_(core),
-          reader_(std::make_shared<FeedReader>(ports.ledger, ports::Reader::watchers)),
-          deleted_keys_(driver.durable_applied(), options.deleted_keys_bytes) {}
+          reader_(std::make_shared<FeedReader>(ports.ledger, ports::Reader::watchers)) {}
 
     bool empty() const { return watches_.empty(); }
     // Notifies the watches that more entries have been decided.
@@ -71,8 +65,8 @@ class Watches {
     void stop(uint64_t session, const pb::WatchStop& stop);
     void on_session_closed(uint64_t session);
     void handle_history_end(const pb::Reply& reply);
-    // Records that the built-in application has applied the entries up to `upto`.
-    void handle_applied(Index upto, const std::vector<LeaseChange>& changes);
+    // Notifies the watches that the application has applied more entries.
+    void on_applied() { needs_flush_ = std::exchange(is_awaiting_effects_, false) || needs_flush_; }
 
     // Sends as many writes as the windows and the batch limits allow. Called at the end of a batch.
     void flush();
@@ -85,13 +79,6 @@ class Watches {
     struct SentFrame {
         Index upto;
         uint64_t bytes;
-    };
-    // A watch's progress within the deleted keys of one write.
-    struct KeyCursor {
-        Index index;
-        size_t offset = 0;
-        uint64_t count = 0;
-        bool is_done = false;
     };
     struct Watch {
         std::string user;
@@ -119,8 +106,10 @@ class Watches {
         // Nothing is sent until the check is complete.
         Index cancel_check_index;
         FeedReader::Ticket cancel_check_ticket;
-        bool wants_deleted_keys = false;
-        KeyCursor keys;
+        // Set if the watch reports the changes of keys instead of the writes.
+        std::optional<KeyChanges> key_changes;
+        // The effect of the next write is no longer known, so flush() ends the watch.
+        bool has_lost_effect = false;
 
         // Returns the index of the next entry to send.
         Index next() const { return feed->next_index(); }
@@ -137,15 +126,15 @@ class Watches {
     void add_write(pb::Watched& watched, const Entry& entry);
     Result<void> check_limits(uint64_t session, const ports::User& user) const;
     void send_start(const Key& key, Watch& watch, bool point_only);
-    pb::HistoryPoint with_cluster_id(pb::HistoryPoint point) const;
     HistoryMatch match_resume_point(const Watch& watch) const;
     void verify_resume_points();
     void read_cancels(const Key& key, Watch& watch);
     void check_cancels(const Key& key, Watch& watch, const Result<std::vector<EntryPtr>>& entries);
     Index last_possible_cancel() const;
-    bool has_unreported_keys(const Watch& watch, const DecidedEntry& decided) const;
-    bool is_waiting_for_keys(const Watch& watch) const;
-    uint64_t send_deleted_keys(const Key& key, Watch& watch, const Entry& entry);
+    bool is_blocked_by_effect(const Watch& watch);
+    uint64_t send_key_changes(const Key& key, Watch& watch, DecidedEntryFeed::Range entries,
+                              uint64_t max_bytes);
+    void end_compacted_watch(const Key& key);
     void end_watch_on_history_change(const Key& key);
     uint64_t queue_limit() const;
     bool has_room(const Key& key, const Watch& watch) const;
@@ -178,9 +167,10 @@ class Watches {
     uint64_t last_watch_at_history_request_ = 0;
     int64_t next_history_request_us_ = 0;
     bool has_unverified_watches_ = false;
-    DeletedKeys deleted_keys_;
-    bool any_waiting_for_keys_ = false;
-    unsigned stalled_ticks_ = 0;
+    // True if a watch is waiting until the application has applied its next write.
+    bool is_awaiting_effects_ = false;
+    // The watches that have `has_lost_effect` set.
+    std::vector<Key> watches_without_effect_;
 };
 
 }  // namespace assent

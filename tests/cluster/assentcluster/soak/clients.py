@@ -4,7 +4,6 @@ swap(key, number) stores a number and returns the previous one, and read(key) is
 missing key counts as 0. hold_lock(record) acquires and releases a lock. A failure raises OSError.
 """
 
-import asyncio
 import base64
 import re
 import time
@@ -32,58 +31,44 @@ class KvClient:
     def __init__(self, server):
         self.server = server
         self._api = example.python_binding(server.host.build)
-        self._kv = example.python_binding(server.host.build, "assent.kv")
-        self._loop = asyncio.new_event_loop()
-        self._client = self._run(self._connect())
-
-    async def _connect(self):
-        client = self._api.Client("kv", self.server.host.unix_socket, TIMEOUT_S * 1000)
-        return await client.__aenter__()
+        self._store = self._api.Store(server.host.unix_socket, timeout=TIMEOUT_S)
+        self._impatient = self._api.Store(server.host.unix_socket, timeout=0.5)
 
     def close(self):
-        self._run(self._client.__aexit__(None, None, None))
-        self._loop.close()
+        self._store.close()
+        self._impatient.close()
 
-    def _run(self, coroutine):
+    def _call(self, function, *arguments):
         try:
-            return self._loop.run_until_complete(coroutine)
-        except self._api.LibraryError as error:
+            return function(*arguments)
+        except self._api.Error as error:
             raise OSError(str(error)) from None
 
     def swap(self, key, number):
         # The padding has its own key, because the store keeps up to 64 MiB of results.
-        steps = [
-            self._kv.get(key.encode()),
-            self._kv.put(key.encode(), f"<{number}>".encode()),
-            self._kv.put(f"{key}-padding".encode(), PADDING.encode()),
-        ]
-        return decode(self._run(self._kv.txn(self._client, steps)).found[0].value)
+        op = self._api.Op
+        steps = [op.get(key), op.put(key, f"<{number}>"), op.put(f"{key}-padding", PADDING)]
+        [item] = self._call(self._store.txn, steps).items
+        return decode(item and item.value)
 
     def read(self, key):
-        # This is a KvQuery with a get, which followers answer from their own stores.
-        query = bytes([10, len(key) + 2, 10, len(key)]) + key.encode()
-        reply = self._run(self._client.read(query))
-        if not reply.ok and reply.exit_code != 105:
-            raise OSError(reply.reason)
-        return decode(reply.data)
+        item = self._call(self._store.get, key)
+        return decode(item and item.value)
 
     def hold_lock(self, record):
-        self._run(self._hold_claim(record))
-
-    async def _hold_claim(self, record):
-        claim = self._kv.Claim(self._client, "lock", ttl_ms=LOCK_TTL_S * 1000)
-        await asyncio.wait_for(claim.take(), TIMEOUT_S)
+        lock = self._call(self._store.lock("lock", timeout=TIMEOUT_S, ttl=LOCK_TTL_S).acquire)
         try:
-            # A holder that cannot write keeps the claim for as long as it is guaranteed.
-            while (now := time.monotonic()) and (valid_ms := claim.valid_for_ms):
-                record.hold(self.server, claim.fencing_number, now + valid_ms / 1000)
-                await asyncio.sleep(HOLD_S)
-                with suppress(self._api.LibraryError):
-                    await self._kv.txn(self._client, [self._kv.put(b"locked", b"")], 500)
+            # A holder that cannot write keeps the lock for as long as it is guaranteed.
+            while (now := time.monotonic()) and (valid_s := lock.valid_for):
+                record.hold(self.server, lock.fencing_number, now + valid_s)
+                time.sleep(HOLD_S)
+                with suppress(self._api.Error):
+                    self._impatient.put("locked", "")
                     break
         finally:
             record.release(self.server)
-            await claim.release()
+            with suppress(self._api.LockLost):
+                lock.release()
 
 
 class MachineClient:

@@ -221,9 +221,13 @@ TEST_F(CtlScan, EscapesKeys) {
     EXPECT_EQ(run({"scan"}).out, "a\\n\t\n");
     queue_page("\xff", 0, false);
     EXPECT_EQ(run({"scan", "-o", "json", "--keys-only"}).out,
-              "{\"schema\":1,\"index\":7,\"entries\":[{\"key_b64\":\"/w==\"}]}\n");
+              R"({"schema":1,"index":7,"position":"8-0-0-0-0-0-0-0z",)"
+              R"("entries":[{"key_b64":"/w=="}]})"
+              "\n");
     queue_answer({});
-    EXPECT_EQ(run({"scan", "-o", "json"}).out, "{\"schema\":1,\"index\":0,\"entries\":[]}\n");
+    EXPECT_EQ(run({"scan", "-o", "json"}).out,
+              R"({"schema":1,"index":0,"position":"1-0-0-0-0-0-0-0z","entries":[]})"
+              "\n");
 }
 
 TEST_F(CtlScan, RestartsWhenScanIsDiscarded) {
@@ -357,26 +361,22 @@ TEST_F(CtlCommands, RejectsResponseOfOtherApplication) {
     EXPECT_EQ(run({"cas", "k", "1", "2"}).code, ExitCode::unknown);
 }
 
-std::string format_watched(const std::string& data, const WatchFormat& format) {
-    return format_watched_write({12, ""}, data, format);
+TEST(CtlWatch, OneLineForEachChange) {
+    pb::KeyChange change;
+    change.set_index(12);
+    change.set_key("a");
+    EXPECT_EQ(format_key_change(change, {.position = "p"}), "p\t12\tdel\ta\n");
+    change.set_value("1\t2");
+    change.set_version(7);
+    EXPECT_EQ(format_key_change(change, {}), "12\tput\ta\t1\\t2\n");
+    EXPECT_EQ(format_key_change(change, {.is_json = true}),
+              R"({"schema":1,"index":12,"write":"put","key":"a","value":"1\t2","version":7})"
+              "\n");
 }
 
-TEST(CtlWatch, OneLineForEachWrite) {
-    EXPECT_EQ(format_watched(kv::encode_put("app/a", "1\t2"), {}), "12\tput\tapp/a\t1\\t2\n");
-    EXPECT_EQ(format_watched(kv::encode_del("a"), {}), "12\tdel\ta\n");
-    EXPECT_EQ(format_watched(kv::encode_cas("a", "1", "2"), {}), "12\tcas\ta\t1\t2\n");
-    EXPECT_EQ(format_watched(kv::encode_cas("a", "1", {}), {.is_json = true}),
-              "{\"schema\":1,\"index\":12,\"write\":\"cas\",\"key\":\"a\",\"old\":\"1\",\"value\":"
-              "null}\n");
-}
-
-TEST(CtlWatch, FiltersByPrefixAndPrintsOtherWritesRaw) {
-    EXPECT_EQ(format_watched(kv::encode_put("app/a", "1"), {"app/b"}), "");
-    EXPECT_EQ(format_watched(kv::encode_put("app", "1"), {"app/"}), "");
-    EXPECT_NE(format_watched(kv::encode_put("app/b", "1"), {"app/b"}), "");
-    EXPECT_EQ(format_watched("insert", {"a"}), "");
-    EXPECT_EQ(format_watched("insert", {}), "12\tinsert\n");
-    EXPECT_EQ(format_watched("\xff", {.is_raw = true, .is_json = true}),
+TEST(CtlWatch, PrintsRawWrites) {
+    EXPECT_EQ(format_raw_write(12, "insert", {}), "12\tinsert\n");
+    EXPECT_EQ(format_raw_write(12, "\xff", {.is_json = true}),
               "{\"schema\":1,\"index\":12,\"data_b64\":\"/w==\"}\n");
 }
 

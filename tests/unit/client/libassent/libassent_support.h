@@ -111,7 +111,7 @@ class Peer {
     }
     void hello(uint64_t client, uint64_t cluster = 7) const {
         pb::ServerFrame frame;
-        frame.mutable_hello()->set_protocol(7);
+        frame.mutable_hello()->set_protocol(8);
         frame.mutable_hello()->set_node(3);
         frame.mutable_hello()->set_cluster_high(cluster);
         frame.mutable_hello()->set_cluster_low(cluster);

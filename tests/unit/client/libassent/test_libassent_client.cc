@@ -271,7 +271,7 @@ TEST_F(LibassentClient, KeepsOrderWhenClientIdIsForgotten) {
     }
 }
 
-TEST_F(LibassentClient, ClaimWritesAndWriteAsAreExemptFromSenderOrder) {
+TEST_F(LibassentClient, LockWritesAndWriteAsAreExemptFromSenderOrder) {
     open();
     Peer peer = daemon.client(handle, 11);
     write("pending");
@@ -279,11 +279,11 @@ TEST_F(LibassentClient, ClaimWritesAndWriteAsAreExemptFromSenderOrder) {
     const assent_write_id_t id{8, 77, 1};
     ASSERT_EQ(assent_write_as(handle, &id, 0, "x", 1, 20'000, record_reply, &got), CS_OK);
     EXPECT_FALSE(peer.request(handle).ordered());
-    assent_claim_options_t options{};
+    assent_lock_options_t options{};
     options.size = sizeof options;
     options.name = "claim";
     uint64_t claim = 0;
-    ASSERT_EQ(assent_claim(handle, &options, nullptr, nullptr, &claim), CS_OK);
+    ASSERT_EQ(assent_lock(handle, &options, nullptr, nullptr, &claim), CS_OK);
     const pb::Request opening = peer.request(handle);
     ASSERT_TRUE(opening.has_write());
     EXPECT_FALSE(opening.ordered());

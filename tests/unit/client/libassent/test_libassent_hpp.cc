@@ -137,24 +137,5 @@ TEST(LibassentHpp, AnswerOwnsCopyOfReply) {
     EXPECT_FALSE(handle.dispatch(CS_DISPATCH_ONE_NONBLOCKING));
 }
 
-TEST(LibassentHpp, ReportsAMissingDaemonAsAnError) {
-    assent_model_v1_data_t options{};
-    options.address = "/no/daemon/is/here";
-    options.timeout_ms = 20;
-    Handle handle({}, options);
-    assent_claim_options_t no_wait{};
-    no_wait.flags = ASSENT_CLAIM_NO_WAIT;
-    // std::nullopt would tell the caller that another client is doing the job.
-    EXPECT_THROW(handle.claim_wait("job", no_wait), LibraryError);
-    EXPECT_FALSE(handle.claim_wait("job"));
-    try {
-        handle.claims_wait();
-        FAIL() << "claims_wait() has succeeded without a daemon";
-    } catch (const assent::errors::Error& error) {
-        EXPECT_EQ(error.exit_code(), 69);
-        EXPECT_EQ(error.status(), ASSENT_CALL_NOT_DONE);
-    }
-}
-
 }  // namespace
 }  // namespace assent::test

@@ -81,28 +81,45 @@ TEST_F(LibassentClient, WatchEndsWhenClusterIsBootstrappedAgain) {
     EXPECT_EQ(seen.code, pb::NO_SUCH_KEY);
 }
 
-TEST_F(LibassentClient, WatchReportsUnknownKeysBeforeTheirWrite) {
-    std::vector<assent_watch_event_t> events;
-    const auto note = [](assent_handle_t, const assent_watched_t* w, void* user) {
-        static_cast<std::vector<assent_watch_event_t>*>(user)->push_back(w->event);
-    };
+TEST_F(LibassentClient, KeyWatchResumesWithinAWriteOnlyAfterItsQueueIsEmpty) {
     open();
     uint64_t watch = 0;
-    EXPECT_EQ(assent_watch_from(handle, "3-", 0, note, &events, &watch), CS_ERR_INVALID_PARAM);
-    EXPECT_EQ(assent_watch_from(handle, "3", 2, note, &events, &watch), CS_ERR_INVALID_PARAM);
-    ASSERT_EQ(assent_watch_from(handle, "4", ASSENT_WATCH_DELETED_KEYS, note, &events, &watch),
-              CS_OK);
+    EXPECT_EQ(assent_watch_keys(handle, "a", 1, "3-", nullptr, nullptr, &watch),
+              CS_ERR_INVALID_PARAM);
+    ASSERT_EQ(assent_watch_keys(handle, "a", 1, "4", nullptr, nullptr, &watch), CS_OK);
+    const auto send_changes = [this](Peer& peer, uint64_t count) {
+        const pb::Request request = peer.request(handle);
+        EXPECT_EQ(request.watch().key_prefix(), "a");
+        EXPECT_EQ(request.watch().from(), 4u);
+        pb::ServerFrame frame;
+        frame.mutable_watched()->set_id(request.id());
+        frame.mutable_watched()->set_upto(3);
+        for (uint64_t ordinal = 1; ordinal <= count; ++ordinal) {
+            pb::KeyChange& change = *frame.mutable_watched()->add_key_changes();
+            change.set_index(4);
+            change.set_ordinal(ordinal);
+            change.set_key("a" + std::to_string(ordinal));
+        }
+        peer.send(frame);
+    };
+    const auto take_key = [&](uint32_t wait_ms) {
+        assent_change_t change{};
+        change.size = sizeof change;
+        return assent_change_take(handle, watch, wait_ms, &change) == CS_OK
+                   ? std::string(static_cast<const char*>(change.item.key), change.item.key_length)
+                   : "none";
+    };
     Peer peer = daemon.client(handle, 11);
-    pb::ServerFrame frame;
-    frame.mutable_watched()->set_id(peer.request(handle).id());
-    frame.mutable_watched()->set_upto(4);
-    frame.mutable_watched()->mutable_deleted_keys()->set_index(4);
-    frame.mutable_watched()->mutable_deleted_keys()->set_unknown(true);
-    frame.mutable_watched()->add_writes()->set_index(4);
-    peer.send(frame);
-    EXPECT_TRUE(dispatch_until(handle, [&] { return events.size() == 3; }));
-    EXPECT_EQ(events, (std::vector{ASSENT_WATCH_DELETED_UNKNOWN, ASSENT_WATCH_WRITE,
-                                   ASSENT_WATCH_PROGRESS}));
+    send_changes(peer, 2);
+    EXPECT_EQ(take_key(20'000), "a1");
+    peer.close();
+    peer = daemon.client(handle, 12);
+    dispatch_until(handle, [this] { return state().connects == 2; });
+    EXPECT_TRUE(peer.is_silent(handle));
+    EXPECT_EQ(take_key(0), "a2");
+    EXPECT_EQ(take_key(0), "none");
+    send_changes(peer, 3);
+    EXPECT_EQ(take_key(20'000), "a3");
 }
 
 // assent_watch(3) lists these codes. The library retries after any other code.

@@ -4,8 +4,10 @@
 
 #include <gtest/gtest.h>
 
+#include "common/codec/kv_requests.h"
 #include "consensus/core/digest.h"
 #include "fake_environment.h"
+#include "proto/kv.pb.h"
 
 namespace assent {
 namespace {
@@ -24,10 +26,15 @@ struct Watcher {
     std::optional<pb::Reply> ended;
 };
 
-// In this application, the write "end" ends leases.
-class LeaseApplication : public test::NullDriver {
+// A store that has applied the writes up to `applied`. Those not in `effects` were performed.
+class StoreApplication : public test::NullDriver {
   public:
-    bool is_lease_end(std::string_view request) const override { return request == "end"; }
+    std::optional<WriteEffect> find_effect(Index index) const override {
+        if (index.value > applied) return WriteEffect{WriteEffect::Kind::pending};
+        return effects.contains(index.value) ? effects.at(index.value) : WriteEffect();
+    }
+    uint64_t applied = 0;
+    std::map<uint64_t, WriteEffect> effects;
 };
 
 class WatchesTest : public testing::Test, public FakeEnvironment {
@@ -44,10 +51,10 @@ class WatchesTest : public testing::Test, public FakeEnvironment {
     bool wake_requested_ = false;
     std::vector<std::shared_ptr<const std::string>> sent_;
     std::map<std::pair<uint64_t, uint64_t>, Watcher> watchers_;
-    LeaseApplication driver_;
+    StoreApplication driver_;
     std::unique_ptr<Watches> watches_;
 
-    WatchesTest() { driver_.application_traits = LeaseApplication::kAttachedTraits; }
+    WatchesTest() { driver_.application_traits = StoreApplication::kAttachedTraits; }
 
     void open() {
         durable_index = Index(ledger.size());
@@ -592,114 +599,92 @@ TEST_F(ChangedOutcomeTest, IgnoresCancelOfWriteBeforeStartOfWatch) {
     EXPECT_EQ(resume_at_4(after, 3).indexes, range(5, 5));
 }
 
-class DeletedKeysTest : public WatchesTest {
+class KeyChangesTest : public WatchesTest {
   protected:
     using Events = std::vector<std::string>;
 
-    // Decides three writes, of which the last two end leases.
-    void start() {
+    // Decides a put, a compare-and-swap, the end of a lease and a transaction.
+    void start(uint32_t window = 0) {
+        pb::KvWrite end, txn;
+        end.mutable_end()->add_leases()->set_secret(1);
+        for (const char* key : {"a4", "a5", "b"}) {
+            pb::KvOp& op = *txn.mutable_txn()->add_ops();
+            op.set_kind(pb::KvOp::PUT);
+            op.set_key(key);
+        }
         driver_.application_traits = {};
-        ledger = {write_at(1), write_at(2, "end"), write_at(3, "end")};
+        ledger = {write_at(1, kv::encode_put("a1", "1")),
+                  write_at(2, kv::encode_cas("a2", {}, "2")), write_at(3, end.SerializeAsString()),
+                  write_at(4, txn.SerializeAsString())};
         open();
-        decide(3);
-    }
-    void watch_keys(uint32_t window = 0) {
+        decide(4);
         pb::Request request;
         request.set_id(1);
         request.mutable_watch()->set_from(1);
         request.mutable_watch()->set_window_bytes(window);
-        request.mutable_watch()->set_deleted_keys(true);
+        request.mutable_watch()->set_key_prefix("a");
         watches_->start_watch(kSession, request);
         watches_->flush();
     }
-    static LeaseChange deletion(uint64_t index, const std::vector<std::string>& keys) {
-        return {LeaseChange::Kind::keys_deleted, {}, Index(index), PackedKeys::pack(keys)};
+    void expire_keys(const std::vector<std::string>& keys) {
+        driver_.effects[3].expired_keys = std::make_shared<PackedKeys>(keys);
     }
-    void apply(uint64_t upto, const std::vector<LeaseChange>& changes) {
-        watches_->handle_applied(Index(upto), changes);
+    void apply(uint64_t upto) {
+        driver_.applied = upto;
+        watches_->on_applied();
         watches_->flush();
     }
-    // Returns everything that was sent: the indexes of writes, deleted keys, and "?" for unknown.
+    // Returns the keys that were sent, with "-" for a deletion and "," if another change follows.
     Events reported() const {
         Events all;
         for (const auto& bytes : sent_) {
             pb::Watched frame;
-            EXPECT_TRUE(frame.ParseFromString(*bytes));
-            for (const std::string& key : frame.deleted_keys().keys()) all.push_back(key);
-            if (frame.deleted_keys().unknown()) all.push_back("?");
-            for (const pb::WatchedWrite& write : frame.writes())
-                all.push_back(std::to_string(write.index()));
+            EXPECT_TRUE(frame.ParseFromString(*bytes) && frame.writes().empty());
+            for (const pb::KeyChange& change : frame.key_changes())
+                all.push_back((change.has_value() ? "" : "-") + change.key() +
+                              (change.has_more() ? "," : ""));
         }
         return all;
     }
 };
 
-TEST_F(DeletedKeysTest, WaitsForApplicationAndSendsKeysBeforeTheirWrite) {
+TEST_F(KeyChangesTest, WaitsForTheEffectOfEachConditionalWrite) {
+    expire_keys({"a3", "b"});
     start();
-    watch_keys();
-    EXPECT_EQ(reported(), (Events{"1"}));
-    apply(3, {deletion(2, {"a", "b"})});
-    EXPECT_EQ(reported(), (Events{"1", "a", "b", "2", "3"}));
+    EXPECT_EQ(reported(), (Events{"a1"}));
+    apply(3);
+    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a3"}));
+    apply(4);
+    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a3", "a4,", "a5"}));
 }
 
-TEST_F(DeletedKeysTest, ReplayFromLedgerIncludesKeys) {
+TEST_F(KeyChangesTest, ReplayFromLedgerOmitsRefusedWrites) {
     kept_bytes_ = 1;
+    expire_keys({"a3"});
+    driver_.effects[2] = driver_.effects[4] = {WriteEffect::Kind::refused};
     start();
-    watch_keys();
     finish_reads();
-    apply(3, {deletion(2, {"a"})});
-    until(watchers_[{kSession, 1}], 3);
-    EXPECT_EQ(reported(), (Events{"1", "a", "2", "3"}));
+    apply(4);
+    until(watchers_[{kSession, 1}], 4);
+    EXPECT_EQ(reported(), (Events{"a1", "-a3"}));
 }
 
-TEST_F(DeletedKeysTest, WatchWithoutTheFlagNeitherWaitsNorReceivesKeys) {
-    start();
-    apply(2, {deletion(2, {"a"})});
-    watch(1);
-    EXPECT_EQ(reported(), (Events{"1", "2", "3"}));
-}
-
-TEST_F(DeletedKeysTest, EachAcknowledgementReleasesOneFrame) {
+TEST_F(KeyChangesTest, ExpiredKeysStayWithinTheWindow) {
     options_.frame_bytes = 1;
-    start();
-    apply(3, {deletion(2, {"a", "b", "c", "d", "e"})});
-    watch_keys(300);
-    EXPECT_EQ(reported(), (Events{"1", "a", "b"}));
-    acknowledge(1);
-    EXPECT_EQ(reported(), (Events{"1", "a", "b", "c"}));
+    driver_.applied = 4;
+    expire_keys({"a", "aa", "aaa"});
+    start(500);
+    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a"}));
+    acknowledge(2);
+    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a", "-aa", "-aaa"}));
 }
 
-TEST_F(DeletedKeysTest, ReportsEvictedKeysAsUnknown) {
-    options_.deleted_keys_bytes = 200;
+TEST_F(KeyChangesTest, EndsInsteadOfSkippingAForgottenEffect) {
+    driver_.applied = 4;
+    driver_.effects[2] = {WriteEffect::Kind::forgotten};
     start();
-    apply(3, {deletion(2, {"a"}), deletion(3, {"b"})});
-    watch_keys();
-    EXPECT_EQ(reported(), (Events{"1", "?", "2", "b", "3"}));
-}
-
-TEST_F(DeletedKeysTest, ReportsOversizedListAsUnknown) {
-    start();
-    apply(3, {deletion(2, std::vector(4096, std::string(4096, 'k')))});
-    watch_keys();
-    EXPECT_EQ(reported(), (Events{"1", "?", "2", "3"}));
-}
-
-TEST_F(DeletedKeysTest, ReportsWritesInSnapshotAsUnknown) {
-    start();
-    watch_keys();
-    apply(3, {{LeaseChange::Kind::store_replaced, {}, Index(2)}, deletion(3, {"b"})});
-    EXPECT_EQ(reported(), (Events{"1", "?", "2", "b", "3"}));
-}
-
-TEST_F(DeletedKeysTest, StopsWaitingForStalledApplication) {
-    start();
-    watch_keys();
-    for (unsigned tick = 0; tick < options_.max_stalled_ticks; ++tick) {
-        EXPECT_EQ(reported(), (Events{"1"}));
-        watches_->tick();
-        watches_->flush();
-    }
-    EXPECT_EQ(reported(), (Events{"1", "?", "2", "?", "3"}));
+    EXPECT_EQ(reported(), (Events{"a1"}));
+    EXPECT_EQ((watchers_[{kSession, 1}].ended.value().code()), pb::NO_SUCH_KEY);
 }
 
 }  // namespace

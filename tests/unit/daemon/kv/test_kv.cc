@@ -486,7 +486,7 @@ TEST_F(KvTest, StateReportedAsDurableSurvivesCrash) {
 // Keys move constantly between the write buffers, the cache and RocksDB during this test.
 TEST_F(KvTest, BehavesLikeReferenceMap) {
     options_.write_buffer_bytes = 4 << 10;
-    options_.cache = std::make_shared<ValueCache>(32 << 10);
+    options_.cache = std::make_shared<ValueCache>((32 << 10) + 300 * kVersionBytes);
     options_.flush_bytes = 64 << 10;
     reopen();
     std::map<std::string, std::string> model;

@@ -242,6 +242,55 @@ TEST_F(LeasesTest, EachWriteAssignsNewVersion) {
     EXPECT_TRUE(if_version(0));
 }
 
+TEST_F(LeasesTest, QueriesReturnVersions) {
+    write(encode_put("a", "1"));
+    const uint64_t version = run_query(encode_get("a")).version();
+    EXPECT_NE(version, 0u);
+    EXPECT_EQ(run_query(encode_scan("", 0)).entries(0).version(), version);
+    EXPECT_EQ(write(encode_txn({op(Op::IF_VERSION, "a", "", version)})).status(), pb::KV_OK);
+    pb::KvQuery query;
+    *query.mutable_txn()->add_ops() = op(Op::DELETE, "a");
+    EXPECT_FALSE(machine_->query(query.SerializeAsString(), machine_->applied()));
+}
+
+TEST_F(LeasesTest, EffectsSurviveASnapshot) {
+    using Kind = WriteEffect::Kind;
+    open(1, "");
+    write(leased_put("k", 1));
+    write(encode_cas("k", "other", "2"));
+    write(encode_txn({op(Op::IF_ABSENT, "k"), op(Op::DELETE, "k")}));
+    end({1});
+    for (int round = 0; round < 2; ++round, reload_from_snapshot()) {
+        EXPECT_EQ(machine_->find_effect(Index(2)).kind, Kind::performed);
+        EXPECT_EQ(machine_->find_effect(Index(3)).kind, Kind::refused);
+        EXPECT_EQ(machine_->find_effect(Index(4)).kind, Kind::refused);
+        EXPECT_EQ(machine_->find_effect(Index(5)).expired_keys->data(), PackedKeys({"k"}).data());
+        EXPECT_EQ(machine_->find_effect(Index(6)).kind, Kind::pending);
+    }
+}
+
+TEST_F(LeasesTest, OldEffectsAreForgotten) {
+    EffectLog effects(*store_);
+    const std::vector<std::string> third(kMaxEffectBytes / 3 / 4096, std::string(4096, 'k'));
+    for (uint64_t index = 1; index <= 3; ++index) effects.record_deletion(Index(index), third);
+    std::string discarded;
+    ASSERT_TRUE(store_->get(kDiscardedEffectsKey, discarded));
+    effects.load(Index(3), Index(read_number(discarded).value()));
+    EXPECT_EQ(effects.find(Index(1)).kind, WriteEffect::Kind::forgotten);
+    EXPECT_TRUE(effects.find(Index(2)).expired_keys);
+}
+
+TEST_F(LeasesTest, KeysOfAnOlderSnapshotGetVersions) {
+    store_->put("k:a", "old");
+    store_->put("v:a", encode_number(7));
+    write(encode_del("b"));
+    reload_from_snapshot();
+    EXPECT_EQ(get("a"), "old");
+    const uint64_t version = run_query(encode_get("a")).version();
+    EXPECT_NE(version, 0u);
+    EXPECT_EQ(write(encode_txn({op(Op::IF_VERSION, "a", "", version)})).status(), pb::KV_OK);
+}
+
 TEST_F(LeasesTest, NewStoreHasTheCurrentFormat) {
     write(encode_put("a", "1"));
     EXPECT_EQ(format(), kFormat);
@@ -327,7 +376,6 @@ TEST_F(LeasesTest, VersionsDoNotRepeatAfterARestoreFromBackup) {
     std::set<uint64_t> lost;
     for (const char* value : {"lost", "new"}) {
         begin_epoch(++now_ms);
-        // The first put precedes the start of versioning, and the second one follows it.
         for (int i = 0; i < 2; ++i) {
             write(encode_put("a", value));
             const uint64_t version =

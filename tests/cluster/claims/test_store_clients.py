@@ -1,0 +1,59 @@
+"""Tests the clients of the key-value store in C++ and Python."""
+
+import os
+import sys
+
+import pytest
+
+from assentcluster import Cluster, wait_for
+from assentcluster.build import PROGRAMS
+from assentcluster.process import ProcessGroup, output_lines
+
+pytestmark = pytest.mark.ci
+
+LOSER = """
+import assent
+with assent.Store() as store, store.lock("job", ttl=4) as lock:
+    print("held", flush=True)
+    lock.wait_lost()
+    print("lost", flush=True)
+    while True:
+        try:
+            store.get("key")
+            break
+        except assent.NotDone:
+            pass
+    print("held again" if lock.is_held else "still lost", flush=True)
+"""
+
+
+def run_on_follower(make_argv):
+    with Cluster() as cluster, ProcessGroup() as processes:
+        master = cluster.start()
+        program = processes.start(cluster.others(master.node)[0], *make_argv(cluster.build))
+        assert program.wait_exit(100) == 0, "\n".join(output_lines(program))
+
+
+def test_cpp_client():
+    """The stages asan and tsan set ASSENT_TEST_STORE to their own build of the program."""
+    run_on_follower(lambda build: [build.program("assent-test-store")])
+
+
+def test_python_clients():
+    run_on_follower(lambda _: [sys.executable, os.path.join(PROGRAMS, "store_in_python.py")])
+
+
+def test_lock_that_was_not_renewed_in_time_remains_lost():
+    """The lease survives, because a restarted daemon counts the whole TTL again."""
+    with Cluster(size=1) as cluster, ProcessGroup() as processes:
+        host = cluster.start()
+        holder = processes.python(host, LOSER)
+        wait_for(lambda: "held" in output_lines(holder), 30, "the lock to be held")
+        host.daemon.kill()
+        wait_for(lambda: "lost" in output_lines(holder), 30, "the loss to be reported")
+        host.daemon.start()
+        assert holder.wait_exit(60) == 1
+        lines = output_lines(holder)
+        assert (
+            "still lost" in lines and "LockLost" in lines[-1] and "no renewal" in lines[-1]
+        ), lines
