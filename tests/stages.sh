@@ -174,17 +174,29 @@ stage_modes() {
 stage "matrix ..." "every rare operation for every application; 30 min [root, loop devices]"
 stage_matrix() { use release && build all && run_pytest --numprocesses 4 -m matrix "$@"; }
 
-stage "asan ..." "the unit tests under AddressSanitizer and UndefinedBehaviorSanitizer"
+# test_sanitized_store [WORD...]: runs the current build's test of the C++ client on a cluster from
+# the quick build, unless the words select only other tests.
+test_sanitized_store() {
+    [[ $# -eq 0 || " $* " == *" store "* ]] || return 0
+    local program=$build_dir/tests/cluster/assent-test-store forced_configuration=
+    build tests/cluster/assent-test-store
+    use quick
+    ASSENT_TEST_STORE=$program stage_cluster claims/test_store_clients.py -k cpp
+}
+
+stage "asan ..." "the unit tests and the store's C++ client under AddressSanitizer and UBSan"
 stage_asan() {
     use asan
     time_limit=5400 make_in check-TESTS TEST_SECONDS=1800 TESTS='$(asan_tests)' UNIT="${*:-/}"
+    test_sanitized_store "$@"
 }
 
-stage "tsan ..." "the unit tests under ThreadSanitizer"
+stage "tsan ..." "the unit tests and the store's C++ client under ThreadSanitizer"
 stage_tsan() {
     use tsan
     time_limit=5400 make_in check-TESTS TEST_SECONDS=1800 TESTS='$(tsan_tests)' UNIT="${*:-/}" \
         GTEST_FILTER="${GTEST_FILTER:-}"'-$(tsan_excluded_cases)'
+    test_sanitized_store "$@"
 }
 
 stage "corpus [TARGET...]" "replay the inputs in tests/fuzz/corpus"
