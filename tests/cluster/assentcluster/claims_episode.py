@@ -85,7 +85,7 @@ class ClaimsEpisode(Episode):
             rng.uniform(0, ROUND_S - seconds), seconds, f"{kind} of {name}", frozenset(), begin, end
         )
 
-    def _run(self, plan):
+    def _start_cluster(self):
         cluster = self.cluster
         self.shims = {host.node: Shim(host) for host in cluster}
         for host in cluster:
@@ -98,6 +98,10 @@ class ClaimsEpisode(Episode):
         self.load = self.context.load = Load(
             cluster, clients=self.size, rate=10, value_bytes=VALUE_BYTES
         )
+
+    def _run(self, plan):
+        cluster = self.cluster
+        self._start_cluster()
         with self.load, Contenders(cluster, self.seed) as self.contenders:
             for host in cluster:
                 self.context.copy_ledger(host.node)

@@ -12,6 +12,7 @@ from assentcluster.allocator_episode import AllocatorEpisode
 from assentcluster.claims_episode import ClaimsEpisode
 from assentcluster.episode import Episode
 from assentcluster.soak.soak import PLANTED_BUGS, Soak
+from assentcluster.store_episode import StoreEpisode
 from assentcluster.wait import TimedOut
 from assentcluster.watch_episode import WatchEpisode
 
@@ -57,6 +58,11 @@ def test_replication_over_cpg_survives_random_faults():
 def test_claims_survive_random_faults():
     statistics = ClaimsEpisode(choose_seed("claims"), 20).run()
     print(f"# {sum(statistics['faults'].values())} faults; {statistics['claims']}")
+
+
+@pytest.mark.time_limit(400)
+def test_leader_elections_and_watchers_survive_random_faults():
+    print(f"# {StoreEpisode(choose_seed('store'), 20).run()}")
 
 
 @pytest.mark.time_limit(400)
