@@ -587,6 +587,52 @@ class TestAsyncCallbacks(unittest.TestCase):
                 await peer.receive()
 
 
+class TestMisuse(unittest.TestCase):
+    @async_test
+    async def test_failed_reply_and_status_are_false(self) -> None:
+        async with Client("jobs", "/no/daemon/is/here", timeout_ms=20) as client:
+            self.assertFalse(await client.write(b"x"))
+        self.assertFalse(assent.Status(False, 114, "no master", {}))
+
+    @async_test
+    async def test_client_is_opened_once_and_stays_in_its_loop(self) -> None:
+        async with Client("jobs", "/no/daemon/is/here") as client:
+            with self.assertRaisesRegex(RuntimeError, "already open"):
+                await client.__aenter__()
+            with self.assertRaisesRegex(RuntimeError, "not opened in the running event loop"):
+                await asyncio.to_thread(lambda: asyncio.run(client.write(b"x")))
+
+    @async_test
+    async def test_machine_client_stays_in_its_thread(self) -> None:
+        async with assent.machine.AsyncClient(object, "jobs", address="/no/daemon") as client:
+            with self.assertRaisesRegex(RuntimeError, "thread of its event loop"):
+                await asyncio.to_thread(lambda: [client.call("add")])
+
+    @async_test
+    async def test_unconsumed_watch_pauses_and_resumes(self) -> None:
+        async with Daemon() as daemon, Client("jobs", daemon.path) as client:
+            watch = client.watch(1)
+            first = asyncio.ensure_future(anext(watch))
+            peer = await daemon.accept()
+            await peer.handshake()
+            request = (await peer.request(14))[1][0]
+            for index in range(1, 8):
+                write = message(_1=index, _5=bytes(1_000_000))
+                peer.send(_5=message(_1=request, _2=write, _3=index))
+            while 6 not in await peer.receive():  # ClientFrame.watch_stop
+                pass
+            indexes = [(await first).index]
+
+            async def consume() -> None:
+                async for event in watch:
+                    indexes.extend([event.index] if event.id else [])
+
+            consumer = asyncio.ensure_future(consume())
+            resumed = parse((await peer.request(14))[14][0])
+            self.assertEqual([*indexes, *resumed[1]], list(range(1, len(indexes) + 2)))
+            consumer.cancel()
+
+
 class TestStore(unittest.TestCase):
     def setUp(self) -> None:
         self.store = self.enterContext(assent.Store("/no/daemon/is/here", timeout=0.05))
@@ -673,8 +719,8 @@ class TestNames(unittest.TestCase):
             (body,) = find_in_header("assent.h", rf"\{{([^{{}}]*)\}} {c_name};")
             fields = set(getattr(assent, name).__annotations__)
             self.assertEqual(fields - set(re.findall(r"(\w+);", body)), set(), name)
-        in_cpp = find_in_header("assent.hpp", r"\nstruct (\w+)")
-        self.assertEqual(in_cpp - set(assent.__all__), {"Callbacks"})
+        in_cpp = find_in_header("assent.hpp", r"\nstruct (?:\S+] )?(\w+)")
+        self.assertEqual(in_cpp - set(assent.__all__), {"ApplicationState", "Callbacks"})
         in_cpp = find_in_header("store.hpp", r"\n(?:struct|class) (?:\S+] )?(\w+)")
         keywords = {"Conditions", "LockOptions", "ScanOptions", "StoreOptions"}
         self.assertEqual(in_cpp - set(assent.__all__), keywords)

@@ -40,7 +40,7 @@ struct Receipt {
 };
 
 // A copy of an assent_reply_t that owns its data.
-struct Reply {
+struct [[nodiscard]] Reply {
     assent_outcome_t outcome = ASSENT_NOT_DONE;
     cs_error_t error = CS_OK;
     int exit_code = 0;
@@ -66,35 +66,71 @@ struct Reply {
                 receipts.back().result = detail::view_bytes(source.result, source.result_length);
         }
     }
-    // Returns whether the request has succeeded.
-    explicit operator bool() const { return error == CS_OK; }
+    // Returns whether the request has succeeded, or for a status, whether the group accepts writes.
+    explicit operator bool() const { return error == CS_OK && exit_code == 0; }
 };
 
-// Returns the data of a write without copying it.
-inline std::string_view bytes_of(const assent_entry_t& entry) {
-    return detail::view_bytes(entry.data, entry.length);
-}
+// A copy of an assent_entry_t that owns its data, so that an application can respond later.
+struct Entry {
+    uint64_t index = 0;
+    uint64_t epoch = 0;
+    uint64_t prepare_token = 0;
+    std::string data;
+    uint64_t time_us = 0;
+    uint64_t seed = 0;
+    uint32_t node = 0;
+    uint32_t version = 0;
+    uint64_t elapsed_us = 0;
+    assent_cluster_id_t history{};
+    uint64_t fencing_number = 0;
+    std::vector<uint32_t> skipped_steps;
+    // These two fields are those of assent_caller_t.
+    std::string principal;
+    bool is_privileged = false;
+    uint32_t pid = 0;
+    uint64_t member = 0;
+
+    Entry() = default;
+    explicit Entry(const assent_entry_t& entry)
+        : index(entry.index), epoch(entry.epoch), prepare_token(entry.prepare_token),
+          data(detail::view_bytes(entry.data, entry.length)), time_us(entry.time_us),
+          seed(entry.seed), node(entry.node), version(entry.version), elapsed_us(entry.elapsed_us),
+          history(entry.history), fencing_number(entry.fencing_number),
+          skipped_steps(entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count),
+          principal(entry.caller.principal ? entry.caller.principal : ""),
+          is_privileged(entry.caller.is_privileged != 0), pid(entry.pid), member(entry.member) {}
+};
+
+// A copy of an assent_application_state_t that owns its data.
+struct ApplicationState {
+    assent_attachment_t state = ASSENT_DETACHED;
+    int exit_code = 0;
+    std::string reason;
+    assent_cluster_id_t cluster{};
+    uint64_t next = 0;
+    assent_cluster_id_t history{};
+};
 
 // The callbacks of a handle. They are called from dispatch(). Leave any that you do not need empty.
 // assent_model_initialize(3) describes each of them.
 struct Callbacks {
     std::function<void(bool connected, const std::string& reason)> connection;
     std::function<void()> writable;
-    std::function<void(const assent_entry_t&)> prepare;
-    std::function<void(const assent_entry_t&)> promised;
-    std::function<void(const assent_entry_t&)> confirm;
+    std::function<void(const Entry&)> prepare;
+    std::function<void(const Entry&)> promised;
+    std::function<void(const Entry&)> confirm;
     std::function<void(uint64_t index, const std::string& reason)> cancel;
     std::function<void(uint64_t from)> withdraw;
-    std::function<void(uint64_t query, std::string_view data)> query;
+    std::function<void(uint64_t query, const std::string& data)> query;
     std::function<void(bool master, uint64_t epoch)> role;
-    std::function<void(const assent_application_state_t&)> attached;
+    std::function<void(const ApplicationState&)> attached;
     std::function<void(uint64_t snapshot, int fd)> snapshot_save;
     std::function<void(uint64_t snapshot, int fd, uint64_t length, uint64_t index,
                        const assent_cluster_id_t&)>
         snapshot_load;
     std::function<void(uint64_t index)> digest;
     std::function<void(uint64_t index)> checkpoint_requested;
-    std::function<void(bool valid, const char* reason)> validity;
+    std::function<void(bool valid, const std::string& reason)> validity;
     // Unstable: receives the events of the membership that join() starts.
     std::function<void(const assent_member_event_t&)> member_event;
     // Asks whether snapshot_load would succeed. Respond with snapshot_loaded().
@@ -108,7 +144,7 @@ struct Callbacks {
 class Handle {
   public:
     // Receives the reply to a request, in dispatch().
-    using Done = std::function<void(const assent_reply_t&)>;
+    using Done = std::function<void(const Reply&)>;
 
     // Opens a handle. The `model` and `size` fields and the callback pointers in `options` are
     // ignored.
@@ -141,15 +177,15 @@ class Handle {
     // an exception, the handle has been finalized and the exception is rethrown.
     bool dispatch(cs_dispatch_flags_t flags = CS_DISPATCH_ALL) {
         const cs_error_t error = assent_dispatch(handle_, flags);
-        if (shared_ && shared_->thrown)
+        if (error != CS_ERR_BUSY && shared_ && shared_->thrown)
             std::rethrow_exception(std::exchange(shared_->thrown, nullptr));
         if (error == CS_ERR_TRY_AGAIN) return false;
         check(error);
         return true;
     }
-    // Closes the handle. This may be called from a callback.
+    // Closes the handle. This may be called from a callback or from another thread.
     void finalize() noexcept {
-        if (std::exchange(handle_, 0)) shared_->handle->finalize();
+        if (shared_) shared_->handle->finalize();
     }
     // Returns the state of the handle. See assent_state_get(3).
     assent_state_t state() const {
@@ -162,7 +198,7 @@ class Handle {
     // ---- Client role
 
     // Submits a write. See assent_write(3).
-    bool write(std::string_view data, Done done = nullptr, uint32_t timeout_ms = 0) {
+    [[nodiscard]] bool write(std::string_view data, Done done, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
             return assent_write(handle_, data.data(), data.size(), timeout_ms, fn, user);
         });
@@ -176,9 +212,9 @@ class Handle {
         });
     }
     // Sends a query. See assent_read(3).
-    bool read(std::string_view query, Done done,
-              assent_read_level_t level = ASSENT_READ_LINEARIZABLE, uint64_t index = 0,
-              uint32_t timeout_ms = 0) {
+    [[nodiscard]] bool read(std::string_view query, Done done,
+                            assent_read_level_t level = ASSENT_READ_LINEARIZABLE,
+                            uint64_t index = 0, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
             return assent_read(handle_, level, index, query.data(), query.size(), timeout_ms, fn,
                                user);
@@ -186,8 +222,8 @@ class Handle {
     }
     // Submits a write under an ID that the caller preserves across restarts. See assent_write_as(3)
     // for the rules.
-    bool write_as(const assent_write_id_t& id, uint64_t first_unanswered, std::string_view data,
-                  Done done = nullptr, uint32_t timeout_ms = 0) {
+    [[nodiscard]] bool write_as(const assent_write_id_t& id, uint64_t first_unanswered,
+                                std::string_view data, Done done, uint32_t timeout_ms = 0) {
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
             return assent_write_as(handle_, &id, first_unanswered, data.data(), data.size(),
                                    timeout_ms, fn, user);
@@ -343,11 +379,13 @@ class Handle {
     }
     template <typename Call> bool submit(Done done, Call&& call) {
         if (!shared_) check(call(nullptr, nullptr));
+        detail::OwnedHandle::ReplyFn deliver;
         if (done)
-            done = [shared = shared_.get(), done = std::move(done)](const assent_reply_t& reply) {
-                run_callback(shared->handle->get(), shared, [&] { done(reply); });
+            deliver = [shared = shared_.get(),
+                       done = std::move(done)](const assent_reply_t& reply) {
+                run_callback(shared->handle->get(), shared, [&] { done(Reply(reply)); });
             };
-        const cs_error_t error = shared_->handle->submit(done, call);
+        const cs_error_t error = shared_->handle->submit(deliver, call);
         if (error == CS_ERR_TRY_AGAIN) return false;
         check(error);
         return true;
@@ -390,18 +428,18 @@ class Handle {
         if (c.prepare)
             model.prepare = [](assent_handle_t handle, const assent_entry_t* entry, void* context) {
                 run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.prepare(*entry); });
+                             [&] { shared_state(context)->callbacks.prepare(Entry(*entry)); });
             };
         if (c.promised)
             model.promised = [](assent_handle_t handle, const assent_entry_t* entry,
                                 void* context) {
                 run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.promised(*entry); });
+                             [&] { shared_state(context)->callbacks.promised(Entry(*entry)); });
             };
         if (c.confirm)
             model.confirm = [](assent_handle_t handle, const assent_entry_t* entry, void* context) {
                 run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.confirm(*entry); });
+                             [&] { shared_state(context)->callbacks.confirm(Entry(*entry)); });
             };
         if (c.cancel)
             model.cancel = [](assent_handle_t handle, uint64_t index, const char* reason,
@@ -418,8 +456,9 @@ class Handle {
             model.query = [](assent_handle_t handle, uint64_t query, const void* data,
                              size_t length, void* context) {
                 run_callback(handle, shared_state(context), [&] {
-                    shared_state(context)->callbacks.query(
-                        query, {static_cast<const char*>(data ? data : ""), length});
+                    shared_state(context)->callbacks.query(query,
+                                                           std::string(
+                                                               detail::view_bytes(data, length)));
                 });
             };
         if (c.role)
@@ -430,8 +469,11 @@ class Handle {
         if (c.attached)
             model.attached = [](assent_handle_t handle, const assent_application_state_t* state,
                                 void* context) {
-                run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.attached(*state); });
+                run_callback(handle, shared_state(context), [&] {
+                    shared_state(context)->callbacks.attached({state->state, state->exit_code,
+                                                               state->reason, state->cluster,
+                                                               state->next, state->history});
+                });
             };
         if (c.snapshot_save)
             model.snapshot_save = [](assent_handle_t handle, uint64_t snapshot, int fd,

@@ -383,10 +383,12 @@ template <typename T = void> class Client {
     // Opens a client without waiting for the daemon. Throws NotDone if an option is invalid.
     explicit Client(const std::string& group, const ClientOptions& options = {})
         : Client(nullptr, group, options) {}
-    // Opens a client of the group of `replica`, which must outlive the client. The replica answers
-    // local queries without the daemon.
+    // Opens a client of the group of `replica`, which answers local queries without the daemon. If
+    // the replica is destroyed before the client, the program is aborted.
     explicit Client(Replica<T>& replica, const ClientOptions& options = {})
-        : Client(replica.handle(), "", options) {}
+        : Client(replica.handle(), "", options) {
+        replica_token_ = replica.client_token_;
+    }
     Client(Client&&) noexcept = default;
     Client& operator=(Client&&) noexcept = default;
 
@@ -470,6 +472,7 @@ template <typename T = void> class Client {
     explicit Client(detail::Simulation& simulation);
 
     std::shared_ptr<detail::Connection> connection_;
+    std::shared_ptr<const void> replica_token_;
 };
 
 // ---- Running a state machine
@@ -517,7 +520,7 @@ template <typename T> class Mastership {
     // Returns the token through which the task is cancelled.
     const std::stop_token& stop_token() const { return stop_token_; }
     // Waits for `duration` and returns true, or returns false as soon as the task is cancelled.
-    bool wait_for(std::chrono::milliseconds duration) const;
+    [[nodiscard]] bool wait_for(std::chrono::milliseconds duration) const;
 
   private:
     uint64_t fencing_number_;
@@ -581,7 +584,11 @@ template <typename T> class Replica {
     assent_replica_t* handle() const;
 
   private:
+    friend class Client<T>;
+
     std::unique_ptr<detail::Server> server_;
+    // Each client of this object has a copy.
+    const std::shared_ptr<const void> client_token_ = std::make_shared<char>();
 };
 
 }  // namespace assent

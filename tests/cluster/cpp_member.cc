@@ -5,8 +5,8 @@
 int main() {
     std::optional<assent::Handle> handle;
     bool has_ended = false;
-    const auto print_receipts = [&handle](const assent_reply_t& reply) {
-        for (const assent::Receipt& receipt : assent::Reply(reply).receipts)
+    const auto print_receipts = [&handle](const assent::Reply& reply) {
+        for (const assent::Receipt& receipt : reply.receipts)
             std::cout << receipt.node << " " << receipt.result.value_or("missing") << std::endl;
         handle->leave();
     };

@@ -335,8 +335,11 @@ class Reply:
 
     @property
     def ok(self) -> bool:
-        """Whether the request has succeeded."""
+        """Whether the request has succeeded. This is also the truth value of the reply."""
         return self.error == ErrorCode.OK
+
+    def __bool__(self) -> bool:
+        return self.ok
 
 
 @dataclass(frozen=True)
@@ -378,13 +381,16 @@ class Watched:
 @dataclass(frozen=True)
 class Status:
     """Whether the group can accept writes through this node. `details` contains the output of
-    `assentctl -g GROUP -o json status`.
+    `assentctl -g GROUP -o json status`. The truth value of the status is `can_write`.
     """
 
     can_write: bool
     exit_code: int
     reason: str
     details: dict[str, Any]
+
+    def __bool__(self) -> bool:
+        return self.can_write
 
 
 @dataclass(frozen=True)
@@ -580,6 +586,7 @@ class _Watched(ctypes.Structure):
 
 
 _WATCH_WRITE, _WATCH_PROGRESS, _WATCH_ENDED = range(1, 4)
+_MAX_WATCH_BYTES, _WATCH_EVENT_BYTES = 4 << 20, 512
 _JOIN_SUBSCRIBE, _JOIN_START_NOW, _JOIN_KEEPALIVE, _JOIN_APPLICATION = 1, 2, 4, 8
 _EVENT_ENDED = 7
 
@@ -828,6 +835,11 @@ class _Handle:
         self._unacknowledged = 0
 
     def _open(self) -> None:
+        if self._fd >= 0:
+            raise RuntimeError(
+                f"this {type(self).__name__} is already open. Enter 'async with' once, and let the "
+                "tasks share the object inside that block"
+            )
         loop = aio.get_running_loop()
         fd = c_int(-1)
         _check(_library().assent_model_initialize(byref(self._handle), 1, byref(self._model), None))
@@ -998,6 +1010,17 @@ class _Handle:
         self.close()
 
 
+@dataclass
+class _WatchQueue:
+    """The events of Client.watch() that have not been consumed. None or an error marks the end."""
+
+    position: str
+    events: aio.Queue[Union[Watched, LibraryError, None]] = field(default_factory=aio.Queue)
+    size: int = 0
+    # The library's ID, or 0 while the watch is paused at `position`.
+    watch: c_uint64 = field(default_factory=c_uint64)
+
+
 class Client(_Handle):
     """Writes to, reads from and watches a group. Use it as an asynchronous context manager: `async
     with Client("jobs") as client: reply = await client.write(b"...")`.
@@ -1024,8 +1047,7 @@ class Client(_Handle):
         flags |= _USE_DISK_RESERVE if use_disk_reserve else 0
         super().__init__(group, address, timeout_ms, 0, key_file, flags, program)
         self._pending: dict[int, aio.Future[Reply]] = {}
-        self._watches: dict[int, aio.Queue[Optional[Watched]]] = {}
-        self._errors: dict[int, LibraryError] = {}
+        self._watches: dict[int, _WatchQueue] = {}
         self._has_room = aio.Event()
         self._submit_order = aio.Lock()  # keeps sender order among requests that wait for room
         self._last_token = 0
@@ -1049,7 +1071,7 @@ class Client(_Handle):
                     )
                 )
         for queue in self._watches.values():
-            queue.put_nowait(None)
+            queue.events.put_nowait(None)
         # Wake the requests that wait for room, so that they fail with BAD_HANDLE.
         self._has_room.set()
 
@@ -1158,19 +1180,21 @@ class Client(_Handle):
         )
 
     def _on_watch_event(self, _handle: int, watched: Any, user: int) -> None:
-        w = watched.contents
+        w, queue = watched.contents, self._watches[user]
         if w.event == _WATCH_ENDED:
-            self._errors[user] = LibraryError(w.error, _text(w.reason), w.exit_code)
-            self._watches[user].put_nowait(None)
-        else:
-            write_id = _id(w.id) if w.event == _WATCH_WRITE else None
-            self._watches[user].put_nowait(
-                Watched(w.index, w.epoch, write_id, _bytes(w.data, w.length), _text(w.position))
-            )
+            queue.events.put_nowait(LibraryError(w.error, _text(w.reason), w.exit_code))
+            return
+        write_id = _id(w.id) if w.event == _WATCH_WRITE else None
+        data, queue.position = _bytes(w.data, w.length), _text(w.position)
+        queue.events.put_nowait(Watched(w.index, w.epoch, write_id, data, queue.position))
+        queue.size += len(data) + _WATCH_EVENT_BYTES
+        if queue.size > _MAX_WATCH_BYTES:
+            _library().assent_unwatch(self._handle, queue.watch)
+            queue.watch.value = 0
 
     async def watch(self, first: Union[int, str] = 0) -> AsyncIterator[Watched]:
-        """Yields every confirmed write from `first` on, including future writes. Consume the events
-        promptly, because they are buffered in memory.
+        """Yields every confirmed write from `first` on, including future writes. The watch pauses
+        while 4 MiB of events have not been consumed.
 
         `first` is an index, or the `position` of an earlier event to resume after. Store the
         position rather than the index, because only a position detects a change of the history.
@@ -1179,23 +1203,23 @@ class Client(_Handle):
         from a backup. Read the current state then, and start a new watch after its index.
         """
         self._last_token += 1
-        number, watch = self._last_token, c_uint64(0)
-        queue: aio.Queue[Optional[Watched]] = aio.Queue()
+        number, queue = self._last_token, _WatchQueue(str(first))
         self._watches[number] = queue
         try:
-            _check(
-                _library().assent_watch_from(
-                    self._handle, str(first).encode(), 0, self._watched, number, byref(watch)
-                )
-            )
-            while (item := await queue.get()) is not None:
-                yield item
+            while True:
+                if not queue.watch.value and queue.events.empty():
+                    start = queue.position.encode(), 0, self._watched, number, byref(queue.watch)
+                    _check(_library().assent_watch_from(self._handle, *start))
+                event = await queue.events.get()
+                if isinstance(event, LibraryError):
+                    raise event
+                if event is None:
+                    return
+                queue.size -= len(event.data) + _WATCH_EVENT_BYTES
+                yield event
         finally:
-            if self._fd >= 0:
-                _library().assent_unwatch(self._handle, watch)
+            _library().assent_unwatch(self._handle, queue.watch)
             del self._watches[number]  # no callback runs after assent_unwatch()
-        if number in self._errors:
-            raise self._errors.pop(number)
 
 
 # A generator that calls an application method and then responds to the library. It yields the
@@ -1289,8 +1313,8 @@ class Application(_Handle):
     # ---- Methods to override
 
     def prepare(self, entry: Entry) -> Later[None]:
-        """Return to accept the write permanently, or raise Refused to reject it. assent_accept(3)
-        explains what the decision may depend on.
+        """Return None to accept the write permanently, or raise Refused to reject it.
+        assent_accept(3) explains what the decision may depend on.
         """
         return None
 
@@ -1463,7 +1487,8 @@ class Application(_Handle):
     def _prepare(self, _handle: int, entry: Any, _context: int) -> None:
         def steps(write: Entry, token: int) -> _Steps:
             try:
-                yield self.prepare(write)
+                if (yield self.prepare(write)) is not None:
+                    raise TypeError("prepare() must return None; raise Refused to reject a write")
             except Refused as cause:
                 _library().assent_reject(self._handle, token, _reason(cause))
             else:

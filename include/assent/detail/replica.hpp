@@ -389,7 +389,15 @@ Replica<T>::Replica(ReplicaOptions options)
     : server_(std::make_unique<detail::Server>(std::move(options), detail::Instance::make<T>())) {}
 
 // The task ends before `server_` is destroyed, because the task uses this object.
-template <typename T> Replica<T>::~Replica() { server_->end_task(); }
+// The handlers are destroyed with the server, and may own clients.
+template <typename T> Replica<T>::~Replica() {
+    server_->end_task();
+    server_.reset();
+    if (client_token_.use_count() == 1) return;
+    std::fputs("assent: a Replica was destroyed before its Client; destroy the client first\n",
+               stderr);
+    std::abort();
+}
 
 template <typename T> void Replica<T>::run() {
     while (server_->dispatch(-1)) continue;

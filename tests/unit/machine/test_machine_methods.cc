@@ -352,6 +352,16 @@ TEST(DiskReserve, OnlyMarkedCommandHasTheFlagInCallsAndInTheType) {
     }
 }
 
+TEST_F(MachineWithoutDaemon, ClientThatOutlivesItsReplicaAbortsTheProgram) {
+    std::optional<assent::Replica<Journal>> replica;
+    EXPECT_DEATH(
+        {
+            const assent::Client<Journal> client(replica.emplace(options));
+            replica.reset();
+        },
+        "destroyed before its Client");
+}
+
 TEST_F(MachineWithoutDaemon, CancellationDoesNotBlockAndTasksDoNotOverlap) {
     assent::Replica<Journal> replica(options);
     Trace trace;
@@ -452,7 +462,7 @@ TEST(MasterTask, EachVersionRunsItsOwnOrAnInheritedTask) {
         }
         cluster.while_master<Journal>([&](auto& master) {
             runs.push_back("old");
-            master.wait_for(1h);
+            (void)master.wait_for(1h);
         });
         EXPECT_EQ(runs, Lines{"old"});
         cluster.upgrade();

@@ -548,7 +548,7 @@ class AsyncClient(Connection[_S]):
     """
 
     def _open(self, options: _native.ClientOptions) -> None:
-        self._loop = asyncio.get_running_loop()
+        self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
         self._tokens = itertools.count(1)
         self._pending: dict[int, tuple[Request, asyncio.Future[Any]]] = {}
         self._receive_callback = _native.ResultFn(self._receive)
@@ -589,7 +589,15 @@ class AsyncClient(Connection[_S]):
         if mailbox := self._mailboxes.pop(watch, None):
             mailbox.close()
 
+    def _require_own_thread(self) -> None:
+        if threading.get_ident() != self._thread:
+            raise RuntimeError(
+                "an AsyncClient belongs to the thread of its event loop. Use a Client in other "
+                "threads"
+            )
+
     def _start(self, request: Request) -> asyncio.Future[Any]:
+        self._require_own_thread()
         token, future = next(self._tokens), self._loop.create_future()
         self._pending[token] = (request, future)
         try:
@@ -713,6 +721,7 @@ class AsyncClient(Connection[_S]):
 
     def watch(self, method: Any, /, *args: Any, **kwargs: Any) -> AsyncWatch[Any]:
         """Starts following the result of a query. Raises NotDone beyond 4000 watches."""
+        self._require_own_thread()
         request = Request(method, args, kwargs, self._class).make_watched()
         watch = self._start_watch(request)
         mailbox = self._mailboxes[watch] = Mailbox()

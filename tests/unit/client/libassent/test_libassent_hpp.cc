@@ -15,11 +15,9 @@ struct InCpp {
         assent_model_v1_data_t options{};
         options.address = path.c_str();
         Callbacks callbacks;
-        callbacks.prepare = [this](const assent_entry_t& entry) {
-            handle->accept(entry.prepare_token);
-        };
-        callbacks.confirm = [this](const assent_entry_t& entry) {
-            if (bytes_of(entry) == "bad") throw std::runtime_error("what a callback throws");
+        callbacks.prepare = [this](const Entry& entry) { handle->accept(entry.prepare_token); };
+        callbacks.confirm = [this](const Entry& entry) {
+            if (entry.data == "bad") throw std::runtime_error("what a callback throws");
             indexes.push_back(entry.index);
             handle->applied(entry.index, entry.index, "done");
         };
@@ -85,6 +83,31 @@ TEST(LibassentHpp, ApplicationTestsSnapshotBeforeRestore) {
     EXPECT_EQ(peer.receive_application(app.handle->get()).snapshot_loaded().reason(), "too short");
 }
 
+TEST(LibassentHpp, ApplicationKeepsEntriesForALaterResponse) {
+    ScriptedDaemon daemon;
+    daemon.start();
+    const std::string path = daemon.path(), first(100, 'a'), second(100, 'b');
+    std::vector<Entry> entries;
+    Callbacks callbacks;
+    callbacks.prepare = callbacks.confirm = [&](const auto& entry) { entries.push_back(entry); };
+    callbacks.query = [](auto...) {};
+    Handle handle(callbacks, model_for(path));
+    handle.attach(0, {});
+    Peer peer = daemon.application(handle.get());
+    peer.attached(pb::DONE);
+    peer.confirm(1, first);
+    peer.confirm(2, second);
+    ASSERT_TRUE(dispatch_until(handle.get(), [&] { return entries.size() == 2; }));
+    handle.finalize();
+    EXPECT_EQ(entries[0].data + entries[1].data, first + second);
+}
+
+TEST(LibassentHpp, StatusOfAGroupWithoutMasterIsFalse) {
+    Reply status;
+    status.exit_code = 114;
+    EXPECT_FALSE(status);
+}
+
 TEST(LibassentHpp, HandlesAreMoved) {
     ScriptedDaemon daemon;
     daemon.start();
@@ -95,7 +118,7 @@ TEST(LibassentHpp, HandlesAreMoved) {
     EXPECT_GE(moved.fd(), 0);
     EXPECT_THROW(app.handle->fd(), LibraryError);
     EXPECT_THROW(app.handle->dispatch(), LibraryError);
-    EXPECT_THROW(app.handle->write("x", [](const assent_reply_t&) {}), LibraryError);
+    EXPECT_THROW((void)app.handle->write("x", [](const Reply&) {}), LibraryError);
     moved = Handle();
     EXPECT_GE(moved.fd(), 0);
 }
@@ -110,8 +133,8 @@ TEST(LibassentHpp, CompletionsThatAreNeverCalledEndWithTheHandle) {
         options.address = path.c_str();
         options.max_outstanding = 1;
         Handle handle({}, options);
-        EXPECT_TRUE(handle.write("x", [kept](const assent_reply_t&) {}));
-        EXPECT_FALSE(handle.write("x", [kept](const assent_reply_t&) {}));
+        EXPECT_TRUE(handle.write("x", [kept](const Reply&) {}));
+        EXPECT_FALSE(handle.write("x", [kept](const Reply&) {}));
         EXPECT_EQ(kept.use_count(), 2);
     }
     EXPECT_EQ(kept.use_count(), 1);
@@ -126,14 +149,14 @@ TEST(LibassentHpp, AnswerOwnsCopyOfReply) {
     Handle handle({}, options);
     Peer peer = daemon.client(handle.get(), 11);
     Reply answer;
-    ASSERT_TRUE(handle.write("data", [&](const assent_reply_t& r) { answer = Reply(r); }));
+    ASSERT_TRUE(handle.write("data", [&](const Reply& r) { answer = r; }));
     peer.reply(peer.request(handle.get()).id(), pb::DONE, "", 5, "result");
     dispatch_until(handle.get(), [&] { return answer.index != 0; });
     EXPECT_TRUE(answer);
     EXPECT_EQ(answer.data, "result");
     EXPECT_EQ(handle.state().outstanding, 0u);
     EXPECT_EQ(handle.write_wait("x", 50).outcome, ASSENT_UNKNOWN);
-    EXPECT_THROW(handle.write_wait("x", 3'600'001), LibraryError);
+    EXPECT_THROW((void)handle.write_wait("x", 3'600'001), LibraryError);
     EXPECT_FALSE(handle.dispatch(CS_DISPATCH_ONE_NONBLOCKING));
 }
 
