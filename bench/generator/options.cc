@@ -110,7 +110,7 @@ ParseResult parse_options(std::vector<std::string> arguments) {
     app.get_formatter()->column_width(34);
     app.add_option("OPERATION", operation,
                    "the operation to measure; 'mix' combines puts and gets, and 'claim' acquires "
-                   "and releases a claim")
+                   "and releases a lock")
         ->required()
         ->check(CLI::IsMember({"put", "get", "mix", "del", "claim"}).description(""))
         ->type_name("put|get|mix|del|claim");

@@ -74,7 +74,7 @@ const CommandTable& get_command_table() {
     {"Backups", {
         {"backup", "save all groups and the settings, or verify a backup", make_backup},
         {"restore", "return all nodes to a backup", make_restore}}},
-    {"Keys, claims and leases", {
+    {"Keys, locks and leases", {
         {"get", "print the value of a key, followed by a newline", make_get},
         {"put", "set a key", make_put},
         {"del", "delete a key; succeeds even if the key does not exist", make_del},
@@ -82,12 +82,12 @@ const CommandTable& get_command_table() {
         {"scan", "print the keys that start with PREFIX, and their values", make_scan},
         {"txn", "compare and change several keys atomically", make_txn},
         {"watch", "print the changes of keys as they occur", make_watch},
-        {"lock", "run a command while holding a claim", make_lock},
-        {"claim", "acquire and hold a claim, or list or release claims", make_claim},
-        {"lease", "manage leases, which limit the lifetime of keys and claims"},
+        {"lock", "run a command while holding a lock", make_lock},
+        {"claim", "acquire and hold a lock, or list or release locks", make_claim},
+        {"lease", "manage leases, which limit the lifetime of keys and locks"},
         {"lease grant", "create a lease and print it", make_lease_grant},
         {"lease renew", "reset a lease's TTL; exits with 109 if it has ended", make_lease_renew},
-        {"lease end", "end a lease, and with it its keys and its claim", make_lease_end},
+        {"lease end", "end a lease, and with it its keys and its lock", make_lease_end},
         {"lease list", "list all leases (requires the admin permission)", make_lease_list}}},
     {"Messages and members", {
         {"send", "send a message, and show who has processed it", make_send},

@@ -280,7 +280,7 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
     if (lost.empty()) return plan;
     plan.consequences.push_back(
         fmt::format("The cluster will continue without {}. Make sure that those hosts cannot "
-                    "return, and stop the programs that hold claims.",
+                    "return, and stop the programs that hold locks.",
                     fmt::join(lost, ", ")));
     // The groups come last, so that a repeated command still finds the lost nodes.
     plan.insert(position, {RecoveryStep::update_settings},

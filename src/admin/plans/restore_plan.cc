@@ -24,7 +24,7 @@ std::string describe_lease(const RestoreTarget& target, const pb::LastingLease& 
     const std::string name =
         claim == target.claims.end()
             ? fmt::format("the lease with the index {}", lease.id())
-            : fmt::format("the claim {:?} of {:?}", claim->second.first, claim->second.second);
+            : fmt::format("the lock {:?} of {:?}", claim->second.first, claim->second.second);
     return fmt::format("{} on node {}, which {}", name, target.names().name(lease.node()),
                        duration);
 }
@@ -44,9 +44,9 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
             return "no reachable node has belonged to the cluster in which the backup was made. If "
                    "this cluster replaces the old cluster, switch off its remaining hosts, and "
                    "stop every "
-                   "program that may hold one of its claims, locks or leases";
+                   "program that may hold one of its locks or leases";
         case pb::RISK_UNKNOWN_LEASES:
-            return "no reachable application has the latest state, so the holders of claims, locks "
+            return "no reachable application has the latest state, so the holders of locks "
                    "and leases are unknown. Stop every program that may hold one";
         case pb::RISK_UNSAVED_WRITES:
             return fmt::format(
@@ -86,7 +86,7 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
             checks::kNewGroup,
             "this cluster lacks the group, so check that the backup is from this cluster. The "
             "restore adds the group, but cannot know who still uses it. Stop every program that "
-            "may hold one of its claims or leases, and every unreachable host that has the group");
+            "may hold one of its locks or leases, and every unreachable host that has the group");
     }
     const status::Application& application = target.status->application;
     if (target.backup_kind != ApplicationKind::unknown && target.backup_kind != application.kind) {
@@ -201,7 +201,7 @@ Plan plan_restore(const RestoreFacts& facts) {
                       {"Set the old data aside, and wait until its leases have expired.",
                        "Load the backup on this node.", "Wait for the other nodes."});
     plan.consequences.emplace_back(
-        "These groups serve no clients until their current leases and claims have expired.");
+        "These groups serve no clients until their current leases and locks have expired.");
     return plan;
 }
 

@@ -76,7 +76,7 @@ void plan_groups(const ClusterFacts& facts, const DaemonConfig& next, SettingsPl
         }
         std::erase(pending, group.name);
         plan.consequences.push_back(fmt::format(
-            "All nodes will stop serving group {0}, and its clients will lose its data and claims. "
+            "All nodes will stop serving group {0}, and its clients will lose its data and locks. "
             "Each node keeps its files as /var/lib/assent/{0}.removed-*.",
             group.name));
         if (group.application == ApplicationKind::attached)

@@ -111,7 +111,7 @@ void Claims::create_holder(Claim& claim) {
     if (!owner_.pid() && terms.ends_with() == pb::KV_PROCESS) terms.set_ends_with(pb::KV_SESSION);
     if (!owner_.boot() && terms.ends_with() != pb::KV_SESSION) {
         claim.refusal =
-            "a claim that is tied to a host or to its current boot must be requested through the "
+            "a lock that is tied to a host or to its current boot must be requested through the "
             "Unix socket of assentd on that host";
         return;
     }

@@ -59,12 +59,11 @@ void Holder::handle_confirmed_write(const std::string& bytes, int64_t now_us) {
     if (result.status() == pb::KV_TOO_LARGE)
         return end(pb::BUSY, "the group has reached its maximum number of leases");
     if (result.status() == pb::KV_COMPARE_FAILED)
-        return end(pb::COMPARE_FAILED, fmt::format("the claim is held by {} (fencing number {})",
+        return end(pb::COMPARE_FAILED, fmt::format("the lock is held by {} (fencing number {})",
                                                    result.holder(), result.fencing_number()));
     if (!readable || result.status() != pb::KV_OK || (!id_ && !result.id()))
-        return end(
-            pb::BAD_REQUEST,
-            "received an invalid reply; claims require a group that runs the kv application");
+        return end(pb::BAD_REQUEST,
+                   "received an invalid reply; locks require a group that runs the kv application");
     if (!id_) id_ = result.id();
     is_id_verified_ = true;
     code_ = pb::DONE;

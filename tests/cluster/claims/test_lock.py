@@ -123,7 +123,7 @@ def test_lock_waits_for_descendants_of_command():
         assert host.ctl("claim", "--release", "x", "--force").rc == 0
         assert stubborn.wait_exit(30) == 109 and not os.path.exists(f"/proc/{work}")
         assert (
-            "lost the claim" in output_lines(stubborn)[1] and "SIGKILL" in output_lines(stubborn)[2]
+            "lost the lock" in output_lines(stubborn)[1] and "SIGKILL" in output_lines(stubborn)[2]
         ), output_lines(stubborn)
 
 
@@ -265,7 +265,7 @@ def test_reports_command_that_ran_without_claim():
         os.kill(lock, signal.SIGCONT)
         assert (
             shell.wait_exit(30) == 0
-            and "lost the claim" in output_lines(shell)[3]
+            and "lost the lock" in output_lines(shell)[3]
             and output_lines(shell)[-1] == "exit 109"
         ), output_lines(shell)
 

@@ -179,7 +179,7 @@ def test_killed_import_stops_and_the_earliest_backup_follows_the_rule_for_restor
         argv += ["import", "--yes", "--snapshot", path]
         with subprocess.Popen(host.namespaces.command(argv), stderr=subprocess.PIPE) as process:
             assert any(
-                b"leases and claims have expired" in line and b"waiting" in line
+                b"leases and locks have expired" in line and b"waiting" in line
                 for line in process.stderr
             )
             process.kill()

@@ -25,7 +25,7 @@ using Stage = lib::Holder::Stage;
 
 // The names of the values of KvEndsWith, indexed by value.
 constexpr const char* kLeaseScopeNames[] = {"session", "process", "host", "boot"};
-constexpr const char* kEmptyNameError = "the claim name must not be empty";
+constexpr const char* kEmptyNameError = "the lock name must not be empty";
 constexpr std::chrono::seconds kReleaseTimeout{5};
 constexpr std::chrono::seconds kWaitNoticeDelay{2};
 
@@ -96,7 +96,7 @@ class LeaseOwner {
         int sockets[2];
         if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) != 0 ||
             (pid_ = ::fork()) < 0)
-            throw Failure(fmt::format("cannot start the process that owns the claim: {}",
+            throw Failure(fmt::format("cannot start the process that owns the lock: {}",
                                       std::strerror(errno)));
         socket_ = Fd(sockets[pid_ ? 0 : 1]);
         ::close(sockets[pid_ ? 1 : 0]);
@@ -183,7 +183,7 @@ struct ClaimTerms {
     }
     void declare_claim(Arguments& arguments) {
         declare_lease(arguments);
-        arguments.add_flag("--no-wait", no_wait, "exit with code 108 if the claim is already held");
+        arguments.add_flag("--no-wait", no_wait, "exit with code 108 if the lock is already held");
     }
 };
 
@@ -258,7 +258,7 @@ class ClaimHandle {
             client_.run(deadline, is_finished);
         } else if (!client_.run(Clock::now() + kWaitNoticeDelay, is_finished)) {
             if (::isatty(STDERR_FILENO))
-                fmt::print(stderr, "assentctl: waiting for the claim: {}\n", describe_obstacle());
+                fmt::print(stderr, "assentctl: waiting for the lock: {}\n", describe_obstacle());
             client_.run(lib::kNever, is_finished);
         }
         const lib::ClaimState current = state();
@@ -266,10 +266,9 @@ class ClaimHandle {
         if (current.stage == Stage::ended && current.code == pb::COMPARE_FAILED && is_nested_)
             return make_plain_error(
                 ExitCode::compare_failed,
-                fmt::format(
-                    "cannot take the claim {}: an enclosing 'assentctl lock' holds it until "
-                    "this process exits. Remove the nested lock, or use a different name",
-                    terms_.name));
+                fmt::format("cannot take the lock {}: an enclosing 'assentctl lock' holds it until "
+                            "this process exits. Remove the nested lock, or use a different name",
+                            terms_.name));
         if (current.stage == Stage::ended)
             return make_error(to_exit_code(current.code), current.reason,
                               current.code == pb::COMPARE_FAILED ? ASSENT_CAUSE_CLAIM_HELD : 0);
@@ -304,7 +303,7 @@ class ClaimHandle {
                 : "It will expire after its TTL";
         const pb::Reply reply = client_.call(*client_.claims.release(claim_), Clock::now() + limit);
         if (reply.code() == pb::DONE) return {};
-        return Error{fmt::format("assentctl: cannot release the claim: {}. {}\n",
+        return Error{fmt::format("assentctl: cannot release the lock: {}. {}\n",
                                  escape_text(reply.reason()), consequence)};
     }
     Output format_loss() const {
@@ -314,7 +313,7 @@ class ClaimHandle {
                                        : "no renewal was confirmed in time" +
                                              (current.reason.empty() ? "" : ": " + current.reason);
         return make_plain_error(ExitCode::cancelled,
-                                fmt::format("lost the claim {}: {}", terms_.name, reason));
+                                fmt::format("lost the lock {}: {}", terms_.name, reason));
     }
 
   private:
@@ -329,7 +328,7 @@ class ClaimHandle {
     }
     std::string describe_obstacle() const {
         const std::string reason = state().reason;
-        return reason.empty() ? "another client holds the claim. Run 'assentctl claim --list' to "
+        return reason.empty() ? "another client holds the lock. Run 'assentctl claim --list' to "
                                 "see the holder"
                               : reason;
     }
@@ -432,7 +431,7 @@ Output hold_lease(const ClaimTerms& terms, const std::string& scope, bool renews
     if (!context.emit(
             render(format_granted_claim(terms.name, claim_handle.state(), !owner), context).out)) {
         Output output = make_plain_error(ExitCode::error,
-                                         "cannot print the result, so the claim is being released");
+                                         "cannot print the result, so the lock is being released");
         if (const auto released = claim_handle.release(); !released)
             output.notes = released.error();
         return output;
@@ -458,17 +457,17 @@ struct Claim : Command {
     admin::Consent consent;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("[NAME]", terms.name, "the name of the claim; with --list, a prefix");
+        arguments.add_text("[NAME]", terms.name, "the name of the lock; with --list, a prefix");
         terms.declare_claim(arguments);
         add_scope_option(arguments, scope,
-                         "with 'process', keep running to hold the claim; with any other value, "
-                         "also print the lease ID and exit without releasing the claim");
+                         "with 'process', keep running to hold the lock; with any other value, "
+                         "also print the lease ID and exit without releasing the lock");
         arguments.add_flag("--renew", renews,
                            "with --ends-with session: keep renewing, but do not release on exit");
-        arguments.add_flag("--list", lists, "list the claims with their holders and waiters");
+        arguments.add_flag("--list", lists, "list the locks with their holders and waiters");
         arguments
             .add_flag("--release", releases,
-                      "release a claim that this host acquired with --ends-with host or boot")
+                      "release a lock that this host acquired with --ends-with host or boot")
             .excludes("--list");
         arguments.add_force(consent, {kOtherHolder}).needs("--release").help +=
             ", although the holder may not notice the release immediately";
@@ -489,7 +488,7 @@ struct Claim : Command {
             fetch_leases(terms.name, context, /*with_secrets=*/true, /*needs_all_pages=*/false);
         if (listing.leases().empty() || listing.leases(0).terms().claim() != terms.name)
             return make_plain_error(ExitCode::no_such_key,
-                                    fmt::format("the claim {} is not held", terms.name));
+                                    fmt::format("the lock {} is not held", terms.name));
         const pb::KvOpen& held = listing.leases(0).terms();
         if (consent.overrides(kOtherHolder)) return end_lease(held.secret(), context);
         const auto status = status::parse_status(context.request_status().json());
@@ -498,7 +497,7 @@ struct Claim : Command {
         if (is_host_claim && status && status->node == held.owner().node())
             return end_lease(held.secret(), context);
         throw admin::Refused(
-            {{kOtherHolder, fmt::format("the claim is held by {}, which may still be using it. "
+            {{kOtherHolder, fmt::format("the lock is held by {}, which may still be using it. "
                                         "Make sure that the holder has stopped",
                                         held.holder())}});
     }
@@ -512,7 +511,7 @@ struct Lock : Command {
     uint32_t interval_s = 0;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("NAME", terms.name, "the name of the claim");
+        arguments.add_text("NAME", terms.name, "the name of the lock");
         arguments.add_list(
             "COMMAND", command,
             "the command and its arguments; $ASSENT_FENCING_NUMBER contains the fencing number",
@@ -587,15 +586,15 @@ Output Lock::report_exit(CommandGuard::Outcome outcome, ClaimHandle& claim_handl
     // ttl to stop.
     if (exit_reason == ExitReason::guard_died)
         return make_plain_error(ExitCode(exit_code),
-                                fmt::format("killed the command because {} was killed. The claim "
+                                fmt::format("killed the command because {} was killed. The lock "
                                             "will expire after its TTL",
                                             kGuardProgram));
     if (exit_reason == ExitReason::unsupervised)
         return make_plain_error(ExitCode::cancelled,
-                                fmt::format("lost the claim {}: it was not renewed while {} was "
+                                fmt::format("lost the lock {}: it was not renewed while {} was "
                                             "stopped or the host was suspended",
                                             terms.name, kGuardProgram),
-                                "The command has exited, but it may have run without the claim");
+                                "The command has exited, but it may have run without the lock");
     Output output = claim_handle.format_loss();
     output.error->effect =
         exit_reason == ExitReason::killed
@@ -618,7 +617,7 @@ struct GrantLease : Command {
 struct ListLeases : Command {
     Output run(Context& context) override {
         const pb::KvAnswer listing = fetch_leases("", context, /*with_secrets=*/true);
-        std::vector<TableRow> rows{{"LEASE", "CLAIM", "HOLDER", "NODE", "TTL", "ENDS WITH"}};
+        std::vector<TableRow> rows{{"LEASE", "LOCK", "HOLDER", "NODE", "TTL", "ENDS WITH"}};
         Json leases = Json::array();
         for (const pb::KvLease& lease : listing.leases()) {
             const pb::KvOpen& terms = lease.terms();
@@ -669,7 +668,7 @@ struct RenewLease : LeaseWrite {
             output =
                 make_plain_error(ExitCode::cancelled,
                                  "the lease has ended. Its keys have been deleted, and another "
-                                 "client may now hold its claim");
+                                 "client may now hold its lock");
             output.error->cause = ASSENT_CAUSE_LEASE_ENDED;
             return output;
         }
@@ -687,7 +686,7 @@ struct RenewLease : LeaseWrite {
 
 Output list_claims(const std::string& prefix, Context& context) {
     const pb::KvAnswer listing = fetch_leases(prefix, context, /*with_secrets=*/false);
-    std::vector<TableRow> rows{{"CLAIM", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
+    std::vector<TableRow> rows{{"LOCK", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
     for (const pb::KvLease& lease : listing.leases()) {
         const uint32_t node = lease.terms().owner().node();
         rows.push_back({lease.fencing_number() ? escape_text(lease.terms().claim()) : "",
@@ -697,7 +696,7 @@ Output list_claims(const std::string& prefix, Context& context) {
                         fmt::format("{} s", lease_age_s(lease)),
                         lease.fencing_number() ? lease_scope_name(lease) : ""});
     }
-    return {listing.leases().empty() ? "no claims are held\n" : format_table(rows),
+    return {listing.leases().empty() ? "no locks are held\n" : format_table(rows),
             claims_to_json(listing)};
 }
 

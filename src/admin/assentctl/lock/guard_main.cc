@@ -124,7 +124,7 @@ class Guard {
         probe_.reset();
         if (!socket_ && !completed)
             std::fputs(fmt::format("{}: stopped the command because assentctl, which renewed the "
-                                   "claim {}, has exited\n",
+                                   "lock {}, has exited\n",
                                    kGuardProgram, setup_.claim)
                            .c_str(),
                        stderr);

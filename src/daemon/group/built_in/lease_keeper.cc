@@ -155,7 +155,7 @@ void LeaseKeeper::tick() {
         return raw_us >= item.second.deadline_us;
     });
     for (const Waiter& waiter : timed_out)
-        reply(waiter, pb::TIMED_OUT, 0, "timed out: another client holds the claim");
+        reply(waiter, pb::TIMED_OUT, 0, "timed out: another client holds the lock");
 }
 
 // Only one expiry write is in flight at a time. Its result can be ignored, because any lease that
@@ -168,8 +168,8 @@ void LeaseKeeper::end_expired_leases(int64_t now_us) {
         TrackedLease& tracked = leases_.at(schedule_.begin()->second);
         if (now_us >= expiry_time_us(tracked)) {
             if (!tracked.retry_at_us && tracked.lease.fencing_number)
-                ASSENT_LOG(LOG_INFO, "group {}: ending the claim with fencing number {}: {}",
-                           group_, tracked.lease.fencing_number,
+                ASSENT_LOG(LOG_INFO, "group {}: ending the lock with fencing number {}: {}", group_,
+                           tracked.lease.fencing_number,
                            tracked.is_orphaned ? "its process has exited"
                                                : "it was not renewed in time");
             tracked.retry_at_us = now_us + kExpiryRetryUs;
@@ -191,7 +191,7 @@ void LeaseKeeper::wait_for_claim(uint64_t session, const pb::Request& request) {
         request.deadline_ms() ? std::min(request.deadline_ms(), kMaxWaitMs) : kMaxWaitMs;
     const Waiter waiter{session, request.id(), ports_.clock.raw_us() + int64_t(wait_ms) * 1000};
     if (waiters_.size() >= kMaxWaiters)
-        return reply(waiter, pb::BUSY, 0, "too many clients are waiting for claims on this node");
+        return reply(waiter, pb::BUSY, 0, "too many clients are waiting for locks on this node");
     const Index id(request.claim_wait().lease_id());
     waiters_.emplace(id, waiter);
     hooks_.request_apply(id);
@@ -218,7 +218,7 @@ void LeaseKeeper::notify_waiters(Index from, Index upto) {
         // A diverged store may grant a claim that another client holds on the other nodes.
         if (hooks_.is_store_diverged()) {
             reply(waiter, pb::OTHER_ERROR, 0,
-                  "cannot report the state of the claim: this node's store has diverged. Renew the "
+                  "cannot report the state of the lock: this node's store has diverged. Renew the "
                   "lease to get its state");
         } else {
             reply(waiter, number ? pb::DONE : pb::NO_SUCH_KEY, number,

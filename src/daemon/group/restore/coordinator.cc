@@ -123,7 +123,7 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
     if (const int64_t remaining_us = *attempt_->retired_since_us + assessment.wait_us - now_us;
         remaining_us > 0) {
         return make_reply(pb::BUSY,
-                          fmt::format("waiting {} s until earlier leases and claims have expired",
+                          fmt::format("waiting {} s until earlier leases and locks have expired",
                                       (remaining_us + 999'999) / 1'000'000));
     }
     bootstrap(request, assessment);
