@@ -21,11 +21,12 @@ from .disks import ARBITER_DISK, NODE_DISKS, Disks
 
 # Maps each topology to its numbers of nodes and arbiters.
 TOPOLOGIES = {"three_nodes": (3, 0), "arbiter": (2, 1)}
-# The ledger is small so that it is compacted soon.
+# The ledger is small so that it is compacted soon. The disks cannot hold the default backlog.
 SETTINGS = """
 max_write_bytes: 262144
 ledger_segment_bytes: 1M
 ledger_retain_bytes: 1M
+backlog_limit_bytes: 32M
 """
 BALLAST = "0123456789" * 20_000
 DEADLINE_S = 60

@@ -19,6 +19,7 @@ assent {{
     max_write_bytes: 262144
     ledger_segment_bytes: 1M
     ledger_retain_bytes: 1M
+    backlog_limit_bytes: 32M
     client_port: 5408
 }}
 assent-etcd {{
