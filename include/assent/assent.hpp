@@ -204,7 +204,8 @@ class Handle {
         });
     }
     // Submits a write whose reply waits for applications. See assent_write_acked(3).
-    bool write_acked(std::string_view data, const Acks& acks, Done done, uint32_t timeout_ms = 0) {
+    [[nodiscard]] bool write_acked(std::string_view data, const Acks& acks, Done done,
+                                   uint32_t timeout_ms = 0) {
         const assent_acks_t terms{acks.scope, acks.nodes.data(), acks.nodes.size()};
         return submit(std::move(done), [&](assent_reply_fn_t fn, void* user) {
             return assent_write_acked(handle_, data.data(), data.size(), &terms, timeout_ms, fn,

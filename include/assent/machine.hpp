@@ -576,10 +576,6 @@ template <typename T> class Replica {
     // handlers run in dispatch(), which rethrows their exceptions, and they delay the replica.
     template <typename V = T> void on_change(detail::Handler<const V> handler);
 
-    // Returns this replica's object, which may be out of date. Throws std::logic_error unless V is
-    // the class of the group's version. The reference and the references to its parts are valid
-    // only until the replica is dispatched again.
-    template <typename V = T> const V& state() const;
     // Unstable: returns the handle for the functions of `<assent/machine.h>`.
     assent_replica_t* handle() const;
 

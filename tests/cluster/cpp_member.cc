@@ -12,8 +12,9 @@ int main() {
     };
     assent::Callbacks callbacks;
     callbacks.member_event = [&](const assent_member_event_t& event) {
-        if (event.kind == ASSENT_EVENT_JOINED)
-            handle->write_acked("job", {ASSENT_ACKS_ALL}, print_receipts, 20'000);
+        if (event.kind == ASSENT_EVENT_JOINED &&
+            !handle->write_acked("job", {ASSENT_ACKS_ALL}, print_receipts, 20'000))
+            throw std::runtime_error("the handle has refused the write");
         if (event.kind == ASSENT_EVENT_MESSAGE) handle->acknowledge(event.index, "done");
         if (event.kind == ASSENT_EVENT_CHANGE) handle->acknowledge(event.index);
         has_ended = event.kind == ASSENT_EVENT_ENDED;

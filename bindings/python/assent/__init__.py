@@ -832,6 +832,7 @@ class _Handle:
         self._member_events: aio.Queue[Union[MemberEvent, LibraryError, None]] = aio.Queue()
         self._member_events.put_nowait(LibraryError(ErrorCode.NOT_EXIST, "call join() first"))
         self._member_callback = _MemberFn(self._wrap_callback(self._on_member_event))
+        self._event_task: Optional[aio.Task[Any]] = None
         self._unacknowledged = 0
 
     def _open(self) -> None:
@@ -937,6 +938,7 @@ class _Handle:
         options = _JoinOptions(size, flags, name.encode(), 0, member_timeout_ms)
         _check(_library().assent_join(self._handle, byref(options), self._member_callback, None))
         self._member_events = aio.Queue()
+        self._event_task = None
         self._unacknowledged = 0
         first = await self._member_events.get()
         if isinstance(first, MemberEvent):
@@ -946,8 +948,12 @@ class _Handle:
     async def events(self) -> AsyncIterator[MemberEvent]:
         """Unstable: yields the events that follow join(), and ends after leave(). Raises
         LibraryError if the membership ends for another reason. Asking for the next event
-        acknowledges the previous one.
+        acknowledges the previous one, so a second task that iterates gets a RuntimeError.
         """
+        task, previous = aio.current_task(), self._event_task
+        if previous and previous is not task and not previous.done():
+            raise RuntimeError("another task receives this handle's events; use a second handle")
+        self._event_task = task
         while isinstance(event := await self._member_events.get(), MemberEvent):
             self._unacknowledged = event.index
             yield event

@@ -436,10 +436,6 @@ void Replica<T>::on_change(detail::Handler<const V> handler) {
     detail::set_state_handler<T, V>(server_->change_handlers, std::move(handler));
 }
 
-template <typename T> template <typename V> const V& Replica<T>::state() const {
-    return server_->instance().template object_as<V>();
-}
-
 template <typename T> assent_replica_t* Replica<T>::handle() const { return server_->handle(); }
 
 }  // namespace assent

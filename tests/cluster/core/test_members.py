@@ -521,6 +521,8 @@ async def leave_across_a_restart(assent, cluster):
         await listener.join("worker", subscribe=True)
         events = listener.events()
         await anext(events)
+        with pytest.raises(RuntimeError, match="another task"):
+            await asyncio.wait_for(asyncio.ensure_future(anext(listener.events())), 10)
         listener.leave()
         assert (await anext(events)).membership.left
         assert cluster[1].ctl("send", "--acks", "none", "later").rc == 0

@@ -300,7 +300,6 @@ TEST_F(MachineWithoutDaemon, ReplicaLocksDirectoryAndStops) {
     const std::jthread stopper([&] { replica.stop(); });
     replica.run();
     EXPECT_FALSE(replica.dispatch());
-    EXPECT_EQ(replica.state().lines, Lines{});
 }
 
 struct JournalWithExtra {
