@@ -203,7 +203,7 @@ sosdir = $(sysconfdir)/sos/extras.d
 dist_sos_DATA = init/sos/assent
 
 # The Pacemaker resource agents and the CTDB cluster lock helper.
-dist_ocf_SCRIPTS = integrations/pacemaker/claim integrations/pacemaker/master \
+dist_ocf_SCRIPTS = integrations/pacemaker/lock integrations/pacemaker/master \
 	integrations/pacemaker/postgresql
 dist_pkglibexec_SCRIPTS = integrations/ctdb/ctdb-lock
 

@@ -50,7 +50,7 @@ nav:
       - Porting guide: reference/man/assent_porting.7.md
   - The built-in store and locks:
       - how-to/use-the-store.md
-      - Locks: reference/man/assent_claims.7.md
+      - Locks: reference/man/assent_locks.7.md
   - For operators:
       - Tutorial: tutorials/operator.md
       - how-to/runbook.md

@@ -7,7 +7,7 @@ dist_man_MANS += \
 	man/assent-exporter.8 \
 	man/assent-try.1 \
 	man/assent.conf.5 \
-	man/assent_claims.7 \
+	man/assent_locks.7 \
 	man/assent_findings.7 \
 	man/assent_keys.7 \
 	man/assent_overview.7 \

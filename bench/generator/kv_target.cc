@@ -84,7 +84,7 @@ class KvTarget : public Target {
                 submit(*client_.claims.release(*claim), on_released);
             });
         if (!*claim)
-            throw Failure("a connection can have at most 1024 claims: use more connections with -c",
+            throw Failure("a connection can have at most 1024 locks: use more connections with -c",
                           pb::USAGE);
         ++claims_in_flight_;
         client_.claims.tick(now_);

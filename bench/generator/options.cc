@@ -109,11 +109,11 @@ ParseResult parse_options(std::vector<std::string> arguments) {
                          "print the version");
     app.get_formatter()->column_width(34);
     app.add_option("OPERATION", operation,
-                   "the operation to measure; 'mix' combines puts and gets, and 'claim' acquires "
+                   "the operation to measure; 'mix' combines puts and gets, and 'lock' acquires "
                    "and releases a lock")
         ->required()
-        ->check(CLI::IsMember({"put", "get", "mix", "del", "claim"}).description(""))
-        ->type_name("put|get|mix|del|claim");
+        ->check(CLI::IsMember({"put", "get", "mix", "del", "lock"}).description(""))
+        ->type_name("put|get|mix|del|lock");
     add_options(app, options, format);
     // CLI11 expects the vector of arguments in reverse order.
     std::reverse(arguments.begin(), arguments.end());
@@ -134,7 +134,7 @@ ParseResult parse_options(std::vector<std::string> arguments) {
                                                              {"get", Operation::get},
                                                              {"mix", Operation::mix},
                                                              {"del", Operation::del},
-                                                             {"claim", Operation::claim}};
+                                                             {"lock", Operation::claim}};
     if (auto found = operations.find(operation); found != operations.end())
         options.operation = found->second;
     options.json = format == "json";

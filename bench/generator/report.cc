@@ -19,7 +19,7 @@ const char* operation_name(Operation operation) {
         case Operation::get: return "get";
         case Operation::mix: return "mix";
         case Operation::del: return "del";
-        case Operation::claim: return "claim";
+        case Operation::claim: return "lock";
     }
     return "";
 }

@@ -1786,7 +1786,7 @@ typedef void (*assent_lock_fn_t)(assent_handle_t handle, uint64_t lock,
  * @brief Acquire a distributed lock.
  *
  * Starts acquiring a lock. If another client holds it, the request waits in first-come,
- * first-served order. assent_claims(7) explains what a lock guarantees.
+ * first-served order. assent_locks(7) explains what a lock guarantees.
  *
  * The function stores an ID in `*lock`. You must eventually pass that ID to assent_unlock(), even
  * if the lock is never granted or has ended. Until then, another request of this handle for the

@@ -50,7 +50,7 @@
     X(ASSENT_CAUSE_QUERY_INTERRUPTED, 217, "query_interrupted") \
     X(ASSENT_CAUSE_INVALID_STORE, 218, "invalid_store") \
     X(ASSENT_CAUSE_RESTORE_IN_PROGRESS, 219, "restore_in_progress") \
-    X(ASSENT_CAUSE_CLAIM_HELD, 220, "claim_held") \
+    X(ASSENT_CAUSE_LOCK_HELD, 220, "lock_held") \
     X(ASSENT_CAUSE_LEASE_ENDED, 221, "lease_ended") \
     X(ASSENT_CAUSE_DAEMON_UNRESPONSIVE, 222, "daemon_unresponsive") \
     X(ASSENT_CAUSE_KEY_NOT_ACCEPTED, 223, "key_not_accepted") \

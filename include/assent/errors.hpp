@@ -117,7 +117,7 @@ struct CompareFailed : Error {
 // A Lock was not acquired within its timeout, because it is in use.
 struct LockTaken : Error {
     explicit LockTaken(const std::string& message)
-        : Error(ASSENT_CALL_REFUSED, 108, message, ASSENT_CAUSE_CLAIM_HELD) {}
+        : Error(ASSENT_CALL_REFUSED, 108, message, ASSENT_CAUSE_LOCK_HELD) {}
 };
 
 // A Lock is no longer held. A transaction that throws this has changed nothing.

@@ -101,7 +101,7 @@ struct LockOptions {
     std::chrono::milliseconds ttl{10'000};
     // A description for operators. The default names the program, the process and the host.
     std::string holder{};
-    // Which events end the lock if it is not released. See assent_claims(7).
+    // Which events end the lock if it is not released. See assent_locks(7).
     assent_ends_with_t ends_with = ASSENT_ENDS_WITH_PROCESS;
 };
 

@@ -144,7 +144,7 @@ void test_lock_is_renewed_while_its_holder_blocks(const Store& other) {
 void test_loss_is_reported(const Store& store) {
     Lock lock = store.lock("cc");
     MUST(!lock.wait_lost(0ms));
-    MUST(std::system("assentctl claim --release cc --force") == 0);
+    MUST(std::system("assentctl lock --release cc --force") == 0);
     lock.wait_lost();
     MUST(lock.valid_for() == 0ms);
     MUST_THROW(LockTaken, store.lock("cc", {.timeout = 0ms}));

@@ -448,7 +448,7 @@ class TestManual(unittest.TestCase):
                             )
                             self.assertIn("needs the default socket", text)
                         elif program == "assentctl":  # must fail only because no daemon runs
-                            waits = {"lock", "claim"} & set(arguments) and "-t" not in arguments
+                            waits = "lock" in arguments and "-t" not in arguments
                             limit = ["-t", "0.2"] if waits else []
                             self.assertEqual(
                                 run(

@@ -68,7 +68,7 @@ class LockTaken(CallError):
     """The lock was not acquired within its timeout, because it is in use."""
 
     exit_code = 108
-    _cause = "claim_held"
+    _cause = "lock_held"
 
 
 class LockLost(CallError):
@@ -87,7 +87,7 @@ class PositionLost(CallError):
 
 
 class EndsWith(enum.IntEnum):
-    """The events that end a lock if it is not released. See assent_claims(7)."""
+    """The events that end a lock if it is not released. See assent_locks(7)."""
 
     PROCESS = 0
     SESSION = 1

@@ -57,13 +57,13 @@ nodist_src_admin_assentctl_libassent_options_a_SOURCES = \
 	src/admin/assentctl/libassent_options_a.parts.cc
 EXTRA_src_admin_assentctl_libassent_options_a_SOURCES = $(options_sources)
 
-pkglibexec_PROGRAMS += src/admin/assentctl/claim-guard
-src_admin_assentctl_claim_guard_SOURCES = src/admin/assentctl/lock/guard_main.cc \
+pkglibexec_PROGRAMS += src/admin/assentctl/lock-guard
+src_admin_assentctl_lock_guard_SOURCES = src/admin/assentctl/lock/guard_main.cc \
 	src/admin/assentctl/lock/process_tree.cc
 
 bin_PROGRAMS += src/admin/assentctl/assentctl
 EXTRA_src_admin_assentctl_assentctl_DEPENDENCIES = \
-	src/admin/assentctl/claim-guard$(EXEEXT) $(export_store)
+	src/admin/assentctl/lock-guard$(EXEEXT) $(export_store)
 src_admin_assentctl_assentctl_CPPFLAGS = $(AM_CPPFLAGS) \
 	-DPKGLIBEXECDIR='"$(pkglibexecdir)"'
 src_admin_assentctl_assentctl_SOURCES = src/admin/assentctl/main.cc

@@ -11,8 +11,7 @@ const CommandTable& get_command_table();
 CommandFactory make_backup;
 CommandFactory make_call;
 CommandFactory make_check, make_status;
-CommandFactory make_claim, make_lock, make_lease_grant, make_lease_renew, make_lease_end,
-    make_lease_list;
+CommandFactory make_lock, make_lease_grant, make_lease_renew, make_lease_end, make_lease_list;
 CommandFactory make_cluster_create, make_cluster_token, make_cluster_join, make_cluster_remove,
     make_cluster_leave, make_cluster_rekey, make_node_drain, make_node_resume, make_repair_recover;
 CommandFactory make_config_get, make_config_set, make_config_export, make_config_apply,

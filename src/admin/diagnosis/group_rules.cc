@@ -30,7 +30,7 @@ class GroupRules {
         check_losses();
         check_divergence();
         check_quota("lease", status_.leases.value_or(Status::Leases()), "lease list");
-        check_quota("claim", status_.claims.value_or(Status::Claims()), "claim --list");
+        check_quota("lock", status_.claims.value_or(Status::Claims()), "lock --list");
         check_backlogs();
         // Without its corosync or its addresses, this node considers everything else absent.
         for (const Finding& finding : known_)

@@ -278,13 +278,13 @@ void write_request_and_ledger_metrics(MetricsWriter& out) {
 }
 
 void write_lease_metrics(MetricsWriter& out) {
-    out.add_group_metric("claims_held", "Number of locks that are currently held.", &Status::claims,
+    out.add_group_metric("locks_held", "Number of locks that are currently held.", &Status::claims,
                          &Status::Claims::held);
-    out.add_group_metric("claim_waiters", "Number of requests waiting for a lock.", &Status::claims,
+    out.add_group_metric("lock_waiters", "Number of requests waiting for a lock.", &Status::claims,
                          &Status::Claims::waiting);
-    out.add_group_metric("claim_usage_bytes", "Memory counted against the lock quota.",
+    out.add_group_metric("lock_usage_bytes", "Memory counted against the lock quota.",
                          &Status::claims, &Status::Claims::bytes);
-    out.add_group_metric("claim_quota_bytes", "Memory quota for locks and their waiters.",
+    out.add_group_metric("lock_quota_bytes", "Memory quota for locks and their waiters.",
                          &Status::claims, &Status::Claims::quota_bytes);
     out.add_group_metric("leases", "Number of client leases that do not belong to a lock.",
                          &Status::leases, &Status::Leases::count);

@@ -236,7 +236,7 @@ void visit(auto& field, Status& value) {
     field("mismatch", value.mismatch)("links", value.links)("replication", value.replication);
     field("application", value.application)("ledger", value.ledger);
     field("backlog", value.backlog);
-    field("leases", value.leases, kOmitIfEmpty)("claims", value.claims, kOmitIfEmpty);
+    field("leases", value.leases, kOmitIfEmpty)("locks", value.claims, kOmitIfEmpty);
     field("writes", value.writes)("reads", value.reads)("master_changes", value.master_changes);
     field("sessions", value.sessions)("latency", value.latency)("elections", value.elections);
 }

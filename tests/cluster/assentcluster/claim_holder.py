@@ -45,7 +45,7 @@ def run_under_lock(server, run, mode):
 
 
 def run_with_claim(server, run, argv):
-    """Runs `assentctl claim` and writes while it runs. Returns its shell-style exit code."""
+    """Runs `assentctl lock` and writes while it runs. Returns its shell-style exit code."""
     read_fd, write_fd = os.pipe()
     pid = os.posix_spawnp(
         "setpriv",

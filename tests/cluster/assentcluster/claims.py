@@ -14,7 +14,7 @@ def wait_fencing_number(process):
 
 def list_holders(host, name):
     """Returns the holder of each claim with the prefix `name`, followed by its waiters."""
-    claims = host.ctl("claim", "--list", name).json["claims"]
+    claims = host.ctl("lock", "--list", name).json["locks"]
     return [item["holder"] for claim in claims for item in [claim] + claim["waiting"]]
 
 

@@ -23,7 +23,7 @@ ROUND_S = 10
 def assentctl_of(run, pids):
     """Returns the assentctl processes among `pids`.
 
-    For `lock`, assentctl is the parent of the writer. For `claim`, it is a child of the writer.
+    With a command, assentctl is the parent of the writer. Otherwise, it is a child of the writer.
     """
     return pids[:1] if run.name == "lock" else pids[1:]
 

@@ -143,7 +143,7 @@ class Contenders:
         turn_s = self._rng.uniform(1, 4) if self._rng.random() < 0.15 else self._rng.uniform(0, 0.6)
         ctl = [
             self.cluster.build.program("assentctl"),
-            name,
+            "lock",
             name,
             "--ttl",
             str(ttl_s),
@@ -227,7 +227,7 @@ class Contenders:
             if waiting:
                 raise LookupError(
                     f"still waiting: {sorted(waiting)}; claims: "
-                    f"{self.cluster[1].ctl('claim', '--list').out if is_near_deadline() else '…'}"
+                    f"{self.cluster[1].ctl('lock', '--list').out if is_near_deadline() else '…'}"
                 )
             return True
 
@@ -248,12 +248,12 @@ class Contenders:
             "all contenders to exit",
         )
         wait_for(
-            lambda: self.cluster[1].ctl("claim", "--list").json["claims"] == [],
+            lambda: self.cluster[1].ctl("lock", "--list").json["locks"] == [],
             deadline,
             "all claims to be released",
             interval=0.2,
         )
-        # After `assentctl claim` has reported a loss, its lease owner remains for half a ttl.
+        # After `assentctl lock` has reported a loss, its lease owner remains for half a ttl.
         wait_for(
             lambda: not any(host.find_processes("assentctl") for host in self.cluster),
             max(TTLS_S),

@@ -187,7 +187,7 @@ class Ctdb:
                 if "Recovery mode:NORMAL" not in status or "OK (THIS NODE)" not in status:
                     raise ValueError(status)
                 leaders.add(int(status.rpartition("Leader:")[2]) + 1)
-            claims = self.cluster[claims_from or nodes[0]].ctl("claim", "--list").json["claims"]
+            claims = self.cluster[claims_from or nodes[0]].ctl("lock", "--list").json["locks"]
             holders = [claim["node"] for claim in claims]
             if list(leaders) != holders or holders[0] not in nodes:
                 raise ValueError(f"leaders {leaders}, holders of the claim {holders}")

@@ -58,9 +58,9 @@ DUMMY_RESOURCE = '<primitive id="alone" class="ocf" provider="pacemaker" type="D
 CLAIM_TTL_S = 8
 CLAIMED_RESOURCE = f"""\
 <group id="claimed">
-        <primitive id="mine" class="ocf" provider="assent" type="claim">
+        <primitive id="mine" class="ocf" provider="assent" type="lock">
           <instance_attributes id="mine-options">
-            <nvpair id="mine-claim" name="claim" value="service"/>
+            <nvpair id="mine-lock" name="lock" value="service"/>
             <nvpair id="mine-ttl" name="ttl" value="{CLAIM_TTL_S}"/>
           </instance_attributes>
           <operations>

@@ -15,7 +15,7 @@ from assent import CompareFailed, Item, LockLost, LockTaken, Op, Store
 
 
 def release_by_force(name):
-    subprocess.run(["assentctl", "claim", "--release", name, "--force"], check=True)
+    subprocess.run(["assentctl", "lock", "--release", name, "--force"], check=True)
 
 
 def is_held_for_5_seconds(name):

@@ -38,15 +38,15 @@ def test_claim_passes_to_waiters_in_order():
             names.append(f"number {turn}")
             waiting.append(
                 processes.ctl(
-                    cluster[1 + turn % 3], "claim", "job", *LONG_TTL, "--holder", names[-1]
+                    cluster[1 + turn % 3], "lock", "job", *LONG_TTL, "--holder", names[-1]
                 )
             )
             wait_holders(master, "job", names)
         numbers = [wait_fencing_number(waiting[0])]
-        assert "number 3" in ctl_output(master, "claim", "--list") and not output_lines(waiting[1])
-        refused = master.ctl("claim", "job", "--no-wait")
+        assert "number 3" in ctl_output(master, "lock", "--list") and not output_lines(waiting[1])
+        refused = master.ctl("lock", "job", "--no-wait")
         assert refused.rc == 108 and "number 0" in refused.err, str(refused)
-        assert master.ctl("claim", "job", timeout=1).rc == 124
+        assert master.ctl("lock", "job", timeout=1).rc == 124
         wait_holders(master, "job", names)
 
         assert waiting[0].stop() == 0
@@ -63,10 +63,10 @@ def test_claim_passes_to_waiters_in_order():
         numbers.append(wait_fencing_number(waiting[3]))
         assert numbers == sorted(set(numbers)), numbers
 
-        assert master.ctl("claim", "--release", "job").rc == 107
-        assert master.ctl("claim", "--release", "job", "--force").rc == 0
+        assert master.ctl("lock", "--release", "job").rc == 107
+        assert master.ctl("lock", "--release", "job", "--force").rc == 0
         assert (
-            list_holders(master, "job") == [] and master.ctl("claim", "--release", "job").rc == 105
+            list_holders(master, "job") == [] and master.ctl("lock", "--release", "job").rc == 105
         )
 
 
@@ -84,7 +84,7 @@ def test_lock_kills_command_before_next_holder_starts():
         master = cluster.start()
         host = cluster.others(master.node)[0]
         assert (
-            master.ctl("lock", "x", "--", "sh", "-c", 'test "$ASSENT_CLAIM" = x && exit 7').rc == 7
+            master.ctl("lock", "x", "--", "sh", "-c", 'test "$ASSENT_LOCK" = x && exit 7').rc == 7
         )
         assert master.ctl("lock", "x", "--", "/no/such/program").rc == 127
         assert list_holders(master, "x") == []
@@ -199,7 +199,7 @@ def test_lock_handles_process_groups_terminals_and_pipes():
             "trap 'echo TERM; exit' TERM; echo 1; sleep 600 & wait",
         )
         wait_fencing_number(forced)
-        ctl_output(host, "claim", "--release", "x", "--force")
+        ctl_output(host, "lock", "--release", "x", "--force")
         assert forced.wait_exit(30) == 109 and "TERM" in output_lines(forced), output_lines(forced)
 
         without_proc = processes.start(
@@ -240,11 +240,11 @@ def test_claim_through_forwarder_ends_with_session():
         wait_fencing_number(
             processes.python(host, FORWARDER, "/run/forwarded", "/run/assent/assentd.sock")
         )
-        wait_fencing_number(processes.ctl(host, "-s", "/run/forwarded", "claim", "x", *LONG_TTL))
-        assert host.ctl("claim", "--list").json["claims"][0]["ends_with"] == "session"
+        wait_fencing_number(processes.ctl(host, "-s", "/run/forwarded", "lock", "x", *LONG_TTL))
+        assert host.ctl("lock", "--list").json["locks"][0]["ends_with"] == "session"
         lease = ctl_output(host, "lease", "grant", "--ends-with", "boot").strip()
         assert [
-            (item["lease"] == lease, item["claim"])
+            (item["lease"] == lease, item["lock"])
             for item in host.ctl("lease", "list").json["leases"]
         ] == [(True, ""), (False, "x")]
         assert (
@@ -267,13 +267,13 @@ def test_claims_end_with_host_or_boot():
         host = cluster.others(master.node)[0]
         for ends_with in ("host", "boot"):
             ctl_output(
-                host, "claim", ends_with, "--ends-with", ends_with, "--ttl", "1", "--holder", "it"
+                host, "lock", ends_with, "--ends-with", ends_with, "--ttl", "1", "--holder", "it"
             )
-        assert master.ctl("claim", "--release", "host").rc == 107
+        assert master.ctl("lock", "--release", "host").rc == 107
 
         def wait_for_ttl_to_pass():
             ctl_output(
-                master, "claim", "session", "--ends-with", "session", "--ttl", "2", timeout=20
+                master, "lock", "session", "--ends-with", "session", "--ttl", "2", timeout=20
             )
             wait_holders(master, "session", [])
 
@@ -294,9 +294,9 @@ def test_claims_end_with_host_or_boot():
             "it"
         ], "the claim ended although the host did not reboot"
 
-        ctl_output(host, "claim", "host", "--ends-with", "host", *LONG_TTL)
-        ctl_output(host, "claim", "--release", "host")
-        ctl_output(host, "claim", "host", "--ends-with", "host", *LONG_TTL)
+        ctl_output(host, "lock", "host", "--ends-with", "host", *LONG_TTL)
+        ctl_output(host, "lock", "--release", "host")
+        ctl_output(host, "lock", "host", "--ends-with", "host", *LONG_TTL)
         host.daemon.kill()
         host.run(
             "sh",
@@ -331,10 +331,8 @@ def test_transactions_and_leased_keys_work_on_follower():
         invalid = txn("put a 1", "putt b 2")
         assert invalid.rc == 65 and "line 2" in invalid.err, str(invalid)
 
-        number, lease = ctl_output(
-            host, "claim", "job", "--ends-with", "session", *LONG_TTL
-        ).split()
-        assert txn(f"if claim job {number}", f"put leased 1 {lease}").rc == 0
+        number, lease = ctl_output(host, "lock", "job", "--ends-with", "session", *LONG_TTL).split()
+        assert txn(f"if lock job {number}", f"put leased 1 {lease}").rc == 0
         for key, term in (("brief", "1"), ("kept", "1"), ("also", lease)):
             assert host.ctl("put", "--lease", term, key, "v").rc == 0
         assert host.put("kept", "for good").rc == 0
@@ -353,7 +351,7 @@ def test_transactions_and_leased_keys_work_on_follower():
         stolen = host.run(
             *NOBODY,
             host.build.program("assentctl"),
-            "claim",
+            "lock",
             "--release",
             "job",
             "--force",
@@ -366,7 +364,7 @@ def test_transactions_and_leased_keys_work_on_follower():
             host.ctl("lease", "renew", lease).rc == 109
             and host.ctl("put", "--lease", lease, "late", "v").rc == 108
         )
-        assert txn(f"if claim job {number}", "put late 1").rc == 108
+        assert txn(f"if lock job {number}", "put late 1").rc == 108
         cluster.wait_converged()
         assert [entry["key"] for entry in cluster.check_same_contents()] == ["a", "b", "kept"]
 
@@ -375,7 +373,7 @@ def test_transactions_and_leased_keys_work_on_follower():
         assert len(host.ctl("lease", "list").json["leases"]) == 1, "a refresh left an empty lease"
         cluster.wait_converged()
         status = host.status()
-        assert (status["leases"]["count"], status["leases"]["keys"], status["claims"]["held"]) == (
+        assert (status["leases"]["count"], status["leases"]["keys"], status["locks"]["held"]) == (
             1,
             1,
             0,
@@ -447,10 +445,10 @@ def test_holder_renews_claim_on_full_disks():
         for host in cluster:
             small_disk.mount(host, megabytes=300)
         master = cluster.start()
-        holder = processes.ctl(cluster[1], "claim", "service", "--ttl", "30")
+        holder = processes.ctl(cluster[1], "lock", "service", "--ttl", "30")
         wait_fencing_number(holder)
         _, lease = ctl_output(
-            cluster[2], "claim", "other", "--ends-with", "session", *LONG_TTL
+            cluster[2], "lock", "other", "--ends-with", "session", *LONG_TTL
         ).split()
 
         def is_full():

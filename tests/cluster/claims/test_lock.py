@@ -92,7 +92,7 @@ def test_sigterm_reaches_service_once():
                 30,
                 f"the signal that was sent to the {name}",
             )
-        assert host.ctl("claim", "process", timeout=2).rc == 124
+        assert host.ctl("lock", "process", timeout=2).rc == 124
         for name, lock in locks.items():
             assert lock.alive and list_holders(
                 host, name
@@ -120,7 +120,7 @@ def test_lock_waits_for_descendants_of_command():
 
         stubborn = processes.ctl(host, "lock", "x", "sh", "-c", "trap '' TERM; sleep 600 & echo $!")
         work = wait_fencing_number(stubborn)
-        assert host.ctl("claim", "--release", "x", "--force").rc == 0
+        assert host.ctl("lock", "--release", "x", "--force").rc == 0
         assert stubborn.wait_exit(30) == 109 and not os.path.exists(f"/proc/{work}")
         assert (
             "lost the lock" in output_lines(stubborn)[1] and "SIGKILL" in output_lines(stubborn)[2]
@@ -202,9 +202,9 @@ def test_suspended_job_keeps_claim():
         for name, (shell, group) in jobs.items():
             os.killpg(group, stops[name])
             wait_for(lambda shell=shell: len(output_lines(shell)) == 3, 30, "the job to stop")
-        assert host.ctl("claim", "resumed", timeout=11, limit=40).rc == 124
+        assert host.ctl("lock", "resumed", timeout=11, limit=40).rc == 124
         os.killpg(jobs["resumed"][1], signal.SIGCONT)
-        assert host.ctl("claim", "resumed", timeout=1).rc == 124
+        assert host.ctl("lock", "resumed", timeout=1).rc == 124
         for name, (shell, group) in jobs.items():
             send([-group], signal.SIGTERM)
             send([-group], signal.SIGCONT)
@@ -274,9 +274,9 @@ def test_claim_reports_death_of_lease_owner():
     """With this ttl, the next renewal would reveal the loss only after a minute."""
     with Cluster(1) as cluster, ProcessGroup() as processes:
         host = cluster.start()
-        holder = processes.ctl(host, "claim", "x", "--ttl", "600")
+        holder = processes.ctl(host, "lock", "x", "--ttl", "600")
         wait_fencing_number(holder)
-        waiter = processes.ctl(host, "claim", "x", "--ttl", "600")
+        waiter = processes.ctl(host, "lock", "x", "--ttl", "600")
         wait_for(lambda: len(list_holders(host, "x")) == 2, 30, "the second process to wait")
         for process in (waiter, holder):
             send(family(process.pid)[1:], signal.SIGKILL)
@@ -286,17 +286,17 @@ def test_claim_reports_death_of_lease_owner():
 
 
 def claim_agent(host, ttl_s):
-    """Returns a function that runs an action of ocf:assent:claim without Pacemaker."""
+    """Returns a function that runs an action of ocf:assent:lock without Pacemaker."""
     pathlib.Path(host.directory, "ocf-shellfuncs").write_text(OCF_STUBS)
     environment = [
         "env",
         f"PATH={host.build.search_path()}",
         f"OCF_FUNCTIONS_DIR={host.directory}",
-        "OCF_RESKEY_claim=agent",
+        "OCF_RESKEY_lock=agent",
         f"OCF_RESKEY_ttl={ttl_s}",
     ]
     return lambda action: host.run(
-        *environment, "sh", f"{TOP}/integrations/pacemaker/claim", action, check=False
+        *environment, "sh", f"{TOP}/integrations/pacemaker/lock", action, check=False
     ).returncode
 
 
@@ -308,7 +308,7 @@ def test_half_ttl_remains_after_loss_is_reported():
         host = cluster.others(master.node)[0]
         agent = claim_agent(host, ttl_s)
         assert agent("start") == 0
-        plain = processes.ctl(host, "claim", "plain", "--ttl", str(ttl_s))
+        plain = processes.ctl(host, "lock", "plain", "--ttl", str(ttl_s))
         wait_fencing_number(plain)
         helper = start_piped(host, HELPER, "--ttl", str(ttl_s))
         assert read_helper_status(helper) == "0"
@@ -342,14 +342,14 @@ def test_killed_assentctl_does_not_release_for_agents():
             assert read_helper_status(helper) == "0"
             send(
                 named_assentctl(helper.pid)
-                + [int(host.run("cat", "/run/agents/assent-claim-default.pid").stdout)],
+                + [int(host.run("cat", "/run/agents/assent-lock-default.pid").stdout)],
                 number,
             )
             assert read_helper_status(helper) == ""
             wait_for(lambda: agent("monitor") == 1, 30, "the monitor to fail", interval=0.1)
             for name in ("agent", number.name):
                 assert (
-                    host.ctl("claim", name, timeout=0.5).rc == 124
+                    host.ctl("lock", name, timeout=0.5).rc == 124
                 ), f"{number.name} released {name}"
             assert agent("stop") == 0 and agent("monitor") == 7
             wait_holders(host, "agent", [])

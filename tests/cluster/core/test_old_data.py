@@ -103,7 +103,7 @@ def test_backup_is_restored_with_its_settings():
         rows = host.run(*sqlite, "read", "SELECT item, count FROM orders").stdout
         assert rows.replace("|", " ").split() == ["nails", "40", "screws", "7"]
         assert "hello" in operator.ctl(host, "-t 2 -g news subscribe reader")
-        [claim] = host.ctl("claim", "--list").json["claims"]
+        [claim] = host.ctl("lock", "--list").json["locks"]
         assert (claim["name"], claim["fencing_number"]) == ("printer", SAVED_FENCING_NUMBER)
         number = operator.ctl(host, "-t 60 lock printer -- printenv ASSENT_FENCING_NUMBER")
         assert int(number.split()[-1]) > SAVED_FENCING_NUMBER

@@ -31,7 +31,7 @@ def test_helper_follows_ctdb_protocol():
 
         def wait_free():
             wait_for(
-                lambda: host.ctl("claim", "--list").json["claims"] == [], 30, "the claim to be free"
+                lambda: host.ctl("lock", "--list").json["locks"] == [], 30, "the claim to be free"
             )
 
         for number in (signal.SIGTERM, signal.SIGKILL):

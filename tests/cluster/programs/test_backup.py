@@ -169,13 +169,13 @@ def test_restore_waits_for_claim_holders():
     with Cluster(1) as cluster:
         host = cluster.start()
         backup = host.back_up()
-        assert host.ctl("claim", "disk", "--ends-with", "boot", "--holder", "mounter").rc == 0
+        assert host.ctl("lock", "disk", "--ends-with", "boot", "--holder", "mounter").rc == 0
         refused = host.try_restore(backup)
         assert refused.rc == 107 and "mounter" in refused.err, str(refused)
-        assert host.ctl("claim", "--release", "disk").rc == 0
+        assert host.ctl("lock", "--release", "disk").rc == 0
 
         expiry = time.monotonic() + 8
-        argv = [host.build.program("assentctl"), "claim", "job", "--ttl", "8"]
+        argv = [host.build.program("assentctl"), "lock", "job", "--ttl", "8"]
         holder = Process("the holder", host.namespaces, argv, f"{host.directory}/log/holder.log")
         holder.start()
         # The counters in the status can still include the claim that was just released.
@@ -207,7 +207,7 @@ def test_restore_that_fails_while_loading_serves_nothing_and_can_be_repeated():
     with Cluster() as cluster:
         host = cluster.start()
         assert host.ctl("put", "k", "-", input=os.urandom(450_000).hex()).rc == 0
-        assert host.ctl("claim", "delay", "--ends-with", "session", "--ttl", 8).rc == 0
+        assert host.ctl("lock", "delay", "--ends-with", "session", "--ttl", 8).rc == 0
         backup = host.back_up()
         command = jobs.start_restore(host, shutil.copy(backup, f"{backup}.copy"))
         wait_for(lambda: host.status()["restoring"], 30, "the file to have been verified")

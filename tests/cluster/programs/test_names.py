@@ -38,7 +38,7 @@ def test_remote_commands_accept_and_print_names():
         assert re.search(r"kv +kv +node\d\n +news +subscribers +node\d\n$", ctl("group list"))
         assert arbiter.address in ctl("arbiter list")
         assert ctl("completion nodes").split() == ["node1", "node2"]
-        assert " node2 " in operator.ctl(beta, "lock job -- assentctl claim --list")
+        assert " node2 " in operator.ctl(beta, "lock job -- assentctl lock --list")
         assert "\tnode2\t" in operator.ctl(beta, "-g news -t 3 subscribe --acknowledge reader")
         lose_host(beta, alpha)
         assert "node2 is still in the group" in ctl("-t 1 -g kv wait gone node2", 124)

@@ -252,7 +252,7 @@ def test_root_leaves_the_machine_unchanged():
             )
             assert describe_machine() == before
             assert cluster.ctl(1, "put", "color", "green").returncode == 0
-            claim = ["assentctl", "-s", cluster.sockets[0], "claim", "job", "--ttl", "600"]
+            claim = ["assentctl", "-s", cluster.sockets[0], "lock", "job", "--ttl", "600"]
             with subprocess.Popen(claim, stdout=subprocess.PIPE, env=installation.env) as holder:
                 assert holder.stdout.readline()
                 holder.kill()

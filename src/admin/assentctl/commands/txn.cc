@@ -68,7 +68,7 @@ struct OpSyntax {
 constexpr OpSyntax kOpSyntaxes[] = {{"if value", pb::KvOp::IF_VALUE, " VALUE"},
                                     {"if version", pb::KvOp::IF_VERSION, " NUMBER"},
                                     {"if absent", pb::KvOp::IF_ABSENT, ""},
-                                    {"if claim", pb::KvOp::IF_CLAIM, " NUMBER"},
+                                    {"if lock", pb::KvOp::IF_CLAIM, " NUMBER"},
                                     {"get", pb::KvOp::GET, ""},
                                     {"version", pb::KvOp::GET_VERSION, ""},
                                     {"put", pb::KvOp::PUT, " VALUE"},
@@ -84,7 +84,7 @@ Result<pb::KvOp> parse_op(Words words) {
                      [&](const OpSyntax& candidate) { return words[0] == candidate.name; });
     if (syntax == std::end(kOpSyntaxes))
         return Error{
-            "unknown operation: expected 'if value', 'if version', 'if absent', 'if claim', 'get', "
+            "unknown operation: expected 'if value', 'if version', 'if absent', 'if lock', 'get', "
             "'version', 'put' or 'del'"};
     pb::KvOp op;
     op.set_kind(syntax->kind);
@@ -111,7 +111,7 @@ struct Txn : WriteCommand {
 
     void declare(Arguments& arguments) override {
         arguments.add_text("FILE", path,
-                           "a file with one operation per line (see assent_claims(7)), or \"-\" "
+                           "a file with one operation per line (see assent_locks(7)), or \"-\" "
                            "for standard input");
         acks.declare(arguments);
     }

@@ -6,7 +6,7 @@
 
 namespace assent::ctl {
 
-// Parses a transaction with one operation per line, in the syntax of assent_claims(7). An error
+// Parses a transaction with one operation per line, in the syntax of assent_locks(7). An error
 // message includes the line number.
 Result<pb::KvTxn> parse_txn(std::string_view text);
 // Formats the secret of a client lease as 16 hexadecimal digits.

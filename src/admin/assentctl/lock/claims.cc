@@ -1,4 +1,4 @@
-// Implements the subcommands for claims and client leases. See assent_claims(7).
+// Implements the subcommands for claims and client leases. See assent_locks(7).
 #include "admin/assentctl/lock/claims.h"
 
 #include <fmt/format.h>
@@ -86,7 +86,7 @@ class SignalReceiver : lib::Reactor::Source {
 };
 
 // An idle child process that owns a process lease on behalf of this process. The child exits as
-// soon as this process does, unless linger() was called. `assentctl claim` exits to signal that its
+// soon as this process does, unless linger() was called. `assentctl lock` exits to signal that its
 // claim may be lost, and that exit must not release the claim before the caller has had time to
 // stop working.
 class LeaseOwner {
@@ -165,7 +165,7 @@ std::optional<Output> wait_for_daemon(lib::Client& client, TimePoint deadline,
     return make_error(to_exit_code(session.code()), session.reason(), session.cause());
 }
 
-// The arguments that `claim`, `lock` and `lease grant` share.
+// The arguments that `lock` and `lease grant` share.
 struct ClaimTerms {
     // It is empty for a lease without a claim.
     std::string name;
@@ -271,7 +271,7 @@ class ClaimHandle {
                             terms_.name));
         if (current.stage == Stage::ended)
             return make_error(to_exit_code(current.code), current.reason,
-                              current.code == pb::COMPARE_FAILED ? ASSENT_CAUSE_CLAIM_HELD : 0);
+                              current.code == pb::COMPARE_FAILED ? ASSENT_CAUSE_LOCK_HELD : 0);
         const std::string reason = describe_obstacle();
         const Result<void> released = release(std::chrono::seconds(1));
         const bool no_majority = current.code != pb::DONE && current.code != pb::UNKNOWN;
@@ -328,7 +328,7 @@ class ClaimHandle {
     }
     std::string describe_obstacle() const {
         const std::string reason = state().reason;
-        return reason.empty() ? "another client holds the lock. Run 'assentctl claim --list' to "
+        return reason.empty() ? "another client holds the lock. Run 'assentctl lock --list' to "
                                 "see the holder"
                               : reason;
     }
@@ -342,7 +342,7 @@ class ClaimHandle {
     uint64_t claim_ = 0;
 };
 
-// Formats the fencing number, the lease, or both, as `claim` and `lease grant` print them.
+// Formats the fencing number, the lease, or both, as `lock` and `lease grant` print them.
 Output format_granted_claim(const std::string& name, const lib::ClaimState& state,
                             bool with_lease) {
     Output output;
@@ -406,7 +406,7 @@ Json claims_to_json(const pb::KvAnswer& listing) {
             claims.back()["waiting"].push_back(item);
         }
     }
-    return {{"index", listing.index()}, {"claims", claims}};
+    return {{"index", listing.index()}, {"locks", claims}};
 }
 
 Output end_lease(uint64_t secret, Context& context) {
@@ -449,19 +449,28 @@ Output hold_lease(const ClaimTerms& terms, const std::string& scope, bool renews
     return claim_handle.format_loss();
 }
 
-struct Claim : Command {
+struct Lock : Command {
     static constexpr admin::Check kOtherHolder{"other-holder"};
     ClaimTerms terms;
-    std::string scope = "process";
+    std::vector<std::string> command;
+    uint32_t interval_s = 0;
+    std::string scope;
     bool renews = false, lists = false, releases = false;
     admin::Consent consent;
 
     void declare(Arguments& arguments) override {
         arguments.add_text("[NAME]", terms.name, "the name of the lock; with --list, a prefix");
+        arguments.add_list(
+            "[COMMAND]", command,
+            "the command and its arguments; $ASSENT_FENCING_NUMBER contains the fencing number",
+            Parameter::Kind::command);
         terms.declare_claim(arguments);
+        arguments.add_number("--once-per SECONDS", interval_s,
+                             "run the command only once per interval across the cluster; all other "
+                             "callers exit with code 0");
         add_scope_option(arguments, scope,
-                         "with 'process', keep running to hold the lock; with any other value, "
-                         "also print the lease ID and exit without releasing the lock");
+                         "without a command: with 'process' (the default), keep running to hold "
+                         "the lock; otherwise, also print the lease ID and exit without releasing");
         arguments.add_flag("--renew", renews,
                            "with --ends-with session: keep renewing, but do not release on exit");
         arguments.add_flag("--list", lists, "list the locks with their holders and waiters");
@@ -474,14 +483,23 @@ struct Claim : Command {
     }
 
     Output run(Context& context) override {
+        if (command.empty() && interval_s)
+            return make_error(ExitCode::usage, "--once-per requires a command");
+        if (!command.empty() && (lists || releases || renews || !scope.empty()))
+            return make_error(ExitCode::usage,
+                              "a command excludes --ends-with, --renew, --list and --release");
         if (lists) return list_claims(terms.name, context);
         if (terms.name.empty()) return make_error(ExitCode::usage, kEmptyNameError);
         if (releases) return release(context);
+        if (!command.empty()) return run_command(context);
+        if (scope.empty()) scope = "process";
         if (renews && scope == "process")
             return make_error(ExitCode::usage,
                               "--renew requires --ends-with session, host or boot");
         return hold_lease(terms, scope, renews, context);
     }
+    Output run_command(Context& context);
+    Output report_exit(CommandGuard::Outcome outcome, ClaimHandle& claim_handle) const;
 
     Output release(Context& context) const {
         const pb::KvAnswer listing =
@@ -503,31 +521,10 @@ struct Claim : Command {
     }
 };
 
-// The claim uses a session lease, because it must stay held after this process dies, until the
-// guard has stopped the command.
-struct Lock : Command {
-    ClaimTerms terms;
-    std::vector<std::string> command;
-    uint32_t interval_s = 0;
-
-    void declare(Arguments& arguments) override {
-        arguments.add_text("NAME", terms.name, "the name of the lock");
-        arguments.add_list(
-            "COMMAND", command,
-            "the command and its arguments; $ASSENT_FENCING_NUMBER contains the fencing number",
-            Parameter::Kind::command);
-        terms.declare_claim(arguments);
-        arguments.add_number("--once-per SECONDS", interval_s,
-                             "run the command only once per interval across the cluster; all other "
-                             "callers exit with code 0");
-    }
-    Output run(Context& context) override;
-    Output report_exit(CommandGuard::Outcome outcome, ClaimHandle& claim_handle) const;
-};
-
-// This function forks, so it must run before the client opens a session or starts a thread.
-Output Lock::run(Context& context) {
-    if (terms.name.empty()) return make_error(ExitCode::usage, kEmptyNameError);
+// This function forks, so it must run before the client opens a session or starts a thread. The
+// claim uses a session lease, because it must stay held after this process dies, until the guard
+// has stopped the command.
+Output Lock::run_command(Context& context) {
     const admin::Session& session = context.session;
     lib::Reactor& reactor = context.reactor();
     lib::Client& client = context.client();
@@ -629,7 +626,7 @@ struct ListLeases : Command {
                                                   {"node", number_or_null(node)},
                                                   {"ttl_ms", terms.ttl_ms()},
                                                   {"ends_with", lease_scope_name(lease)}});
-            add_bytes(item, "claim", terms.claim());
+            add_bytes(item, "lock", terms.claim());
             add_bytes(item, "holder", terms.holder());
         }
         return {leases.empty() ? "no leases exist\n" : format_table(rows), {{"leases", leases}}};
@@ -700,7 +697,6 @@ Output list_claims(const std::string& prefix, Context& context) {
             claims_to_json(listing)};
 }
 
-std::unique_ptr<Command> make_claim() { return std::make_unique<Claim>(); }
 std::unique_ptr<Command> make_lock() { return std::make_unique<Lock>(); }
 std::unique_ptr<Command> make_lease_grant() { return std::make_unique<GrantLease>(); }
 std::unique_ptr<Command> make_lease_renew() { return std::make_unique<RenewLease>(); }

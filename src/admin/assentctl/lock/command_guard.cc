@@ -26,7 +26,7 @@ std::string claim_tag(const std::string& group, const std::string& claim) {
     return format_hex(std::hash<std::string>()(group + '\0' + claim));
 }
 
-// Returns the path of claim-guard. Throws Failure if the program is not found.
+// Returns the path of lock-guard. Throws Failure if the program is not found.
 std::string find_guard_program(const std::filesystem::path& configured) {
     if (std::string path = find_helper_program(kGuardProgram, configured); !path.empty())
         return path;

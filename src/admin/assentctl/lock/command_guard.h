@@ -1,6 +1,6 @@
-// Starts and controls claim-guard, the helper process that runs the command of `assentctl lock`.
+// Starts and controls lock-guard, the helper process that runs the command of `assentctl lock`.
 //
-//   assentctl (renews the claim) ── deadlines ──► claim-guard ──► command ──► descendants
+//   assentctl (renews the claim) ── deadlines ──► lock-guard ──► command ──► descendants
 //
 // The guard stops the command and its descendants if the claim is about to expire or if assentctl
 // exits. If the guard is killed or misses its deadline, assentctl stops them instead. Both
@@ -23,7 +23,7 @@ namespace assent::ctl {
 // Returns true if this process is running under an `assentctl lock` for the same group and claim.
 bool is_inside_lock(const std::string& group, const std::string& claim);
 
-// Starts claim-guard as a child process and communicates with it. Not thread-safe.
+// Starts lock-guard as a child process and communicates with it. Not thread-safe.
 class CommandGuard {
   public:
     struct Options {

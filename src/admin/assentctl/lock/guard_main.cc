@@ -1,4 +1,4 @@
-// claim-guard: runs the command of `assentctl lock`, and stops all of its processes before the
+// lock-guard: runs the command of `assentctl lock`, and stops all of its processes before the
 // claim can pass to another holder. See command_guard.h and guard_protocol.h.
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -180,7 +180,7 @@ class Guard {
 
     [[noreturn]] void exec_command() const {
         ::sigprocmask(SIG_SETMASK, &original_mask_, nullptr);
-        ::setenv("ASSENT_CLAIM", setup_.claim.c_str(), 1);
+        ::setenv("ASSENT_LOCK", setup_.claim.c_str(), 1);
         ::setenv("ASSENT_FENCING_NUMBER", std::to_string(permit_.number).c_str(), 1);
         const std::vector<char*> argv = make_argv(setup_.command);
         ::execvp(argv[0], argv.data());

@@ -1,7 +1,7 @@
-// The private interface between `assentctl lock` and claim-guard. The two programs are installed
+// The private interface between `assentctl lock` and lock-guard. The two programs are installed
 // together, so the interface is not versioned.
 //
-//   claim-guard CLAIM_TAG SOCKET_FD SETUP_FD
+//   lock-guard CLAIM_TAG SOCKET_FD SETUP_FD
 //
 // CLAIM_TAG is a hash of the group and claim names, which lets a nested lock recognize an enclosing
 // one. SETUP_FD is a file of NUL-terminated strings: the grace period in microseconds, the claim's
@@ -14,7 +14,7 @@
 
 namespace assent::ctl {
 
-constexpr const char* kGuardProgram = "claim-guard";
+constexpr const char* kGuardProgram = "lock-guard";
 
 // Allows the guarded command to run until a deadline.
 struct GuardPermit {

@@ -1,4 +1,4 @@
-// Finds, signals and reaps the descendants of this process. Used by assentctl and by claim-guard.
+// Finds, signals and reaps the descendants of this process. Used by assentctl and by lock-guard.
 #pragma once
 
 #include <sys/types.h>

@@ -232,7 +232,7 @@ void LeaseKeeper::reply(const Waiter& waiter, pb::Code code, uint64_t fencing_nu
     pb::Reply reply;
     reply.set_id(waiter.request);
     reply.set_code(code);
-    if (code == pb::TIMED_OUT) reply.set_cause(ASSENT_CAUSE_CLAIM_HELD);
+    if (code == pb::TIMED_OUT) reply.set_cause(ASSENT_CAUSE_LOCK_HELD);
     if (code == pb::BUSY) reply.set_cause(ASSENT_CAUSE_OVERLOADED);
     reply.set_index(fencing_number);
     reply.set_reason(reason);

@@ -29,7 +29,7 @@ PLANTED_BUGS = {
     "disk-leak": "earlier level.*on disk",
 }
 # The commands of assentctl that do not administer a cluster.
-OTHER_COMMANDS = "get put del cas scan txn watch lock claim lease send subscribe call try debug"
+OTHER_COMMANDS = "get put del cas scan txn watch lock lease send subscribe call try debug"
 
 
 def list_commands(assentctl, *words):
@@ -120,7 +120,7 @@ class Soak:
     def _plant_bug(self, site):
         def break_locks():
             while not site.has_ended.wait(0.5):
-                site.nodes[0].host.ctl("claim", "--release", "lock", "--force", limit=60)
+                site.nodes[0].host.ctl("lock", "--release", "lock", "--force", limit=60)
 
         if self.planted_bug == "two-holders":
             site.start_thread(break_locks)

@@ -233,7 +233,7 @@ TEST(Findings, ReportsQuotasBeforeTheyAreReached) {
     observed.status.leases->bytes = 80 << 20;
     EXPECT_EQ(finding_ids(observed), Ids{"lease-quota"});
     observed.status.claims->bytes = 80 << 20;
-    EXPECT_EQ(finding_ids(observed), (Ids{"lease-quota", "claim-quota"}));
+    EXPECT_EQ(finding_ids(observed), (Ids{"lease-quota", "lock-quota"}));
 }
 
 TEST(Findings, ReportsLedgerQuotaOnlyIfEntriesCannotBeDropped) {

@@ -1,4 +1,4 @@
-"""Tests ocf:assent:claim under a real Pacemaker, as the first resource in a group with a dummy."""
+"""Tests ocf:assent:lock under a real Pacemaker, as the first resource in a group with a dummy."""
 
 import contextlib
 import os
@@ -28,10 +28,10 @@ def wait_group_running(pacemakers, above):
     """
 
     def find_holder():
-        [claim] = pacemakers[0].host.ctl("claim", "--list").json["claims"]
+        [claim] = pacemakers[0].host.ctl("lock", "--list").json["locks"]
         [holder] = [pacemaker for pacemaker in pacemakers if pacemaker.host.node == claim["node"]]
         attribute = holder.host.run(
-            "attrd_updater", "-n", "assent-claim-mine", "-Q", check=False
+            "attrd_updater", "-n", "assent-lock-mine", "-Q", check=False
         ).stdout
         return (
             claim["fencing_number"] > above
@@ -55,13 +55,13 @@ def test_group_follows_the_claim():
         arbiters.start(cluster.start())
         arbiters.wait_agreed()
         number, lease = (
-            cluster[1].ctl("claim", "service", "--ends-with", "boot", as_json=False).out.split()
+            cluster[1].ctl("lock", "service", "--ends-with", "boot", as_json=False).out.split()
         )
         with Pacemaker(cluster[1], claimed=True) as pacemaker1, Pacemaker(
             cluster[2], claimed=True
         ) as pacemaker2:
             wait_for(
-                lambda: cluster[1].ctl("claim", "--list").json["claims"][0]["waiting"],
+                lambda: cluster[1].ctl("lock", "--list").json["locks"][0]["waiting"],
                 60,
                 "Pacemaker to wait for the claim",
                 interval=0.2,
@@ -104,7 +104,7 @@ def test_group_follows_the_claim():
                 "Stopped",
             )
             wait_for(
-                lambda: new.host.ctl("claim", "--list").json["claims"] == [],
+                lambda: new.host.ctl("lock", "--list").json["locks"] == [],
                 60,
                 "the claim to be released",
                 interval=0.2,
