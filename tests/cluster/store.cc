@@ -191,4 +191,6 @@ int main() {
     test_loss_is_reported(store);
     test_threads_share_a_store(store);
     test_unusable_group_is_reported();
+    // The destructor runs after those of the thread's objects, such as its last error.
+    static const Lock lock = store.lock("cc-static");
 }

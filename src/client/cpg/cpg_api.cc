@@ -12,6 +12,7 @@
 
 #include "client/cpg/daemon_queries.h"
 #include "client/cpg/participation.h"
+#include "common/base/thread_value.h"
 
 using namespace assent::cpg;
 
@@ -97,7 +98,7 @@ Registry& get_registry() {
     return *registry;
 }
 
-thread_local std::string last_error;
+std::string& get_last_error() { return assent::get_thread_value<std::string, CpgError>(); }
 
 void log_error(const std::string& message) {
     const std::lock_guard lock(get_registry().mutex);
@@ -109,17 +110,17 @@ template <typename Work> cs_error_t run_cpg_call(Work&& work) {
     try {
         const cs_error_t error = work();
         if (error == CS_ERR_TRY_AGAIN)
-            last_error = "the send queue is full, or no callback is pending";
+            get_last_error() = "the send queue is full, or no callback is pending";
         return error;
     } catch (const CpgError& error) {
-        last_error = error.what();
-        if (error.audience == CpgError::Audience::administrator) log_error(last_error);
+        get_last_error() = error.what();
+        if (error.audience == CpgError::Audience::administrator) log_error(get_last_error());
         return error.error;
     } catch (const std::bad_alloc&) {
-        last_error = "out of memory";
+        get_last_error() = "out of memory";
         return CS_ERR_NO_MEMORY;
     } catch (const std::exception& error) {
-        last_error = error.what();
+        get_last_error() = error.what();
         return CS_ERR_LIBRARY;
     }
 }
@@ -297,7 +298,7 @@ cs_error_t cpg_dispatch(cpg_handle_t handle, cs_dispatch_flags_t flags) {
     });
 }
 
-const char* assent_cpg_error_detail(void) { return last_error.c_str(); }
+const char* assent_cpg_error_detail(void) { return get_last_error().c_str(); }
 
 // ---- Groups
 

@@ -320,7 +320,7 @@ cs_error_t assent_state_get(assent_handle_t handle, assent_state_t* state) {
     });
 }
 
-const char* assent_error_detail(void) { return last_error_detail.c_str(); }
+const char* assent_error_detail(void) { return get_error_detail().c_str(); }
 
 const char* assent_cause_name(assent_cause_t cause) {
     return assent::status::cause_name(cause == ASSENT_CAUSE_NONE ? 0 : 1, cause);

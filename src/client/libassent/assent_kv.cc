@@ -256,9 +256,9 @@ cs_error_t assent_watch_keys(assent_handle_t handle, const void* prefix, size_t 
 
 cs_error_t assent_change_take(assent_handle_t handle, uint64_t watch, uint32_t wait_ms,
                               assent_change_t* change) {
-    thread_local assent::lib::TakenChange taken;
-    thread_local std::string position;
     return with_handle(handle, [&](Handle& self) {
+        auto& taken = assent::get_thread_value<assent::lib::TakenChange>();
+        auto& position = assent::get_thread_value<std::string, assent::lib::TakenChange>();
         if (!change || change->size < sizeof(uint32_t))
             return invalid_argument("'change' is NULL, or its 'size' field is too small");
         if (self.take_change(watch, wait_ms, taken) != CS_OK)
@@ -327,7 +327,7 @@ cs_error_t assent_lock_check_wait(assent_handle_t handle, uint64_t lock, assent_
         if (error == CS_ERR_NOT_EXIST) return set_error(error, "the lock has been released");
         if (error != CS_OK) return error;
         assent_lock_state_t view = assent::lib::view_of(found);
-        view.reason = (last_error_detail = found.reason).c_str();
+        view.reason = (get_error_detail() = found.reason).c_str();
         copy_sized(view, state);
         return CS_OK;
     });

@@ -95,9 +95,10 @@ cs_error_t assent_ring_join(assent_handle_t handle, const assent_join_options_t*
             return api::invalid_argument(valid.error().c_str());
         const cs_error_t error =
             self.join(std::move(member), options->timeout_ms, callback, on_ring, user);
-        if (error == CS_ERR_EXIST) api::last_error_detail = "the handle is already a member";
+        if (error == CS_ERR_EXIST) api::get_error_detail() = "the handle is already a member";
         if (error == CS_ERR_NOT_SUPPORTED)
-            api::last_error_detail = "a subscriber's only address must be the daemon's Unix socket";
+            api::get_error_detail() =
+                "a subscriber's only address must be the daemon's Unix socket";
         return error;
     });
 }
@@ -120,9 +121,9 @@ cs_error_t assent_acknowledge(assent_handle_t handle, uint64_t index, const void
             return api::set_error(CS_ERR_TOO_BIG, "the result exceeds 64 KiB");
         const cs_error_t error =
             self.acknowledge(index, {static_cast<const char*>(result ? result : ""), length});
-        if (error == CS_ERR_NOT_EXIST) api::last_error_detail = "the handle is not a member";
+        if (error == CS_ERR_NOT_EXIST) api::get_error_detail() = "the handle is not a member";
         if (error == CS_ERR_INVALID_PARAM)
-            api::last_error_detail = "the event with this index has not been delivered yet";
+            api::get_error_detail() = "the event with this index has not been delivered yet";
         return error;
     });
 }

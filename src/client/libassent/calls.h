@@ -45,10 +45,11 @@ inline const char* describe_error(cs_error_t error) {
 // Calls `fn` with the Handle that `handle` identifies, and records a description of any error.
 template <typename Fn> cs_error_t with_handle(assent_handle_t handle, Fn&& fn) {
     return catch_exceptions([&] {
-        last_error_detail.clear();
+        get_error_detail().clear();
         const std::shared_ptr<Handle> found = find_handle(handle);
         const cs_error_t error = found ? fn(*found) : CS_ERR_BAD_HANDLE;
-        if (error != CS_OK && last_error_detail.empty()) last_error_detail = describe_error(error);
+        if (error != CS_OK && get_error_detail().empty())
+            get_error_detail() = describe_error(error);
         return error;
     });
 }
@@ -104,7 +105,7 @@ inline cs_error_t call_and_wait(Handle& handle, pb::Request&& request, uint32_t 
         return error;
     const ReplyView view(reply, request_type);
     if (out) *out = copy_reply(view);
-    if (view.error != CS_OK) last_error_detail = view.reason;
+    if (view.error != CS_OK) get_error_detail() = view.reason;
     return view.error;
 }
 

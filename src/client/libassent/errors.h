@@ -9,13 +9,17 @@
 #include <string>
 
 #include "common/base/failure.h"
+#include "common/base/thread_value.h"
 
 namespace assent::lib::calls {
 
-inline thread_local std::string last_error_detail;
+// Returns the description of the calling thread's last error.
+inline std::string& get_error_detail() {
+    return get_thread_value<std::string, struct ErrorDetail>();
+}
 
 inline cs_error_t set_error(cs_error_t error, std::string detail) {
-    last_error_detail = std::move(detail);
+    get_error_detail() = std::move(detail);
     return error;
 }
 

@@ -45,6 +45,7 @@ base_sources = \
 	src/common/base/snapshot_file.cc src/common/base/snapshot_file.h \
 	src/common/base/snapshot_header.cc src/common/base/snapshot_header.h \
 	src/common/base/spare_fds.cc src/common/base/spare_fds.h \
+	src/common/base/thread_value.h \
 	src/common/base/ticks.h \
 	src/common/base/user_lookup.cc src/common/base/user_lookup.h \
 	src/common/base/users.cc src/common/base/users.h \
