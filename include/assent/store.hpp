@@ -184,7 +184,7 @@ class [[nodiscard]] Lock {
         while (!wait_lost(std::chrono::hours(1))) continue;
     }
     // Releases the lock, and throws LockLost if it was no longer held. Returns false if the group
-    // has not confirmed the release, in which case the lock ends as its `ends_with` specifies.
+    // has not confirmed the release in time, which the library then retries while the store is open.
     bool release() {
         try {
             require_held();

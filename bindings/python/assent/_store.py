@@ -717,7 +717,7 @@ class Lock(_BaseLock):
 
     def release(self) -> bool:
         """Releases the lock after acquire(), and raises LockLost if it was lost. Returns False if
-        the group has not confirmed the release, in which case `ends_with` determines its end.
+        the group has not confirmed the release in time, which is retried while the store is open.
         """
         lock_id, loss = self._take_acquisition()
         if loss:

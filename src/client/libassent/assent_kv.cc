@@ -163,6 +163,7 @@ cs_error_t make_unlock_request(Handle& self, uint64_t lock, StoreRequest& made) 
     std::optional<pb::Request> request = self.remove_lock(lock);
     if (!request) return CS_ERR_NOT_EXIST;
     made.request = std::move(*request);
+    made.exchange = self.make_release_exchange();
     if (made.request.write().data().empty())
         made.exchange = [](auto&, auto&&, auto, const auto& done) { done(pb::Reply()); };
     return CS_OK;

@@ -544,6 +544,15 @@ std::optional<pb::Request> Handle::remove_lock(uint64_t id) {
     return locks_.remove(id);
 }
 
+Exchange Handle::make_release_exchange() {
+    return [this](ClientRequests& requests, pb::Request&& request, Time until, auto done) {
+        using enum ClientRequests::AllowRetry;
+        const auto retry = requests.admit(request, true) ? beyond_deadline : yes;
+        start_renewal_thread();
+        requests.submit(std::move(request), until, std::move(done), retry);
+    };
+}
+
 // The thread blocks all signals, so that it does not receive those that the program expects.
 void Handle::start_renewal_thread() {
     if (is_renewing_) return;

@@ -1,6 +1,7 @@
 """Tests the clients of the key-value store in C++ and Python."""
 
 import os
+import signal
 import sys
 
 import pytest
@@ -57,3 +58,27 @@ def test_lock_that_was_not_renewed_in_time_remains_lost():
         assert (
             "still lost" in lines and "LockLost" in lines[-1] and "no renewal" in lines[-1]
         ), lines
+
+
+RELEASER = """
+import os, signal, assent
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+with assent.Store(timeout=1) as store:
+    with store.lock("job", ttl=600):
+        print("held", os.getpid(), flush=True)
+        signal.sigwait([signal.SIGUSR1])
+    print("left", flush=True)
+    signal.pause()
+"""
+
+
+def test_release_during_an_outage_takes_effect_afterwards():
+    with Cluster(size=1) as cluster, ProcessGroup() as processes:
+        host = cluster.start()
+        holder = processes.python(host, RELEASER)
+        [line] = wait_for(lambda: output_lines(holder), 30, "the lock to be held")
+        host.daemon.kill()
+        os.kill(int(line.split()[1]), signal.SIGUSR1)
+        wait_for(lambda: "left" in output_lines(holder), 30, "the release to time out")
+        host.daemon.start()
+        assert host.ctl("lock", "job", "--", "true", timeout=30, limit=60).rc == 0
