@@ -1669,7 +1669,7 @@ typedef struct {
     assent_item_t item;
     /** 1 if the key was deleted because its lock or lease ended. */
     int has_expired;
-    /** 1 if the next change belongs to the same transaction. */
+    /** 1 if the next change belongs to the same transaction, or to the end of the same lock. */
     int has_more;
     /** Pass this string to assent_watch_keys() to resume with the next change. */
     const char* position;

@@ -116,9 +116,8 @@ void Subscriptions::on_up(const pb::HelloReply& hello) {
     pb::Reply reply;
     reply.set_code(pb::NO_SUCH_KEY);
     reply.set_reason(
-        "the history changed: the cluster was bootstrapped again, so writes reported by this watch "
-        "may have been lost. Read the current state, then start a new watch after the index "
-        "returned by that read");
+        "the history changed: the group was restored or bootstrapped again, so writes reported by "
+        "this watch may have been lost. Read the current state, and start a new watch from there");
     for (auto& [id, watch] : table_) {
         if (cluster_changed && watch.was_requested && watch.position.from) {
             report_end(id, watch, reply);

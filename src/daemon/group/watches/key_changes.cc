@@ -81,10 +81,18 @@ KeyChanges::Progress KeyChanges::add_changes(const Entry& write, Frame& frame) {
 // Examines at least one key, so that the watch advances even if the frame is already full.
 KeyChanges::Progress KeyChanges::add_expired_keys(const Entry& write, const PackedKeys& keys,
                                                   Frame& frame) {
+    if (!key_count_) {
+        for (size_t offset = 0; offset < keys.data().size();) {
+            if (keys.read(offset).starts_with(prefix_)) last_match_end_ = offset;
+        }
+    }
     while (key_offset_ < keys.data().size()) {
         const RequestedChange change{++key_count_, keys.read(key_offset_), std::nullopt};
-        if (change.key.starts_with(prefix_))
-            append_change(write, change, frame.watched).set_has_expired(true);
+        if (change.key.starts_with(prefix_)) {
+            pb::KeyChange& deletion = append_change(write, change, frame.watched);
+            deletion.set_has_expired(true);
+            deletion.set_has_more(key_offset_ < last_match_end_);
+        }
         frame.bytes += kChangeCost + change.key.size();
         if (frame.bytes >= frame.max_bytes && key_offset_ < keys.data().size())
             return Progress::partial;

@@ -48,6 +48,8 @@ class KeyChanges {
     // The progress within the expired keys of the current write.
     size_t key_offset_ = 0;
     uint64_t key_count_ = 0;
+    // The offset after the last of those keys that has the prefix.
+    size_t last_match_end_ = 0;
 };
 
 }  // namespace assent

@@ -674,9 +674,9 @@ TEST_F(KeyChangesTest, ExpiredKeysStayWithinTheWindow) {
     driver_.applied = 4;
     expire_keys({"a", "aa", "aaa"});
     start(500);
-    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a"}));
+    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a,"}));
     acknowledge(2);
-    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a", "-aa", "-aaa"}));
+    EXPECT_EQ(reported(), (Events{"a1", "a2", "-a,", "-aa,", "-aaa"}));
 }
 
 TEST_F(KeyChangesTest, EndsInsteadOfSkippingAForgottenEffect) {
