@@ -21,7 +21,7 @@ from ctypes import (
     c_void_p,
 )
 from dataclasses import dataclass
-from typing import Any, Callable, Generic, Iterable, Iterator, TypeVar
+from typing import Any, Callable, Generator, Generic, Iterable, Iterator, TypeVar
 
 from . import (
     CallError,
@@ -420,17 +420,25 @@ def _collect(name: str, reply: Reply, kind: Any, copy: Callable[[Any], _R], *mor
     found: list[_R] = []
     errors: list[BaseException] = []
 
-    def add(pointer: Any, _user: None) -> None:
-        # ctypes would print and discard an exception, so that the list would lack an element.
+    # ctypes discards the exception of a callback, so that the list would lack an element. A signal
+    # handler can raise one before a function enters its `try`, but a generator resumes inside it.
+    def receive() -> Generator[None, Any, None]:
         try:
-            found.append(copy(pointer.contents))
+            while True:
+                found.append(copy((yield).contents))
+        except GeneratorExit:
+            raise
         except BaseException as error:
             errors.append(error)
+        while True:
+            yield
 
+    receiver = receive()
+    next(receiver)
     data = ctypes.cast(c_char_p(reply.data), c_void_p)
     raw = _Reply(ctypes.sizeof(_Reply), error=reply.error, data=data, length=len(reply.data))
     each = getattr(_library(), f"assent_{name}_each")
-    _check_call(each(byref(raw), CFUNCTYPE(None, POINTER(kind), c_void_p)(add), None, *more))
+    _check_call(each(byref(raw), CFUNCTYPE(None, POINTER(kind))(receiver.send), None, *more))
     if errors:
         raise errors[0]
     return found
@@ -490,9 +498,13 @@ class _BaseWatch:
 
     def __init__(self, handle: int, prefix: str | bytes, after: str, ready: Any) -> None:
         self._handle, self._position = handle, after
-        key, watch = _encode(prefix), c_uint64()
+        self._prefix, self._ready, self._process = _encode(prefix), ready, os.getpid()
+        self._start()
+
+    def _start(self) -> None:
+        key, after, watch = self._prefix, _encode_text(self._position), c_uint64()
         start = _store_library().assent_watch_keys
-        _check_call(start(handle, key, len(key), _encode_text(after), ready, None, watch))
+        _check_call(start(self._handle, key, len(key), after, self._ready, None, watch))
         self._id = watch.value
 
     @property
@@ -512,21 +524,37 @@ class _BaseWatch:
         _BaseWatch.close(self)
 
     def _take(self, wait_ms: int) -> Change | None:
+        try:
+            return self._take_from(self._id, wait_ms)
+        except (PositionLost, LibraryError):
+            raise
+        except BaseException:
+            # A signal handler has raised, possibly after the library had handed over a change.
+            if interrupted := self._id:
+                self._start()
+                _library().assent_unwatch(self._handle, interrupted)
+            raise
+
+    def _take_from(self, watch: int, wait_ms: int) -> Change | None:
         c = _Change(ctypes.sizeof(_Change))
-        error = _store_library().assent_change_take(self._handle, self._id, wait_ms, c)
+        error = _store_library().assent_change_take(self._handle, watch, wait_ms, c)
         if error == ErrorCode.BAD_HANDLE:
-            self._id = 0
+            if os.getpid() != self._process:
+                raise LibraryError(error, "a child of fork() must open its own store")
+            if self._id == watch:
+                self._id = 0
             return None
         if error == ErrorCode.NOT_EXIST:
             raise PositionLost(_error_detail())
         if error not in (ErrorCode.OK, ErrorCode.TRY_AGAIN):
             raise LibraryError(error, _error_detail(), c.exit_code)
-        self._position = position = _text(c.position)
-        if error != ErrorCode.OK:
-            return None
-        item, flags = _copy_item(c.item), (bool(c.has_expired), bool(c.has_more))
-        value = item.value if c.item.value else None
-        return Change(item.key, value, item.version, c.index, *flags, position)
+        position, change = _text(c.position), None
+        if error == ErrorCode.OK:
+            item, flags = _copy_item(c.item), (bool(c.has_expired), bool(c.has_more))
+            value = item.value if c.item.value else None
+            change = Change(item.key, value, item.version, c.index, *flags, position)
+        self._position = position
+        return change
 
 
 class _BaseLock:

@@ -5,6 +5,7 @@ idle. Exits with 0 on success.
 import asyncio
 import contextlib
 import gc
+import signal
 import subprocess
 import time
 import unittest
@@ -65,6 +66,30 @@ class TestBlocking(unittest.TestCase):
                 rest = executor.submit(list, watch)
                 store.close()
                 self.assertEqual(rest.result(), [])
+
+    def interrupt(self, call, seconds):
+        """Returns the result of `call`, or None if a signal handler has raised during it."""
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        result = None
+        with contextlib.suppress(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, seconds)
+            result = call()
+            signal.setitimer(signal.ITIMER_REAL, 0)
+        return result
+
+    def test_interrupted_scan_omits_no_key(self):
+        for part in range(20):
+            self.store.txn([Op.put(f"py/many/{part}/{key}", "") for key in range(100)])
+        for step in range(1, 100):
+            items = self.interrupt(lambda: self.store.scan("py/many/"), step / 4000)
+            self.assertTrue(items is None or len(items) == 2000)
+
+    def test_interrupted_watch_omits_no_change(self):
+        with self.store.watch("py/i/") as watch, ThreadPoolExecutor() as executor:
+            for key in (f"py/i/{step}".encode() for step in range(20)):
+                executor.submit(self.store.put, key, "")
+                change = self.interrupt(lambda: watch.next(30), 0.001) or watch.next(30)
+                self.assertEqual(change and change.key, key)
 
     def test_threads_share_a_lock_object(self):
         lock = self.store.lock("py-shared")
