@@ -139,7 +139,8 @@ class Lock(_BaseLock):
     """A distributed lock. `async with` acquires it, and releases it at the end of the block.
 
     A thread of the library renews the lock, even while the event loop is blocked. If the lock is
-    lost, the block is cancelled at its next `await`, and `async with` raises LockLost.
+    lost, the block is cancelled at its next `await`, and again after each tenth of the TTL. The
+    statement then raises LockLost.
 
     Tasks may share the object like an asyncio.Lock. The lock is not recursive.
     """
@@ -189,28 +190,32 @@ class Lock(_BaseLock):
             session.wake(Lock, lock_id)
 
     async def __aenter__(self) -> Lock:
-        async def cancel_on_loss(task: asyncio.Task[Any]) -> asyncio.Task[Any]:
+        async def cancel_on_loss(task: asyncio.Task[Any]) -> None:
             await self.wait_lost()
-            task.cancel()
-            return task
+            # asyncio.wait_for() swallows a cancellation that coincides with its result.
+            while task.cancel():
+                self._cancelled.append(task)
+                await asyncio.sleep(self._options.ttl_ms / 10_000)
 
         await self.acquire()
         self._is_in_block = True
         holder = asyncio.current_task()
         assert holder is not None
+        self._cancelled: list[asyncio.Task[Any]] = []
         self._guard = asyncio.create_task(cancel_on_loss(holder))
         return self
 
     async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         self._is_in_block = False
-        if self._guard.cancel() or self._guard.cancelled():
+        self._guard.cancel()
+        if not self._cancelled:
             try:
                 await self.release()
             except LockLost:
                 if error is None:
                     raise
             return
-        is_only_cancellation = self._guard.result().uncancel() == 0
+        is_only_cancellation = [task.uncancel() for task in self._cancelled][-1] == 0
         lock_id, loss = self._take_acquisition()
         # A cancellation does not stop work in other threads, such as that of asyncio.to_thread(),
         # so that work gets the second half of the TTL.

@@ -188,7 +188,13 @@ class TestAsyncio(unittest.IsolatedAsyncioTestCase):
         async def waits(_):
             await asyncio.Event().wait()
 
-        for body in (blocks, waits):
+        async def swallows(_):
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await asyncio.sleep(30)
+            self.fail("the block was cancelled only once")
+
+        for body in (blocks, waits, swallows):
             with self.assertRaises(LockLost):
                 async with self.store.lock("aio-lost") as lock:
                     release_by_force("aio-lost")
