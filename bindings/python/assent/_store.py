@@ -21,7 +21,7 @@ from ctypes import (
     c_void_p,
 )
 from dataclasses import dataclass
-from typing import Any, Callable, Generator, Generic, Iterable, Iterator, TypeVar
+from typing import Any, Callable, Generator, Generic, Iterable, Iterator, Literal, TypeVar
 
 from . import (
     CallError,
@@ -721,7 +721,7 @@ class Lock(_BaseLock):
         super().__init__(store._handle, *options)
         self._store = store
 
-    def acquire(self) -> Lock:
+    def acquire(self) -> Literal[True]:
         """Waits until the lock is granted, and returns it. After the lock's timeout, raises
         LockTaken if it is in use, and NotDone if the group is unavailable.
         """
@@ -734,7 +734,7 @@ class Lock(_BaseLock):
         except BaseException:
             self._unlock_in_background(lock_id)
             raise
-        return self
+        return True
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Returns True as soon as the lock is not held, or False after `timeout` seconds."""

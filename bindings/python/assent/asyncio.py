@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import suppress
-from typing import Any, Iterable, TypeVar
+from typing import Any, Iterable, Literal, TypeVar
 
 from . import Client, ErrorCode, LibraryError
 from ._store import (
@@ -154,7 +154,7 @@ class Lock(_BaseLock):
             await self._session.wait(Lock, lock_id)
         return state
 
-    async def acquire(self) -> Lock:
+    async def acquire(self) -> Literal[True]:
         """Like assent.Lock.acquire(). A cancellation withdraws the request."""
         lock_id = self._request(self._session.on_lock)
         try:
@@ -162,7 +162,7 @@ class Lock(_BaseLock):
         except BaseException:
             self._unlock_in_background(lock_id)
             raise
-        return self
+        return True
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Returns True as soon as the lock is not held, or False after `timeout` seconds."""
