@@ -76,7 +76,7 @@ nav:
       - reference/python-client.md
       - Python API:
           - reference/python/assent.md
-          - reference/python/assent/kv.md
+          - reference/python/assent/asyncio.md
           - reference/python/assent/machine.md
           - reference/python/assent/machine/testing.md
       - reference/status-json.md
