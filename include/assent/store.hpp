@@ -283,7 +283,7 @@ struct Conditions {
 // a range-based `for`, which ends after close(). It may outlive its Store.
 class [[nodiscard]] KeyWatch {
   public:
-    // @private
+    // The iterator for a range-based `for` loop.
     class Iterator {
       public:
         using iterator_category = std::input_iterator_tag;
