@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 #include <poll.h>
-#include <signal.h>
 #include <sys/epoll.h>
 
 #include <algorithm>
@@ -13,6 +12,7 @@
 #include "client/libassent/addresses.h"
 #include "client/libassent/errors.h"
 #include "client/libassent/member_views.h"
+#include "common/base/scoped_signal_block.h"
 #include "common/status/causes.h"
 
 namespace assent::lib {
@@ -559,15 +559,7 @@ void Handle::start_renewal_thread() {
     // An earlier thread no longer needs the lock, because it has cleared is_renewing_.
     if (renewal_thread_.joinable()) renewal_thread_.join();
     auto waiter = std::make_unique<Waiter>();
-    struct BlockedSignals {
-        sigset_t previous;
-        BlockedSignals() {
-            sigset_t all;
-            ::sigfillset(&all);
-            ::pthread_sigmask(SIG_SETMASK, &all, &previous);
-        }
-        ~BlockedSignals() { ::pthread_sigmask(SIG_SETMASK, &previous, nullptr); }
-    } const blocked;
+    const ScopedSignalBlock blocked_signals;
     try {
         renewal_thread_ = std::thread([this, waiter = std::move(waiter)] { renew_locks(*waiter); });
     } catch (const std::system_error& error) {
