@@ -194,28 +194,30 @@ class Lock(_BaseLock):
             await self.wait_lost()
             # asyncio.wait_for() swallows a cancellation that coincides with its result.
             while task.cancel():
-                self._cancelled.append(task)
+                self._cancel_count += 1
                 await asyncio.sleep(self._options.ttl_ms / 10_000)
 
         await self.acquire()
         self._is_in_block = True
         holder = asyncio.current_task()
         assert holder is not None
-        self._cancelled: list[asyncio.Task[Any]] = []
+        self._holder, self._cancel_count = holder, 0
         self._guard = asyncio.create_task(cancel_on_loss(holder))
         return self
 
     async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         self._is_in_block = False
         self._guard.cancel()
-        if not self._cancelled:
+        if not self._cancel_count:
             try:
                 await self.release()
             except LockLost:
                 if error is None:
                     raise
             return
-        is_only_cancellation = [task.uncancel() for task in self._cancelled][-1] == 0
+        for _ in range(self._cancel_count):
+            self._holder.uncancel()
+        is_only_cancellation = not self._holder.cancelling()
         lock_id, loss = self._take_acquisition()
         # A cancellation does not stop work in other threads, such as that of asyncio.to_thread(),
         # so that work gets the second half of the TTL.
