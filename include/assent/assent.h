@@ -1910,8 +1910,8 @@ cs_error_t assent_lock_check_wait(assent_handle_t handle, uint64_t lock, assent_
  * attached to it are deleted. The release is a write, and `done` receives a reply as described in
  * assent_write(). Unlike other writes, it is accepted even if the queue is full.
  *
- * The library stops renewing the lock immediately. If the write times out, the library keeps sending
- * it while the handle is open. At the latest, the lock ends as specified by its `ends_with` option.
+ * The library stops renewing the lock immediately. If the write times out, the library retries it
+ * while the handle is open. At the latest, the lock ends as specified by its `ends_with` option.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST The handle has no lock with this ID.

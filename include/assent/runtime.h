@@ -198,7 +198,7 @@ typedef void (*assent_member_fn_t)(assent_handle_t handle, const assent_member_e
  *   assent_write().
  *
  * Only a subscriber receives messages, changes and gaps. It must pass each of them, or a later one,
- * to assent_acknowledge(). A slow subscriber delays nobody else. One process receives no event
+ * to assent_acknowledge(). A slow subscriber delays only itself. One process receives no event
  * twice. Its successor may, and every such event has `may_be_repeated` set.
  *
  * @par Example

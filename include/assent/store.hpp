@@ -55,7 +55,7 @@ struct Change {
     uint64_t index = 0;
     // The key was deleted because its lock or lease ended.
     bool has_expired = false;
-    // The next change belongs to the same transaction.
+    // The next change belongs to the same transaction, or to the end of the same lock.
     bool has_more = false;
     // Pass this to Store::watch() to resume with the next change, in any process and on any node.
     std::string position;
@@ -184,7 +184,7 @@ class [[nodiscard]] Lock {
         while (!wait_lost(std::chrono::hours(1))) continue;
     }
     // Releases the lock, and throws LockLost if it was no longer held. Returns false if the group
-    // has not confirmed the release in time, which the library then retries while the store is open.
+    // has not confirmed the release in time. The library then retries while the store is open.
     bool release() {
         try {
             require_held();

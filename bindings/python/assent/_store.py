@@ -125,7 +125,7 @@ class Change:
     has_expired: bool
     """Whether the key was deleted because its lock or lease ended."""
     has_more: bool
-    """Whether the next change belongs to the same transaction."""
+    """Whether the next change belongs to the same transaction, or to the end of the same lock."""
     position: str
     """Pass this to Store.watch() to resume with the next change, in any process and on any node."""
 

@@ -86,7 +86,7 @@ class Handle {
     cs_error_t check_lock(uint64_t id, assent_lock_stage_t known, Time until, ClaimState& state);
     // See Locks::remove().
     std::optional<pb::Request> remove_lock(uint64_t id);
-    // Returns an exchange that keeps sending a release after its deadline, unless the queue is full.
+    // Returns an exchange that retries a release after its deadline, unless the queue is full.
     Exchange make_release_exchange();
 
     cs_error_t attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster);

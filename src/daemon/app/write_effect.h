@@ -1,4 +1,4 @@
-// What a write to the key-value store has done, as far as its ledger entry does not show that.
+// The effects of a write to the key-value store that its ledger entry does not show.
 #pragma once
 
 #include <cstdint>
