@@ -546,10 +546,8 @@ std::optional<pb::Request> Handle::remove_lock(uint64_t id) {
 
 Exchange Handle::make_release_exchange() {
     return [this](ClientRequests& requests, pb::Request&& request, Time until, auto done) {
-        using enum ClientRequests::AllowRetry;
-        const auto retry = requests.admit(request, true) ? beyond_deadline : yes;
         start_renewal_thread();
-        requests.submit(std::move(request), until, std::move(done), retry);
+        submit_release(requests, std::move(request), until, std::move(done));
     };
 }
 

@@ -19,6 +19,13 @@ void end_lock(ClaimState& state, pb::Code code, std::string reason) {
 
 }  // namespace
 
+void submit_release(ClientRequests& requests, pb::Request&& release, Time deadline,
+                    ClientRequests::CompletionFn done) {
+    using enum ClientRequests::AllowRetry;
+    const auto retry = requests.admit(release, true) ? beyond_deadline : yes;
+    requests.submit(std::move(release), deadline, std::move(done), retry);
+}
+
 // The IDs are unique in the process, so that a handle refuses the ID of another handle's lock.
 uint64_t Locks::add(pb::KvOpen terms, Time deadline, std::function<void(uint64_t)> on_changed) {
     static std::atomic<uint64_t> last_id = 0;
@@ -94,7 +101,7 @@ void Locks::end_if_wait_has_failed(Lock& lock, Time now) {
     if (!lock.claim) return;
     pb::Request release = *client_.claims.release(std::exchange(lock.claim, 0));
     if (state.secret)
-        client_.requests.submit(std::move(release), now + kWithdrawalTimeout, nullptr);
+        submit_release(client_.requests, std::move(release), now + kWithdrawalTimeout, nullptr);
 }
 
 void Locks::tick(Time now) {

@@ -11,6 +11,11 @@
 
 namespace assent::lib {
 
+// Submits the write that releases a lock or withdraws a request for it. The write is retried after
+// `deadline` too, unless the queue is full. `done` may be empty.
+void submit_release(ClientRequests& requests, pb::Request&& release, Time deadline,
+                    ClientRequests::CompletionFn done);
+
 // Not thread-safe.
 class Locks {
   public:

@@ -3,6 +3,7 @@
 import os
 import signal
 import sys
+import time
 
 import pytest
 
@@ -80,5 +81,35 @@ def test_release_during_an_outage_takes_effect_afterwards():
         host.daemon.kill()
         os.kill(int(line.split()[1]), signal.SIGUSR1)
         wait_for(lambda: "left" in output_lines(holder), 30, "the release to time out")
+        host.daemon.start()
+        assert host.ctl("lock", "job", "--", "true", timeout=30, limit=60).rc == 0
+
+
+WAITER = """
+import signal, assent
+with assent.Store() as store:
+    try:
+        store.lock("job", ttl=600, timeout=10).acquire()
+    except assent.Error:
+        print("gave up", flush=True)
+    signal.pause()
+"""
+# libassent's timeout for the write that withdraws a request for a lock.
+WITHDRAWAL_TIMEOUT_S = 30
+
+
+def test_request_that_was_withdrawn_during_a_long_outage_does_not_get_the_lock():
+    with Cluster(size=1) as cluster, ProcessGroup() as processes:
+        host = cluster.start()
+        holder = processes.python(host, RELEASER)
+        [line] = wait_for(lambda: output_lines(holder), 30, "the lock to be held")
+        waiter = processes.python(host, WAITER)
+        wait_for(
+            lambda: host.ctl("lock", "--list").json["locks"][0]["waiting"], 30, "a waiting client"
+        )
+        host.daemon.kill()
+        wait_for(lambda: output_lines(waiter), 30, "the waiter to give up")
+        time.sleep(WITHDRAWAL_TIMEOUT_S + 1)
+        os.kill(int(line.split()[1]), signal.SIGUSR1)
         host.daemon.start()
         assert host.ctl("lock", "job", "--", "true", timeout=30, limit=60).rc == 0
