@@ -245,7 +245,8 @@ cs_error_t assent_watch_keys(assent_handle_t handle, const void* prefix, size_t 
             return invalid_argument(
                 "'watch' is NULL, or the prefix is NULL or longer than 4096 bytes");
         const auto start = assent::lib::WatchPosition::parse(position ? position : "");
-        if (!start || !start->from)
+        // A bare index is refused, because a watch that starts at a key's version repeats that write.
+        if (!start || !start->from || start->to_text() != position)
             return invalid_argument("invalid position: pass that of a scan or of a change");
         const cs_error_t error =
             self.watch_keys(copy_bytes(prefix, prefix_length), *start, ready, user, *watch);

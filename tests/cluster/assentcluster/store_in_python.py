@@ -52,6 +52,8 @@ class TestBlocking(unittest.TestCase):
             store.put("py/w/old", "loser", if_version=0)
         with store.lock("py-watched") as lock:
             store.txn([Op.put("py/w/a", "", attach_to=lock), Op.delete("py/w/old")])
+        with self.assertRaisesRegex(assent.LibraryError, "invalid position"):
+            store.watch("py/w/", after=str(items[0].version))
         with store.watch("py/w/", after=items.position) as watch:
             self.assertEqual(
                 [(c.key, c.value, c.has_more, c.has_expired) for _, c in zip(range(3), watch)],
