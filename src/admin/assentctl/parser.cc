@@ -138,6 +138,7 @@ ParsedLine parse_command_line(const CommandTable& table, const Arguments& global
     const bool is_known = nodes.contains(first) && first.find(' ') == first.npos;
     const std::vector<std::string> command_words =
         extract_command(nodes[is_known ? first : ""].arguments, plain_words, words);
+    const bool ends_with_separator = !words.empty() && words.back() == "--";
     for (std::string& word : words)
         if (word.ends_with("]]")) word += kValueTerminator;
     // CLI11 expects the words in reverse order.
@@ -164,6 +165,10 @@ ParsedLine parse_command_line(const CommandTable& table, const Arguments& global
     ParserNode& selected = nodes[path];
     if (needs_help && is_known) return {.help = selected.app->help(parent_path)};
     if (!is_known) line.error = fmt::format("unknown subcommand \"{}\"", first);
+    // A script whose variable for the command is empty must not get the form without a command.
+    const auto& parameters = selected.arguments.parameters();
+    if (ends_with_separator && std::ranges::count(parameters, Kind::command, &Parameter::kind))
+        line.error = "the command is missing after \"--\"";
     try {
         // The global options also determine the format of a usage error.
         root.store_values({});

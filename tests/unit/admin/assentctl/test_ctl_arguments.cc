@@ -106,6 +106,7 @@ TEST(CtlTable, UsageErrorSendsNothingAndExitsWith64) {
                                       {"lock", "--release", "w", "true"},
                                       {"lock", "--ends-with", "boot", "w", "true"},
                                       {"lock", "w", "--unknown", "true"},
+                                      {"lock", "w", "--"},
                                       {"lock"},
                                       {"lock", "--force", "w"},
                                       {"watch", "--from", "0"},
