@@ -122,9 +122,9 @@ AS_IF([test "x$enable_etcd" != xno], [
     ASSENT_PKG([ZLIB], [zlib], [zlib1g-dev])
     ASSENT_HEADER([boost/beast/version.hpp], [libboost-dev])
     AC_SUBST([ETCD_CFLAGS],
-        ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $CRYPT_CFLAGS $ZLIB_CFLAGS $PUGIXML_CFLAGS"])
+        ["$FULL_PROTOBUF_CFLAGS $NGHTTP2_CFLAGS $SODIUM_CFLAGS $CRYPT_CFLAGS $ZLIB_CFLAGS"])
     AC_SUBST([ETCD_LIBS],
-        ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $CRYPT_LIBS $ZLIB_LIBS $PUGIXML_LIBS"])
+        ["$FULL_PROTOBUF_LIBS $NGHTTP2_LIBS $SODIUM_LIBS $CRYPT_LIBS $ZLIB_LIBS"])
 ])
 # The sanitizers provide their own allocator.
 AS_IF([test "x$enable_asan$enable_tsan" != xnono], [with_jemalloc=no])

@@ -352,8 +352,7 @@ void config_seeds(Seeds& seeds) {
         kConf, "assent {\n heartbeat_ms: 50\n master_timeout_ms: 1000\n}\n",
         "assent {\n client_port: 5407\n leese_ms: 1\n}\n",
         "assent {\n groups: kv,etcd\n arbiters: a\n etcd {\n read: a,@b, key:c\n }\n}\n",
-        "assent-etcd {\n listen: [::1]:1\n trusted_networks: 10.0.0.0/8\n fence {\n 1 {\n"
-        " addresses: ::1\n agent: a\n parameters {\n action: off\n }\n }\n }\n}\n"};
+        "assent-etcd {\n listen: [::1]:1\n trusted_networks: 10.0.0.0/8\n}\n"};
     seeds["fuzz_cmap"] = {pieces({"node.0.nodeid", "1", "node.0.ring0_addr", "10.0.0.1",
                                   "node.0.name", "a", "node.1.nodeid", "2", "node.1.quorum_votes",
                                   "3", "node.1.ring1_addr", "::1", "local_node_pos", "1"}),

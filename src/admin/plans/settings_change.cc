@@ -513,9 +513,7 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     plan_effects(before, values, keys, plan);
     Names changes;
     for (const std::string& key : keys)
-        changes.push_back(!values.contains(key)                    ? "unset " + key
-                          : settings::find_setting(key)->is_secret ? key + "=..."
-                                                                   : key + "=" + values[key]);
+        changes.push_back(values.contains(key) ? key + "=" + values[key] : "unset " + key);
     if (!keys.empty())
         plan.add({SettingsStep::write},
                  fmt::format("Writing the settings: {}", fmt::join(changes, ", ")));

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <set>
+#include <algorithm>
 
 #include "common/base/log.h"
 #include "common/settings/keys.h"
@@ -80,45 +80,12 @@ void read_sizes(const settings::Values& values, DaemonConfig& config, Problems& 
             max_quota, kMaxSegments));
 }
 
-void check_fence(const Section& section, const std::string& node, Problems& problems) {
-    // These fence agents report success although the host continues to run.
-    constexpr std::string_view kAgentsWithoutPowerControl[] = {
-        "aws_vpc_net", "brocade", "cisco_mds", "dummy", "heuristics_ping",
-        "ifmib",       "mpath",   "sanbox2",   "scsi"};
-    const std::string name = "assent-etcd.fence." + node;
-    const settings::Values values(section, name + ".");
-    const auto require = [&](bool condition, const char* rule) {
-        if (!condition) problems.push_back(name + ": " + rule);
-    };
-    const unsigned long id = std::strtoul(node.c_str(), nullptr, 10);
-    require(id && std::to_string(uint32_t(id)) == node, "the name must be a node ID");
-    require(values.has("addresses") &&
-                values.text("agent").empty() != values.text("pacemaker").empty(),
-            "the section needs addresses, and either agent or pacemaker");
-    // Any other action succeeds while the host continues to run.
-    const std::string action = values.text("parameters.action");
-    require(!values.has("parameters.action") || action == "off" || action == "reboot",
-            "the action must be reboot or off");
-    require(::strcasecmp(values.text("parameters.method").c_str(), "cycle") != 0,
-            "with the method cycle, an agent may succeed before the power is off; remove it");
-    std::string agent = values.text("agent");
-    agent.erase(0, agent.rfind('/') + 1);
-    if (agent.starts_with("fence_")) agent.erase(0, agent.find('_') + 1);
-    require(!std::ranges::count(kAgentsWithoutPowerControl, agent),
-            "the agent does not switch a host off, so the host's programs would continue to run; "
-            "use an agent that controls the power");
-}
-
 void check_sections(const Section& section, const DaemonConfig& config, Problems& problems) {
     for (const auto& [key, value] : settings::select_cluster_settings(section)) {
         const std::string group = key.substr(0, key.find('.'));
         if (settings::find_setting(key)->name.starts_with('*') && !config.find_group(group))
             problems.push_back(fmt::format("{}: {} is not in groups", key, group));
     }
-    std::set<std::string> fenced_nodes;
-    for (const auto& [key, value] : section_of(section, "assent-etcd.fence"))
-        fenced_nodes.insert(key.substr(0, key.find('.')));
-    for (const std::string& node : fenced_nodes) check_fence(section, node, problems);
 }
 
 }  // namespace

@@ -21,8 +21,8 @@ constexpr Scope kNode = Scope::node, kHost = Scope::host, kCluster = Scope::clus
 constexpr Applies kReload = Applies::on_reload, kRestart = Applies::on_restart;
 
 // The columns are the name, the type, the scope, when a change applies, the default, the minimum,
-// the maximum, the choices, whether the value is secret, and the level. The comment "tuning" marks
-// an unstable key. test_manual.py compares these marks with TUNING KEYS in assent.conf(5).
+// the maximum, the choices and the level. The comment "tuning" marks an unstable key.
+// test_manual.py compares these marks with TUNING KEYS in assent.conf(5).
 constexpr Setting kSettings[] = {
     {"listen", address, kNode, kRestart},
     {"port", number, kHost, kRestart, "5407", 1, 65535},
@@ -82,13 +82,6 @@ constexpr Setting kSettings[] = {
     {"assent-etcd.max_txn_ops", number, kCluster, kRestart, "128", 2, 65536},
     {"assent-etcd.history_retention_s", number, kCluster, kRestart, "3600", 0, INT32_MAX},
     {"assent-etcd.watch_progress_ms", number, kCluster, kRestart, "5000", 1, 3'600'000},  // tuning
-    {"assent-etcd.leader_keys", words, kCluster, kRestart, "*/leader"},
-    {"assent-etcd.fence_delay_ms", number, kCluster, kRestart, "3000", 0, 3'600'000},
-    {"assent-etcd.fence.*.addresses", addresses, kCluster, kRestart, "", 1},
-    {"assent-etcd.fence.*.port", number, kCluster, kRestart, "5407", 1, 65535},
-    {"assent-etcd.fence.*.agent", text, kCluster, kRestart},
-    {"assent-etcd.fence.*.pacemaker", text, kCluster, kRestart},
-    {"assent-etcd.fence.*.parameters.*", text, kCluster, kRestart, "", 0, 0, "", true},
 
     {"assent-gateway.listen", address, kHost, kRestart, "127.0.0.1"},
     {"assent-gateway.certificate", certificate_file, kHost, kRestart},
@@ -146,8 +139,7 @@ Result<void> check_item(Type type, const std::string& item) {
     };
     const size_t slash = item.find('/');
     switch (type) {
-        case address:
-        case addresses: return expect(is_ip_address(item), "an IP address");
+        case address: return expect(is_ip_address(item), "an IP address");
         case path:
         case key_file:
         case certificate_file: return expect(item.starts_with('/'), "an absolute path");
@@ -203,12 +195,9 @@ Result<void> check_value(const Setting& setting, const std::string& value) {
 }
 
 bool matches_pattern(std::string_view pattern, std::string_view key) {
-    const size_t star = pattern.find('*');
-    if (star == pattern.npos) return pattern == key;
-    if (!key.starts_with(pattern.substr(0, star))) return false;
-    const std::string_view word = key.substr(star, key.find('.', star) - star);
-    return (star ? word.size() <= 64 && consists_of(word, "-_") : is_valid_group_name(word)) &&
-           matches_pattern(pattern.substr(star + 1), key.substr(star + word.size()));
+    if (!pattern.starts_with('*')) return pattern == key;
+    const std::string_view group = key.substr(0, key.find('.'));
+    return is_valid_group_name(group) && pattern.substr(1) == key.substr(group.size());
 }
 
 std::string suggest_key(const std::string& key) {
@@ -261,8 +250,8 @@ Result<void> validate_setting(const std::string& key, const std::string& value) 
     const Result<void> valid = check_value(*setting, value);
     if (valid) return {};
     return Error{
-        fmt::format("{}: invalid value \"{}\": expected {}{}", key,
-                    setting->is_secret ? "..." : value.substr(0, kMaxShownBytes), valid.error(),
+        fmt::format("{}: invalid value \"{}\": expected {}{}", key, value.substr(0, kMaxShownBytes),
+                    valid.error(),
                     value.find('#') == value.npos ? "" : " (a comment needs its own line)")};
 }
 
@@ -296,13 +285,6 @@ std::vector<std::string> list_files(const Section& settings, Type type) {
 void set_list(Section& settings, const std::string& key, const std::vector<std::string>& items) {
     settings[key] = fmt::format("{}", fmt::join(items, ","));
     if (items.empty()) settings.erase(key);
-}
-
-Section hide_secrets(Section settings) {
-    for (auto& [key, value] : settings)
-        if (const Setting* setting = find_setting(key); !setting || setting->is_secret)
-            value = "(hidden)";
-    return settings;
 }
 
 Section normalize_settings(Section settings) {

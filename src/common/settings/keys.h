@@ -31,7 +31,6 @@ enum class Type : uint8_t {
     words,
     principals,
     arbiters,
-    addresses,
     endpoints,
     networks,
 };
@@ -49,7 +48,7 @@ enum class Scope : uint8_t {
 enum class Applies : uint8_t { on_reload, on_restart };
 
 struct Setting {
-    // In the name, "*" stands for a group, a node ID or the name of a parameter.
+    // In the name, "*" stands for a group.
     std::string_view name;
     Type type;
     Scope scope;
@@ -60,8 +59,6 @@ struct Setting {
     uint64_t maximum = 1024;
     // A list of words that are valid in addition to the values of the type.
     std::string_view choices{};
-    // Only administrators and the program that needs the value can read it.
-    bool is_secret = false;
     // The kSupportedLevel of the release that has added the key.
     uint32_t level = 0;
 
@@ -84,7 +81,7 @@ void set_list(Section& settings, const std::string& key, const std::vector<std::
 const Setting* find_setting(std::string_view key);
 bool is_valid_group_name(std::string_view name);
 
-// Fails if `key` is unknown or `value` is invalid for it. The error omits a secret value.
+// Fails if `key` is unknown or `value` is invalid for it.
 Result<void> validate_setting(const std::string& key, const std::string& value);
 // Throws Failure with exit code 78 if a key is unknown or a value is invalid. `source` names the
 // origin of the settings in the message.
@@ -97,8 +94,6 @@ Section select_cluster_settings(const Section& settings);
 Section select_host_settings(const Section& settings);
 // Returns the paths in all settings that have the given type.
 std::vector<std::string> list_files(const Section& settings, Type type);
-// Replaces the values of secret keys, and of unknown keys, which may be misspelled secret ones.
-Section hide_secrets(Section settings);
 // Separates the items of each list by single commas.
 Section normalize_settings(Section settings);
 // Returns the keys that only one side has or that have different values.

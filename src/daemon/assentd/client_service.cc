@@ -24,8 +24,8 @@ namespace assent {
 namespace {
 
 // Returns the permission that a request needs. The user of a group's application may move the
-// master, because the application can already attract it with assent_prefer_master(). Only that
-// user and administrators may join as the application.
+// master, as etcd's MoveLeader call requires. Only that user and administrators may join as the
+// application.
 Permission select_permission(const net::SessionInfo& session, LocalGroup& group,
                              const pb::Request& request) {
     if (request.has_move_master() || request.join().member().is_application()) {
@@ -61,13 +61,12 @@ net::ClientServerOptions make_server_options(const std::string& socket) {
 }
 
 // Returns the parts of the settings that the programs need.
-pb::ClusterSettings select_program_settings(const NodeSettings& all, bool is_etcd_user) {
+pb::ClusterSettings select_program_settings(const NodeSettings& all) {
     pb::ClusterSettings part;
     part.set_version(all.document.version());
     Section values = settings::get_values(all.document);
-    std::erase_if(values, [is_etcd_user](const auto& item) {
-        const settings::Setting& setting = *settings::find_setting(item.first);
-        return setting.program() == "assentd" || (setting.is_secret && !is_etcd_user);
+    std::erase_if(values, [](const auto& item) {
+        return settings::find_setting(item.first)->program() == "assentd";
     });
     settings::set_values(part, values);
     const auto gateway_keys = settings::Values(values).list("assent-gateway.keys");
@@ -437,7 +436,7 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     pb::Reply reply;
     if (is_locked_out(session, kSettingsGroup)) {
         if (trusts_local_copy) return refuse_locked_out_client();
-        if (is_etcd_user) *local.mutable_settings() = select_program_settings(all, true);
+        if (is_etcd_user) *local.mutable_settings() = select_program_settings(all);
         local.set_is_provisional(!is_etcd_user);
         local.set_has_outdated_permissions(true);
         reply.set_result(local.SerializeAsString());
@@ -446,12 +445,8 @@ pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session
     if (trusts_local_copy && !keeper_.trust_local_copy())
         return make_refusal(pb::NO_MAJORITY, ASSENT_CAUSE_SETTINGS_NOT_CURRENT,
                             "this node has no copy of the settings. Start the other nodes");
-    // The program must not start without its secrets merely because the group is still closed.
-    if (permission < Permission::admin && config && !is_etcd_user && !groups_.find(config->name))
-        return make_refusal(pb::BUSY, ASSENT_CAUSE_GROUP_NOT_OPEN,
-                            explain_closed_group(config->name));
     *local.mutable_settings() =
-        permission == Permission::admin ? all.document : select_program_settings(all, is_etcd_user);
+        permission == Permission::admin ? all.document : select_program_settings(all);
     local.set_is_current(keeper_.is_current());
     local.set_accepts_keys(keeper_.accepts_keys());
     local.set_is_provisional(all.is_provisional);

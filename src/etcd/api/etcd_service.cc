@@ -86,7 +86,6 @@ class ReplicaService final : public EtcdService {
     bool lacks_required_leader(const Call& call) const;
     void fail_without_leader(const CallPtr& call);
 
-    void set_caller(const Call& call, const pb::Caller& caller, pb::Command& command);
     void write(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
     bool allows_stale_read(const Call& call) const;
     void handle_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
@@ -309,20 +308,13 @@ void ReplicaService::fail_without_leader(const CallPtr& call) {
 
 // ---- KV
 
-// Only a local user is recorded as the holder of a lease, because other clients may be proxies.
-void ReplicaService::set_caller(const Call& call, const pb::Caller& caller, pb::Command& command) {
+void set_caller(const pb::Caller& caller, pb::Command& command) {
     if (!caller.user().empty()) *command.mutable_caller() = caller;
-    if (!command.has_grant() && !command.has_keep_alive()) return;
-    const std::optional<uid_t>& uid = call.peer().uid;
-    if (!uid || !access_.policy().local_uids.contains(*uid)) return;
-    command.mutable_caller()->set_node(replica_.state().node);
-    command.mutable_caller()->set_uid(*uid);
-    if (options_.on_local_lease_holder) options_.on_local_lease_holder(*uid);
 }
 
 // Consumes `command`.
 void ReplicaService::write(const CallPtr& call, const pb::Caller& caller, pb::Command& command) {
-    set_caller(*call, caller, command);
+    set_caller(caller, command);
     runner_.write_and_respond(call, std::move(command));
 }
 
@@ -354,7 +346,7 @@ void ReplicaService::forward_range(const CallPtr& call, const pb::Caller& caller
                                    pb::RangeRequest& request) {
     pb::Command command;
     *command.mutable_txn()->add_success()->mutable_request_range() = std::move(request);
-    set_caller(*call, caller, command);
+    set_caller(caller, command);
     const auto respond = [this, call](const Status& status, pb::CommandResult& result) {
         if (!status.is_ok()) return call->finish(status);
         if (result.txn().responses_size() != 1)
@@ -405,7 +397,7 @@ void ReplicaService::handle_txn(const CallPtr& call, const pb::Caller& caller,
     if (!is_read_only(command.txn()) || replica_.state().is_forwarding)
         return write(call, caller, command);
     if (!access_.admit(*call, validate_command(command, options_.limits))) return;
-    set_caller(*call, caller, command);
+    set_caller(caller, command);
     const bool may_be_stale = is_serializable(command.txn()) && allows_stale_read(*call);
     auto answer = [this, command = std::move(command)](const CallPtr& reader) {
         answer_txn(reader, command);
@@ -503,7 +495,7 @@ void ReplicaService::submit_renewal(const std::shared_ptr<Renewals>& renewals,
         renewals->max_wait_us =
             std::min(renewals->max_wait_us, get_ttl_us(found->second.lease) / 4);
     ++renewals_by_connection_[&call->peer()];
-    set_caller(*call, caller, command);
+    set_caller(caller, command);
     const auto finish = [this, renewals](const Status& status, pb::CommandResult& result) {
         finish_renewal(*renewals, status, result);
         renewals->waiting_since_us = raw_now_us();

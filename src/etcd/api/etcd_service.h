@@ -28,8 +28,6 @@ struct ServiceOptions {
     bool has_configured_urls = false;
     // The counters of the transports.
     std::shared_ptr<CallStatistics> statistics = std::make_shared<CallStatistics>();
-    // Is called when a local user grants or renews a lease. It may be empty.
-    std::function<void(uid_t)> on_local_lease_holder;
 };
 
 // Use the service only on the loop's thread. Destroy the server first and the replica afterwards,

@@ -36,7 +36,7 @@
 namespace assent::etcd {
 namespace {
 
-constexpr uint32_t kDatabaseFormat = 4;
+constexpr uint32_t kDatabaseFormat = 5;
 constexpr size_t kMinLargeValueBytes = 1024;
 constexpr uint64_t kIdsPerSnapshot = uint64_t{1} << 48;
 // New records are written when their batch reaches this size.

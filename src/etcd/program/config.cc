@@ -1,46 +1,14 @@
 #include "etcd/program/config.h"
 
 #include <fmt/format.h>
-#include <sys/stat.h>
+#include <unistd.h>
 
-#include <cstdlib>
 #include <set>
 
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
 
 namespace assent::etcd {
-namespace {
-
-bool is_program_installed(const std::string& program) {
-    const auto is_executable = [](const std::string& path) {
-        struct stat status {};
-        return ::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode) &&
-               ::access(path.c_str(), X_OK) == 0;
-    };
-    if (program.find('/') != program.npos) return is_executable(program);
-    const char* path = std::getenv("PATH");
-    for (const std::string& directory : split_list(path ? path : "/bin:/usr/bin", ":")) {
-        if (is_executable(fmt::format("{}/{}", directory, program))) return true;
-    }
-    return false;
-}
-
-FenceConfig convert_fence(const Section& section, const std::string& node) {
-    const std::string prefix = "assent-etcd.fence." + node + ".";
-    const settings::Values values(section, prefix);
-    FenceConfig fence{
-        uint32_t(std::stoul(node)), {}, values.text("agent"), {}, values.text("pacemaker")};
-    for (const std::string& address : values.list("addresses"))
-        fence.endpoints.push_back(
-            *Endpoint::from_address(address, uint16_t(values.number("port"))));
-    Section parameters = section_of(section, prefix + "parameters");
-    parameters.try_emplace("action", "reboot");
-    fence.parameters.assign(parameters.begin(), parameters.end());
-    return fence;
-}
-
-}  // namespace
 
 Config convert_settings(const Section& section) {
     const settings::Values values(section, "assent-etcd.");
@@ -56,7 +24,6 @@ Config convert_settings(const Section& section) {
                                      {"tls_max_version", &config.tls_max_version}})
         *field = values.text(key);
     for (const auto& [key, field] : {std::pair("other_daemons", &config.other_daemons),
-                                     {"leader_keys", &config.leader_keys},
                                      {"local_users", &config.local_users},
                                      {"tls_client_names", &config.tls_client_names},
                                      {"tls_urls", &config.tls_urls}})
@@ -64,7 +31,6 @@ Config convert_settings(const Section& section) {
     for (const auto& [key, field] : {std::pair("timeout_ms", &config.timeout_ms),
                                      {"grpc_timeout_ms", &config.grpc_timeout_ms},
                                      {"watch_progress_ms", &config.watch_progress_ms},
-                                     {"fence_delay_ms", &config.fence_delay_ms},
                                      {"quota_bytes", &config.quota_bytes},
                                      {"history_retention_s", &config.history_retention_s},
                                      {"max_request_bytes", &config.max_request_bytes},
@@ -77,10 +43,6 @@ Config convert_settings(const Section& section) {
             field->push_back(Endpoint::parse(item).value());
     for (const std::string& item : values.list("trusted_networks"))
         config.trusted_networks.push_back(Network::parse(item).value());
-    for (const auto& [key, value] : section_of(section, "assent-etcd.fence")) {
-        if (const size_t dot = key.find('.'); key.substr(dot) == ".addresses")
-            config.fences.push_back(convert_fence(section, key.substr(0, dot)));
-    }
     return config;
 }
 
@@ -116,11 +78,6 @@ Config check_settings(const Section& section, const std::string& source) {
             "neither listen nor tls_listen has an address");
     require(config.other_daemons.empty() || ::access(config.other_daemons_key.c_str(), F_OK) == 0,
             "other_daemons needs the file other_daemons_key");
-    for (const FenceConfig& fence : config.fences) {
-        const std::string program = fence.agent.empty() ? "stonith_admin" : fence.agent;
-        require(is_program_installed(program),
-                fmt::format("fence.{}: there is no program {}; install it", fence.node, program));
-    }
     settings::reject_problems(std::move(problems), source);
     return config;
 }

@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
-#include <utility>
 #include <vector>
 
 #include "common/settings/syntax.h"
@@ -14,30 +13,15 @@
 
 namespace assent::etcd {
 
-// A fence section, which describes how to learn that a node is powered off. Exactly one of
-// `agent` and `pacemaker` is set.
-struct FenceConfig {
-    uint32_t node = 0;
-    // The endpoints that are probed. Each combines one of `addresses` with `port`.
-    std::vector<Endpoint> endpoints;
-    std::string agent;
-    // The agent's input, in order. It may contain passwords.
-    std::vector<std::pair<std::string, std::string>> parameters;
-    // The node's name in Pacemaker.
-    std::string pacemaker;
-};
-
 // Each field without a comment corresponds to the key with the same name.
 struct Config {
     std::string group, socket, directory, other_daemons_key;
     std::string tls_certificate, tls_key, tls_client_ca, tls_min_version, tls_max_version;
-    std::vector<std::string> other_daemons, leader_keys, local_users, tls_client_names, tls_urls;
+    std::vector<std::string> other_daemons, local_users, tls_client_names, tls_urls;
     std::vector<Endpoint> listen, tls_listen, metrics_listen;
     std::vector<Network> trusted_networks;
-    int64_t timeout_ms = 0, grpc_timeout_ms = 0, watch_progress_ms = 0, fence_delay_ms = 0;
+    int64_t timeout_ms = 0, grpc_timeout_ms = 0, watch_progress_ms = 0;
     int64_t quota_bytes = 0, history_retention_s = 0, max_request_bytes = 0, max_txn_ops = 0;
-    // The sections below "fence".
-    std::vector<FenceConfig> fences;
     // True if the settings come from the cluster, whose changes of the access rules then apply.
     bool follows_cluster = false;
 };

@@ -4,8 +4,7 @@ src_etcd_program_libetcd_program_a_CPPFLAGS = $(etcd_cppflags)
 etcd_program_library_sources = \
 	src/etcd/program/client_urls.cc src/etcd/program/client_urls.h \
 	src/etcd/program/config.cc src/etcd/program/config.h \
-	src/etcd/program/endpoint.cc src/etcd/program/endpoint.h \
-	src/etcd/program/host_checks.cc src/etcd/program/host_checks.h
+	src/etcd/program/endpoint.cc src/etcd/program/endpoint.h
 nodist_src_etcd_program_libetcd_program_a_SOURCES = src/etcd/program/libetcd_program_a.parts.cc
 EXTRA_src_etcd_program_libetcd_program_a_SOURCES = $(etcd_program_library_sources)
 
@@ -25,8 +24,6 @@ sbin_PROGRAMS += src/etcd/program/assent-etcd
 src_etcd_program_assent_etcd_CPPFLAGS = $(etcd_cppflags)
 etcd_program_sources = \
 	src/etcd/program/dump_file.cc src/etcd/program/dump_file.h \
-	src/etcd/program/fencer.cc src/etcd/program/fencer.h \
-	src/etcd/program/lease_holders.cc src/etcd/program/lease_holders.h \
 	src/etcd/program/main.cc \
 	src/etcd/program/migration.cc src/etcd/program/migration.h \
 	src/etcd/program/serve.cc src/etcd/program/serve.h

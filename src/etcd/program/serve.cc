@@ -4,7 +4,6 @@
 
 #include <charconv>
 #include <future>
-#include <list>
 
 #include "client/services/local_settings.h"
 #include "common/base/log.h"
@@ -15,7 +14,8 @@
 #include "etcd/api/etcd_service.h"
 #include "etcd/http/server.h"
 #include "etcd/program/client_urls.h"
-#include "etcd/program/fencer.h"
+#include "etcd/replica/attached_replica.h"
+#include "etcd/rpc/worker.h"
 
 namespace assent::etcd {
 namespace {
@@ -24,7 +24,6 @@ constexpr int64_t kReloadIntervalUs = 2'000'000;
 constexpr int64_t kAnnouncementIntervalUs = 250'000;
 constexpr int64_t kAnnouncementTimeoutUs = 2'000'000;
 constexpr int64_t kWatchdogIntervalUs = 2'000'000;
-constexpr int64_t kStopTimeoutUs = 5'000'000;
 
 // An access policy whose users have not been resolved.
 struct AccessRules {
@@ -151,16 +150,13 @@ std::unique_ptr<AttachedReplica> load_replica(Loop& loop, const Config& config,
     return AttachedReplica::create(loop, options, std::move(on_fatal));
 }
 
-ServiceOptions make_service_options(const Config& config, AbandonedLeases& abandoned_leases) {
+ServiceOptions make_service_options(const Config& config) {
     ServiceOptions options;
     options.json_timeout_us = config.timeout_ms * 1000;
     options.grpc_timeout_us = config.grpc_timeout_ms * 1000;
     options.watch_progress_interval_us = config.watch_progress_ms * 1000;
     options.limits = {size_t(config.max_request_bytes), int(config.max_txn_ops)};
     options.has_configured_urls = !config.tls_urls.empty();
-    options.on_local_lease_holder = [&abandoned_leases](uid_t uid) {
-        abandoned_leases.note_holder(uid);
-    };
     return options;
 }
 
@@ -192,17 +188,7 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
         if (!fatal_error) fatal_error = failure;
         loop.stop();
     });
-    const int64_t timeout_us = config.timeout_ms * 1000;
-    LeaderKeys leaders(loop, *replica, config.leader_keys);
-    AbandonedLeases abandoned_leases(loop, *replica, leaders, timeout_us);
-    // Outside corosync, only another node's daemon can accept the write.
-    if (!config.other_daemons.empty()) abandoned_leases.watch_membership();
-    std::list<Fencer> fencers;
-    for (const FenceConfig& fence : config.fences)
-        fencers.emplace_back(loop, *replica, leaders, fence, config.fence_delay_ms * 1000,
-                             timeout_us);
-
-    const ServiceOptions options = make_service_options(config, abandoned_leases);
+    const ServiceOptions options = make_service_options(config);
     const auto service = EtcdService::create(loop, *replica, *replica, options, AccessPolicy());
     std::function<void()> apply_rules;
     UserLookup user_lookup(loop, [&apply_rules] { apply_rules(); });
@@ -218,13 +204,10 @@ void serve(const Config& config, std::vector<Fd> inherited_sockets) {
         addresses.append(" ").append(endpoints[i].to_string());
     }
 
-    bool is_stopping = false;
     for (const int signal_number : {SIGTERM, SIGINT}) {
-        loop.on_signal(signal_number, [&] {
-            if (std::exchange(is_stopping, true)) return;
+        loop.on_signal(signal_number, [&loop] {
             notify_service_manager("STOPPING=1");
-            loop.timer_once(kStopTimeoutUs, [&loop] { loop.stop(); });
-            abandoned_leases.expire("assent-etcd is stopping", [&loop] { loop.stop(); });
+            loop.stop();
         });
     }
     ASSENT_INFO("version {} is listening on{} for the group {}", software_version(), addresses,

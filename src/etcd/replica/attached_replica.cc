@@ -104,12 +104,6 @@ class LedgerReplica final : public AttachedReplica {
     void add_change_hook(std::function<void()> hook) override {
         change_hooks_.push_back(std::move(hook));
     }
-    void expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) override;
-    void write_no_op(int64_t timeout_us, ReadDone done) override;
-    void get_daemon_status(std::function<void(Result<std::string>)> done) override;
-    void prefer_master(uint32_t weight) override {
-        (void)assent_prefer_master(application_.get(), weight);
-    }
 
     const std::string& group() const override { return options_.group; }
     const Position& position() const override { return machine_->position(); }
@@ -622,35 +616,6 @@ void LedgerReplica::request_barrier() {
     });
 }
 
-void LedgerReplica::expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) {
-    pb::Entry entry = make_entry();
-    pb::Command& command = *entry.add_commands();
-    command.mutable_expire()->set_id(lease.id());
-    command.mutable_expire()->set_renewal_index(lease.renewal_index());
-    DispatchedHandle& handle =
-        any_daemon_reserve_client_ ? *any_daemon_reserve_client_ : reserve_client_;
-    handle.write(entry.SerializeAsString(), timeout_us,
-                 [done = std::move(done)](const assent_reply_t& reply) {
-                     done(to_write_status(reply));
-                 });
-}
-
-void LedgerReplica::write_no_op(int64_t timeout_us, ReadDone done) {
-    local_client_.write(encode_no_op_entry(), timeout_us,
-                        [done = std::move(done)](const assent_reply_t& reply) {
-                            done(to_write_status(reply));
-                        });
-}
-
-void LedgerReplica::get_daemon_status(std::function<void(Result<std::string>)> done) {
-    local_client_.get_status(kDaemonTimeoutUs,
-                             [done = std::move(done)](const assent_reply_t& reply) {
-                                 if (reply.outcome != ASSENT_ANSWERED)
-                                     return done(Error{reply.reason});
-                                 done(std::string(view_bytes(reply.data, reply.length)));
-                             });
-}
-
 void LedgerReplica::refresh_cluster(std::function<void()> done) {
     status_readers_.push_back(std::move(done));
     request_status();
@@ -768,24 +733,25 @@ void LedgerReplica::request_status() {
     // If a request is in flight, its answer may be outdated, so the next tick sends another.
     next_status_us_ = is_status_in_flight_ ? 0 : raw_now_us() + kStatusIntervalUs;
     if (std::exchange(is_status_in_flight_, true)) return;
-    get_daemon_status(
-        [this, readers = std::exchange(status_readers_, {})](Result<std::string> json) {
-            is_status_in_flight_ = false;
-            if (json) {
-                const bool was_out_of_space = cluster_.is_out_of_space;
-                cluster_ = parse_cluster_status(*json);
-                if (cluster_.is_out_of_space && !was_out_of_space) ASSENT_ERROR("{}", kOutOfSpace);
-            } else {
-                cluster_.master = 0;
-                cluster_.is_in_corosync = cluster_.is_out_of_space = false;
-            }
-            const uint32_t node = cluster_.node ? cluster_.node : state_.node;
-            has_changed_ = has_changed_ || node != state_.node || cluster_.master != state_.master;
-            state_.node = node;
-            state_.master = cluster_.master;
-            for (const auto& done : readers) done();
-            if (json && !status_readers_.empty()) request_status();
-        });
+    local_client_.get_status(kDaemonTimeoutUs, [this, readers = std::exchange(status_readers_, {})](
+                                                   const assent_reply_t& reply) {
+        is_status_in_flight_ = false;
+        const bool is_answered = reply.outcome == ASSENT_ANSWERED;
+        if (is_answered) {
+            const bool was_out_of_space = cluster_.is_out_of_space;
+            cluster_ = parse_cluster_status(view_bytes(reply.data, reply.length));
+            if (cluster_.is_out_of_space && !was_out_of_space) ASSENT_ERROR("{}", kOutOfSpace);
+        } else {
+            cluster_.master = 0;
+            cluster_.is_in_corosync = cluster_.is_out_of_space = false;
+        }
+        const uint32_t node = cluster_.node ? cluster_.node : state_.node;
+        has_changed_ = has_changed_ || node != state_.node || cluster_.master != state_.master;
+        state_.node = node;
+        state_.master = cluster_.master;
+        for (const auto& done : readers) done();
+        if (is_answered && !status_readers_.empty()) request_status();
+    });
 }
 
 // Returns whether a restore has replaced a store whose revision the new history has not exceeded.

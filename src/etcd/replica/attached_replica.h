@@ -16,8 +16,7 @@ namespace assent::etcd {
 struct ReplicaOptions {
     std::string group = "etcd";
     std::string socket = "/run/assent/assentd.sock";
-    // The daemons that take forward() and expire_lease() while this node's daemon cannot, and
-    // their key file.
+    // The daemons that take forward() while this node's daemon cannot, and their key file.
     std::vector<std::string> other_daemons;
     std::string other_daemons_key;
     // The directory of the database.
@@ -41,16 +40,6 @@ class AttachedReplica : public Replica, public LocalNode {
     // that responses are written in the batch that produces them. Throws Failure.
     static std::unique_ptr<AttachedReplica> create(Loop& loop, const ReplicaOptions& options,
                                                    FatalFn on_fatal);
-
-    // Revokes the lease unless it has been renewed since `lease` was read. Unlike write(), this
-    // also works through `other_daemons`. `done` receives ok if the entry was confirmed.
-    virtual void expire_lease(const pb::Lease& lease, int64_t timeout_us, ReadDone done) = 0;
-    // Confirms an entry that changes nothing.
-    virtual void write_no_op(int64_t timeout_us, ReadDone done) = 0;
-    // Passes the JSON of assent_status() from this node's daemon to `done`.
-    virtual void get_daemon_status(std::function<void(Result<std::string>)> done) = 0;
-    // See assent_prefer_master().
-    virtual void prefer_master(uint32_t weight) = 0;
 };
 
 }  // namespace assent::etcd

@@ -22,8 +22,7 @@ uint64_t hash_record(const Record& record) {
 }
 
 uint64_t hash_lease(const pb::Lease& lease) {
-    return hash_numbers(lease.id(), lease.ttl_s(), lease.renewal_index(), lease.holder().node(),
-                        lease.holder().uid(), lease.deadline_us());
+    return hash_numbers(lease.id(), lease.ttl_s(), lease.renewal_index(), lease.deadline_us());
 }
 
 uint64_t hash_metadata(const pb::StoreMetadata& metadata) {

@@ -65,10 +65,9 @@ class Store::State {
             case pb::Command::kPut:
             case pb::Command::kDeleteRange:
             case pb::Command::kTxn: return change_keys(command, context, work, result);
-            case pb::Command::kGrant: return grant_lease(command, context.index, result);
+            case pb::Command::kGrant: return grant_lease(command.grant(), context.index, result);
             case pb::Command::kKeepAlive:
-                return renew_lease(command.keep_alive().id(), command.caller(), context.index,
-                                   result);
+                return renew_lease(command.keep_alive().id(), context.index, result);
             case pb::Command::kAlarm: change_alarm(command.alarm(), result); return {};
             default:
                 Status status = apply_other(command, context, work);
@@ -234,9 +233,8 @@ class Store::State {
         response.set_ttl(ttl_s);
     }
 
-    Status grant_lease(const pb::Command& command, uint64_t index, pb::CommandResult* result) {
-        const pb::LeaseGrantRequest& request = command.grant();
-        const pb::Caller& caller = command.caller();
+    Status grant_lease(const pb::LeaseGrantRequest& request, uint64_t index,
+                       pb::CommandResult* result) {
         if (has_alarm()) return kNoSpace;
         // The proposer picks the ID if the client has not, so 0 is never available.
         if (data.leases().find(request.id()) || request.id() == 0) {
@@ -250,15 +248,12 @@ class Store::State {
         lease.set_ttl_s(std::max(request.ttl(), kMinLeaseTtlSeconds));
         lease.set_deadline_us(lease_time_us() + get_ttl_us(lease));
         lease.set_renewal_index(index);
-        lease.mutable_holder()->set_node(caller.node());
-        lease.mutable_holder()->set_uid(caller.uid());
         report_lease(lease.id(), lease.ttl_s(), result);
         data.leases().put(std::move(lease));
         return {};
     }
 
-    Status renew_lease(int64_t id, const pb::Caller& caller, uint64_t index,
-                       pb::CommandResult* result) {
+    Status renew_lease(int64_t id, uint64_t index, pb::CommandResult* result) {
         const LeaseState* state = data.leases().find(id);
         if (!state || !state->lease.renewal_index()) {
             report_lease(id, 0, result);
@@ -267,9 +262,6 @@ class Store::State {
         pb::Lease lease = state->lease;
         lease.set_deadline_us(lease_time_us() + get_ttl_us(lease));
         lease.set_renewal_index(index);
-        if (lease.holder().node() != caller.node() || lease.holder().uid() != caller.uid()) {
-            lease.mutable_holder()->set_node(0);
-        }
         report_lease(id, lease.ttl_s(), result);
         data.leases().put(std::move(lease));
         return {};

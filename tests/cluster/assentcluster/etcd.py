@@ -13,7 +13,6 @@ from contextlib import ExitStack, closing, contextmanager
 
 from .arbiters import Arbiters
 from .cluster import Cluster
-from .corosync_conf import address
 from .process import Process
 from .wait import wait_for
 
@@ -21,25 +20,12 @@ CONFIG = "/etc/corosync/assent-etcd.conf"
 # The group is named kv because Host.ctl() uses that group by default.
 GROUP = "\nkv {\napplication: attached\ndigest_every: 50\nwrite: key:*\n}\n"
 EVERYTHING = {"key": "AA==", "range_end": "AA=="}
-# A fake fence agent. It saves its input in a file and waits until the test supplies an exit code.
-AGENT = """#!/bin/sh
-cat >/var/log/fence.new && mv /var/log/fence.new /var/log/fence-asked
-until [ -s /var/log/fence-answer ]; do sleep 0.02; done
-code=$(cat /var/log/fence-answer)
-rm /var/log/fence-asked /var/log/fence-answer
-exit "$code"
-"""
 LONG_TIMEOUT = "timeout_ms: 20000\n"
 
 
 def format_config(directory, lines):
     """Returns the text of a file for `assent-etcd --config` that serves the group kv."""
     return f"assent-etcd {{\ngroup: kv\ndirectory: {directory}\n{lines}\n}}\n"
-
-
-def format_fence(node, *lines):
-    """Returns the settings for fencing `node`."""
-    return "".join(f"fence.{node}.{line}\n" for line in (f"addresses: {address(node)}", *lines))
 
 
 def text(value):
@@ -191,19 +177,6 @@ class Client:
         )
         return self
 
-    def wait_node_known(self):
-        """Waits until the server knows its node, because earlier leases belong to no host.
-
-        test_lease_granted_during_the_start_belongs_to_its_host shows that fault.
-        """
-        # A server learns its node's ID together with the master's.
-        wait_for(
-            lambda: "leader" in self.call("maintenance/status"),
-            60,
-            f"assent-etcd of node {self.host.node} to know the master",
-        )
-        return self
-
 
 def logged(process):
     with open(process.log, errors="replace") as log:
@@ -232,21 +205,6 @@ class Server(Process):
         assert not self._fatal_signal, f"{self.name} crashed with {self._fatal_signal.name}"
         for report in ("Traceback", "Sanitizer") if os.path.exists(self.log) else ():
             assert report not in logged(self), f"{self.name} logged a {report} report"
-
-
-def answer_fencing(host, exit_code):
-    with open(f"{host.directory}/log/fence-answer", "w", encoding="ascii") as file:
-        file.write(str(exit_code))
-
-
-def install_agent(host):
-    with open(
-        os.open(f"{host.directory}/lib/fence", os.O_WRONLY | os.O_CREAT, 0o755),
-        "w",
-        encoding="ascii",
-    ) as file:
-        file.write(AGENT)
-    return "/var/lib/fence"
 
 
 class Pair:
@@ -312,15 +270,6 @@ class Pair:
                 f"a read on node {host.node}",
                 0.1,
             )
-
-    def wait_master_is(self, node):
-        wait_for(
-            lambda: self.cluster.wait_master().node == node,
-            60,
-            f"node {node} to be the master",
-            interval=0.2,
-        )
-        self.wait_healthy()
 
 
 @contextmanager

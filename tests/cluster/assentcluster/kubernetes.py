@@ -95,7 +95,6 @@ class Certificates:
             f"tls_key: {self.key('server')}\n"
             f"tls_client_ca: {self.certificate('ca')}\n"
             f"tls_client_names: {ETCD_CLIENT_NAME}\n"
-            "leader_keys:\n"
         )
 
 

@@ -2,11 +2,10 @@
 
 import os
 import re
-import shlex
 
 from .build import TOP
 from .databases import AS_POSTGRES, NAMES, Databases
-from .etcd import AGENT, Client, Server, text
+from .etcd import Client, Server, text
 from .jobs import reinstall_host
 from .process import Process
 from .runbook import Operator, sections
@@ -15,14 +14,13 @@ from .wait import wait_for
 DOCUMENT = os.path.join(TOP, "doc/how-to/patroni.md")
 # Simulates the installation of the packages. Each host has its own uid for the user postgres,
 # because all hosts share one PID namespace.
-PACKAGES = f"""\
+PACKAGES = """\
 mkdir -p /etc/assent-etcd /etc/patroni /var/lib/assent-etcd /var/lib/postgresql
 mkdir -p /run/postgresql /run/bin
 sed -i '/^assent-etcd:/d; /^postgres:/d' /etc/passwd
 printf '%s\\n' assent-etcd:x:0:0::/:/usr/sbin/nologin \
 "postgres:x:$1:$1::/var/lib/postgresql:/bin/sh" >>/etc/passwd
-chown postgres /var/lib/postgresql /run/postgresql
-printf %s {shlex.quote(AGENT)} >/run/bin/fence_ipmilan && chmod +x /run/bin/fence_ipmilan"""
+chown postgres /var/lib/postgresql /run/postgresql"""
 
 
 class Administrator(Operator):
@@ -47,9 +45,7 @@ class Administrator(Operator):
         )
         prelude = f"{addresses}export LC_ALL=C.UTF-8\n"
         return [
-            lambda host, block=block: self.run(
-                host, prelude + block.replace("/usr/sbin/fence_", "/run/bin/fence_"), deadline=120
-            )
+            lambda host, block=block: self.run(host, prelude + block, deadline=120)
             for block in blocks[title]
         ]
 
@@ -81,8 +77,6 @@ class Lab(Databases):
         self.store_token = None
         # Patroni's settings for the name and the password.
         self._login = None
-        # The master follows Patroni's leader only if Patroni connects over loopback.
-        self.has_local_clients = True
         self.units, self.log_lines = {}, {}
         self.uids = {host.node: 1_000_000 + 4 * os.getpid() + host.node for host in cluster}
         for host in cluster:
@@ -189,7 +183,6 @@ class Lab(Databases):
         root_password = self.cluster[1].run("cat", "/etc/assent-etcd/root.password").stdout.strip()
         self.store_token = Client(self.cluster[1]).log_in("root", root_password).token
         self.wait_healthy()
-        self.has_local_clients = False
         self._set_patroni_store(
             f'{{hosts: "{addresses}", protocol: https, cacert: /etc/patroni/server.crt, '
             f"{self._login}}}"
@@ -203,7 +196,6 @@ class Lab(Databases):
             store.call("auth/user/delete", name=name)
             store.call("auth/role/delete", role=name)
         self.store_token = None
-        self.has_local_clients = True
 
     def _set_patroni_store(self, settings):
         """Replaces the section etcd3 with one line of YAML, and restarts each Patroni."""
@@ -260,8 +252,8 @@ class Lab(Databases):
         )
 
     def _check_store(self, primary):
-        """Raises ValueError unless the store can lose either host and has the expected master."""
-        master = primary if self.has_local_clients else self.status(primary)["master"] or primary
+        """Raises ValueError unless the store can lose either host."""
+        master = self.status(primary)["master"] or primary
         status = self.status(master)
         observed = (
             status["master"],
@@ -270,7 +262,7 @@ class Lab(Databases):
             status["arbiters"][0]["up_to_date"],
         )
         if observed != (master, [1, 2], [], True):
-            raise ValueError(f"store degraded or master is not node {master}: {status}")
+            raise ValueError(f"the store is degraded: {status}")
         return True
 
     def wait_store_healthy(self, primary):

@@ -5,34 +5,20 @@ tests/cluster/patroni tests it with real Patroni and PostgreSQL.
 import json
 import os
 import random
-import re
 import socket
 import ssl
 import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 
-from assentcluster import wait_for, KnownFault
+from assentcluster import wait_for
 from assentcluster.corosync_conf import QUORUM_DEVICE
-from assentcluster.etcd import (
-    EVERYTHING,
-    LONG_TIMEOUT,
-    Client,
-    Pair,
-    Refused,
-    answer_fencing,
-    format_fence,
-    install_agent,
-    logged,
-    text,
-)
+from assentcluster.etcd import EVERYTHING, LONG_TIMEOUT, Client, Pair, Refused, logged, text
 from assentcluster.installer import lose_host
-from assentcluster.pacemaker import Pacemaker
-from assentcluster.process import Process
 from assentcluster.quorum import expect_steady_quorum
 
 # A lease with this TTL cannot expire during a test, so its removal has another cause.
@@ -237,15 +223,14 @@ def test_watches_and_leases_survive_kills():
 
 
 @pytest.mark.default_timeouts
-def test_master_follows_the_leader_and_no_watch_goes_stale():
+def test_node_without_a_master_neither_renews_nor_keeps_a_watch():
     with Pair() as pair:
-        other = pair.cluster.wait_master()
-        [leader] = pair.cluster.others(other.node)
-        lease = Client(leader).wait_node_known().hold("/service/main/leader", LONG_TTL_S)
-        pair.wait_master_is(leader.node)
+        leader = pair.cluster.wait_master()
+        [other] = pair.cluster.others(leader.node)
+        lease = Client(leader).hold("/service/main/leader", 300)
         watch = Client(other).watch(**EVERYTHING)
         assert next(watch)["created"]
-        pair.cluster.switch.cut(1, peer=2)
+        pair.cluster.switch.cut(other.node)
         assert [result.get("canceled") for result in watch] == [
             True
         ], "the watch on the side without a master was not cancelled"
@@ -253,142 +238,6 @@ def test_master_follows_the_leader_and_no_watch_goes_stale():
         assert_refused(TIMED_OUT, Client(other).get, "/service/main/leader")
         assert_refused(TIMED_OUT, next, Client(other).watch(**EVERYTHING))
         wait_for(lambda: Client(leader).renew(lease), 30, "the leader to renew its lease")
-
-
-@pytest.mark.xfail(
-    strict=True, raises=KnownFault, reason="a lease that is granted during the start has no host"
-)
-def test_lease_granted_during_the_start_belongs_to_its_host():
-    """A server that can use another daemon accepts calls before its own assentd has responded."""
-    with Pair(configure_other_daemon, assent=CLIENT_PORT) as pair:
-        [host] = pair.cluster.others(pair.cluster.wait_master().node)
-        server, body = pair.servers[host.node], json.dumps({"ID": 1, "TTL": LONG_TTL_S})
-        server.kill()
-        host.daemon.pause()
-        server.start()
-        with wait_for(Client(host).connect, 30, "the server to listen") as connection:
-            head = (
-                f"POST /v3/lease/grant HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n"
-            )
-            connection.sendall((head + body).encode())
-            # The server has one thread, so it has read the grant when it answers a later request.
-            assert Client(host).get_page("/version")[0] == 200
-            host.daemon.resume()
-            assert connection.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 200"
-
-        client = Client(host).wait_ready().wait_node_known()
-        client.call("lease/grant", ID=2, TTL=LONG_TTL_S)
-        puts = [{"request_put": {"key": text(f"{n}/leader"), "lease": n}} for n in (1, 2)]
-        client.call("kv/txn", success=puts)
-        pattern = r"leader keys held on this host: (\d+)"
-        [count] = wait_for(lambda: re.findall(pattern, logged(server)), 30, "the count")
-        if count == "1":
-            raise KnownFault("only the later lease belongs to the host")
-        assert count == "2"
-
-
-def read_fence_request(host):
-    with suppress(FileNotFoundError), open(
-        f"{host.directory}/log/fence-asked", encoding="ascii"
-    ) as file:
-        return file.read()
-    return None
-
-
-@pytest.mark.time_limit(300)
-@pytest.mark.default_timeouts
-def test_leases_end_after_fence_agent_succeeds():
-    def config(host):
-        other = 3 - host.node
-        return format_fence(other, f"agent: {install_agent(host)}", f"parameters.plug: {other}")
-
-    with Pair(config) as pair:
-        lost, survivor = pair.cluster
-        lost_client, kept_client = (Client(host).wait_node_known() for host in pair.cluster)
-        lost_client.hold("a/leader", LONG_TTL_S)
-        lost_client.hold("lock", LONG_TTL_S)
-        kept_client.renew(lost_client.hold("shared/leader", LONG_TTL_S))
-        wait_for(
-            lambda: "node 1 answers" in logged(pair.servers[survivor.node]),
-            30,
-            "the other host to be detected",
-        )
-        pair.wait_master_is(lost.node)
-        # The host's kernel still responds, so its PostgreSQL may be running. The host is not
-        # fenced, and the lease has to expire.
-        lost_client.hold("b/leader", 3)
-        lost.daemon.kill()
-        wait_for(lambda: kept_client.get("b/leader") is None, 60, "a lease to expire")
-        assert not read_fence_request(survivor)
-
-        pair.cluster.switch.cut(lost.node)
-        assert wait_for(
-            lambda: read_fence_request(survivor), 30, "the agent to be called"
-        ).split() == ["action=reboot", "plug=1"]
-        answer_fencing(survivor, 1)
-        wait_for(
-            lambda: "is not known to be off" in logged(pair.servers[survivor.node]),
-            30,
-            "the agent's failure to be logged",
-        )
-        wait_for(lambda: read_fence_request(survivor), 30, "the agent to be called again")
-        assert kept_client.get("a/leader") and kept_client.get("lock")
-
-        # The host returns before the agent has finished. A lease that it acquires now belongs to
-        # its next incarnation and must survive.
-        pair.cluster.switch.heal()
-        lost.daemon.start()
-        wait_for(
-            lambda: Client(lost).hold("new/leader", LONG_TTL_S),
-            60,
-            "the host to acquire a lease again",
-        )
-        answer_fencing(survivor, 0)
-        wait_for(
-            lambda: kept_client.get("a/leader") is None,
-            30,
-            "the leader's lease of the fenced host to end",
-        )
-        assert all(map(kept_client.get, ("shared/leader", "new/leader", "lock")))
-
-
-@pytest.mark.time_limit(300)
-def test_leases_end_after_pacemaker_fences_host():
-    def config(host):
-        return format_fence(3 - host.node, f"pacemaker: node{3 - host.node}")
-
-    quorum = (
-        "expected_votes: 3\ndevice {\nmodel: assent\nvotes: 1\ntimeout: 600000\n"
-        "sync_timeout: 3000\n}"
-    )
-    with Pair(config, quorum=quorum, token=3000) as pair:
-        lost, survivor = pair.cluster
-        with Pacemaker(lost, fencing=True) as old, Pacemaker(survivor, fencing=True) as new:
-            Client(lost).wait_node_known().hold("a/leader", LONG_TTL_S)
-            pair.wait_master_is(lost.node)
-            wait_for(
-                lambda: "Online: [ node1 node2 ]"
-                in survivor.run("crm_mon", "-1", check=False).stdout
-                and (old.resource_start_time() or new.resource_start_time()),
-                90,
-                "Pacemaker to run on both nodes",
-                interval=0.3,
-            )
-            pair.cluster.switch.cut(lost.node)
-            wait_for(
-                lambda: new.has_requested_fencing(lost)
-                and "waiting for Pacemaker" in logged(pair.servers[survivor.node]),
-                60,
-                "fencing to begin",
-            )
-            kept_client = Client(survivor).wait_ready()
-            assert kept_client.get("a/leader")
-            new.power_off(old)
-            wait_for(
-                lambda: kept_client.get("a/leader") is None,
-                30,
-                "the lease of the fenced host to end",
-            )
 
 
 def test_survivor_keeps_corosyncs_quorum_during_restore_and_without_its_application():
@@ -405,83 +254,14 @@ def test_survivor_keeps_corosyncs_quorum_during_restore_and_without_its_applicat
             assert survivor.ctl("wait", "healthy", timeout=6).rc != 0
 
 
-@contextmanager
-def running_process_as(host, uid):
-    process = Process(
-        "sleep",
-        host.namespaces,
-        ["setpriv", "--reuid", str(uid), "--pdeathsig", "KILL", "sleep", "600"],
-        os.devnull,
-    )
-    process.start()
-    try:
-        wait_for(
-            lambda: os.stat(f"/proc/{process.pid}").st_uid == uid, 20, f"a process with UID {uid}"
-        )
-        yield process
-    finally:
-        process.kill()
-
-
-@pytest.mark.default_timeouts
-def test_orderly_shutdown_ends_leases_of_exited_users():
-    """The UIDs are derived from this process's PID, because all hosts and concurrent test runs
-    share one PID namespace.
-    """
-    if subprocess.run(["pgrep", "-x", "kthreadd"], capture_output=True, check=False).returncode:
-        pytest.skip("in a container, assent-etcd cannot detect that a user's processes have exited")
-    stays, first, second, unseen = uids = [1_000_000 + 4 * os.getpid() + n for n in range(4)]
-
-    def config(host):
-        host.write_secret("clients.keys", b"etcd:" + b"5a" * 32 + b"\n")
-        return (
-            f"local_users: root {' '.join(map(str, uids))}\n"
-            f"other_daemons: 10.77.0.{3 - host.node}:5408\n"
-            "other_daemons_key: /etc/corosync/clients.keys\n"
-            "leader_keys: 1*\n"
-        )
-
-    with Pair(config, assent=CLIENT_PORT) as pair, ExitStack() as stack:
-        leaving, survivor = pair.cluster
-        Client(leaving).wait_node_known()
-        kept_client = Client(survivor).wait_ready()
-        processes = {
-            uid: stack.enter_context(running_process_as(leaving, uid))
-            for uid in (stays, first, second)
-        }
-        leases = {
-            uid: Client(leaving, uid=uid).wait_ready().hold(str(uid), LONG_TTL_S) for uid in uids
-        }
-        processes[first].kill()
-        leaving.corosync.stop()
-        wait_for(
-            lambda: kept_client.get(str(first)) is None,
-            60,
-            "the lease of a user without processes to end",
-        )
-        wait_for(
-            lambda: Client(leaving, uid=second).renew(leases[second]),
-            30,
-            "a renewal through the other node's daemon",
-        )
-        kept_client.put("remote", "written")
-        wait_for(
-            lambda: Client(leaving).get("remote") == "written",
-            30,
-            "a read through the other node's daemon",
-        )
-        leaving.corosync.start()
-        pair.cluster.wait_corosync()
-        pair.wait_healthy()
-        Client(leaving, uid=second).hold("not a leader key", LONG_TTL_S)
-        processes[second].kill()
-        assert pair.servers[leaving.node].stop() == 0
-        assert kept_client.get("not a leader key")
-        assert [bool(kept_client.get(str(uid))) for uid in (stays, second, unseen)] == [
-            True,
-            False,
-            True,
-        ]
+def test_other_daemons_serve_requests_while_corosync_is_down():
+    with Pair(configure_other_daemon, assent=CLIENT_PORT) as pair:
+        host, other = pair.cluster
+        lease = Client(host).wait_ready().hold("held", 300)
+        host.corosync.stop()
+        wait_for(lambda: Client(other).put("remote", "written"), 60, "a write on the other node")
+        wait_for(lambda: Client(host).renew(lease), 30, "a forwarded renewal")
+        wait_for(lambda: Client(host).get("remote") == "written", 30, "a forwarded read")
 
 
 @pytest.mark.ci

@@ -1,4 +1,4 @@
-"""Tests restarts, failover, backups, migration and the fencing delay of assent-etcd."""
+"""Tests restarts, failover, backups and migration of assent-etcd."""
 
 import os
 import shutil
@@ -15,10 +15,7 @@ from assentcluster.etcd import (
     LONG_TIMEOUT,
     Client,
     Pair,
-    answer_fencing,
     assert_compacted,
-    format_fence,
-    install_agent,
     logged,
     text,
 )
@@ -165,21 +162,3 @@ def test_new_master_keeps_writes_and_expires_leases():
         pair.servers[master.node].start()
         pair.wait_healthy()
         assert read_everything(Client(master)) == read_everything(reader)
-
-
-@pytest.mark.default_timeouts
-def test_fencing_waits_for_the_default_delay():
-    def config(host):
-        return format_fence(3 - host.node, f"agent: {install_agent(host)}")
-
-    with Pair(config) as pair:
-        leader, other = pair.cluster
-        request = f"{other.directory}/log/fence-asked"
-        Client(leader).wait_node_known().hold("a/leader", LONG_TTL_S)
-        pair.wait_master_is(leader.node)
-        began = time.monotonic()
-        pair.cluster.switch.cut(leader.node)
-        wait_for(lambda: os.path.exists(request), 60, "the agent to be called")
-        assert time.monotonic() - began >= 3, "the host was fenced before the default delay"
-        answer_fencing(other, 0)
-        wait_for(lambda: Client(other).get("a/leader") is None, 30, "the lease to end")

@@ -24,7 +24,6 @@ timeout_ms: 20000
 }}
 """
 EXIT_NOT_PERMITTED = 77
-EXIT_CONFIG = 78
 
 
 @contextmanager
@@ -121,9 +120,7 @@ def test_server_waits_for_the_settings_and_follows_the_access_rules():
             host.change_settings(f"assent-etcd.local_users={users}")
             wait_for(lambda code=code: try_put() == code, 30, f"the status code {code}", 0.1)
 
-        host.change_settings("assent-etcd.fence.2.addresses=::1", "assent-etcd.fence.2.agent=/none")
-        result = host.run(*server.argv, "--test", check=False)
-        assert result.returncode == EXIT_CONFIG and "no program /none" in result.stderr, result
+        assert "checking only" not in host.run(*server.argv, "--test").stdout
 
 
 @pytest.mark.ci

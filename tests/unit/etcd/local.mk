@@ -43,4 +43,4 @@ check_PROGRAMS += tests/unit/etcd/test_etcd_program
 tests_unit_etcd_test_etcd_program_CPPFLAGS = $(etcd_cppflags)
 tests_unit_etcd_test_etcd_program_SOURCES = tests/unit/etcd/test_etcd_program.cc
 tests_unit_etcd_test_etcd_program_LDADD = src/etcd/program/libetcd_program.a $(settings_library) \
-	src/common/base/libassent_base.a $(proto_libs) $(PUGIXML_LIBS) $(QB_LIBS) $(GTEST_LIBS)
+	src/common/base/libassent_base.a $(proto_libs) $(QB_LIBS) $(GTEST_LIBS)

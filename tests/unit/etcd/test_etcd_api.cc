@@ -195,7 +195,7 @@ class EtcdApi : public testing::Test {
   protected:
     EtcdApi() {
         ServiceOptions options;
-        options.on_local_lease_holder = [this](uid_t uid) { lease_holders.insert(uid); };
+
         service =
             EtcdService::create(loop, replica, node, options,
                                 {{kLocalUid}, {"apiserver"}, {*Network::parse("198.51.100.0/24")}});
@@ -276,7 +276,6 @@ class EtcdApi : public testing::Test {
     bool reads_slowly = false;
     std::unique_ptr<EtcdService> service;
     Peer peer = make_local_peer();
-    std::set<uid_t> lease_holders;
     std::vector<RecordedCallPtr> calls;
 };
 
@@ -438,17 +437,6 @@ TEST_F(EtcdApi, ReservesAdministrationForRoot) {
     }
     peer = make_tls_peer("root");
     EXPECT_EQ(call(Method::alarm, disarm)->status, Status{});
-}
-
-TEST_F(EtcdApi, RecordsOnlyLocalUsersAsHoldersOfLeases) {
-    grant(1);
-    peer = make_tls_peer("apiserver");
-    grant(2);
-    const auto& leases = replica.store().leases();
-    EXPECT_EQ(leases.at(1).lease.holder().node(), 2u);
-    EXPECT_EQ(leases.at(1).lease.holder().uid(), kLocalUid);
-    EXPECT_EQ(leases.at(2).lease.holder().node(), 0u);
-    EXPECT_EQ(lease_holders, std::set{kLocalUid});
 }
 
 TEST_F(EtcdApi, AnswersAllRenewalsBeforeEndingTheStream) {

@@ -45,9 +45,6 @@ pb::Command make_grant(int64_t id) {
     pb::Command command;
     command.mutable_grant()->set_id(id);
     command.mutable_grant()->set_ttl(30);
-    command.mutable_caller()->set_user("alice");
-    command.mutable_caller()->set_node(2);
-    command.mutable_caller()->set_uid(UINT32_MAX);
     return command;
 }
 

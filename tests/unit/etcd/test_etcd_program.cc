@@ -1,27 +1,16 @@
-// Tests the configuration, the listening sockets and the host checks of assent-etcd.
+// Tests the configuration and the listening sockets of assent-etcd.
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <filesystem>
-#include <fstream>
-#include <sstream>
-
 #include "etcd/program/client_urls.h"
 #include "etcd/program/config.h"
-#include "etcd/program/host_checks.h"
-#include "tests/support/temporary_directory.h"
 
 namespace assent::etcd {
 namespace {
 
-namespace fs = std::filesystem;
 using Strings = std::vector<std::string>;
-
-constexpr int64_t kLongTimeoutUs = 60'000'000;
-
-using test::TemporaryDirectory;
 
 // `lines` are the contents of the section assent-etcd.
 Config parse_lines(const std::string& lines) {
@@ -66,25 +55,18 @@ TEST(EtcdConfig, DefaultsSuitPatroniOnThisHost) {
     EXPECT_EQ(to_strings(config.listen), Strings{"127.0.0.1:2379"});
     EXPECT_EQ(config.local_users, (Strings{"root", "postgres"}));
     EXPECT_EQ(config.max_request_bytes, 1536 << 10);
-    EXPECT_TRUE(config.tls_listen.empty() && config.fences.empty());
+    EXPECT_TRUE(config.tls_listen.empty());
 }
 
-TEST(EtcdConfig, ConvertsListsSizesAndFences) {
+TEST(EtcdConfig, ConvertsListsAndSizes) {
     const Config config = parse_lines(
-        "local_users: root 4711, postgres\nlisten: 127.0.0.1:1,[::1]:2\nquota_bytes: 8G\n"
-        "fence {\n2 {\naddresses: 192.0.2.1\nagent: true\nparameters {\npassword: a=b:{#\n}\n}\n}");
+        "local_users: root 4711, postgres\nlisten: 127.0.0.1:1,[::1]:2\nquota_bytes: 8G");
     EXPECT_EQ(config.local_users, (Strings{"root", "4711", "postgres"}));
     EXPECT_EQ(to_strings(config.listen), (Strings{"127.0.0.1:1", "[::1]:2"}));
     EXPECT_EQ(config.quota_bytes, int64_t{8} << 30);
-    ASSERT_EQ(config.fences.size(), 1u);
-    EXPECT_EQ(config.fences[0].node, 2u);
-    EXPECT_EQ(to_strings(config.fences[0].endpoints), Strings{"192.0.2.1:5407"});
-    EXPECT_EQ(config.fences[0].parameters,
-              (decltype(FenceConfig::parameters){{"action", "reboot"}, {"password", "a=b:{#"}}));
 }
 
 TEST(EtcdConfig, ErrorsNameTheProblem) {
-    const std::string node = "fence.1.addresses: 192.0.2.1\n", agent = node + "fence.1.agent: ";
     const std::pair<std::string, std::string> cases[] = {
         {"lisen: x", "did you mean assent-etcd.listen?"},
         {"listen: 0.0.0.0:2379", "loopback"},
@@ -101,13 +83,6 @@ TEST(EtcdConfig, ErrorsNameTheProblem) {
         {"timeout_ms: 5s", "from 1 to 65535"},
         {"quota_bytes: 9999999999999G", "a number from 1"},
         {"other_daemons: 192.0.2.1:5408", "other_daemons_key"},
-        {"fence.0.agent: true", "must be a node ID"},
-        {node, "either agent or pacemaker"},
-        {agent + "true\nfence.1.pacemaker: alpha", "either agent or pacemaker"},
-        {agent + "/nowhere", "no program"},
-        {agent + "true\nfence.1.parameters.action: status", "reboot or off"},
-        {agent + "true\nfence.1.parameters.method: Cycle", "before the power is off"},
-        {agent + "/usr/sbin/fence_scsi", "does not switch a host off"},
     };
     for (const auto& entry : cases)
         EXPECT_TRUE(contains(config_error([&] { parse_lines(entry.first); }), entry.second));
@@ -147,108 +122,6 @@ TEST(EtcdListeners, UsesAnInheritedSocketOnlyForAConfiguredEndpoint) {
     EXPECT_TRUE(::fcntl(descriptor, F_GETFL) & O_NONBLOCK);
     EXPECT_TRUE(contains(config_error([&] { open_listeners({}, std::move(listeners)); }),
                          endpoint.to_string()));
-}
-
-TEST(EtcdHostChecks, HostThatAcceptsOrRefusesIsNotSilent) {
-    const EventFd interrupt;
-    const Fd socket = bind_free_port();
-    const Endpoint endpoint = *Endpoint::of_socket(socket.get());
-    EXPECT_FALSE(is_host_silent({endpoint}, interrupt));
-    ASSERT_EQ(::listen(socket.get(), 8), 0);
-    EXPECT_FALSE(is_host_silent({endpoint}, interrupt));
-}
-
-TEST(EtcdHostChecks, ProgramReceivesItsInput) {
-    const Result<std::string> output = run_program({"cat"}, "a=b\n", {}, kLongTimeoutUs, EventFd());
-    ASSERT_TRUE(output) << output.error();
-    EXPECT_EQ(*output, "a=b\n");
-}
-
-TEST(EtcdHostChecks, FailureOfAProgramIsReportedWithoutSecrets) {
-    const auto run = [](const Strings& arguments, int64_t timeout_us) {
-        return run_program(arguments, "bad a=b\n", {"a=b"}, timeout_us, EventFd()).error();
-    };
-    EXPECT_EQ(run({"sh", "-c", "cat >&2; exit 3"}, kLongTimeoutUs),
-              "sh exited with status 3: bad ...");
-    EXPECT_TRUE(contains(run({"sh", "-c", "kill -9 $$"}, kLongTimeoutUs), "killed by signal 9"));
-    EXPECT_TRUE(contains(run({"/nowhere"}, kLongTimeoutUs), "cannot start /nowhere"));
-    EXPECT_TRUE(contains(run({"sleep", "600"}, 1000), "did not exit"));
-}
-
-std::string fence_event(const char* action, const char* target, const char* status,
-                        const char* completed) {
-    std::ostringstream xml;
-    xml << "<fence_event action='" << action << "' target='" << target << "' status='" << status
-        << "' completed='" << completed << "'/>";
-    return xml.str();
-}
-
-Result<std::set<int64_t>> parse_events_of_beta(const std::string& events) {
-    return parse_fencing_history("<pacemaker-result>" + events + "</pacemaker-result>", "beta");
-}
-
-TEST(EtcdFencingHistory, OnlySuccessfulFencingOfTheTargetCounts) {
-    const auto times = parse_events_of_beta(
-        fence_event("reboot", "beta", "success", "1970-01-01 01:00:01 +01:00") +
-        fence_event("on", "beta", "success", "1970-01-01 01:00:02 +01:00") +
-        fence_event("off", "beta", "failed", "1970-01-01 01:00:03 +01:00") +
-        fence_event("off", "alpha", "success", "1970-01-01 01:00:04 +01:00") +
-        fence_event("off", "beta", "pending", "") +
-        fence_event("off", "beta", "success", "1970-01-01 00:00:05.25Z"));
-    ASSERT_TRUE(times) << times.error();
-    EXPECT_EQ(*times, (std::set<int64_t>{1'000'000, 5'250'000}));
-}
-
-TEST(EtcdFencingHistory, UnreadableHistoryIsAnError) {
-    EXPECT_FALSE(parse_fencing_history("", "beta"));
-    EXPECT_FALSE(parse_events_of_beta("<fence_event"));
-    EXPECT_FALSE(parse_events_of_beta(fence_event("off", "beta", "success", "yesterday")));
-}
-
-class EtcdHasProcess : public testing::Test {
-  protected:
-    EtcdHasProcess() {
-        proc_.write("2/stat", "2 (kthreadd) S 0");
-        set_process("2", "S", "0\t0\t0\t0", "1");
-    }
-
-    void set_process(const std::string& pid, const std::string& state, const std::string& uids,
-                     const std::string& threads) {
-        proc_.write(pid + "/status", "Name:\tx\nState:\t" + state + "\nUid:\t" + uids +
-                                         "\nThreads:\t" + threads + "\n");
-    }
-
-    std::optional<bool> check() const { return has_process(4711, proc_.path()); }
-
-    TemporaryDirectory proc_;
-};
-
-TEST_F(EtcdHasProcess, AnyOfTheUserIdsCounts) {
-    EXPECT_EQ(check(), false);
-    set_process("7", "S", "0\t4711\t0\t0", "1");
-    EXPECT_EQ(check(), true);
-}
-
-TEST_F(EtcdHasProcess, ZombieCountsOnlyWhileOtherThreadsRun) {
-    set_process("7", "Z", "4711\t4711\t4711\t4711", "1");
-    EXPECT_EQ(check(), false);
-    set_process("7", "Z", "4711\t4711\t4711\t4711", "12");
-    EXPECT_EQ(check(), true);
-}
-
-TEST_F(EtcdHasProcess, ProcessThatExitsDuringTheScanIsIgnored) {
-    fs::create_directory(proc_.path() + "/7");
-    EXPECT_EQ(check(), false);
-}
-
-TEST_F(EtcdHasProcess, ResultIsUnknownInAContainer) {
-    proc_.write("2/stat", "2 (bash) S 1");
-    EXPECT_EQ(check(), std::nullopt);
-}
-
-TEST_F(EtcdHasProcess, ResultIsUnknownIfAStatusIsNotUnderstood) {
-    proc_.write("7/status", "Name:\tx\n");
-    EXPECT_EQ(check(), std::nullopt);
 }
 
 }  // namespace

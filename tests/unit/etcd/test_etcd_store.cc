@@ -241,16 +241,12 @@ TEST_F(EtcdStore, LeaseOfAnEarlierClusterCanOnlyExpire) {
     EXPECT_TRUE(store->leases().empty());
 }
 
-TEST_F(EtcdStore, LeaseRemembersItsOnlyHolder) {
-    const std::string owner = " caller { user: 'u' node: 1 uid: 5 }";
+TEST_F(EtcdStore, RenewalVoidsAnEarlierExpiry) {
     EXPECT_EQ(run("grant { TTL: 5 }").message, "etcdserver: lease already exists");
-    apply("grant { ID: 7 TTL: -1 }" + owner);
+    apply("grant { ID: 7 TTL: -1 }");
     EXPECT_EQ(result.lease().ttl(), 2);
     EXPECT_EQ(run("grant { ID: 7 }").message, "etcdserver: lease already exists");
-    apply("keep_alive { ID: 7 }" + owner);
-    EXPECT_EQ(store->leases().at(7).lease.holder().node(), 1u);
-    apply("keep_alive { ID: 7 } caller { node: 1 uid: 6 }");
-    EXPECT_EQ(store->leases().at(7).lease.holder().node(), 0u);
+    apply("keep_alive { ID: 7 }");
 
     const uint64_t renewed = index;
     apply("put { key: 'a' lease: 7 }");

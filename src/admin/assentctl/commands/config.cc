@@ -44,8 +44,7 @@ struct GetConfig : ClusterCommand {
         Output output;
         const pb::ClusterSettings document = read_document(context.session, output);
         Section values = settings::get_values(document);
-        values = setting ? Section{{key, settings::Values(values).text(key)}}
-                         : settings::hide_secrets(values);
+        if (setting) values = Section{{key, settings::Values(values).text(key)}};
         for (const auto& [name, value] : values)
             output.text += escape_text(setting ? value : name + "=" + value) + "\n";
         output.json = {{"version", document.version()}, {"settings", values}};

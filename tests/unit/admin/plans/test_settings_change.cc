@@ -13,15 +13,11 @@ std::string refuse_values(const ClusterFacts& facts, const Section& values) {
     return list_refusals(plan_settings_change(facts, values));
 }
 
-TEST(SettingsChange, IsIdempotentAndPrintsNoSecret) {
-    const Section values{{"kv.read", "a, b"},
-                         {"assent-etcd.fence.1.addresses", "::1"},
-                         {"assent-etcd.fence.1.agent", "true"},
-                         {"assent-etcd.fence.1.parameters.password", "hunter2"}};
+TEST(SettingsChange, IsIdempotent) {
+    const Section values{{"kv.read", "a, b"}, {"assent-etcd.quota_bytes", "4G"}};
     ClusterFacts facts = make_cluster(3);
     const SettingsPlan plan = plan_settings_change(facts, values);
     ASSERT_EQ(plan.steps.size(), 1u);
-    EXPECT_EQ(plan.steps[0].find("hunter2"), std::string::npos);
     EXPECT_EQ(plan.advice, "\nRestart assent-etcd on each node, one node at a time.");
     EXPECT_TRUE(plan.refusals.empty() && plan.consequences.empty());
     facts.document = plan.document;

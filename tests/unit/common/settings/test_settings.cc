@@ -247,24 +247,18 @@ TEST(SettingsTable, EachKeyFindsItsRowAndAcceptsItsDefault) {
         const auto valid = settings::validate_setting(key, std::string(setting.default_value));
         EXPECT_TRUE(valid) << valid.error();
     }
-    EXPECT_FALSE(settings::find_setting("assent-etcd.fence." + std::string(300, '1') + ".port"))
+    EXPECT_FALSE(settings::find_setting(std::string(300, 'x') + ".read"))
         << "the key would be too long for assent.conf";
 }
 
-TEST(SettingsTable, SelectsByScopeAndTypeAndHidesSecrets) {
-    const std::string secret = "assent-etcd.fence.1.parameters.password";
+TEST(SettingsTable, SelectsByScopeAndType) {
     const Section host{{"kv.priority", "1"}, {"tls", "on"}, {"assent-etcd.tls_key", "/k"}},
-        cluster{{"kv.read", "a"}, {secret, "hunter2"}};
-    Section all{{"pasword", "hunter2"}};
+        cluster{{"kv.read", "a"}};
+    Section all{{"unknown", "1"}};
     for (const Section& part : {host, cluster}) all.insert(part.begin(), part.end());
     EXPECT_EQ(settings::select_host_settings(all), host);
     EXPECT_EQ(settings::select_cluster_settings(all), cluster);
     EXPECT_EQ(settings::list_files(all, settings::Type::key_file), std::vector<std::string>{"/k"});
-    for (const std::string& text :
-         {format_assent_conf(settings::hide_secrets(all)), config_error(all),
-          config_error({{secret, " hunter2"}}),
-          failure_message([] { parse_assent_conf("hunter2", "a.conf"); })})
-        EXPECT_FALSE(text.empty() || contains_text(text, "hunter2")) << text;
 }
 
 TEST(ConfFileParser, UsesSameKeyNamesAsCmap) {
@@ -350,8 +344,8 @@ TEST(AssentConf, FormattingKeepsEveryValue) {
               "assent {\n    groups: kv,jobs\n    port: 1\n    kv {\n        read: a\n    }\n}\n");
     const Section values{{"assent.read", std::string(600, 'x')},
                          {"assent-etcd.listen", ""},
-                         {"assent-etcd.fence.1.parameters.password", "# a: {"},
-                         {"assent-etcd.fence.2.agent", "}"},
+                         {"assent-etcd.a.b.c", "# a: {"},
+                         {"assent-etcd.a.d", "}"},
                          {"assent-gateway.listen", "::"}};
     EXPECT_EQ(parse_assent_conf(format_assent_conf(values), "a.conf"), values);
 }
