@@ -380,14 +380,6 @@ class TestApplication(unittest.TestCase):
                 await peer.receive()
 
     @async_test
-    async def test_prefer_master(self) -> None:
-        async with Daemon() as daemon, App(daemon.path) as app:
-            app.prefer_master(3)
-            app.attach()
-            peer = await daemon.application()
-            self.assertEqual(parse((await peer.receive_application())[12][0]), {1: [3]})
-
-    @async_test
     async def test_default_durable_reports_no_write_as_durable(self) -> None:
         class InMemory(Application):
             def confirm(self, entry: Entry) -> bytes:

@@ -337,8 +337,6 @@ class Handle {
     bool digest(uint64_t index, uint64_t value) {
         return check_response(assent_digest(handle_, index, value));
     }
-    // Unstable: sets the preference for this node as the master. See assent_prefer_master(3).
-    void prefer_master(uint32_t weight) { check(assent_prefer_master(handle_, weight)); }
     // Reports how long clients rely on a lease. See assent_longest_lease_set(3).
     void set_longest_lease(uint64_t duration_ms) {
         check(assent_longest_lease_set(handle_, duration_ms));

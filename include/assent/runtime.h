@@ -449,31 +449,7 @@ cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
  */
 cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query);
 
-/* ---- Mastership and leases ---- */
-
-/**
- * @brief Prefer this node as the master.
- *
- * Sets the application's preference for its own node to be the group's master. The default `weight`
- * of 0 means no preference. The weight applies while the handle is attached, and the library sends
- * it again each time it attaches.
- *
- * The master transfers mastership to a node with a higher weight if that node is connected to a
- * majority, is up to date, and has a disk that is neither full nor slow. The effect of
- * `assentctl master move` is therefore temporary if the target has a lower weight. However, a new
- * master keeps its role for at least three seconds before such a transfer. In an election, the
- * conditions above take precedence over the weight, and the weight takes precedence over the
- * `priority` setting in assent.conf(5).
- *
- * If the link between two nodes fails and both can reach the arbiters, the node with the lower
- * weight delays contacting them by an additional half of `master_timeout_ms`. The preferred node
- * therefore remains master. If the preferred node has failed, the election is delayed by the same
- * amount.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight);
+/* ---- Leases ---- */
 
 /**
  * @brief Read the clock against which the application's leases should expire.

@@ -252,8 +252,7 @@ class Group : public test::FakeEnvironment, public DriverCallbacks {
         } else if (const auto* n = std::get_if<event::ApplicationAttached>(&e)) {
             ASSENT_ASSERT(n->applied <= ledger_.delivered.confirm);
             applied_ = n->applied;
-        } else if (!std::holds_alternative<event::ApplicationVersion>(e) &&
-                   !std::holds_alternative<event::Preference>(e)) {
+        } else if (!std::holds_alternative<event::ApplicationVersion>(e)) {
             const auto* h = std::get_if<event::ApplicationStateChanged>(&e);
             ASSENT_ASSERT(h && h->state != state_);
             state_ = h->state;

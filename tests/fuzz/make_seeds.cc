@@ -562,7 +562,7 @@ void arbiter_seeds(Seeds& seeds) {
     const InSyncSet set{Epoch(3), 1, {one, two}};
     wire::ArbiterRequestFrame report;
     report.id = 41;
-    report.report = NodeReport{{{1, 2}, one.ledger, true, false}, {{5, 6}, one.ledger, true, true}};
+    report.report = NodeReport{{{1, 2}, one.ledger, true}, {{5, 6}, one.ledger, true}};
     seeds["fuzz_arbiter"] = {
         pieces({wire::encode(report), encode_request(ArbiterBid{{one}}), encode_request(set)}),
         pieces({encode_request(ArbiterVoteRequest{Epoch(3), one, {one, two}, Epoch(2)}),

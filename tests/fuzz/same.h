@@ -39,7 +39,7 @@ inline auto fields(const Status& m) {
                     m.priority, m.nodelist, m.ledger_empty, m.protocol_min, m.protocol_max,
                     m.reply_requested, m.loading, m.availability, m.disk_low, m.observations,
                     m.replaced_incarnation, m.rolled_back, m.epoch_digest, m.diverged_nodes,
-                    m.dropped_incarnations, m.preference, m.application_version);
+                    m.dropped_incarnations, m.application_version);
 }
 inline auto fields(const VoteRequest& m) { return std::tie(m.epoch, m.last, m.handover); }
 inline auto fields(const Vote& m) {

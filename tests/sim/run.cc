@@ -168,7 +168,6 @@ class Run {
         watchers_.start();
         claimants_.start();
         subscribers_.start();
-        if (options_.claims) change_preference();
         // Target the bootstrap explicitly, because random faults rarely hit it.
         if (early_faults_ && random_.one_in(3)) interrupt_bootstrap();
         // Some runs start their faults before the cluster exists.
@@ -178,13 +177,6 @@ class Run {
         world_.contract().set_end_of_faults(faults_from_ + faults_us_);
         nemesis_.start();
         world_.run(faults_from_ + faults_us_, [this] { return world_.check_step_limit(); });
-    }
-
-    void change_preference() {
-        Random& random = world_.random();
-        world_.node(world_.any_node()).enqueue(event::Preference{uint32_t(random.below(3))});
-        if (online_.empty())
-            world_.schedule().after(random.between(0, 4'000'000), [this] { change_preference(); });
     }
 
     // No master can show that the writes have survived, so some disk must still have all of them.

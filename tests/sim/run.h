@@ -38,7 +38,7 @@ struct RunOptions {
     bool stamps = false;
     // Use a small cluster with arbiters.
     bool arbiters = false;
-    // Add claimants, clock drift of up to 30 % and changing master preferences.
+    // Add claimants and clock drift of up to 30 %.
     bool claims = false;
     // Add processes that join the group and subscribe.
     bool subscribers = false;

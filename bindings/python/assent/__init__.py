@@ -665,7 +665,6 @@ def _load() -> ctypes.CDLL:
         "dispatch": [h, c_int],
         "state_get": [h, POINTER(_HandleState)],
         "status": [h, c_uint32, _ReplyFn, c_void_p],
-        "prefer_master": [h, c_uint32],
         "longest_lease_set": [h, c_uint64],
         "lease_clock_get": [h, POINTER(c_uint64)],
         "step_begin": [h, c_uint64, c_uint32, c_char_p],
@@ -1417,10 +1416,6 @@ class Application(_Handle):
     def set_longest_lease(self, duration_ms: int) -> None:
         """Reports how long clients rely on a lease. See assent_longest_lease_set(3)."""
         _check(_library().assent_longest_lease_set(self._handle, duration_ms))
-
-    def prefer_master(self, weight: int) -> None:
-        """Unstable: prefers this node as the master. See assent_prefer_master(3)."""
-        _check(_library().assent_prefer_master(self._handle, weight))
 
     def lease_clock_us(self) -> int:
         """Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3)."""

@@ -162,7 +162,6 @@ void ApplicationRole::on_attach(const pb::AttachReply& reply) {
     current_history_ = {reply.history_high(), reply.history_low()};
     if (reply.cluster_high() || reply.cluster_low())
         cluster_ = {reply.cluster_high(), reply.cluster_low()};
-    if (master_preference_) prefer_master(master_preference_);
     reported_state_ = ASSENT_DETACHED;
     report_attachment(ASSENT_ATTACHED, pb::DONE, "", reply.next());
 }
@@ -767,15 +766,6 @@ cs_error_t ApplicationRole::digest(uint64_t index, uint64_t value) {
     pb::FromApplication from;
     from.mutable_digest()->set_index(index);
     from.mutable_digest()->set_value(value);
-    send(std::move(from));
-    return CS_OK;
-}
-
-cs_error_t ApplicationRole::prefer_master(uint32_t weight) {
-    master_preference_ = weight;
-    if (stage_ != Stage::attached) return CS_OK;
-    pb::FromApplication from;
-    from.mutable_preference()->set_weight(weight);
     send(std::move(from));
     return CS_OK;
 }

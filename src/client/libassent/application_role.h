@@ -79,7 +79,6 @@ class ApplicationRole {
     cs_error_t snapshot_saved(uint64_t snapshot, uint64_t index, const char* error);
     cs_error_t snapshot_loaded(uint64_t snapshot, const char* error, Time now);
     cs_error_t digest(uint64_t index, uint64_t value);
-    cs_error_t prefer_master(uint32_t weight);
     cs_error_t set_longest_lease(uint64_t duration_ms);
 
     DaemonSession& session() { return session_; }
@@ -230,8 +229,6 @@ class ApplicationRole {
     // The indexes for which a digest has been requested but the application has not provided it
     // yet.
     std::set<uint64_t> pending_digests_;
-    // The weight from assent_prefer_master(), which is sent again in each session.
-    uint32_t master_preference_ = 0;
     uint64_t longest_lease_ms_ = 0;
     bool is_master_ = false;
     // The attachment state that was last reported to the application.

@@ -567,13 +567,6 @@ cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value)
     });
 }
 
-cs_error_t assent_prefer_master(assent_handle_t handle, uint32_t weight) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.prefer_master(weight); });
-    });
-}
-
 cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms) {
     return with_handle(handle, [&](Handle& self) {
         return self.with_application(

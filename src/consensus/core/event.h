@@ -110,12 +110,6 @@ struct ApplicationStateChanged {
     AppState state = AppState::healthy;
 };
 
-// How strongly the application prefers this node as master. The highest weight wins, and 0 means no
-// preference.
-struct Preference {
-    uint32_t weight = 0;
-};
-
 // The version of the attached application. It remains in effect while the application is absent.
 struct ApplicationVersion {
     uint32_t version = 0;
@@ -357,7 +351,7 @@ using Event = std::variant<
     event::DiskSpaceChanged, event::MessageReceived, event::Persisted, event::PrepareResults,
     event::ApplicationAttached, event::Applied, event::EntriesRead, event::ClientRequests,
     event::QueryOutcome, event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-    event::Flush, event::Tick, event::Leave, event::PacketLoss, event::Preference, event::CpuWait,
+    event::Flush, event::Tick, event::Leave, event::PacketLoss, event::CpuWait,
     event::ApplicationVersion, event::NewHistory, event::AbandonedWrite, event::Skip,
     event::WaitingReaders, event::AcceptLoss, event::ProposeMembers, event::AnnounceConfirm>;
 

@@ -110,7 +110,6 @@ struct Status {
     std::vector<NodeId> diverged_nodes{};
     // The superseded incarnations from which the sender has dropped messages since its last STATUS.
     std::vector<Incarnation> dropped_incarnations{};
-    uint32_t preference = 0;           // see event::Preference
     uint32_t application_version = 0;  // see LocalApplication::version()
     bool has_waiting_readers = false;  // see event::WaitingReaders
     // The sender takes part in no quorum yet (rule R23).

@@ -228,7 +228,6 @@ void Replica::Impl::dispatch_event(Event& event) {
         [&](event::WaitingReaders& readers) {
             application.set_waiting_readers(readers.are_present);
         },
-        [&](event::Preference& preference) { suitability.set_preference(preference.weight); },
         [&](event::CpuWait& wait) { suitability.set_cpu_wait_us(wait.us); },
 
         // Corosync and the transport

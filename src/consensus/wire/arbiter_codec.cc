@@ -62,7 +62,6 @@ void fill_node_report(const NodeReport& from, pb::NodeReport* to) {
         encoded->set_cluster_low(group.cluster.low);
         encoded->set_ledger(group.ledger.value);
         encoded->set_is_ready(group.is_ready);
-        encoded->set_is_preferred(group.is_preferred);
         if (group.confirmed) wire::fill(group.confirmed, encoded->mutable_confirmed());
         encoded->set_epoch_digest(group.epoch_digest);
     }
@@ -74,7 +73,6 @@ NodeReport node_report_of(const pb::NodeReport& from) {
         report.push_back({{group.cluster_high(), group.cluster_low()},
                           LedgerId(group.ledger()),
                           group.is_ready(),
-                          group.is_preferred(),
                           entry_id_of(group.confirmed()),
                           group.epoch_digest()});
     }

@@ -147,7 +147,6 @@ struct BodyEncoder {
         body.set_reaches_arbiters(message.reaches_arbiters);
         body.set_loss_percent(message.loss_percent);
         body.set_application_healthy(can_accept_writes(message.application));
-        body.set_preference(message.preference);
         body.set_application_version(message.application_version);
         body.set_has_waiting_readers(message.has_waiting_readers);
         body.set_priority(message.priority);
@@ -320,7 +319,6 @@ Result<Message> status_of(const pb::Status& body) {
     message.reaches_arbiters = body.reaches_arbiters();
     message.loss_percent = std::min(body.loss_percent(), 100u);
     message.application = parse_app_state(body.application(), body.application_healthy());
-    message.preference = body.preference();
     message.application_version = body.application_version();
     message.has_waiting_readers = body.has_waiting_readers();
     message.priority = body.priority();

@@ -15,8 +15,6 @@ struct GroupReadiness {
     LedgerId ledger;
     // The node could become master and confirm writes, provided that it is in sync.
     bool is_ready = false;
-    // The application prefers this node as master.
-    bool is_preferred = false;
     // The node's last confirmed entry, and the digest of its last EPOCH entry (rule R24).
     EntryId confirmed{};
     uint64_t epoch_digest = 0;

@@ -10,8 +10,6 @@ namespace {
 
 // The time for which a granted bid keeps the other side out, so that its set can arrive.
 constexpr int64_t kReservationUs = 2'000'000;
-// The time for which bids wait for the bid of a node that an application prefers.
-constexpr int64_t kHeadStartUs = 1'000'000;
 
 bool can_serve_group(NodeId node, const GroupReadiness& group, const ArbiterRecord* record) {
     if (!group.is_ready || (record && record->is_retired())) return false;
@@ -48,7 +46,7 @@ bool WinnerSelector::admit_request(const ClusterId& group, const ArbiterRequest&
     for (const NodeId node : find_best_nodes(group, find_record, now_us))
         (core::find_by_node(voter_ids, node) ? kept : excluded).push_back(node);
     if (kept.empty()) return excluded.empty();
-    return !bid || admit_bid(group, kept, excluded, now_us);
+    return !bid || admit_bid(kept, excluded, now_us);
 }
 
 std::vector<NodeId> WinnerSelector::find_best_nodes(const ClusterId& group,
@@ -98,18 +96,8 @@ bool WinnerSelector::is_awaiting_reports(const ArbiterRecord* record, int64_t no
            !std::ranges::all_of(record->in_sync.voter_ids, has_reported);
 }
 
-bool WinnerSelector::is_preferred_by_other_group(const std::vector<NodeId>& nodes,
-                                                 const ClusterId& group) const {
-    for (const NodeId node : nodes) {
-        for (const GroupReadiness& reported : reports_.at(node).groups) {
-            if (reported.is_preferred && reported.cluster != group) return true;
-        }
-    }
-    return false;
-}
-
-bool WinnerSelector::admit_bid(const ClusterId& group, const std::vector<NodeId>& kept,
-                               const std::vector<NodeId>& excluded, int64_t now_us) {
+bool WinnerSelector::admit_bid(const std::vector<NodeId>& kept, const std::vector<NodeId>& excluded,
+                               int64_t now_us) {
     if (reservation_ && now_us - reservation_->renewed_us >= kReservationUs) reservation_.reset();
     if (reservation_ && std::ranges::binary_search(kept, reservation_->node)) {
         reservation_->renewed_us = now_us;
@@ -120,11 +108,6 @@ bool WinnerSelector::admit_bid(const ClusterId& group, const std::vector<NodeId>
         // indefinitely. The lower node ID resolves that tie.
         const bool is_tied = now_us - reservation_->started_us >= kReservationUs;
         if (!is_tied || kept.front() > reservation_->node) return false;
-    } else if (is_preferred_by_other_group(excluded, group)) {
-        // The first bid decides for all groups, so the group with the preference should go first.
-        if (!head_start_us_ || now_us - *head_start_us_ >= kHeadStartUs + kReservationUs)
-            head_start_us_ = now_us;
-        if (now_us - *head_start_us_ < kHeadStartUs) return false;
     }
     // A bid that excludes no best node has no claim to another node's reservation.
     if (!reservation_ || !excluded.empty()) reservation_ = {kept.front(), now_us, now_us};

@@ -63,19 +63,14 @@ class WinnerSelector {
     void remove_lossy_nodes(std::vector<NodeId>& nodes) const;
     // Returns whether a voter of the group's set may not have had the time to report yet.
     bool is_awaiting_reports(const ArbiterRecord* record, int64_t now_us) const;
-    // Returns whether a group other than `group` prefers one of `nodes`, which must have reported.
-    bool is_preferred_by_other_group(const std::vector<NodeId>& nodes,
-                                     const ClusterId& group) const;
     // Decides on a bid, given the best nodes that it keeps and those that it excludes.
-    bool admit_bid(const ClusterId& group, const std::vector<NodeId>& kept,
-                   const std::vector<NodeId>& excluded, int64_t now_us);
+    bool admit_bid(const std::vector<NodeId>& kept, const std::vector<NodeId>& excluded,
+                   int64_t now_us);
 
     int64_t started_us_;
     std::map<NodeId, ReceivedReport> reports_;
     // The node that bids must include for now, if any.
     std::optional<Reservation> reservation_;
-    // When a preferred node was last given time to bid first.
-    std::optional<int64_t> head_start_us_;
 };
 
 }  // namespace assent

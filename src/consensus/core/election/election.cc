@@ -371,7 +371,7 @@ size_t Election::compute_rank() const {
 }
 
 // In a partition, both sides may reach the arbiters, and the side that asks first wins. The delays
-// favor the larger side and the side with the preferred node (rule R12).
+// favor the larger side (rule R12).
 int64_t Election::arbiter_election_time_us(const std::vector<VoterId>& supporters) const {
     constexpr int64_t kReportWaitUs = 100'000;
     const bool has_half_of_votes =
@@ -379,16 +379,9 @@ int64_t Election::arbiter_election_time_us(const std::vector<VoterId>& supporter
             return 2 * voter_set.count_votes(is_one_of(supporters)) >=
                    voter_set.count_votes([](const Voter&) { return true; });
         });
-    const auto& statuses = peers_.latest_statuses();
-    const bool is_preferred_node_missing =
-        std::any_of(statuses.begin(), statuses.end(), [this](const auto& node_and_status) {
-            const auto& [node, status] = node_and_status;
-            return status.preference > suitability_.preference() && !reports_.contains(node);
-        });
     int64_t time_us = minority_since_us_;
     if (!has_half_of_votes) time_us += options_.master_timeout_us;
     if (!has_reports_from_all_online_nodes()) time_us += kReportWaitUs;
-    if (is_preferred_node_missing) time_us += options_.master_timeout_us / 2;
     return time_us;
 }
 

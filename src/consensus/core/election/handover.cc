@@ -151,12 +151,13 @@ void Handover::handle_tick() {
     if (!attempt_) maybe_hand_over_for_local_problem();
 }
 
-bool Handover::is_ready_successor(NodeId successor, int64_t max_silence_us) const {
+bool Handover::is_ready_successor(NodeId successor) const {
     ASSENT_PRECONDITION(progress_.find_node(successor) && peers_.latest_status(successor));
     const FollowerProgress& follower = *progress_.find_node(successor);
     const SuitabilityScore score = suitability_.score(successor, *peers_.latest_status(successor));
-    const bool is_keeping_up = !progress_.is_lagging(follower) &&
-                               context_.elapsed_us(follower.last_heard_us) < max_silence_us;
+    const bool is_keeping_up =
+        !progress_.is_lagging(follower) &&
+        context_.elapsed_us(follower.last_heard_us) < options_.master_timeout_us;
     return is_keeping_up && score.reaches_quorum && score.has_space && score.is_fast;
 }
 
@@ -166,7 +167,7 @@ void Handover::maybe_hand_over_for_cpu_starvation() {
     if (context_.elapsed_us(cpu_last_sufficient_us_) < kMinCpuStarvationUs) return;
     const NodeId successor = suitability_.best_successor();
     if (!successor || !suitability_.has_much_longer_cpu_wait(options_.node, successor)) return;
-    if (!is_ready_successor(successor, options_.master_timeout_us)) return;
+    if (!is_ready_successor(successor)) return;
     start_for_cpu_starvation(successor);
 }
 
@@ -209,10 +210,7 @@ void Handover::maybe_hand_over_for_local_problem() {
     const bool is_removed = reconfiguration_.is_self_removed();
     const bool has_problem = is_disk_slow || is_disk_stalled || is_disk_space_low ||
                              is_disconnected || is_application_unresponsive || is_removed;
-    if (!has_problem) {
-        maybe_hand_over_to_preferred_node();
-        return;
-    }
+    if (!has_problem) return;
 
     const NodeId successor = suitability_.best_successor();
     // No other voter is healthy enough to take over.
@@ -259,26 +257,6 @@ void Handover::maybe_hand_over_for_local_problem() {
               {"a disk sync takes {} ms on this node and {} ms on the new master",
                suitability_.sync_us(options_.node) / 1000, suitability_.sync_us(successor) / 1000});
     }
-}
-
-void Handover::maybe_hand_over_to_preferred_node() {
-    // A new master waits before it acts on preferences, because its predecessor may have handed
-    // over in order to shut down.
-    constexpr int64_t kMinTenureUs = 3'000'000;
-    if (master_state_.tenure_us() < kMinTenureUs) return;
-    const auto is_preferred = [this](const Status& status) {
-        return status.preference > suitability_.preference();
-    };
-    const auto& statuses = peers_.latest_statuses();
-    if (std::none_of(statuses.begin(), statuses.end(), [&](const auto& node_and_status) {
-            return is_preferred(node_and_status.second);
-        }))
-        return;
-    const NodeId successor = suitability_.best_successor();
-    if (!successor || !is_preferred(*peers_.latest_status(successor))) return;
-    if (is_ready_successor(successor, 2 * options_.heartbeat_us))
-        start(successor,
-              {"the application on that node has a higher priority to become the master"});
 }
 
 }  // namespace assent::core

@@ -61,9 +61,8 @@ class Handover {
 
     // Returns whether `node` is a voter that is in the view with its recorded ledger.
     bool is_electable(NodeId node) const;
-    // Returns whether `successor` is healthy, is keeping up, and has responded within
-    // `max_silence_us`.
-    bool is_ready_successor(NodeId successor, int64_t max_silence_us) const;
+    // Returns whether `successor` is healthy, is keeping up, and has responded recently.
+    bool is_ready_successor(NodeId successor) const;
 
     // Starts a handover to `successor` and logs `cause`.
     void start(NodeId successor, const LogText& cause, Token token = Token());
@@ -79,11 +78,8 @@ class Handover {
     // is not.
     void maybe_hand_over_for_cpu_starvation();
     // Starts a handover if this master has a disk, network or application problem, or has been
-    // removed from the voters. If there is no problem, considers the applications' preferences
-    // instead.
+    // removed from the voters.
     void maybe_hand_over_for_local_problem();
-    // Starts a handover if the application on a healthy voter has a higher preference.
-    void maybe_hand_over_to_preferred_node();
 
     // Components that this class reads but does not modify.
     const Options& options_;

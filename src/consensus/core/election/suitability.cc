@@ -44,7 +44,6 @@ SuitabilityScore Suitability::score(NodeId node, const Status& status) const {
             .is_responsive = can_accept_writes(status.application),
             .has_space = !status.disk_low,
             .is_fast = !has_slow_disk(node) && !is_cpu_starved(node) && !is_losing_packets(node),
-            .preference = status.preference,
             .priority = status.priority};
 }
 
@@ -144,11 +143,6 @@ bool Suitability::is_cpu_starved(NodeId node) const {
 int64_t Suitability::reported_cpu_wait_us() const {
     return context_.now_us() < hold_until_us_ ? std::max(cpu_wait_us_, held_cpu_wait_us_)
                                               : cpu_wait_us_;
-}
-
-void Suitability::set_preference(uint32_t preference) {
-    if (preference_ != preference) stale_.invalidate_status();
-    preference_ = preference;
 }
 
 void Suitability::set_loss_percent(uint32_t percent) {

@@ -22,8 +22,6 @@ struct SuitabilityScore {
     // False if the node's disk or CPU is much slower than that of another voter, or if the node
     // loses many packets.
     bool is_fast;
-    // How strongly the node's application wants this node to be master.
-    uint32_t preference;
     // The node's configured election priority.
     uint32_t priority;
     auto operator<=>(const SuitabilityScore&) const = default;
@@ -64,11 +62,7 @@ class Suitability {
     bool is_cpu_starved(NodeId node) const;
     // Returns the CPU wait time that this node reports to the master.
     int64_t reported_cpu_wait_us() const;
-    // Returns how strongly the local application wants this node to be master.
-    uint32_t preference() const { return preference_; }
 
-    // Records the local application's preference, and announces it if it has changed.
-    void set_preference(uint32_t preference);
     // Records the packet loss of this node, and announces it if it has changed.
     void set_loss_percent(uint32_t percent);
     // Records how long this process typically waits for CPU time.
@@ -93,8 +87,6 @@ class Suitability {
     // Components that this class modifies.
     StaleFlags& stale_;
 
-    // See preference().
-    uint32_t preference_ = 0;
     // See loss_percent().
     uint32_t loss_percent_ = 0;
     // How long this process typically waits for CPU time, or 0 if that is unknown.

@@ -127,7 +127,6 @@ GroupReadiness Reporter::make_readiness() const {
     return {.cluster = hard_state_.cluster(),
             .ledger = hard_state_.ledger_id(),
             .is_ready = can_campaign && has_working_disk && has_application,
-            .is_preferred = master_state_.is_master() && suitability_.preference() > 0,
             .confirmed = trust_.confirmed(),
             .epoch_digest = log_.runs().empty() ? 0 : log_.runs().back().digest};
 }

@@ -73,7 +73,6 @@ Status StatusSender::make_status() const {
 
     status.application = application_.state();
     status.loading = application_.snapshot_progress();
-    status.preference = suitability_.preference();
     status.priority = options_.priority;
     status.application_version = peers_.application_version(options_.node);
     status.has_waiting_readers = application_.has_waiting_readers();

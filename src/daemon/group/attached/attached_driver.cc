@@ -218,9 +218,7 @@ void AttachedDriver::end_session(bool has_crashed) {
     }
     queries_.requeue_sent(nullptr);
     store_.end_session(app.session.last_write(), app.session.durable());
-    const bool had_preference = app.preference;
     attachment_.reset();
-    if (had_preference) core_.run(event::Preference{0});
     snapshots_.handle_application_closed();
     report_health(ports_.clock.raw_us());
 }
@@ -236,7 +234,6 @@ void AttachedDriver::handle_message(uint64_t session, const pb::FromApplication&
         ports_.clients.close(session, pb::DONE, "detached at the application's request");
         return;
     }
-    if (message.has_preference()) return set_preference(message.preference().weight());
     if (message.has_longest_lease_ms()) return void(longest_lease_ms_ = message.longest_lease_ms());
     if (message.has_report()) return attachment_->store_report(message.report());
     // Responses that are based on an invalid store are ignored.
@@ -250,11 +247,6 @@ void AttachedDriver::handle_message(uint64_t session, const pb::FromApplication&
                  group_, attachment_->process.name, violation);
     end_session(false);
     ports_.clients.close(session, pb::BAD_REQUEST, violation);
-}
-
-void AttachedDriver::set_preference(uint32_t weight) {
-    if (std::exchange(attachment_->preference, weight) != weight)
-        core_.run(event::Preference{weight});
 }
 
 void AttachedDriver::set_role(bool is_master, Epoch epoch) {

@@ -145,7 +145,6 @@ class AttachedDriver final : public ApplicationDriver {
     void maybe_record_gap(int64_t now_us);
     bool withdraw_for_restore();
     void end_session(bool has_crashed);
-    void set_preference(uint32_t weight);
     void handle_store_replaced(Index index);
     void disconnect(const std::string& reason, pb::Code code = pb::BAD_CONFIGURATION);
     void handle_skip_change(Index target);

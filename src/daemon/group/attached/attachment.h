@@ -179,8 +179,6 @@ struct Attachment {
     // The last decided index when the session began or the role changed. The application must have
     // applied it before it is notified that it is master.
     Index role_barrier;
-    // The mastership preference that was last reported to the core.
-    uint32_t preference = 0;
     std::shared_ptr<const pb::ApplicationReport> report;
     InitialSource initial_source;
     // The store has data that the group lacks (see Attach.has_existing_data).

@@ -12,7 +12,7 @@ EXTRA_tests_unit_consensus_core_test_core_SOURCES = \
 	tests/unit/consensus/core/test_core_durability.cc tests/unit/consensus/core/test_core_reads.cc \
 	tests/unit/consensus/core/test_core_availability.cc \
 	tests/unit/consensus/core/test_core_owners.cc \
-	tests/unit/consensus/core/test_core_preference.cc \
+	tests/unit/consensus/core/test_core_versions.cc \
 	tests/unit/consensus/core/test_core_proposal_window.cc \
 	tests/unit/consensus/core/test_core_quorum.cc \
 	tests/unit/consensus/core/test_core_replica.cc \

@@ -20,8 +20,7 @@ struct WinnerSelectorTest : testing::Test {
     }
     void report(const VoterId& member, const std::vector<ClusterId>& ready_groups) {
         NodeReport groups;
-        for (const ClusterId& group : ready_groups)
-            groups.push_back({group, member.ledger, true, group == kEtcd && member == preferred});
+        for (const ClusterId& group : ready_groups) groups.push_back({group, member.ledger, true});
         selector.record_report(member.node, groups, now_us);
     }
     // Advances the time while both nodes keep reporting both groups.
@@ -42,8 +41,6 @@ struct WinnerSelectorTest : testing::Test {
 
     WinnerSelector selector;
     std::map<ClusterId, ArbiterRecord> records;
-    // The node that the application of kEtcd prefers.
-    VoterId preferred;
     int64_t now_us = 0;
 };
 
@@ -140,17 +137,6 @@ TEST_F(WinnerSelectorTest, RestartedArbiterWaitsBrieflyForOtherNode) {
     now_us += kNodeReportLifetimeUs;
     report(kVoter2, {kKv, kEtcd});
     EXPECT_TRUE(bid(kKv, kVoter2));
-}
-
-TEST_F(WinnerSelectorTest, PreferredNodeHasLimitedHeadStart) {
-    preferred = kVoter2;
-    advance(0);
-    EXPECT_FALSE(bid(kKv, kVoter1));
-    EXPECT_TRUE(bid(kEtcd, kVoter2));
-    advance(10'000'000);
-    EXPECT_FALSE(bid(kKv, kVoter1));
-    advance(1'000'000);
-    EXPECT_TRUE(bid(kKv, kVoter1));
 }
 
 // Node 1 is the master of two nodes, which are both in sync.

@@ -121,7 +121,6 @@ std::vector<Message> every_message() {
     status.master = NodeId(5);
     status.connections = {NodeId(2), NodeId(3)};
     status.priority = 6;
-    status.preference = 11;
     status.application_version = 12;
     status.nodelist = {{NodeId(1), 1}, {NodeId(2), 0}};
     status.ledger_empty = false;
@@ -393,7 +392,6 @@ TEST(MessageCodec, DecodesFieldValues) {
     EXPECT_EQ(status.master, NodeId(5));
     EXPECT_EQ(status.connections, (std::vector{NodeId(2), NodeId(3)}));
     EXPECT_EQ(status.priority, 6u);
-    EXPECT_EQ(status.preference, 11u);
     EXPECT_EQ(status.application_version, 12u);
     EXPECT_EQ(status.nodelist, (std::vector{ListedNode{NodeId(1), 1}, ListedNode{NodeId(2), 0}}));
     EXPECT_FALSE(status.ledger_empty);
@@ -520,8 +518,7 @@ TEST(ArbiterCodec, PreservesAndBoundsBidsAndReports) {
     frame.request = ArbiterBid{std::vector<VoterId>(wire::kMaxArbiterVoters + 1)};
     EXPECT_FALSE(round_trip());
 
-    frame.report =
-        NodeReport{{{1, 2}, LedgerId(3), true, false}, {{4, 5}, LedgerId(6), false, true}};
+    frame.report = NodeReport{{{1, 2}, LedgerId(3), true}, {{4, 5}, LedgerId(6), false}};
     EXPECT_EQ(round_trip()->report, frame.report);
     frame.report->resize(wire::kMaxReportedGroups + 1);
     EXPECT_FALSE(round_trip());
