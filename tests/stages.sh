@@ -277,7 +277,7 @@ stage_day() { run_cluster_script day "$@"; }
 stage "vm ..." "pauses and power cuts of a virtual machine [root, amd64, a Debian mirror]"
 stage_vm() { build all && run_pytest -m vm "$@"; }
 
-stage "patroni ..." "the failures in the Patroni guide [root, patroni, python3-etcd, jq]"
+stage "patroni ..." "the failures in the Patroni guide [root, patroni, python3-etcd, jq, strace]"
 stage_patroni() { run_cluster_script patroni "$@"; }
 
 stage "postgresql-pacemaker ..." "the PostgreSQL guide [root, fence-agents, python3-psycopg2]"

@@ -58,6 +58,10 @@ class CallRunner {
         replica_.wait_until_current(get_timeout_us(call), std::move(done));
     }
 
+    void read_time_to_live(const Call& call, int64_t lease, Replica::TimeDone done) const {
+        replica_.read_time_to_live(lease, get_timeout_us(call), std::move(done));
+    }
+
     // Calls `read(call)` once the store contains all writes that have been confirmed so far, or
     // finishes the call with an error.
     template <typename Read> void read_linearizably(const CallPtr& call, Read read) const {

@@ -24,7 +24,6 @@ namespace {
 constexpr uint64_t kMaxInlineTxnUnits = 4096;
 // This limit is below WriteBatcher::kMaxCalls, so that the master can always add lease expiries.
 constexpr size_t kMaxPendingRenewals = 32'000;
-constexpr size_t kMaxLeaseTimeRefreshes = 256;
 
 // A call that requires a leader fails once no master has been known for this long. A normal
 // failover is shorter.
@@ -102,7 +101,7 @@ class ReplicaService final : public EtcdService {
     void handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                              const pb::LeaseTimeToLiveRequest& request);
     void answer_time_to_live(const CallPtr& call, const pb::Caller& caller,
-                             const pb::LeaseTimeToLiveRequest& request);
+                             const pb::LeaseTimeToLiveRequest& request, int64_t ttl_s);
     void handle_leases(const CallPtr& call, const pb::Caller& caller);
     void handle_health(const CallPtr& call, std::string_view request);
     Page make_metrics_page(const Peer& peer);
@@ -122,10 +121,9 @@ class ReplicaService final : public EtcdService {
     Page metrics_page_;
     // The time up to which the budget for formatting that page has been spent.
     int64_t metrics_budget_end_us_ = 0;
-    // The number of lease renewals that are being replicated, in total and for each connection.
+    // The number of lease renewals that are pending, in total and for each connection.
     size_t pending_renewals_ = 0;
     std::unordered_map<const Peer*, size_t> renewals_by_connection_;
-    size_t lease_time_refreshes_ = 0;
     std::unordered_set<std::shared_ptr<Renewals>> waiting_streams_;
     // The master's ID at the last notification, and the time since which no master has been known.
     uint32_t master_;
@@ -525,25 +523,15 @@ void ReplicaService::finish_renewal(Renewals& renewals, const Status& status,
 
 void ReplicaService::handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                                          const pb::LeaseTimeToLiveRequest& request) {
-    runner_.read_linearizably(call, [this, caller, request](const CallPtr& reader) {
-        if (!replica_.state().is_lease_time_stale ||
-            lease_time_refreshes_ >= kMaxLeaseTimeRefreshes)
-            return answer_time_to_live(reader, caller, request);
-        // No lease has the ID 0, so this renewal only obtains a stamp.
-        pb::Command command;
-        command.mutable_caller()->set_is_server(true);
-        command.mutable_keep_alive()->set_id(0);
-        ++lease_time_refreshes_;
-        runner_.write(reader, std::move(command), [=, this](const Status&, pb::CommandResult&) {
-            --lease_time_refreshes_;
-            answer_time_to_live(reader, caller, request);
-        });
+    runner_.read_time_to_live(*call, request.id(), [=, this](const Status& status, int64_t ttl_s) {
+        if (!status.is_ok()) return call->finish(status);
+        answer_time_to_live(call, caller, request, ttl_s);
     });
 }
 
 void ReplicaService::answer_time_to_live(const CallPtr& call, const pb::Caller& caller,
-                                         const pb::LeaseTimeToLiveRequest& request) {
-    runner_.scan(call, [this, caller, request](const CallPtr& reader) {
+                                         const pb::LeaseTimeToLiveRequest& request, int64_t ttl_s) {
+    runner_.scan_linearizably(call, [this, caller, request, ttl_s](const CallPtr& reader) {
         const Store& store = replica_.store();
         if (!access_.admit(*reader,
                            store.check_lease_readable(caller, request.keys() ? request.id() : 0)))
@@ -551,9 +539,10 @@ void ReplicaService::answer_time_to_live(const CallPtr& call, const pb::Caller& 
         pb::LeaseTimeToLiveResponse response;
         response.set_id(request.id());
         response.set_ttl(-1);
-        if (const auto entry = store.leases().find(request.id()); entry != store.leases().end()) {
+        if (const auto entry = store.leases().find(request.id());
+            ttl_s >= 0 && entry != store.leases().end()) {
             const auto& [lease, keys, key_bytes] = entry->second;
-            response.set_ttl(replica_.lease_time_to_live(request.id()));
+            response.set_ttl(ttl_s);
             response.set_grantedttl(lease.ttl_s());
             if (request.keys()) response.mutable_keys()->Add(keys.begin(), keys.end());
         }

@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "etcd/replica/entries.h"
 #include "etcd/replica/handle.h"
+#include "etcd/replica/lease_queries.h"
 #include "etcd/replica/maintenance.h"
 #include "etcd/replica/read_barrier.h"
 #include "etcd/replica/storage.h"
@@ -36,8 +37,6 @@ constexpr int64_t kDetachedGraceUs = 1'000'000;
 constexpr size_t kMaxUnsavedBytes = 32 << 20;
 // Entries that are confirmed already need no acceptance, so a replica that catches up must block.
 constexpr size_t kMaxUnsavedBytesWhileCatchingUp = 96 << 20;
-// An entry whose stamp is older than this was applied late.
-constexpr int64_t kMaxStampAgeUs = 250'000;
 constexpr size_t kGarbageStepRecords = 2'000;
 constexpr size_t kMaxParsedEntries = 64;
 // A write times out this much earlier in libassent than in the batcher, so that the client learns
@@ -94,9 +93,7 @@ class LedgerReplica final : public AttachedReplica {
     void write(pb::Command command, int64_t timeout_us, WriteDone done) override;
     void forward(pb::Command command, int64_t timeout_us, WriteDone done) override;
     void wait_until_current(int64_t timeout_us, ReadDone done) override;
-    int64_t lease_time_to_live(int64_t lease) const override {
-        return machine_->measure_remaining_us(lease) / 1'000'000;
-    }
+    void read_time_to_live(int64_t lease, int64_t timeout_us, TimeDone done) override;
     void set_compaction_listener(std::function<void(int64_t)> listener) override {
         on_compaction_ = std::move(listener);
         machine_->store().set_compaction_listener(on_compaction_);
@@ -153,7 +150,9 @@ class LedgerReplica final : public AttachedReplica {
     void connect_machine();
     void run_maintenance();
 
+    void renew_lease(pb::Command command, int64_t deadline_us, WriteDone done);
     void send_requests();
+    void send_lease_query(LeaseQueries::Query query);
     void finish_proposal(const WriteBatcher::Proposal& proposal, const assent_reply_t& reply);
     void request_barrier();
 
@@ -183,6 +182,7 @@ class LedgerReplica final : public AttachedReplica {
     std::unique_ptr<StateMachine> machine_;
     WriteBatcher batcher_{generate_origin()};
     ReadBarrier barrier_;
+    LeaseQueries lease_queries_;
     Maintenance maintenance_{options_, *this, reserve_client_};
     // Reads the values that the results of writes lack.
     Worker result_worker_{loop_};
@@ -193,6 +193,9 @@ class LedgerReplica final : public AttachedReplica {
     bool has_changed_ = false;
     bool has_failed_ = false;
     bool is_attached_ = false;
+    // The epoch at the attachment or of the last mastership since. Expiries with this epoch may be in
+    // flight when the next mastership begins, because a restart of this program starts no election.
+    std::optional<uint64_t> inherited_epoch_;
     // Whether assentd allows the store to be served, or nothing if it has not decided yet.
     std::optional<bool> is_store_valid_;
     // The metadata of the store with the highest revision that a snapshot has replaced.
@@ -231,7 +234,8 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
       application_(loop, make_application_model(), this, make_dispatch_handler()),
       reserve_client_(loop, make_client_model(ASSENT_STAMP_WRITES | ASSENT_USE_DISK_RESERVE),
                       nullptr, make_dispatch_handler()),
-      local_client_(loop, make_client_model(), nullptr, make_dispatch_handler()),
+      local_client_(loop, make_client_model(ASSENT_IDENTIFY_CALLER), nullptr,
+                    make_dispatch_handler()),
       storage_(loop, options.directory), machine_(storage_.take_machine()) {
     if (!options_.other_daemons.empty()) {
         std::string addresses = options_.socket;
@@ -372,12 +376,6 @@ void LedgerReplica::handle_confirm(const assent_entry_t* entry) {
                                   parsed.status.message),
                       kExitConfig);
     }
-    // The wall clocks are only a hint. If they differ, a query for a TTL costs a write.
-    if (entry->time_us != 0) {
-        state_.is_lease_time_stale =
-            parsed.message->origin() != batcher_.origin() &&
-            std::abs(wall_now_us() - int64_t(entry->time_us)) > kMaxStampAgeUs;
-    }
     if (parsed.message->wants_result()) {
         report_applied(machine_->apply_forwarded_entry(*entry, *parsed.message));
     } else {
@@ -443,10 +441,20 @@ void LedgerReplica::report_longest_lease() {
     (void)assent_longest_lease_set(application_.get(), uint64_t(store().longest_ttl_us() / 1000));
 }
 
-void LedgerReplica::handle_query(uint64_t query, std::string_view) {
-    const char* const error =
-        "assent-etcd answers no queries. Use an etcd client to read the store";
-    (void)assent_answer(application_.get(), query, error, nullptr, 0);
+// Any client with read permission can send a query, so only assent-etcd's user may renew with one.
+void LedgerReplica::handle_query(uint64_t query, std::string_view data) {
+    pb::LeaseQuery parsed;
+    assent_caller_t caller{};
+    const char* error = nullptr;
+    std::string answer;
+    if (!parsed.ParseFromArray(data.data(), int(data.size())) || parsed.format() != kEntryFormat ||
+        size_t(parsed.items_size()) > LeaseQueries::kMaxQueryItems)
+        error = "assent-etcd answers no queries of other programs. Use an etcd client instead";
+    else if (!state_.is_master)
+        error = "this node is not the master";
+    else if (assent_query_caller_get(application_.get(), query, &caller) == CS_OK)
+        answer = machine_->answer_lease_query(parsed, caller.is_privileged).SerializeAsString();
+    (void)assent_answer(application_.get(), query, error, answer.data(), answer.size());
 }
 
 void LedgerReplica::handle_validity(bool is_valid, const char* reason) {
@@ -464,9 +472,10 @@ void LedgerReplica::handle_digest(uint64_t index) {
 }
 
 void LedgerReplica::handle_role(bool is_master, uint64_t epoch) {
+    if (!inherited_epoch_) inherited_epoch_ = epoch;
     if (is_master) {
         ASSENT_INFO("this node is the master in epoch {}", epoch);
-        machine_->start_grace_period();
+        machine_->begin_mastership(epoch, std::exchange(inherited_epoch_, epoch) == epoch);
         state_.master = state_.node;
     } else if (state_.is_master) {
         ASSENT_INFO("this node is no longer the master");
@@ -490,6 +499,7 @@ void LedgerReplica::handle_attachment(const assent_application_state_t* attachme
         if (is_attached_) grace_deadline_us_ = raw_now_us() + kDetachedGraceUs;
         is_attached_ = false;
         handle_role(false, 0);
+        inherited_epoch_.reset();
     } else if (attachment->cluster.high || attachment->cluster.low) {
         // The cluster ID is known. Before the cluster is bootstrapped, this branch is skipped and
         // another callback follows later.
@@ -556,7 +566,39 @@ void LedgerReplica::write(pb::Command command, int64_t timeout_us, WriteDone don
         return done({Code::resource_exhausted, fmt::format("assent-etcd: {}", kOutOfSpace)},
                     no_result);
     }
-    batcher_.add(std::move(command), raw_now_us() + timeout_us, std::move(done));
+    const int64_t deadline_us = raw_now_us() + timeout_us;
+    if (command.has_keep_alive())
+        renew_lease(std::move(command), deadline_us, std::move(done));
+    else
+        batcher_.add(std::move(command), deadline_us, std::move(done));
+    request_sender_.schedule();
+}
+
+// The master decides whether the renewal needs an entry, because the local store may lag.
+void LedgerReplica::renew_lease(pb::Command command, int64_t deadline_us, WriteDone done) {
+    pb::LeaseQuery::Item item;
+    item.set_id(command.keep_alive().id());
+    item.set_renews(true);
+    if (command.has_caller()) *item.mutable_caller() = command.caller();
+    auto finish = [this, deadline_us, command = std::move(command),
+                   done = std::move(done)](const Status& status,
+                                           const pb::LeaseAnswer::Item& answer, int64_t revision) {
+        if (answer.needs_write()) return batcher_.add(command, deadline_us, done);
+        pb::CommandResult result;
+        result.mutable_lease()->mutable_header()->set_revision(revision);
+        result.mutable_lease()->set_id(command.keep_alive().id());
+        result.mutable_lease()->set_ttl(answer.ttl_s());
+        done(status, result);
+    };
+    lease_queries_.add({std::move(item), deadline_us, std::move(finish)});
+}
+
+void LedgerReplica::read_time_to_live(int64_t lease, int64_t timeout_us, TimeDone done) {
+    pb::LeaseQuery::Item item;
+    item.set_id(lease);
+    lease_queries_.add({std::move(item), raw_now_us() + timeout_us,
+                        [done = std::move(done)](const Status& status, const auto& answer,
+                                                 int64_t) { done(status, answer.ttl_s()); }});
     request_sender_.schedule();
 }
 
@@ -586,6 +628,10 @@ void LedgerReplica::wait_until_current(int64_t timeout_us, ReadDone done) {
 
 void LedgerReplica::send_requests() {
     if (barrier_.start_request()) request_barrier();
+    // The library may refuse a query at once, which queues its calls again.
+    for (size_t count = 0; count < LeaseQueries::kMaxQueriesInFlight; ++count) {
+        if (auto query = lease_queries_.take_query()) send_lease_query(std::move(*query));
+    }
     while (auto next = batcher_.take_proposal()) {
         const auto proposal = std::make_shared<WriteBatcher::Proposal>(std::move(*next));
         const int64_t remaining_us = proposal->deadline_us - raw_now_us();
@@ -595,6 +641,18 @@ void LedgerReplica::send_requests() {
                          finish_proposal(*proposal, reply);
                      });
     }
+}
+
+// After a failure, the next tick repeats the query.
+void LedgerReplica::send_lease_query(LeaseQueries::Query query) {
+    const auto sent = std::make_shared<LeaseQueries::Query>(std::move(query));
+    const int64_t timeout_us = std::min(sent->deadline_us - raw_now_us(), kDaemonTimeoutUs);
+    local_client_.query_master(sent->data, timeout_us, [this, sent](const assent_reply_t& reply) {
+        const bool is_answered = reply.outcome == ASSENT_ANSWERED;
+        if (lease_queries_.finish_query(*sent,
+                                        is_answered ? view_bytes(reply.data, reply.length) : ""))
+            request_sender_.schedule();
+    });
 }
 
 void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
@@ -645,6 +703,7 @@ void LedgerReplica::run_tick() {
         if (const std::optional<Failure> failure = storage_.failure()) throw Failure(*failure);
         batcher_.expire_calls(now_us);
         barrier_.expire_readers(now_us);
+        lease_queries_.expire_calls(now_us);
         run_maintenance();
         send_requests();
         if (!garbage_timer_) collect_garbage();
@@ -673,8 +732,8 @@ void LedgerReplica::connect_machine() {
         (void)assent_step_begin(application_.get(), state_.applied, current_step_, name.c_str());
     });
     machine_->store().set_compaction_listener(on_compaction_);
-    state_.is_lease_time_stale = true;
-    machine_->start_lease_deadlines([this] { return read_lease_clock_us(); });
+    machine_->set_lease_clock([this] { return read_lease_clock_us(); });
+    if (state_.is_master) machine_->begin_mastership(*inherited_epoch_, true);
     report_longest_lease();
 }
 

@@ -11,7 +11,7 @@ namespace assent::etcd {
 
 // The value of Entry.format. It changes whenever an existing command gets another meaning, so that
 // a replay cannot silently produce another state.
-inline constexpr uint32_t kEntryFormat = 3;
+inline constexpr uint32_t kEntryFormat = 4;
 
 // The maximum size of the keys and values in the result of a forwarded command. assentd passes on
 // at most 1 MiB, which must also hold the headers of a transaction's responses.

@@ -9,9 +9,9 @@
 
 namespace assent::etcd {
 
-// A lease ends only when both this local deadline and its replicated deadline have passed. The
-// local one counts from when the renewal was applied, so a slow confirmation does not shorten a
-// lease. All times are microseconds of assent_lease_clock_get(3).
+// A deadline counts from when this process granted or renewed the lease, or became the master. A long
+// lease ends only when its replicated deadline has passed too. All times are microseconds of
+// assent_lease_clock_get(3).
 class LeaseDeadlines {
   public:
     static constexpr int64_t kRetryUs = 1'000'000;
@@ -20,6 +20,9 @@ class LeaseDeadlines {
         schedule_.erase({std::exchange(deadlines_us_[id], deadline_us), id});
         schedule_.emplace(deadline_us, id);
     }
+
+    // The lease must have a deadline.
+    int64_t get(int64_t id) const { return deadlines_us_.at(id); }
 
     void remove(int64_t id) {
         if (const auto node = deadlines_us_.extract(id)) schedule_.erase({node.mapped(), id});

@@ -9,6 +9,8 @@ etcd_replica_sources = \
 	src/etcd/replica/entries.h \
 	src/etcd/replica/handle.h \
 	src/etcd/replica/lease_deadlines.h \
+	src/etcd/replica/lease_queries.cc \
+	src/etcd/replica/lease_queries.h \
 	src/etcd/replica/local_node.h \
 	src/etcd/replica/maintenance.cc \
 	src/etcd/replica/maintenance.h \

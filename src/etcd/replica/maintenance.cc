@@ -62,11 +62,10 @@ void Maintenance::log_alarm_change(const Store& store) {
 
 void Maintenance::expire_leases(StateMachine& machine) {
     const size_t limit = kMaxExpiriesInFlight - expiries_in_flight_;
-    for (const int64_t id : machine.take_expired_leases(limit)) {
+    for (pb::ExpireLease& expiry : machine.take_expiries(limit)) {
+        const int64_t id = expiry.id();
         pb::Command command;
-        command.mutable_expire()->set_id(id);
-        command.mutable_expire()->set_renewal_index(
-            machine.store().leases().at(id).lease.renewal_index());
+        *command.mutable_expire() = std::move(expiry);
         ++expiries_in_flight_;
         replica_.write(std::move(command), kMaintenanceTimeoutUs,
                        [this, id](const Status& status, pb::CommandResult&) {

@@ -15,6 +15,8 @@ class Replica {
     // `result` is valid only if the status is ok. The callback may modify or move it.
     using WriteDone = std::function<void(const Status& status, pb::CommandResult& result)>;
     using ReadDone = std::function<void(const Status& status)>;
+    // Receives the remaining seconds of a lease, or -1 if the lease does not exist.
+    using TimeDone = std::function<void(const Status& status, int64_t ttl_s)>;
 
     struct State {
         // This node's ID and the master's, or 0 if unknown.
@@ -33,9 +35,6 @@ class Replica {
         bool is_forwarding = false;
         // Increases whenever a snapshot replaces the store.
         uint64_t generation = 0;
-        // Whether the last stamped entry may have been applied late, as after a restart.
-        // lease_time_to_live() is then too high until the next write.
-        bool is_lease_time_stale = false;
     };
 
     virtual ~Replica() = default;
@@ -45,7 +44,8 @@ class Replica {
     virtual const State& state() const = 0;
 
     // Replicates a command that has passed validate_command(). The commands of one batch of the
-    // loop share a ledger entry. After kTimedOut, the command may still take effect.
+    // loop share a ledger entry. After kTimedOut, the command may still take effect. The renewal of a
+    // short lease normally needs no entry, and therefore waits for no disk.
     virtual void write(pb::Command command, int64_t timeout_us, WriteDone done) = 0;
     // Like write(), but may use another node's daemon, so store() need not reflect the result. It
     // also accepts a transaction that only reads.
@@ -54,8 +54,8 @@ class Replica {
     }
     // Calls `done` when store() contains every write that was confirmed before this call.
     virtual void wait_until_current(int64_t timeout_us, ReadDone done) = 0;
-    // Returns the remaining time of an existing lease in seconds.
-    virtual int64_t lease_time_to_live(int64_t lease) const = 0;
+    // Reads the remaining time of a lease from the master.
+    virtual void read_time_to_live(int64_t lease, int64_t timeout_us, TimeDone done) = 0;
 
     // Calls `hook` at most once per batch of the loop, after the store or the state has changed
     // and before the transports write. The hook stays registered for the replica's lifetime.

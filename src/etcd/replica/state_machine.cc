@@ -27,42 +27,81 @@ StateMachine::StateMachine(StoreImage image, const Position& position, uint32_t 
     : store_(std::move(image)), position_(position), program_version_(program_version),
       max_work_units_(max_work_units), stamped_at_us_(raw_now_us()) {}
 
-void StateMachine::start_lease_deadlines(LeaseClockFn read_lease_clock) {
-    read_lease_clock_ = std::move(read_lease_clock);
-    for (const auto& [id, state] : store_.leases()) lease_deadlines_.set(id, 0);
-}
-
-// This also discards the local deadlines of renewals that were applied late, as in a replay.
-void StateMachine::start_grace_period() {
+// An earlier master may have renewed a short lease until it lost its quorum, which was before now.
+void StateMachine::begin_mastership(uint64_t epoch, bool is_epoch_inherited) {
+    master_epoch_ = epoch;
     is_grace_unstamped_ = true;
+    expiring_leases_.clear();
     const int64_t now_us = read_lease_clock_();
-    for (const auto& [id, state] : store_.leases())
-        lease_deadlines_.set(id, now_us + get_ttl_us(state.lease) / 2);
+    for (const auto& [id, state] : store_.leases()) {
+        lease_deadlines_.set(id,
+                             now_us + get_ttl_us(state.lease) / (is_short(state.lease) ? 1 : 2));
+        if (is_epoch_inherited) expiring_leases_.insert(id);
+    }
 }
 
-std::vector<int64_t> StateMachine::take_expired_leases(size_t limit) {
+std::vector<pb::ExpireLease> StateMachine::take_expiries(size_t limit) {
     const int64_t now_us = read_lease_clock_();
-    std::vector<int64_t> ids = lease_deadlines_.take_expired(now_us, limit);
-    std::erase_if(ids, [&](int64_t id) {
-        if (!store_.leases().contains(id)) {
-            lease_deadlines_.remove(id);
-            return true;
+    std::vector<pb::ExpireLease> expiries;
+    for (const int64_t id : lease_deadlines_.take_expired(now_us, limit)) {
+        const pb::Lease& lease = store_.leases().at(id).lease;
+        if (const int64_t remaining_us = is_short(lease) ? 0 : measure_remaining_us(lease)) {
+            lease_deadlines_.set(id, now_us + remaining_us);
+            continue;
         }
-        const int64_t remaining_us = measure_remaining_us(id);
-        if (remaining_us > 0) lease_deadlines_.set(id, now_us + remaining_us);
-        return remaining_us > 0;
-    });
-    return ids;
+        expiring_leases_.insert(id);
+        pb::ExpireLease& expiry = expiries.emplace_back();
+        expiry.set_id(id);
+        expiry.set_renewal_index(lease.renewal_index());
+        expiry.set_epoch(master_epoch_);
+    }
+    return expiries;
 }
 
-int64_t StateMachine::measure_remaining_us(int64_t lease) const {
-    return store_.measure_remaining_us(store_.leases().at(lease).lease,
-                                       raw_now_us() - stamped_at_us_);
+pb::LeaseAnswer StateMachine::answer_lease_query(const pb::LeaseQuery& query, bool may_renew) {
+    pb::LeaseAnswer answer;
+    answer.set_revision(store_.revision());
+    const int64_t now_us = read_lease_clock_();
+    for (const pb::LeaseQuery::Item& item : query.items()) {
+        pb::LeaseAnswer::Item& result = *answer.add_items();
+        const auto found = store_.leases().find(item.id());
+        if (found == store_.leases().end()) {
+            result.set_ttl_s(item.renews() ? 0 : -1);
+            continue;
+        }
+        const pb::Lease& lease = found->second.lease;
+        if (!item.renews()) {
+            result.set_ttl_s(measure_remaining_us(lease) / 1'000'000);
+        } else if (may_renew && can_renew_in_memory(lease, item.caller())) {
+            lease_deadlines_.set(lease.id(), now_us + get_ttl_us(lease));
+            result.set_ttl_s(lease.ttl_s());
+        } else {
+            result.set_needs_write(true);
+        }
+    }
+    return answer;
+}
+
+// A lease from another history can only expire. It has the renewal index 0 after the first entry of
+// the new history.
+bool StateMachine::can_renew_in_memory(const pb::Lease& lease, const pb::Caller& caller) const {
+    if (!is_short(lease) || expiring_leases_.contains(lease.id())) return false;
+    if (!lease.renewal_index() || !has_revision_of(history_)) return false;
+    pb::Command command;
+    *command.mutable_caller() = caller;
+    command.mutable_keep_alive()->set_id(lease.id());
+    return store_.check_permission(command).is_ok();
+}
+
+// For a long lease, the result is too high by the delay with which the last stamp was applied.
+int64_t StateMachine::measure_remaining_us(const pb::Lease& lease) const {
+    if (!is_short(lease)) return store_.measure_remaining_us(lease, raw_now_us() - stamped_at_us_);
+    return std::max<int64_t>(lease_deadlines_.get(lease.id()) - read_lease_clock_(), 0);
 }
 
 bool StateMachine::is_lease_stamp_due() const {
-    return !store_.leases().empty() &&
-           (is_grace_unstamped_ || raw_now_us() - stamped_at_us_ >= store_.stamp_interval_us());
+    return store_.longest_ttl_us() > kMaxShortTtlUs &&
+           (is_grace_unstamped_ || raw_now_us() - stamped_at_us_ >= kStampIntervalUs);
 }
 
 void StateMachine::set_cluster(const assent_cluster_id_t& cluster) {
@@ -168,7 +207,7 @@ void StateMachine::apply_entry(const assent_entry_t& entry, const pb::Entry& par
         // Each command has the full limit, so that it never fails because of another client.
         WorkMeter work(max_work_units_);
         Status status = kPostponed;
-        if (entry_units < max_work_units_ / 2 || command.has_keep_alive())
+        if (entry_units < max_work_units_ / 2)
             status = apply_command(entry, step, command, context, work,
                                    needs_result ? &result : nullptr);
         entry_units += work.units();
@@ -190,6 +229,8 @@ Status StateMachine::apply_command(const assent_entry_t& entry, uint32_t step,
                 "assent-etcd: not done: the store has been restored, and its revision has not been "
                 "raised yet"};
     }
+    if (command.has_expire() && command.expire().epoch() != entry.epoch)
+        return {Code::failed_precondition, "assent-etcd: the master has changed meanwhile"};
     if (on_step_) on_step_(entry.index, step);
     return store_.apply(command, context, work, result);
 }
@@ -200,8 +241,10 @@ void StateMachine::update_lease_deadline(int64_t id, uint64_t index) {
     if (found == store_.leases().end())
         lease_deadlines_.remove(id);
     else if (found->second.lease.renewal_index() == index)
-        lease_deadlines_.set(id, read_lease_clock_() +
-                                     store_.measure_remaining_us(found->second.lease));
+        lease_deadlines_.set(id, read_lease_clock_() + get_ttl_us(found->second.lease));
+    else
+        return;
+    expiring_leases_.erase(id);
 }
 
 }  // namespace assent::etcd

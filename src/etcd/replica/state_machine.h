@@ -5,6 +5,7 @@
 
 #include <functional>
 #include <string>
+#include <unordered_set>
 
 #include "etcd/replica/lease_deadlines.h"
 #include "etcd/store/position.h"
@@ -32,14 +33,16 @@ class StateMachine {
                  uint32_t program_version = kStoreVersion, uint64_t max_work_units = kMaxWorkUnits);
 
     // Sets the clock of the local deadlines. Call it before applying an entry.
-    void start_lease_deadlines(LeaseClockFn read_lease_clock);
-    // Ensures that this node, as a new master, ends no lease within half of its TTL.
-    void start_grace_period();
-    // Returns at most `limit` leases that the master should end. See LeaseDeadlines.
-    std::vector<int64_t> take_expired_leases(size_t limit);
-    // Returns the time until the replicated deadline of an existing lease. The result is too high
-    // by the delay with which the last stamped entry was applied.
-    int64_t measure_remaining_us(int64_t lease) const;
+    void set_lease_clock(LeaseClockFn clock) { read_lease_clock_ = std::move(clock); }
+    // Gives each short lease its whole TTL and each long lease at least half. Call it whenever this
+    // node becomes the master, and use the next two methods only afterwards. `is_epoch_inherited`
+    // means that expiries with this epoch may already be in flight, for example from another process.
+    void begin_mastership(uint64_t epoch, bool is_epoch_inherited);
+    // Returns at most `limit` commands that end the leases whose time is up, and refuses to renew
+    // those leases in memory. A command is returned again after a second unless it has taken effect.
+    std::vector<pb::ExpireLease> take_expiries(size_t limit);
+    // Answers a linearizable query. Without `may_renew`, each renewal is referred to the ledger.
+    pb::LeaseAnswer answer_lease_query(const pb::LeaseQuery& query, bool may_renew);
     // Returns whether the master must propose a stamped entry to keep the lease time running.
     bool is_lease_stamp_due() const;
 
@@ -63,7 +66,7 @@ class StateMachine {
 
     // Applies an entry whose content is `parsed`. `on_result` may be empty. Throws Failure if the
     // voters have enabled a later version than this program's. Once the commands together have used
-    // half of the work limit, all later ones except renewals end with kPostponed.
+    // half of the work limit, all later ones end with kPostponed.
     void apply_entry(const assent_entry_t& entry, const pb::Entry& parsed,
                      const ResultFn& on_result);
     // Like apply_entry(), but for an entry with `wants_result`. Returns the encoded result.
@@ -82,6 +85,8 @@ class StateMachine {
     Status apply_command(const assent_entry_t& entry, uint32_t step, const pb::Command& command,
                          const EntryContext& context, WorkMeter& work, pb::CommandResult* result);
     void update_lease_deadline(int64_t id, uint64_t index);
+    bool can_renew_in_memory(const pb::Lease& lease, const pb::Caller& caller) const;
+    int64_t measure_remaining_us(const pb::Lease& lease) const;
 
     Store store_;
     Position position_;
@@ -92,6 +97,10 @@ class StateMachine {
     bool has_reported_clock_ = false;
     LeaseDeadlines lease_deadlines_;
     LeaseClockFn read_lease_clock_;
+    uint64_t master_epoch_ = 0;
+    // The leases for which an expiry of `master_epoch_` may be in flight. Only an entry can renew
+    // them, because that voids the expiry.
+    std::unordered_set<int64_t> expiring_leases_;
     // The monotonic time at which the last stamped entry was applied or the store was loaded.
     int64_t stamped_at_us_;
     // Whether a grace period has started that no stamped entry has replicated yet.

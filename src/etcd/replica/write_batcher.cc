@@ -14,14 +14,8 @@ constexpr size_t kMaxBytesInFlight = 4 << 20;
 // The maximum size of the tag and the length that precede a command.
 constexpr size_t kCommandPrefixBytes = 6;
 
-constexpr size_t kLeaseLane = 0;
-constexpr size_t kReleaseLane = 1;
-constexpr size_t kGeneralLane = 2;
-
-size_t select_lane(const pb::Command& command) {
-    if (command.has_keep_alive() || command.has_expire()) return kLeaseLane;
-    return may_use_disk_reserve(command) ? kReleaseLane : kGeneralLane;
-}
+constexpr size_t kReserveLane = 0;
+constexpr size_t kGeneralLane = 1;
 
 // Appends an encoded command to an encoded pb::Entry.
 void append_command(std::string& entry, const std::string& command) {
@@ -33,7 +27,7 @@ void append_command(std::string& entry, const std::string& command) {
 }  // namespace
 
 void WriteBatcher::add(pb::Command command, int64_t deadline_us, Replica::WriteDone done) {
-    const size_t lane_index = select_lane(command);
+    const size_t lane_index = may_use_disk_reserve(command) ? kReserveLane : kGeneralLane;
     Lane& lane = lanes_[lane_index];
     if (lane.calls >= kMaxCalls || lane.call_bytes >= kMaxCallBytes) {
         pb::CommandResult no_result;
@@ -75,7 +69,7 @@ std::optional<WriteBatcher::Proposal> WriteBatcher::take_proposal() {
             continue;
         Proposal proposal;
         proposal.lane = index;
-        proposal.may_use_disk_reserve = index != kGeneralLane;
+        proposal.may_use_disk_reserve = index == kReserveLane;
         pack_entry(lane, proposal);
         if (proposal.serials.empty()) continue;
         ++lane.entries_in_flight;

@@ -11,9 +11,8 @@
 
 namespace assent::etcd {
 
-// Lease renewals and expiries have their own queue and limits, so that other writes cannot delay
-// them. Commands that free space have another queue, because they may use the ledger's disk
-// reserve. Times are monotonic microseconds.
+// The commands that may use the ledger's disk reserve have their own queue and limits, because a full
+// disk must not delay them. Times are monotonic microseconds.
 class WriteBatcher {
   public:
     static constexpr size_t kMaxEntryBytes = 128 << 10;
@@ -79,8 +78,8 @@ class WriteBatcher {
     const uint64_t origin_;
     uint64_t last_serial_ = 0;
     std::unordered_map<uint64_t, Call> calls_;
-    // The lanes for leases, for commands that free space, and for all other commands.
-    std::array<Lane, 3> lanes_;
+    // The lanes for the commands that may use the disk reserve, and for all other commands.
+    std::array<Lane, 2> lanes_;
 };
 
 }  // namespace assent::etcd

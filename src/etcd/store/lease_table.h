@@ -30,8 +30,7 @@ class LeaseTable {
     const std::map<int64_t, LeaseState>& leases() const { return leases_; }
     uint64_t size_bytes() const { return leases_.size() * kLeaseBytes; }
     uint64_t digest() const { return digest_; }
-    // These methods return 0 if there are no leases.
-    int64_t shortest_ttl_us() const { return ttls_us_.empty() ? 0 : *ttls_us_.begin(); }
+    // Returns 0 if there are no leases.
     int64_t longest_ttl_us() const { return ttls_us_.empty() ? 0 : *ttls_us_.rbegin(); }
 
   private:

@@ -12,10 +12,8 @@ namespace assent::etcd {
 namespace {
 
 constexpr int64_t kMinLeaseTtlSeconds = 2;
-// These constants determine the lease time, so they are part of the replicated format.
-constexpr int64_t kStampsPerTtl = 5;
-constexpr int64_t kMaxStampIntervalUs = 30'000'000;
-constexpr int64_t kStampMarginUs = 500'000;
+// The most by which one entry advances the lease time. It is part of the replicated format.
+constexpr int64_t kMaxStampGapUs = kStampIntervalUs + 500'000;
 // The member for which the NOSPACE alarm is reported if no request has named one.
 constexpr uint64_t kUnknownAlarmMember = 1;
 // The limits for the commands whose last fragment has not arrived.
@@ -361,14 +359,13 @@ void Store::advance_lease_time(uint64_t epoch, uint64_t elapsed_us) {
     const bool is_new_epoch = epoch != time.epoch();
     const uint64_t gap_us =
         elapsed_us - (is_new_epoch ? 0 : std::min(elapsed_us, time.elapsed_us()));
-    time.set_now_us(time.now_us() +
-                    int64_t(std::min<uint64_t>(gap_us, stamp_interval_us() + kStampMarginUs)));
+    time.set_now_us(time.now_us() + int64_t(std::min<uint64_t>(gap_us, kMaxStampGapUs)));
     time.set_epoch(epoch);
     time.set_elapsed_us(elapsed_us);
     if (!is_new_epoch) return;
     for (const auto& [id, state] : leases()) {
         const int64_t grace_end_us = time.now_us() + get_ttl_us(state.lease) / 2;
-        if (state.lease.deadline_us() >= grace_end_us) continue;
+        if (is_short(state.lease) || state.lease.deadline_us() >= grace_end_us) continue;
         pb::Lease lease = state.lease;
         lease.set_deadline_us(grace_end_us);
         state_->data.leases().put(std::move(lease));
@@ -376,13 +373,8 @@ void Store::advance_lease_time(uint64_t epoch, uint64_t elapsed_us) {
 }
 
 int64_t Store::measure_remaining_us(const pb::Lease& lease, int64_t since_stamp_us) const {
-    const int64_t now_us =
-        state_->lease_time_us() + std::min(since_stamp_us, stamp_interval_us() + kStampMarginUs);
+    const int64_t now_us = state_->lease_time_us() + std::min(since_stamp_us, kMaxStampGapUs);
     return std::clamp(lease.deadline_us(), now_us, now_us + get_ttl_us(lease)) - now_us;
-}
-
-int64_t Store::stamp_interval_us() const {
-    return std::min(state_->data.leases().shortest_ttl_us() / kStampsPerTtl, kMaxStampIntervalUs);
 }
 
 int64_t Store::longest_ttl_us() const { return state_->data.leases().longest_ttl_us(); }

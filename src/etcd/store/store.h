@@ -38,6 +38,14 @@ struct Event {
 // Returns the TTL of a lease, limited so that adding it to a time cannot overflow.
 int64_t get_ttl_us(const pb::Lease& lease);
 
+// These constants are part of the replicated format. A lease with a TTL of up to kMaxShortTtlUs is
+// short, and only the master knows its deadline. While longer leases exist, the master stamps an
+// entry at least once per kStampIntervalUs. A longer gap is an outage, which does not count.
+inline constexpr int64_t kMaxShortTtlUs = 300'000'000;
+inline constexpr int64_t kStampIntervalUs = 30'000'000;
+
+inline bool is_short(const pb::Lease& lease) { return get_ttl_us(lease) <= kMaxShortTtlUs; }
+
 struct LeaseState {
     pb::Lease lease;
     std::set<std::string> keys;
@@ -124,7 +132,7 @@ class Store {
     void set_cluster(uint64_t high, uint64_t low);
     void set_time(uint64_t time_us);
     // Advances the lease time to an entry with this stamp. The first entry of an epoch extends each
-    // lease to at least half of its TTL, because clients need time to find the new master.
+    // long lease to at least half of its TTL, because clients need time to find the new master.
     void advance_lease_time(uint64_t epoch, uint64_t elapsed_us);
 
     // Frees at most `max_records` records that compactions have made obsolete, and returns whether
@@ -156,11 +164,8 @@ class Store {
     StoreView make_view() const;
     const Values& values() const;
     const std::map<int64_t, LeaseState>& leases() const;
-    // Returns the time that a lease has left `since_stamp_us` after the last stamped entry, or 0.
+    // Returns the time that a long lease has left `since_stamp_us` after the last stamped entry.
     int64_t measure_remaining_us(const pb::Lease& lease, int64_t since_stamp_us = 0) const;
-    // Returns how often the master must stamp an entry while leases exist. A longer gap is an
-    // outage, which does not count against them.
-    int64_t stamp_interval_us() const;
     int64_t longest_ttl_us() const;
 
     // The pointer changes whenever the users or roles do.

@@ -2,6 +2,8 @@
 
 import os
 import re
+import subprocess
+from contextlib import contextmanager
 
 from .build import TOP
 from .databases import AS_POSTGRES, NAMES, Databases
@@ -73,6 +75,8 @@ class Lab(Databases):
         self.arbiters, self.arbiter = arbiters, arbiters[0]
         self.administrator = Administrator(self)
         self.synchronous = True
+        # The dynamic settings of Patroni that change_settings() has set.
+        self.settings = {}
         # The token of etcd's user root while authentication is enabled.
         self.store_token = None
         # Patroni's settings for the name and the password.
@@ -167,6 +171,21 @@ class Lab(Databases):
         )[1]
         self.start_writers(password)
 
+    def change_settings(self, settings):
+        """Changes Patroni's dynamic settings, and waits until the leader's lease has their TTL."""
+        self.patronictl(1, "edit-config", "--force", *(f"-s{k}={v}" for k, v in settings.items()))
+        self.settings = settings
+        store = Client(self.cluster[1], token=self.store_token)
+
+        def are_applied():
+            [leader] = store.call("kv/range", key=text("/service/main/leader"))["kvs"]
+            lease = store.call("lease/timetolive", ID=leader["lease"])
+            return int(lease["grantedTTL"]) == settings["ttl"] and (
+                not settings["failsafe_mode"] or store.get("/service/main/failsafe")
+            )
+
+        wait_for(are_applied, 60, "Patroni to apply its settings", interval=0.5)
+
     def connect_patroni_to_both_stores(self):
         """Makes each Patroni choose between both instances of assent-etcd, as remote clients do."""
         configure, restart, enable = self.administrator.steps("Clients on other hosts", 3)
@@ -237,6 +256,10 @@ class Lab(Databases):
             node: len(self.units[node]["patroni"].log_tail(10**6)) for node in NAMES
         }
 
+    def read_new_log(self, node):
+        """Returns the lines that the Patroni of `node` has logged since mark_logs()."""
+        return "".join(self.units[node]["patroni"].log_tail(10**6)[self.log_lines[node] :])
+
     def status(self, node):
         return self.cluster[node].ctl("status", group="etcd", timeout=2, limit=30).json
 
@@ -300,6 +323,28 @@ class Lab(Databases):
         return wait_for(find_healthy_primary, 180, "a primary with a replica", interval=1)
 
     # Faults
+
+    def move_master(self, node):
+        result = self.cluster[node].ctl("master", "move", node, group="etcd", timeout=30)
+        assert result.rc == 0, str(result)
+        self.wait_store_healthy(node)
+
+    @contextmanager
+    def slow_disks(self, nodes, seconds):
+        """Delays each sync of the store on `nodes`. etcd ignores LD_PRELOAD, so strace does that."""
+        processes = [self.units[node]["etcd" if self.on_etcd else "assent-etcd"] for node in nodes]
+        processes += [self.cluster[node].daemon for node in nodes if not self.on_etcd]
+        calls = "fsync,fdatasync"
+        with subprocess.Popen(
+            ["strace", "-fqq", "-o/dev/null", f"-etrace={calls}"]
+            + [f"-einject={calls}:delay_enter={int(seconds * 1e6)}"]
+            + [f"-p{process.pid}" for process in processes]
+        ) as tracer:
+            try:
+                yield
+                assert tracer.poll() is None, "strace could not delay the syncs"
+            finally:
+                tracer.terminate()
 
     def boot(self, node, still_off=(), with_patroni=True):
         """Reconnects all hosts except `still_off` and starts the stopped services of `node`."""

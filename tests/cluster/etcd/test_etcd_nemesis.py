@@ -1,5 +1,5 @@
-"""Injects faults into assent-etcd, and checks the history of its clients for
-linearizability and for gaps in watches. Set ASSENT_NEMESIS_ROUNDS for a longer run.
+"""Injects faults into assent-etcd, and checks the history of its clients for linearizability, for
+gaps in watches and for leases that end early. Set ASSENT_NEMESIS_ROUNDS for a longer run.
 """
 
 import json
@@ -22,6 +22,7 @@ ROUNDS = int(os.environ.get("ASSENT_NEMESIS_ROUNDS", 1))
 KEYS = [f"key{number}" for number in range(8)]
 # The number of writes that every client and watcher must see between two faults.
 WRITES_PER_STEP = 10
+TTL_S = 2
 
 
 def now_us():
@@ -40,6 +41,7 @@ class Workload:
         self.write_counts = {}
         # For each watcher, the (revision, value) of every event that it has received.
         self.events = {}
+        self.ended_lease_count = 0
 
     def run_client(self, number, client):
         last_seen, self.write_counts[number] = {}, 0
@@ -96,6 +98,23 @@ class Workload:
                         events.append((int(event["kv"]["mod_revision"]), event["kv"].get("value")))
                     if self.stopping.is_set():
                         return
+
+    def run_holder(self, number, client):
+        """Renews a lease at random times, often too late, and observes when its key is deleted."""
+        key, lease, renewed_at, next_renewal = f"held{number}", None, 0, 0
+        while not self.stopping.wait(0.05):
+            with suppress(OSError, Refused):
+                began = time.monotonic()
+                if not lease:
+                    # An earlier attempt may still take effect, so each one has its own key.
+                    key = f"held{number}.{began}"
+                    lease, renewed_at = client.hold(key, TTL_S), began
+                elif began >= next_renewal and client.renew(lease):
+                    renewed_at, next_renewal = began, began + random.uniform(0, 1.5 * TTL_S)
+                elif client.get(key) is None:
+                    assert time.monotonic() >= renewed_at + TTL_S, "a lease has ended early"
+                    self.ended_lease_count += 1
+                    lease = None
 
     def wait_for_progress(self, futures):
         counts, revision = dict(self.write_counts), max(self.writes.copy(), default=1)
@@ -154,7 +173,13 @@ def make_faults(pair, workload):
         wait_for_writes()
         pair.cluster.switch.heal()
 
-    return [kill_daemon, kill_server, delete_database, isolate]
+    def pause_daemon(host):
+        host.daemon.pause()
+        wait_for(lambda: pair.cluster.wait_master([3 - host.node], 60), 60, "a master")
+        wait_for_writes()
+        host.daemon.resume()
+
+    return [kill_daemon, kill_server, delete_database, isolate, pause_daemon]
 
 
 @pytest.mark.nemesis
@@ -163,12 +188,12 @@ def make_faults(pair, workload):
 @pytest.mark.ci
 def test_history_is_linearizable_and_watches_have_no_gaps():
     workload = Workload()
-    with Pair() as pair, ThreadPoolExecutor(8) as pool:
+    with Pair() as pair, ThreadPoolExecutor(12) as pool:
         places = [(kind, host) for kind in (Client, GrpcClient) for host in pair.cluster]
         futures = [
             pool.submit(job, number, kind(host))
             for number, (kind, host) in enumerate(places, 1)
-            for job in (workload.run_client, workload.run_watcher)
+            for job in (workload.run_client, workload.run_watcher, workload.run_holder)
         ]
         try:
             wait_for(
@@ -183,6 +208,7 @@ def test_history_is_linearizable_and_watches_have_no_gaps():
                     fault(pair.cluster[3 - master if round_number % 2 else master])
                     pair.wait_healthy()
             workload.wait_for_progress(futures)
+            wait_for(lambda: workload.ended_lease_count, 60, "a lease to end")
         finally:
             workload.stopping.set()
             wait_for(lambda: Client(pair.cluster[1]).put("end"), 30, "a write for the watchers")

@@ -60,7 +60,7 @@ class QueuedReplica : public Replica {
     void wait_until_current(int64_t, ReadDone done) override {
         requests_.push_back([this, done] { done(read_status); });
     }
-    int64_t lease_time_to_live(int64_t) const override { return 1; }
+    void read_time_to_live(int64_t, int64_t, TimeDone done) override { done({}, 1); }
     void set_compaction_listener(std::function<void(int64_t)> listener) override {
         store_.set_compaction_listener(std::move(listener));
     }

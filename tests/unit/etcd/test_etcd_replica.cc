@@ -3,11 +3,13 @@
 #include <sys/mman.h>
 
 #include <filesystem>
+#include <random>
 
 #include "common/base/failure.h"
 #include "common/base/fd.h"
 #include "etcd/replica/entries.h"
 #include "etcd/replica/lease_deadlines.h"
+#include "etcd/replica/lease_queries.h"
 #include "etcd/replica/read_barrier.h"
 #include "etcd/replica/state_machine.h"
 #include "etcd/replica/storage.h"
@@ -92,6 +94,25 @@ TEST_F(ReadBarrierTest, SuspendedReadersWaitAndAreBounded) {
     EXPECT_EQ(statuses, Statuses{kTooManyRequests});
     barrier.set_readable(true);
     EXPECT_EQ(statuses.size(), ReadBarrier::kMaxReaders + 1);
+}
+
+TEST(LeaseQueries, FailedQueryIsRepeatedUntilTheDeadline) {
+    LeaseQueries queries;
+    Statuses statuses;
+    for (const int64_t deadline_us : {kSecondUs, 2 * kSecondUs})
+        queries.add({{}, deadline_us, [&](const Status& status, auto&&...) {
+                         statuses.push_back(status);
+                     }});
+    LeaseQueries::Query query = queries.take_query().value();
+    EXPECT_EQ(query.deadline_us, kSecondUs);
+    EXPECT_FALSE(queries.finish_query(query, ""));
+    queries.expire_calls(kSecondUs);
+    query = queries.take_query().value();
+    pb::LeaseAnswer answer;
+    answer.add_items();
+    EXPECT_TRUE(queries.finish_query(query, answer.SerializeAsString()));
+    EXPECT_EQ(statuses, (Statuses{kTimedOut, {}}));
+    EXPECT_FALSE(queries.take_query());
 }
 
 struct WriteBatcherTest : testing::Test {
@@ -300,83 +321,177 @@ TEST(StateMachine, SkippedCommandFailsAndItsNeighboursRun) {
     EXPECT_EQ(machine.store().revision(), 3);
 }
 
-// Lease 7 has a TTL of 100 seconds, so the master stamps an entry every 20 seconds.
-struct LeaseTime : testing::Test {
-    void SetUp() override {
-        load(Store().make_image());
-        grant.mutable_grant()->set_id(7);
-        grant.mutable_grant()->set_ttl(100);
-        renewal.mutable_keep_alive()->set_id(7);
-    }
+// Tests lease 7 on the master.
+struct LeaseTest : testing::Test {
     void load(StoreImage image) {
-        machine.emplace(std::move(image), Position{0, 1, 2});
-        machine->start_lease_deadlines([this] { return local_s * kSecondUs; });
+        machine.emplace(std::move(image),
+                        Position{machine ? machine->position().applied : 0, 1, 2});
+        machine->set_lease_clock([this] { return local_s * kSecondUs; });
     }
-    void stamp(uint64_t epoch, int64_t elapsed_s, const pb::Command* command = nullptr) {
+    void grant(int64_t ttl_s) {
+        load(Store().make_image());
+        machine->begin_mastership(1, false);
+        pb::Command command;
+        command.mutable_grant()->set_id(7);
+        command.mutable_grant()->set_ttl(ttl_s);
+        stamp(1, 0, &command);
+    }
+    // Applies an entry, and returns the TTL in its result.
+    int64_t stamp(uint64_t epoch, int64_t elapsed_s, const pb::Command* command = nullptr) {
         assent_entry_t entry = make_next_entry(*machine);
         entry.time_us = kStartUs;
         entry.epoch = epoch;
         entry.elapsed_us = elapsed_s * kSecondUs;
         pb::Entry parsed;
-        if (!command) return machine->apply_entry(entry, parsed, {});
-        *parsed.add_commands() = *command;
-        machine->apply_forwarded_entry(entry, parsed);
+        if (command) *parsed.add_commands() = *command;
+        int64_t ttl_s = 0;
+        machine->apply_entry(entry, parsed, [&](uint64_t, const Status&, auto& result, auto&) {
+            ttl_s = result.lease().ttl();
+        });
+        return ttl_s;
     }
+    // Returns the expiry that the master proposes at `time_s`, if any.
+    std::optional<pb::Command> take_expiry_at(int64_t time_s) {
+        local_s = time_s;
+        const std::vector<pb::ExpireLease> expiries = machine->take_expiries(kNoLimit);
+        if (expiries.empty()) return std::nullopt;
+        pb::Command command;
+        *command.mutable_expire() = expiries[0];
+        return command;
+    }
+    pb::LeaseAnswer::Item ask(bool renews, bool may_renew = true) {
+        pb::LeaseQuery query;
+        query.add_items()->set_id(7);
+        query.mutable_items(0)->set_renews(renews);
+        return machine->answer_lease_query(query, may_renew).items(0);
+    }
+    int64_t renew_by_entry(uint64_t epoch) {
+        pb::Command command;
+        command.mutable_keep_alive()->set_id(7);
+        return stamp(epoch, 0, &command);
+    }
+    bool exists() { return machine->store().leases().contains(7); }
+
+    std::optional<StateMachine> machine;
+    int64_t local_s = 0;
+};
+
+struct ShortLease : LeaseTest {
+    void SetUp() override { grant(300); }
+};
+
+TEST_F(ShortLease, RenewalAndNewMasterRestartTheTtlWithoutAnEntry) {
+    local_s = 100;
+    EXPECT_EQ(ask(false).ttl_s(), 200);
+    EXPECT_EQ(ask(true).ttl_s(), 300);
+    EXPECT_FALSE(take_expiry_at(399));
+    machine->begin_mastership(2, false);
+    EXPECT_FALSE(machine->is_lease_stamp_due());
+    EXPECT_FALSE(take_expiry_at(698));
+    const pb::Command expiry = take_expiry_at(699).value();
+    EXPECT_TRUE(ask(true).needs_write());
+    stamp(2, 0, &expiry);
+    EXPECT_FALSE(exists() || ask(true).needs_write() || ask(true).ttl_s());
+    EXPECT_EQ(ask(false).ttl_s(), -1);
+}
+
+TEST_F(ShortLease, IsNotRenewedInMemoryWithoutPermissionOrAfterARestore) {
+    EXPECT_TRUE(ask(true, false).needs_write());
+    machine->set_history({3, 4});
+    EXPECT_TRUE(ask(true).needs_write());
+    machine->set_cluster({3, 4});
+    stamp(1, 0);
+    EXPECT_TRUE(ask(true).needs_write());
+    EXPECT_EQ(renew_by_entry(1), 0);
+}
+
+// Expiries are delayed, repeated and resent in later epochs, and the master's program restarts.
+TEST_F(ShortLease, NeverEndsWithinItsTtlOfASuccessfulRenewal) {
+    std::mt19937 random;
+    size_t ended_count = 0;
+    for (int run = 0; run < 2000; ++run) {
+        grant(2);
+        uint64_t epoch = 1;
+        int64_t renewed_s = local_s;
+        std::vector<pb::Command> in_flight;
+        for (int step = 0; step < 60 && exists(); ++step) {
+            switch (random() % 8) {
+                case 0: machine->begin_mastership(++epoch, false); break;
+                case 1:
+                    load(machine->store().make_image());
+                    machine->begin_mastership(epoch, true);
+                    break;
+                case 2:
+                    if (ask(true).ttl_s()) renewed_s = local_s;
+                    break;
+                case 3:
+                    if (renew_by_entry(epoch)) renewed_s = local_s;
+                    break;
+                case 4:
+                    if (!in_flight.empty())
+                        stamp(epoch, 0, &in_flight[random() % in_flight.size()]);
+                    break;
+                default:
+                    if (const auto expiry = take_expiry_at(local_s + 1))
+                        in_flight.push_back(*expiry);
+            }
+        }
+        ended_count += !exists();
+        ASSERT_TRUE(exists() || local_s >= renewed_s + 2) << "in run " << run;
+    }
+    EXPECT_GT(ended_count, 100u);
+}
+
+struct LongLease : LeaseTest {
+    void SetUp() override { grant(400); }
     int64_t get_remaining_s() {
         const Store& store = machine->store();
         return store.measure_remaining_us(store.leases().at(7).lease) / kSecondUs;
     }
-
-    std::optional<StateMachine> machine;
-    int64_t local_s = 0;
-    pb::Command grant, renewal;
+    void stamp_until(int64_t end_s) {
+        for (int64_t second = 20; second <= end_s; second += 20) stamp(1, second);
+    }
 };
 
-TEST_F(LeaseTime, LoadingAStoreRenewsNothing) {
-    stamp(1, 5, &grant);
-    stamp(1, 25);
+TEST_F(LongLease, OnlyAnEntryRenewsIt) {
+    stamp_until(20);
     load(machine->store().make_image());
-    stamp(1, 30);
-    EXPECT_EQ(get_remaining_s(), 75);
-    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{});
+    machine->begin_mastership(2, false);
+    stamp(2, 5);
+    EXPECT_TRUE(ask(true).needs_write());
+    EXPECT_EQ(get_remaining_s(), 375);
+    EXPECT_FALSE(take_expiry_at(200));
+    EXPECT_EQ(renew_by_entry(2), 400);
+    EXPECT_EQ(get_remaining_s(), 400);
 }
 
-TEST_F(LeaseTime, OutageCountsAsOneStampInterval) {
-    stamp(1, 0, &grant);
+TEST_F(LongLease, OutageCountsAsOneStampInterval) {
     stamp(1, 1000);
-    EXPECT_EQ(get_remaining_s(), 79);
+    EXPECT_EQ(get_remaining_s(), 369);
     stamp(2, 1000);
-    EXPECT_EQ(get_remaining_s(), 59);
-    stamp(3, 20);
-    EXPECT_EQ(get_remaining_s(), 50);
+    EXPECT_EQ(get_remaining_s(), 339);
 }
 
-TEST_F(LeaseTime, SlowConfirmationDoesNotShortenALease) {
-    stamp(1, 0, &grant);
-    for (int64_t second = 20; second <= 100; second += 20) stamp(1, second);
-    local_s = 99;
-    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{});
-    local_s = 100;
-    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{7});
+TEST_F(LongLease, SlowConfirmationDoesNotShortenIt) {
+    stamp_until(400);
+    EXPECT_FALSE(take_expiry_at(399));
+    EXPECT_TRUE(take_expiry_at(400));
 }
 
-TEST_F(LeaseTime, NewMasterDoesNotCountFromAReplayedRenewal) {
-    stamp(1, 0, &grant);
-    for (int64_t second = 20; second <= 100; second += 20) stamp(1, second);
-    machine->start_grace_period();
+TEST_F(LongLease, NewMasterLeavesItHalfOfItsTtl) {
+    stamp_until(400);
+    machine->begin_mastership(2, false);
     EXPECT_TRUE(machine->is_lease_stamp_due());
-    local_s = 49;
-    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{});
-    local_s = 50;
-    EXPECT_EQ(machine->take_expired_leases(kNoLimit), Ids{7});
+    EXPECT_FALSE(take_expiry_at(199));
+    stamp(2, 0);
+    EXPECT_EQ(get_remaining_s(), 200);
 }
 
-TEST_F(LeaseTime, NewHistoryAllowsForALostRenewal) {
-    stamp(1, 0, &grant);
+TEST_F(LongLease, NewHistoryAllowsForALostRenewal) {
     stamp(1, 20);
     machine->set_cluster({3, 4});
     stamp(1, 1);
-    EXPECT_EQ(get_remaining_s(), 100);
+    EXPECT_EQ(get_remaining_s(), 400);
 }
 
 TEST(StateMachine, ForwardedRequestWithAnOversizedResultChangesNothing) {

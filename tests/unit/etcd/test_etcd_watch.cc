@@ -85,7 +85,7 @@ class WatchedReplica : public Replica {
         if (holds_barriers) return barriers.push_back(std::move(done));
         done(current.master ? Status{} : kTimedOut);
     }
-    int64_t lease_time_to_live(int64_t) const override { return 0; }
+    void read_time_to_live(int64_t, int64_t, TimeDone) override {}
     void set_compaction_listener(std::function<void(int64_t)> listener) override {
         data->set_compaction_listener(std::move(listener));
     }

@@ -1,0 +1,84 @@
+"""Tests the leases that the master of assent-etcd renews in its memory."""
+
+import time
+
+import pytest
+
+from assentcluster import wait_for
+from assentcluster.etcd import LONG_TIMEOUT, Client, Pair, Refused
+from assentcluster.shim import Shim
+
+TTL_S = 4
+
+
+def add_shims(pair):
+    shims = [Shim(host) for host in pair.cluster]
+    for host in pair.cluster:
+        host.daemon.stop()
+        host.daemon.start()
+        pair.wait_healthy()
+    return shims
+
+
+def read_ttl(host, lease):
+    return int(Client(host).call("lease/timetolive", ID=lease).get("TTL", 0))
+
+
+def renew_beyond_the_ttl(clients, lease):
+    end = time.monotonic() + 2 * TTL_S
+    while time.monotonic() < end:
+        assert all(client.renew(lease) for client in clients), "the lease has ended"
+        time.sleep(0.1)
+
+
+@pytest.mark.ci
+def test_short_lease_is_renewed_while_no_disk_works_and_writes_nothing():
+    with Pair(lambda _: "timeout_ms: 2500\n") as pair:
+        shims = add_shims(pair)
+        master = pair.cluster.wait_master()
+        clients = [Client(host) for host in pair.cluster]
+        lease = clients[0].hold("short", TTL_S)
+        last = master.indexes()["last"]
+        renew_beyond_the_ttl(clients, lease)
+        assert master.indexes()["last"] == last
+
+        for shim in shims:
+            shim.block_syncs()
+        with pytest.raises(Refused):
+            clients[0].put("blocked")
+        renew_beyond_the_ttl(clients, lease)
+        for host in pair.cluster:
+            host.daemon.kill()
+
+
+@pytest.mark.ci
+def test_new_master_restarts_only_the_ttl_of_a_short_lease():
+    with Pair(lambda _: LONG_TIMEOUT) as pair:
+        master = pair.cluster.wait_master()
+        [follower] = pair.cluster.others(master.node)
+        short, long = Client(master).hold("short", 300), Client(master).hold("long", 301)
+        wait_for(lambda: read_ttl(follower, long) <= 295, 30, "the leases to age", 0.2)
+        assert read_ttl(follower, short) <= 295
+        assert master.ctl("master", "move", follower.node, timeout=30).rc == 0
+        assert read_ttl(master, short) >= read_ttl(master, long) + 3
+
+
+def test_expiry_of_a_killed_server_does_not_end_a_lease_that_was_renewed_since():
+    """The restart starts no election, so the expiry that waits for the disks has the same epoch."""
+    with Pair(lambda _: LONG_TIMEOUT) as pair:
+        shims = add_shims(pair)
+        master = pair.cluster.wait_master()
+        [follower] = pair.cluster.others(master.node)
+        # The master cannot hand over to a node without an application.
+        pair.servers[follower.node].kill()
+        lease = Client(master).hold("key", TTL_S)
+        last, epoch = master.indexes()["last"], master.status()["epoch"]
+        for shim in shims:
+            shim.sync_delay(4)
+        wait_for(lambda: master.indexes()["last"] > last, 30, "the expiry to be proposed")
+        pair.servers[master.node].kill()
+        pair.servers[master.node].start()
+        for shim in shims:
+            shim.sync_delay(0)
+        assert wait_for(lambda: [Client(master).renew(lease)], 60, "a response") == [False]
+        assert master.status()["epoch"] == epoch
