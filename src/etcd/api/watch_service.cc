@@ -689,7 +689,14 @@ class WatchService::Impl {
     // ---- Freshness and periodic progress
 
     int64_t probe_interval_us() const { return options_.stale_after_us / 5; }
-    bool is_stale() const { return raw_now_us() - fresh_at_us_ > options_.stale_after_us; }
+    // A node whose disk is slow lags by a few syncs, but its watchers continue to receive all events.
+    bool is_stale() const {
+        const int64_t now_us = raw_now_us();
+        const bool is_only_lagging =
+            replica_.state().master != 0 && !replica_.state().is_forwarding &&
+            now_us - std::max(fresh_at_us_, advanced_at_us_) <= options_.max_stall_us;
+        return now_us - fresh_at_us_ > options_.stale_after_us && !is_only_lagging;
+    }
     bool lacks_leader() const { return replica_.state().master == 0 || is_stale(); }
 
     void record_barrier(int64_t began_us, const Status& status) {
@@ -725,6 +732,8 @@ class WatchService::Impl {
 
     void probe_freshness() {
         const int64_t now_us = raw_now_us();
+        const uint64_t applied = replica_.state().applied;
+        if (std::exchange(applied_, applied) != applied) advanced_at_us_ = now_us;
         if (now_us - probed_at_us_ < probe_interval_us()) return;
         probed_at_us_ = now_us;
         replica_.wait_until_current(options_.stale_after_us,
@@ -810,6 +819,9 @@ class WatchService::Impl {
     // The store contains every write that was confirmed before this time.
     int64_t fresh_at_us_ = 0;
     bool has_barrier_failed_ = false;
+    // The replica's applied index at the last check, and when it was seen to change.
+    uint64_t applied_ = 0;
+    int64_t advanced_at_us_ = 0;
     int64_t probed_at_us_ = 0;
     int64_t progress_at_us_ = 0;
 };

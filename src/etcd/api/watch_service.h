@@ -23,11 +23,13 @@ class WatchService {
         int64_t json_timeout_us;
         int64_t grpc_timeout_us;
         int64_t progress_interval_us;
-        // The node is stale when no read barrier has succeeded for this long. JSON watches and
-        // streams that require a leader then end.
+        // The node is stale when it knows no master and no read barrier has succeeded for this long.
+        // JSON watches and streams that require a leader then end.
         int64_t stale_after_us = 5'000'000;
         // How long a watcher has to receive the events that a compaction has discarded.
         int64_t compaction_grace_us = 10'000'000;
+        // A node that knows a master is stale too if it has also applied nothing for this long.
+        int64_t max_stall_us = 30'000'000;
     };
 
     WatchService(Loop& loop, Replica& replica, const Options& options, CheckAccess check_access);

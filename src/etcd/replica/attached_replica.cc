@@ -31,6 +31,8 @@ constexpr size_t kFlushBytes = 64 << 20;
 constexpr int64_t kStatusIntervalUs = 1'000'000;
 constexpr int64_t kProgressReportIntervalUs = 1'000'000;
 constexpr int64_t kDaemonTimeoutUs = 2'000'000;
+// A repeated barrier waits for a later index, so a node that lags by more never completes one.
+constexpr int64_t kBarrierTimeoutUs = 10'000'000;
 // Clients do not notice a restart of assentd that is shorter than this.
 constexpr int64_t kDetachedGraceUs = 1'000'000;
 // With more unsaved entries than this, the replica accepts no writes until the disk catches up.
@@ -667,7 +669,7 @@ void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
 
 // After a failure, the next tick repeats the request.
 void LedgerReplica::request_barrier() {
-    application_.request_barrier(kDaemonTimeoutUs, [this](const assent_reply_t& reply) {
+    application_.request_barrier(kBarrierTimeoutUs, [this](const assent_reply_t& reply) {
         const bool has_succeeded = reply.outcome == ASSENT_ANSWERED;
         barrier_.finish_request(has_succeeded);
         if (has_succeeded) request_sender_.schedule();

@@ -1,11 +1,12 @@
 """Tests the leases that the master of assent-etcd renews in its memory."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from assentcluster import wait_for
-from assentcluster.etcd import LONG_TIMEOUT, Client, Pair, Refused
+from assentcluster.etcd import LONG_TIMEOUT, Client, Pair, Refused, text
 from assentcluster.shim import Shim
 
 TTL_S = 4
@@ -82,3 +83,22 @@ def test_expiry_of_a_killed_server_does_not_end_a_lease_that_was_renewed_since()
             shim.sync_delay(0)
         assert wait_for(lambda: [Client(master).renew(lease)], 60, "a response") == [False]
         assert master.status()["epoch"] == epoch
+
+
+def test_follower_with_a_slow_disk_renews_and_keeps_its_watch_and_completes_reads():
+    with Pair(lambda _: LONG_TIMEOUT) as pair, ThreadPoolExecutor() as pool:
+        shims = add_shims(pair)
+        master = pair.cluster.wait_master()
+        [follower] = pair.cluster.others(master.node)
+        lease, writer = Client(master).hold("held", 60), Client(master)
+        watch = Client(follower).watch(key=text("last"))
+        assert next(watch)["created"]
+        shims[follower.node - 1].sync_delay(2)
+        # The reads together take longer than the time after which a node without a master is stale.
+        for _ in range(4):
+            writer.put("load")
+            read = pool.submit(Client(follower).get, "held")
+            wait_for(lambda: writer.put("load") and read.done(), 60, "a read", 0.1)
+            assert read.result() == "held" and Client(follower).renew(lease)
+        writer.put("last")
+        assert "events" in next(watch)

@@ -135,10 +135,10 @@ class EtcdWatch : public testing::Test {
     EtcdWatch() { start_service(kHourUs, kHourUs); }
 
     void start_service(int64_t progress_interval_us, int64_t stale_after_us,
-                       int64_t compaction_grace_us = kHourUs) {
+                       int64_t compaction_grace_us = kHourUs, int64_t max_stall_us = kHourUs) {
         service.emplace(loop, replica,
                         WatchService::Options{kHourUs, kHourUs, progress_interval_us,
-                                              stale_after_us, compaction_grace_us},
+                                              stale_after_us, compaction_grace_us, max_stall_us},
                         [this](const Call&, std::string_view key, std::string_view) {
                             return key == denied_key ? kPermissionDenied : Status{};
                         });
@@ -458,6 +458,22 @@ TEST_F(EtcdWatch, StaleNodeEndsOnlyJsonWatchesAndStreamsThatRequireALeader) {
     EXPECT_EQ(strict->status, kNoLeader);
     put("a");
     expect({"0: a@2"});
+}
+
+TEST_F(EtcdWatch, LaggingNodeKeepsJsonWatchesUntilItStalls) {
+    for (const int64_t max_stall_us : {kHourUs, int64_t{50'000}}) {
+        start_service(kHourUs, 50'000, kHourUs, max_stall_us);
+        const auto json = std::make_shared<WatchCall>();
+        json->uses_json = true;
+        replica.holds_barriers = false;
+        replica.barriers.clear();
+        service->start_call(json, make_watch("a").SerializeAsString());
+        run_until([&] { return !json->responses.empty(); });
+        replica.holds_barriers = true;
+        // There are at most five probes within the limit.
+        run_until([&] { return json->status || replica.barriers.size() > 10; });
+        EXPECT_EQ(json->status.has_value(), max_stall_us != kHourUs);
+    }
 }
 
 TEST_F(EtcdWatch, WatcherThatIsCreatedWithoutAMasterReceivesLaterEvents) {
