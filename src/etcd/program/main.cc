@@ -176,7 +176,7 @@ int main(int argc, char** argv) {
     using namespace assent::etcd;
     if (!assent::reserve_standard_streams()) return 1;
     ::signal(SIGPIPE, SIG_IGN);
-    // If the parent ignored SIGCHLD, the exit status of a fence agent would be lost.
+    // If the parent ignored SIGCHLD, the exit status of assentctl would be lost.
     ::signal(SIGCHLD, SIG_DFL);
     try {
         run_command(parse_arguments(argc, argv));

@@ -331,7 +331,7 @@ class Lab(Databases):
 
     @contextmanager
     def slow_disks(self, nodes, seconds):
-        """Delays each sync of the store on `nodes`. etcd ignores LD_PRELOAD, so strace does that."""
+        """Delays each sync of the store on `nodes` with strace, because etcd ignores the shim."""
         processes = [self.units[node]["etcd" if self.on_etcd else "assent-etcd"] for node in nodes]
         processes += [self.cluster[node].daemon for node in nodes if not self.on_etcd]
         calls = "fsync,fdatasync"

@@ -1,10 +1,8 @@
 """Tests restarts, failover, backups and migration of assent-etcd."""
 
-import os
 import shutil
 import socket
 import subprocess
-import time
 
 import pytest
 
