@@ -411,6 +411,13 @@ cs_error_t assent_subscribers_list(assent_handle_t handle, const char* cpg_name,
 /* ---- Queries ---- */
 
 /**
+ * A level of assent_read(3) that waits for no disk. A quorum confirms the mastership as for a
+ * linearizable read, but the master's application may not have applied all confirmed writes yet. It
+ * has applied those of earlier masters if its `role` callback has reported mastership.
+ */
+#define ASSENT_READ_MASTERSHIP ((assent_read_level_t)6)
+
+/**
  * @brief Get the sender of a query.
  *
  * `caller->principal` remains valid until the query is answered or the `query` callback returns,

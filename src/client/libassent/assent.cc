@@ -188,7 +188,7 @@ cs_error_t call_simple_request(assent_handle_t handle, pb::Request (*request)(),
 }
 
 bool is_valid_read_level(assent_read_level_t level) {
-    return level >= ASSENT_READ_LINEARIZABLE && level <= ASSENT_READ_MASTER_LOCAL;
+    return level >= ASSENT_READ_LINEARIZABLE && level <= ASSENT_READ_MASTERSHIP;
 }
 
 bool is_valid_write_id(const assent_write_id_t* id) {

@@ -523,15 +523,19 @@ void ReplicaService::finish_renewal(Renewals& renewals, const Status& status,
 
 void ReplicaService::handle_time_to_live(const CallPtr& call, const pb::Caller& caller,
                                          const pb::LeaseTimeToLiveRequest& request) {
-    runner_.read_time_to_live(*call, request.id(), [=, this](const Status& status, int64_t ttl_s) {
-        if (!status.is_ok()) return call->finish(status);
-        answer_time_to_live(call, caller, request, ttl_s);
+    // The time is read last, because it would be outdated after the wait of a node that lags.
+    runner_.read_linearizably(call, [this, caller, request](const CallPtr& reader) {
+        runner_.read_time_to_live(*reader, request.id(),
+                                  [=, this](const Status& status, int64_t ttl_s) {
+                                      if (!status.is_ok()) return reader->finish(status);
+                                      answer_time_to_live(reader, caller, request, ttl_s);
+                                  });
     });
 }
 
 void ReplicaService::answer_time_to_live(const CallPtr& call, const pb::Caller& caller,
                                          const pb::LeaseTimeToLiveRequest& request, int64_t ttl_s) {
-    runner_.scan_linearizably(call, [this, caller, request, ttl_s](const CallPtr& reader) {
+    runner_.scan(call, [this, caller, request, ttl_s](const CallPtr& reader) {
         const Store& store = replica_.store();
         if (!access_.admit(*reader,
                            store.check_lease_readable(caller, request.keys() ? request.id() : 0)))

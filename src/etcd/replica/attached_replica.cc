@@ -154,7 +154,7 @@ class LedgerReplica final : public AttachedReplica {
 
     void renew_lease(pb::Command command, int64_t deadline_us, WriteDone done);
     void send_requests();
-    void send_lease_query(LeaseQueries::Query query);
+    void send_lease_queries(LeaseQueries& queries, assent_read_level_t level);
     void finish_proposal(const WriteBatcher::Proposal& proposal, const assent_reply_t& reply);
     void request_barrier();
 
@@ -184,7 +184,8 @@ class LedgerReplica final : public AttachedReplica {
     std::unique_ptr<StateMachine> machine_;
     WriteBatcher batcher_{generate_origin()};
     ReadBarrier barrier_;
-    LeaseQueries lease_queries_;
+    LeaseQueries renewals_;
+    LeaseQueries ttl_reads_;
     Maintenance maintenance_{options_, *this, reserve_client_};
     // Reads the values that the results of writes lack.
     Worker result_worker_{loop_};
@@ -592,15 +593,16 @@ void LedgerReplica::renew_lease(pb::Command command, int64_t deadline_us, WriteD
         result.mutable_lease()->set_ttl(answer.ttl_s());
         done(status, result);
     };
-    lease_queries_.add({std::move(item), deadline_us, std::move(finish)});
+    renewals_.add({std::move(item), deadline_us, std::move(finish)});
 }
 
 void LedgerReplica::read_time_to_live(int64_t lease, int64_t timeout_us, TimeDone done) {
     pb::LeaseQuery::Item item;
     item.set_id(lease);
-    lease_queries_.add({std::move(item), raw_now_us() + timeout_us,
-                        [done = std::move(done)](const Status& status, const auto& answer,
-                                                 int64_t) { done(status, answer.ttl_s()); }});
+    ttl_reads_.add({std::move(item), raw_now_us() + timeout_us,
+                    [done = std::move(done)](const Status& status, const auto& answer, int64_t) {
+                        done(status, answer.ttl_s());
+                    }});
     request_sender_.schedule();
 }
 
@@ -630,10 +632,8 @@ void LedgerReplica::wait_until_current(int64_t timeout_us, ReadDone done) {
 
 void LedgerReplica::send_requests() {
     if (barrier_.start_request()) request_barrier();
-    // The library may refuse a query at once, which queues its calls again.
-    for (size_t count = 0; count < LeaseQueries::kMaxQueriesInFlight; ++count) {
-        if (auto query = lease_queries_.take_query()) send_lease_query(std::move(*query));
-    }
+    send_lease_queries(renewals_, ASSENT_READ_MASTERSHIP);
+    send_lease_queries(ttl_reads_, ASSENT_READ_LINEARIZABLE);
     while (auto next = batcher_.take_proposal()) {
         const auto proposal = std::make_shared<WriteBatcher::Proposal>(std::move(*next));
         const int64_t remaining_us = proposal->deadline_us - raw_now_us();
@@ -645,16 +645,26 @@ void LedgerReplica::send_requests() {
     }
 }
 
-// After a failure, the next tick repeats the query.
-void LedgerReplica::send_lease_query(LeaseQueries::Query query) {
-    const auto sent = std::make_shared<LeaseQueries::Query>(std::move(query));
-    const int64_t timeout_us = std::min(sent->deadline_us - raw_now_us(), kDaemonTimeoutUs);
-    local_client_.query_master(sent->data, timeout_us, [this, sent](const assent_reply_t& reply) {
-        const bool is_answered = reply.outcome == ASSENT_ANSWERED;
-        if (lease_queries_.finish_query(*sent,
-                                        is_answered ? view_bytes(reply.data, reply.length) : ""))
-            request_sender_.schedule();
-    });
+// After a failure, the next tick repeats the query. The loop is bounded, because the library may
+// refuse a query at once, which queues its calls again.
+void LedgerReplica::send_lease_queries(LeaseQueries& queries, assent_read_level_t level) {
+    for (size_t count = 0; count < LeaseQueries::kMaxQueriesInFlight; ++count) {
+        auto next = queries.take_query();
+        if (!next) return;
+        const auto query = std::make_shared<LeaseQueries::Query>(std::move(*next));
+        // A renewal is repeated sooner, because it waits for no disk but may have met a hung master.
+        const int64_t limit_us =
+            level == ASSENT_READ_MASTERSHIP ? kDaemonTimeoutUs : kBarrierTimeoutUs;
+        local_client_.read(level, query->data,
+                           std::min(query->deadline_us - raw_now_us(), limit_us),
+                           [this, &queries, query](const assent_reply_t& reply) {
+                               const std::string_view answer =
+                                   reply.outcome == ASSENT_ANSWERED
+                                       ? view_bytes(reply.data, reply.length)
+                                       : "";
+                               if (queries.finish_query(*query, answer)) request_sender_.schedule();
+                           });
+    }
 }
 
 void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
@@ -705,7 +715,8 @@ void LedgerReplica::run_tick() {
         if (const std::optional<Failure> failure = storage_.failure()) throw Failure(*failure);
         batcher_.expire_calls(now_us);
         barrier_.expire_readers(now_us);
-        lease_queries_.expire_calls(now_us);
+        renewals_.expire_calls(now_us);
+        ttl_reads_.expire_calls(now_us);
         run_maintenance();
         send_requests();
         if (!garbage_timer_) collect_garbage();

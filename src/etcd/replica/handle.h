@@ -42,9 +42,8 @@ class DispatchedHandle {
     void request_barrier(int64_t timeout_us, ReplyFn done) {
         submit(assent_read, timeout_us, done, ASSENT_READ_BARRIER, uint64_t(0), nullptr, size_t(0));
     }
-    void query_master(std::string_view data, int64_t timeout_us, ReplyFn done) {
-        submit(assent_read, timeout_us, done, ASSENT_READ_LINEARIZABLE, uint64_t(0), data.data(),
-               data.size());
+    void read(assent_read_level_t level, std::string_view data, int64_t timeout_us, ReplyFn done) {
+        submit(assent_read, timeout_us, done, level, uint64_t(0), data.data(), data.size());
     }
     void get_status(int64_t timeout_us, ReplyFn done) { submit(assent_status, timeout_us, done); }
     void move_master(uint32_t node, int64_t timeout_us, ReplyFn done) {

@@ -66,6 +66,8 @@ pb::LeaseAnswer StateMachine::answer_lease_query(const pb::LeaseQuery& query, bo
         pb::LeaseAnswer::Item& result = *answer.add_items();
         const auto found = store_.leases().find(item.id());
         if (found == store_.leases().end()) {
+            // A renewal may arrive before the grant has been applied here.
+            result.set_needs_write(item.renews());
             result.set_ttl_s(item.renews() ? 0 : -1);
             continue;
         }

@@ -41,7 +41,7 @@ class StateMachine {
     // Returns at most `limit` commands that end the leases whose time is up, and refuses to renew
     // those leases in memory. A command is returned again after a second unless it has taken effect.
     std::vector<pb::ExpireLease> take_expiries(size_t limit);
-    // Answers a linearizable query. Without `may_renew`, each renewal is referred to the ledger.
+    // Answers a query whose mastership is confirmed. Without `may_renew`, each renewal is referred to the ledger.
     pb::LeaseAnswer answer_lease_query(const pb::LeaseQuery& query, bool may_renew);
     // Returns whether the master must propose a stamped entry to keep the lease time running.
     bool is_lease_stamp_due() const;

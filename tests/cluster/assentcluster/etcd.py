@@ -273,6 +273,20 @@ class Pair:
 
 
 @contextmanager
+def configured_servers(cluster):
+    """Yields a Server for each host, without starting it."""
+    for host in cluster:
+        Pair.configure(host, LONG_TIMEOUT)
+    servers = [Server(host) for host in cluster]
+    try:
+        yield servers
+    finally:
+        for server in servers:
+            server.kill()
+            print(f"==== {server.name}\n" + "".join(server.log_tail(25)))
+
+
+@contextmanager
 def real_etcd(host, port=23790, snapshot=None, program="etcd"):
     """Starts Debian's etcd as a single member on `host` and yields a client for it.
 

@@ -1,14 +1,22 @@
 """Tests the format of a new group of assent-etcd, and its handling of other formats."""
 
 import shutil
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from assentcluster import Cluster, wait_for
 from assentcluster.build import TEST_DIRECTORY
-from assentcluster.etcd import EVERYTHING, GROUP, LONG_TIMEOUT, Client, Pair, Server, logged, text
+from assentcluster.etcd import (
+    EVERYTHING,
+    GROUP,
+    LONG_TIMEOUT,
+    Client,
+    Pair,
+    configured_servers,
+    logged,
+    text,
+)
 from assentcluster.stamps import stamp_recorders
 
 pytestmark = pytest.mark.ci
@@ -25,20 +33,6 @@ SAVED_KEYS = [
     dict(key=text("b"), value=text("held"), create_revision="4", mod_revision="4", version="1")
     | dict(lease=SAVED_LEASE),
 ]
-
-
-@contextmanager
-def configured_servers(cluster):
-    """Yields a Server for each host, without starting it."""
-    for host in cluster:
-        Pair.configure(host, LONG_TIMEOUT)
-    servers = [Server(host) for host in cluster]
-    try:
-        yield servers
-    finally:
-        for server in servers:
-            server.kill()
-            print(f"==== {server.name}\n" + "".join(server.log_tail(25)))
 
 
 def test_new_group_offers_the_whole_api_with_a_majority():

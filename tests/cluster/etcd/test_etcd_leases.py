@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from assentcluster import wait_for
-from assentcluster.etcd import LONG_TIMEOUT, Client, Pair, Refused, text
+from assentcluster import Cluster, wait_for
+from assentcluster.etcd import GROUP, LONG_TIMEOUT, Client, Pair, Refused, configured_servers, text
 from assentcluster.shim import Shim
 
 TTL_S = 4
@@ -102,3 +102,19 @@ def test_follower_with_a_slow_disk_renews_and_keeps_its_watch_and_completes_read
             assert read.result() == "held" and Client(follower).renew(lease)
         writer.put("last")
         assert "events" in next(watch)
+
+
+def test_renewal_does_not_wait_for_a_master_that_has_not_synced_a_confirmed_write():
+    with Cluster(3, assent=GROUP) as cluster, configured_servers(cluster) as servers:
+        shims = [Shim(host) for host in cluster]
+        for server in servers:
+            server.start()
+        master = cluster.start()
+        clients = [Client(host).wait_ready() for host in cluster]
+        lease = clients[0].hold("held", 60)
+        assert Client(master).get("held")
+        shims[master.node - 1].block_syncs()
+        clients[master.node % 3].put("confirmed without the master")
+        assert all(client.renew(lease) for client in clients)
+        assert cluster.others(master.node)[0].status()["master"] == master.node
+        master.daemon.kill()

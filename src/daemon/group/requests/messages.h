@@ -15,7 +15,8 @@ inline bool is_barrier(const pb::Request& request) {
 // Returns whether the master's application answers the read, unless a follower does so for it.
 inline bool is_read_for_master(const pb::Request& request) {
     return request.read().level() == pb::LEVEL_LINEARIZABLE ||
-           request.read().level() == pb::LEVEL_MASTER_LOCAL;
+           request.read().level() == pb::LEVEL_MASTER_LOCAL ||
+           request.read().level() == pb::LEVEL_MASTERSHIP;
 }
 
 inline bool is_read_for_other_node(const pb::Request& request) {
