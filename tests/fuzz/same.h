@@ -56,7 +56,7 @@ inline auto fields(const Heartbeat& m) {
 }
 inline auto fields(const ReadRound& m) { return std::tie(m.epoch, m.id); }
 inline auto fields(const HeartbeatResponse& m) {
-    return std::tie(m.epoch, m.id, m.cpu_wait_us, m.declines_proposals);
+    return std::tie(m.epoch, m.id, m.cpu_wait_us, m.declines_proposals, m.recent_sync_us);
 }
 inline auto fields(const Fetch& m) {
     return std::tie(m.epoch, m.runs, m.matched, m.last, m.id, m.window_bytes);

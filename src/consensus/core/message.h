@@ -243,6 +243,8 @@ struct HeartbeatResponse {
     int64_t cpu_wait_us = 0;
     // The sender is fetching entries, and is so far behind that it would discard any proposals.
     bool declines_proposals = false;
+    // See Suitability::recent_sync_us().
+    int64_t recent_sync_us = 0;
 };
 
 // Requests missing entries from the master or from another follower.

@@ -261,6 +261,7 @@ struct BodyEncoder {
         body.set_id(message.id);
         body.set_sync_us(uint64_t(message.sync_us));
         body.set_cpu_wait_us(uint64_t(message.cpu_wait_us));
+        body.set_recent_sync_us(uint64_t(message.recent_sync_us));
         body.set_declines_proposals(message.declines_proposals);
     }
     void operator()(const Fetch& message) const {
@@ -456,10 +457,10 @@ Result<Message> message_of(const pb::Envelope& e) {
             return Message(ReadRound{Epoch(e.read_round().epoch()), e.read_round().id()});
         case pb::Envelope::kHeartbeatResponse: {
             const pb::HeartbeatResponse& body = e.heartbeat_response();
-            return Message(HeartbeatResponse{Epoch(body.epoch()), body.id(),
-                                             clamp_duration_us(body.sync_us()),
-                                             clamp_duration_us(body.cpu_wait_us()),
-                                             body.declines_proposals()});
+            return Message(
+                HeartbeatResponse{Epoch(body.epoch()), body.id(), clamp_duration_us(body.sync_us()),
+                                  clamp_duration_us(body.cpu_wait_us()), body.declines_proposals(),
+                                  clamp_duration_us(body.recent_sync_us())});
         }
         case pb::Envelope::kFetch: return fetch_of(e.fetch());
         case pb::Envelope::kServed: {

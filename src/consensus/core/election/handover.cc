@@ -102,6 +102,10 @@ bool Handover::maybe_complete() {
     if (follower->progress.durable < log_.last_index()) return false;
     // The ledger of a frozen node is complete too while the group is idle (rule R26).
     if (follower->last_heartbeat_id < attempt_->heartbeat_id) return false;
+    // The in-sync set may have shrunk meanwhile, and the election would then wait for this disk.
+    if (suitability_.recent_sync_us() > options_.master_timeout_us && !attempt_->token &&
+        !attempt_->replacement_cause && !in_sync_.has_other_voter_in_view())
+        return false;
     outbox_.broadcast(Transfer{hard_state_.ballot(), successor});
     transferred_ = std::exchange(attempt_, std::nullopt);
     transferred_->deadline_us = context_.now_us() + 2 * options_.master_timeout_us;
@@ -222,15 +226,17 @@ void Handover::maybe_hand_over_for_local_problem() {
     const Status& status = *peers_.latest_status(successor);
 
     // A stalled disk justifies a handover only if the successor has synced more entries than this
-    // node. Otherwise its disk may be stalled too, and it would just hand over again.
-    const bool successor_is_ahead =
-        is_disk_stalled && follower.progress.durable > storage_.matched_durable_index();
+    // node. Otherwise its disk may be stalled too, and it would just hand over again. An election
+    // takes several of the successor's syncs, during which not even reads work.
+    const bool is_worth_election = !suitability_.is_disk_too_slow_to_take_over(follower);
+    const bool successor_is_ahead = is_disk_stalled && is_worth_election &&
+                                    follower.progress.durable > storage_.matched_durable_index();
     const bool must_hand_over = is_removed || is_application_unresponsive || successor_is_ahead;
     if (!must_hand_over) {
         // The remaining problems justify a handover only if the successor is better off.
-        const bool successor_is_faster = is_disk_slow && !progress_.is_lagging(follower) &&
-                                         suitability_.sync_us(successor) &&
-                                         !suitability_.has_slow_disk(successor);
+        const bool successor_is_faster =
+            is_disk_slow && is_worth_election && !progress_.is_lagging(follower) &&
+            suitability_.sync_us(successor) && !suitability_.has_slow_disk(successor);
         // If the disk is merely slow or stalled, hand over only to a successor with a faster disk.
         if (!is_disconnected && !is_disk_space_low && !successor_is_faster) return;
         // A successor that cannot reach a quorum could not confirm any writes.

@@ -123,6 +123,16 @@ bool Suitability::is_local_disk_stalled() const {
                             std::max(options_.master_timeout_us, election_.vote_duration_us());
 }
 
+int64_t Suitability::recent_sync_us() const {
+    const std::optional<int64_t> issued_us = durability_.oldest_pending_us();
+    return std::max(durability_.peak_sync_us(), issued_us ? context_.elapsed_us(*issued_us) : 0);
+}
+
+bool Suitability::is_disk_too_slow_to_take_over(const FollowerProgress& follower) const {
+    return follower.recent_sync_us > options_.master_timeout_us / 2 &&
+           !is_much_longer(recent_sync_us(), follower.recent_sync_us);
+}
+
 int64_t Suitability::cpu_wait_us(NodeId node) const {
     if (node == options_.node) return cpu_wait_us_;
     const FollowerProgress* follower = progress_.find_node(node);

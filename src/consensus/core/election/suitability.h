@@ -11,6 +11,8 @@
 
 namespace assent::core {
 
+struct FollowerProgress;
+
 // A node's rating. Scores are compared field by field, and the higher score is better.
 struct SuitabilityScore {
     // Whether the node's peer connections reach enough voters for a quorum.
@@ -52,6 +54,12 @@ class Suitability {
     bool has_slow_disk(NodeId node) const;
     // Returns whether a sync on this node has been pending for unusually long.
     bool is_local_disk_stalled() const;
+    // Returns the duration of this node's longest recent or pending sync. Unlike sync_us(), it shows
+    // a slow disk at once.
+    int64_t recent_sync_us() const;
+    // Returns whether the disk of `follower` would delay an election noticeably, and is not much
+    // faster than this master's.
+    bool is_disk_too_slow_to_take_over(const FollowerProgress& follower) const;
 
     // Returns how long `node` typically waits for CPU time, or 0 if that is unknown. Only the
     // master knows this about other nodes.

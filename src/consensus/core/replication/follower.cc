@@ -256,6 +256,7 @@ void Follower::respond_to_heartbeat(NodeId master, Epoch epoch, uint64_t id) {
     if (trust_.is_silent()) return;
     HeartbeatResponse response{epoch, id, durability_.typical_sync_us(),
                                suitability_.reported_cpu_wait_us()};
+    response.recent_sync_us = suitability_.recent_sync_us();
     response.declines_proposals = epoch_state_.has_discarded_proposal && pacer_.is_pipelining();
     outbox_.send(master, response, hard_state_.required_persist());
 }

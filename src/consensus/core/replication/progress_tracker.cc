@@ -190,6 +190,7 @@ const FollowerProgress* ProgressTracker::record_heartbeat_response(
     follower->last_heartbeat_id = response.id;
     follower->ring = header.ring;
     follower->sync_us = response.sync_us;
+    follower->recent_sync_us = response.recent_sync_us;
     follower->cpu_wait_us = response.cpu_wait_us;
     return follower;
 }

@@ -39,6 +39,7 @@ struct FollowerProgress {
     RingId ring;
     // The node's typical sync duration and CPU wait time, from its last heartbeat response.
     int64_t sync_us = 0;
+    int64_t recent_sync_us = 0;
     int64_t cpu_wait_us = 0;
     // The shortest round-trip time of a heartbeat to this node.
     int64_t min_round_trip_us = kNever;

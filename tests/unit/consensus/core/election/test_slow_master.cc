@@ -39,7 +39,8 @@ class SlowMaster : public ::testing::Test {
                     bench_.receive(out.header.to.value,
                                    HeartbeatResponse{heartbeat->epoch, heartbeat->id,
                                                      sync_us_[out.header.to.value],
-                                                     cpu_wait_us_[out.header.to.value]});
+                                                     cpu_wait_us_[out.header.to.value], false,
+                                                     recent_sync_us_});
                     bench_.receive(out.header.to.value,
                                    Ack{heartbeat->epoch, view.last.index, view.last.index, {}});
                 }
@@ -51,6 +52,7 @@ class SlowMaster : public ::testing::Test {
     // The sync time that each peer reports.
     std::map<uint32_t, int64_t> sync_us_;
     std::map<uint32_t, int64_t> cpu_wait_us_;
+    int64_t recent_sync_us_ = 0;
     int64_t now_us_ = 0;
     uint64_t sequence_ = 0;
     Bench bench_;
@@ -70,6 +72,14 @@ TEST_F(SlowMaster, StaysWhenAllDisksAreSimilarlySlow) {
     set_peer_sync_time(2, 300'000);
     set_peer_sync_time(3, 400'000);
     EXPECT_EQ(write_for(30'000'000, 400'000), NodeId());
+}
+
+// The averages of the peers do not show yet that their disks have become slow too.
+TEST_F(SlowMaster, HandsOverToSlowDiskOnlyIfItsOwnIsMuchSlower) {
+    for (const uint32_t node : {2, 3}) set_peer_sync_time(node, kFastSyncUs);
+    recent_sync_us_ = 1'500'000;
+    EXPECT_EQ(write_for(60'000'000, 3'000'000), NodeId());
+    EXPECT_NE(write_for(10'000'000, 10'000'000), NodeId());
 }
 
 TEST_F(SlowMaster, StatusMarksNodeWithSlowDisk) {
