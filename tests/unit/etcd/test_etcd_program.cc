@@ -4,6 +4,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/base/failure.h"
 #include "etcd/program/client_urls.h"
 #include "etcd/program/config.h"
 
