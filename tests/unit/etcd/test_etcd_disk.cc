@@ -341,7 +341,7 @@ TEST_F(EtcdFiles, DatabaseThatLacksAnyKeyIsNotLoaded) {
 
 TEST_F(EtcdFiles, DatabaseOfAnotherFormatIsRefusedAndLeftUntouched) {
     save_to_database({7, 1, 2});
-    for (const uint32_t format : {3u, 5u}) {
+    for (const uint32_t format : {4u, 6u}) {
         {
             DatabaseFiles files(path("db"), nullptr);
             files.open(DatabaseFiles::OpenMode::read_write);

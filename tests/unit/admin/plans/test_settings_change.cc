@@ -14,7 +14,7 @@ std::string refuse_values(const ClusterFacts& facts, const Section& values) {
 }
 
 TEST(SettingsChange, IsIdempotent) {
-    const Section values{{"kv.read", "a, b"}, {"assent-etcd.quota_bytes", "4G"}};
+    const Section values{{"kv.read", "a, b"}, {"assent-etcd.watch_progress_ms", "1000"}};
     ClusterFacts facts = make_cluster(3);
     const SettingsPlan plan = plan_settings_change(facts, values);
     ASSERT_EQ(plan.steps.size(), 1u);

@@ -69,7 +69,7 @@ TEST_F(ArbiterSite, MissingNodesAreNotJudgedDirectlyAfterAStart) {
 TEST(ArbiterSummary, LargestReportOfAssentdFitsIntoAFrame) {
     constexpr uint64_t kMax = UINT64_MAX;
     wire::ArbiterRequestFrame frame;
-    GroupReadiness group{{kMax, kMax}, LedgerId(kMax), true, true, {}, kMax};
+    GroupReadiness group{{kMax, kMax}, LedgerId(kMax), true, {}, kMax};
     group.confirmed.position.epoch = Epoch(kMax);
     group.confirmed.position.index = Index(kMax);
     frame.report = NodeReport(17, group);

@@ -86,7 +86,8 @@ TEST_F(LibassentClient, KeyWatchResumesWithinAWriteOnlyAfterItsQueueIsEmpty) {
     uint64_t watch = 0;
     EXPECT_EQ(assent_watch_keys(handle, "a", 1, "3-", nullptr, nullptr, &watch),
               CS_ERR_INVALID_PARAM);
-    ASSERT_EQ(assent_watch_keys(handle, "a", 1, "4", nullptr, nullptr, &watch), CS_OK);
+    ASSERT_EQ(assent_watch_keys(handle, "a", 1, "4-0-0-0-0-0-0-0z", nullptr, nullptr, &watch),
+              CS_OK);
     const auto send_changes = [this](Peer& peer, uint64_t count) {
         const pb::Request request = peer.request(handle);
         EXPECT_EQ(request.watch().key_prefix(), "a");
