@@ -56,7 +56,8 @@ class KvClient:
         return decode(item and item.value)
 
     def hold_lock(self, record):
-        lock = self._call(self._store.lock("lock", timeout=TIMEOUT_S, ttl=LOCK_TTL_S).acquire)
+        lock = self._store.lock("lock", timeout=TIMEOUT_S, ttl=LOCK_TTL_S)
+        self._call(lock.acquire)
         try:
             # A holder that cannot write keeps the lock for as long as it is guaranteed.
             while (now := time.monotonic()) and (valid_s := lock.valid_for):
