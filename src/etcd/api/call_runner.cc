@@ -3,7 +3,7 @@
 namespace assent::etcd {
 
 void CallRunner::write(const CallPtr& call, pb::Command command, Replica::WriteDone done,
-                       bool may_forward) {
+                       Forwarding forwarding) {
     // A later version might interpret unknown fields. They can also be nested so deeply that the
     // replicas cannot parse the entry, which fails the other commands in it too.
     if (command.has_put()) {
@@ -22,17 +22,18 @@ void CallRunner::write(const CallPtr& call, pb::Command command, Replica::WriteD
         return refuse(*call, status, done);
     // The store makes the decisive check. This one keeps refused commands out of the ledger.
     if (store().check_permission(command).is_ok())
-        return submit(*call, std::move(command), std::move(done), may_forward);
+        return submit(*call, std::move(command), std::move(done), forwarding);
     catch_up(call, [=, this, command = std::move(command)]() mutable {
         const Status status = store().check_permission(command);
         if (!status.is_ok()) return refuse(*call, status, done);
-        submit(*call, std::move(command), std::move(done), may_forward);
+        submit(*call, std::move(command), std::move(done), forwarding);
     });
 }
 
 void CallRunner::submit(const Call& call, pb::Command command, Replica::WriteDone done,
-                        bool may_forward) {
-    if (may_forward && replica_.state().is_forwarding) {
+                        Forwarding forwarding) {
+    if (forwarding == Forwarding::always ||
+        (forwarding == Forwarding::if_needed && replica_.state().is_forwarding)) {
         replica_.forward(std::move(command), get_timeout_us(call), std::move(done));
     } else {
         replica_.write(std::move(command), get_timeout_us(call), std::move(done));
@@ -56,7 +57,7 @@ void CallRunner::write_and_respond(const CallPtr& call, pb::Command command) {
             default: return respond(*call, *result.mutable_other());
         }
     };
-    write(call, std::move(command), finish, true);
+    write(call, std::move(command), finish, Forwarding::if_needed);
 }
 
 void CallRunner::catch_up(const CallPtr& call, std::function<void()> run) const {

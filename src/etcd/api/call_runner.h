@@ -43,10 +43,12 @@ class CallRunner {
         call.finish({});
     }
 
-    // Validates and replicates a command, within the time limit that applies to `call`. With
-    // `may_forward`, the local store need not contain the write when `done` is called.
+    // Whether a command uses Replica::forward(). The local store need not contain such a write when
+    // its result arrives.
+    enum class Forwarding : uint8_t { never, if_needed, always };
+    // Validates and replicates a command, within the time limit that applies to `call`.
     void write(const CallPtr& call, pb::Command command, Replica::WriteDone done,
-               bool may_forward = false);
+               Forwarding forwarding = Forwarding::never);
     // Writes or forwards a command, and finishes the call with its result.
     void write_and_respond(const CallPtr& call, pb::Command command);
 
@@ -105,7 +107,8 @@ class CallRunner {
         return call.is_json() ? json_timeout_us_ : grpc_timeout_us_;
     }
 
-    void submit(const Call& call, pb::Command command, Replica::WriteDone done, bool may_forward);
+    void submit(const Call& call, pb::Command command, Replica::WriteDone done,
+                Forwarding forwarding);
 
     Replica& replica_;
     AccessControl& access_;

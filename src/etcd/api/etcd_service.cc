@@ -88,6 +88,8 @@ class ReplicaService final : public EtcdService {
     void write(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
     bool allows_stale_read(const Call& call) const;
     void handle_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
+    void read_without_lag(const CallPtr& call, const pb::Caller& caller,
+                          const pb::RangeRequest& request);
     void forward_range(const CallPtr& call, const pb::Caller& caller, pb::RangeRequest& request);
     void answer_range(const CallPtr& call, const pb::RangeRequest& request);
     void handle_txn(const CallPtr& call, const pb::Caller& caller, pb::Command& command);
@@ -329,6 +331,7 @@ void ReplicaService::handle_range(const CallPtr& call, const pb::Caller& caller,
     const bool may_be_stale = request.serializable() && allows_stale_read(*call);
     if (!may_be_stale && replica_.state().is_forwarding)
         return forward_range(call, caller, request);
+    if (request.serializable() && call->is_json()) return read_without_lag(call, caller, request);
     const bool is_scan = !request.range_end().empty();
     auto answer = [this, request = std::move(request)](const CallPtr& reader) {
         answer_range(reader, request);
@@ -337,6 +340,22 @@ void ReplicaService::handle_range(const CallPtr& call, const pb::Caller& caller,
     if (may_be_stale) return answer(call);
     if (is_scan) return runner_.scan_linearizably(call, std::move(answer));
     runner_.read_linearizably(call, std::move(answer));
+}
+
+// etcd answers a serializable read even if its disk is slow, and Patroni depends on that. The read
+// must not be stale here, so the master answers it if this node does not catch up quickly.
+void ReplicaService::read_without_lag(const CallPtr& call, const pb::Caller& caller,
+                                      const pb::RangeRequest& request) {
+    const auto read = [this, call, caller, request](const Status& status) {
+        if (status.is_ok())
+            return runner_.scan(call, [this, request](const CallPtr& reader) {
+                answer_range(reader, request);
+            });
+        if (status != kTimedOut || master_ == 0 || !call->is_open()) return call->finish(status);
+        pb::RangeRequest forwarded = request;
+        forward_range(call, caller, forwarded);
+    };
+    replica_.wait_until_current(options_.json_timeout_us / (master_ ? 4 : 1), read);
 }
 
 // Consumes `request`.
@@ -352,7 +371,7 @@ void ReplicaService::forward_range(const CallPtr& call, const pb::Caller& caller
         runner_.respond(*call,
                         *result.mutable_txn()->mutable_responses(0)->mutable_response_range());
     };
-    runner_.write(call, std::move(command), respond, true);
+    runner_.write(call, std::move(command), respond, CallRunner::Forwarding::always);
 }
 
 void ReplicaService::answer_range(const CallPtr& call, const pb::RangeRequest& request) {
@@ -499,7 +518,7 @@ void ReplicaService::submit_renewal(const std::shared_ptr<Renewals>& renewals,
         renewals->waiting_since_us = raw_now_us();
         if (renewals->pending == size_t(renewals->is_catching_up)) waiting_streams_.erase(renewals);
     };
-    runner_.write(call, std::move(command), finish, true);
+    runner_.write(call, std::move(command), finish, CallRunner::Forwarding::if_needed);
 }
 
 bool ReplicaService::can_queue_renewal(const Call& call) const {

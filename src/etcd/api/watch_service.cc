@@ -324,7 +324,8 @@ class WatchService::Impl {
         const bool is_json = stream.call->is_json();
         // A refusal waits too, because the permission may have been granted through another node.
         const Status access = check_access(stream, selection);
-        const bool needs_barrier = is_json || request.start_revision() == 0 || !access.is_ok();
+        const bool needs_barrier =
+            (is_json && lacks_leader()) || request.start_revision() == 0 || !access.is_ok();
         if (needs_barrier && !stream.covered_requests) {
             start_barrier(stream);
             return false;

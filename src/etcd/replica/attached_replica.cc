@@ -607,10 +607,11 @@ void LedgerReplica::read_time_to_live(int64_t lease, int64_t timeout_us, TimeDon
 }
 
 void LedgerReplica::forward(pb::Command command, int64_t timeout_us, WriteDone done) {
-    if (!any_daemon_client_ || !can_forward(command))
-        return write(std::move(command), timeout_us, std::move(done));
+    if (!can_forward(command)) return write(std::move(command), timeout_us, std::move(done));
+    const bool may_use_reserve = may_use_disk_reserve(command);
     DispatchedHandle& handle =
-        may_use_disk_reserve(command) ? *any_daemon_reserve_client_ : *any_daemon_client_;
+        state_.is_forwarding ? (may_use_reserve ? *any_daemon_reserve_client_ : *any_daemon_client_)
+                             : (may_use_reserve ? reserve_client_ : application_);
     handle.write(encode_forwarded_entry(std::move(command)), timeout_us,
                  [done = std::move(done)](const assent_reply_t& reply) {
                      pb::CommandResult result;

@@ -47,8 +47,8 @@ class Replica {
     // loop share a ledger entry. After kTimedOut, the command may still take effect. The renewal of a
     // short lease normally needs no entry, and therefore waits for no disk.
     virtual void write(pb::Command command, int64_t timeout_us, WriteDone done) = 0;
-    // Like write(), but may use another node's daemon, so store() need not reflect the result. It
-    // also accepts a transaction that only reads.
+    // Like write(), but the result comes from the master, possibly through another node's daemon, so store() need not reflect it. It also
+    // accepts a transaction that only reads.
     virtual void forward(pb::Command command, int64_t timeout_us, WriteDone done) {
         write(std::move(command), timeout_us, std::move(done));
     }

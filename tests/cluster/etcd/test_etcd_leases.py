@@ -118,3 +118,16 @@ def test_renewal_does_not_wait_for_a_master_that_has_not_synced_a_confirmed_writ
         assert all(client.renew(lease) for client in clients)
         assert cluster.others(master.node)[0].status()["master"] == master.node
         master.daemon.kill()
+
+
+def test_follower_whose_disk_hangs_lets_patroni_read_current_data_and_start_a_watch():
+    with Pair(lambda _: "timeout_ms: 4000\n", assent="master_timeout_ms: 4000\n") as pair:
+        shims = add_shims(pair)
+        master = pair.cluster.wait_master()
+        [follower] = pair.cluster.others(master.node)
+        shims[follower.node - 1].block_syncs()
+        revision = wait_for(lambda: Client(master).put("key", "new"), 60, "a write")
+        reply = Client(follower).call("kv/range", key=text("key"), serializable=True)
+        assert reply["kvs"][0]["value"] == text("new")
+        assert next(Client(follower).watch(key=text("key"), start_revision=revision))["created"]
+        follower.daemon.kill()
