@@ -42,7 +42,7 @@ class Locks {
         pb::KvOpen terms;
         Time deadline;
         std::function<void(uint64_t)> on_changed;
-        // The ID in Claims. It is 0 while the lock waits for another one here, and after its end.
+        // The ID in Claims. It is 0 while the lock waits for another local lock, and after its end.
         uint64_t claim = 0;
         ClaimState state{};
         // For a lost lock, the write that releases it. It is sent only when the program has stopped

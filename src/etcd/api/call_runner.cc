@@ -20,7 +20,7 @@ void CallRunner::write(const CallPtr& call, pb::Command command, Replica::WriteD
     };
     if (const Status status = validate_command(command, limits_); !status.is_ok())
         return refuse(*call, status, done);
-    // The store makes the decisive check. This one keeps refused commands out of the ledger.
+    // The store makes the decisive check. This check keeps refusals out of the ledger.
     if (store().check_permission(command).is_ok())
         return submit(*call, std::move(command), std::move(done), forwarding);
     catch_up(call, [=, this, command = std::move(command)]() mutable {

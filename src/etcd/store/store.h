@@ -40,7 +40,7 @@ int64_t get_ttl_us(const pb::Lease& lease);
 
 // These constants are part of the replicated format. A lease with a TTL of up to kMaxShortTtlUs is
 // short, and only the master knows its deadline. While longer leases exist, the master stamps an
-// entry at least once per kStampIntervalUs. A longer gap is an outage, which does not count.
+// entry at least once per kStampIntervalUs. A longer gap counts as little more than that.
 inline constexpr int64_t kMaxShortTtlUs = 300'000'000;
 inline constexpr int64_t kStampIntervalUs = 30'000'000;
 

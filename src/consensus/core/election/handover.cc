@@ -227,7 +227,7 @@ void Handover::maybe_hand_over_for_local_problem() {
 
     // A stalled disk justifies a handover only if the successor has synced more entries than this
     // node. Otherwise its disk may be stalled too, and it would just hand over again. An election
-    // takes several of the successor's syncs, during which not even reads work.
+    // takes several of the successor's syncs, and stops reads too.
     const bool is_worth_election = !suitability_.is_disk_too_slow_to_take_over(follower);
     const bool successor_is_ahead = is_disk_stalled && is_worth_election &&
                                     follower.progress.durable > storage_.matched_durable_index();
