@@ -452,10 +452,9 @@ class Backlog:
 
 
 class WorkerTest(unittest.TestCase):
-    def test_watch_repeats_after_own_commands_until_they_are_fruitless(self) -> None:
+    def test_watch_ignores_own_commands_that_change_nothing(self) -> None:
         cluster = TestCluster(Backlog)
-        taken = [cluster.call(Backlog.take) for _ in cluster.watch(Backlog.has_work)]
-        self.assertEqual(taken, [True, True, False, False])
+        self.assertEqual([cluster.call(Backlog.take) for _ in cluster.watch(Backlog.has_work)], [1])
 
     def test_expelled_member_is_fenced_until_it_joins(self) -> None:
         worker = TestCluster(Backlog).add_client()
@@ -467,7 +466,7 @@ class WorkerTest(unittest.TestCase):
         self.assertRaises(am.Fenced, worker.wait_until, bool, 1, Backlog.has_work)
         self.assertRaises(am.Fenced, worker.call, Backlog.take)
         worker.join()
-        self.assertTrue(next(watch).value and worker.call(Backlog.take))
+        self.assertTrue(worker.wait_until(bool, 1, Backlog.has_work) and worker.call(Backlog.take))
 
     def test_query_sees_timers_but_no_clock(self) -> None:
         cluster = TestCluster(Backlog)

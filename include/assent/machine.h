@@ -640,9 +640,9 @@ cs_error_t assent_client_dispatch(assent_client_t* client, int timeout_ms);
 /**
  * @brief Follow the result of a query.
  *
- * The first result is linearizable. Another follows after each change and after the client's own
- * commands. None is older unless it has the flag `ASSENT_RESULT_RESTORED`. A slow receiver misses
- * intermediate results, but always receives the latest one. Errors of the query are results too.
+ * The first result is linearizable, and another follows after each change. None is older unless it
+ * has the flag `ASSENT_RESULT_RESTORED`. A slow receiver misses intermediate results, but always
+ * receives the latest one. Errors of the query are results too.
  * The watch continues through outages and failovers, and ends only with `ASSENT_RESULT_FINAL`.
  * It reports an outage with `ASSENT_RESULT_CONTACT_LOST` and `ASSENT_RESULT_CONTACT_REGAINED`.
  * While the client is expelled, each watch reports `ASSENT_CALL_FENCED` once, and then continues.

@@ -431,9 +431,9 @@ template <typename T = void> class Client {
                                const Arguments&... arguments);
 
     // Makes dispatch() call `changed` with the Result of a query: first with the current one, and
-    // then after each change and after this client's own commands. A slow receiver misses
-    // intermediate results, but never the latest. The watch continues through failovers. Throws
-    // NotDone if the client has 4000 watches.
+    // then after each change. A slow receiver misses intermediate results, but never the latest.
+    // A result that changes and changes back can go unnoticed, so a worker must use wait_until().
+    // The watch continues through failovers. Throws NotDone if the client has 4000 watches.
     template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
     Watch watch(Changed changed, M query, const Arguments&... arguments);
     template <typename R, typename Changed, typename... Arguments>

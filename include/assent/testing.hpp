@@ -81,8 +81,7 @@ template <typename T> class TestClient {
             detail::make_idempotent_call<T>(key, command, arguments...));
     }
 
-    // Calls `changed` with the current Result, and again at the end of each step that changes it
-    // or is a command of this client.
+    // Calls `changed` with the current Result, and again at the end of each step that changes it.
     template <typename Changed, detail::MethodOf<T> M, typename... Arguments>
     Watch watch(Changed changed, M query, const Arguments&... arguments) {
         return replicas_->watch<detail::ResultOf<M>>(detail::make_watched_call<T>(query,

@@ -296,14 +296,10 @@ class TestReplicas {
         TopicLog topics{};
         ResultCallback callback{};
         bool is_cancelled = false;
-        // The client's commands since the last delivery.
-        std::string reaction{};
         uint32_t flags = 0;
         bool is_due = false;
         bool is_expulsion_due = false;
         bool is_delivering = false;
-        // The reactions that have caused a repetition since the last change.
-        std::set<std::string> reactions{};
     };
 
     assent_step_t make_step(uint64_t client, uint32_t node) {
@@ -409,7 +405,6 @@ class TestReplicas {
         for (const auto& query : std::vector(watches_)) deliver(*query);
     }
 
-    // A real client slows down an endless series of repetitions, whereas the kit ends it.
     void deliver(WatchedQuery& query) try {
         if (!query.callback || std::exchange(query.is_delivering, true)) return;
         while (!query.is_cancelled) {
@@ -417,12 +412,7 @@ class TestReplicas {
                 query.callback(make_expulsion().view(0));
                 continue;
             }
-            const std::string reaction = std::exchange(query.reaction, {});
-            if (std::exchange(query.is_due, false)) {
-                query.reactions.clear();
-            } else if (reaction.empty() || !query.reactions.insert(reaction).second) {
-                break;
-            }
+            if (!std::exchange(query.is_due, false)) break;
             StepResult result = query.result;
             result.flags |= std::exchange(query.flags, 0);
             query.callback(result.view(index_));
@@ -433,28 +423,13 @@ class TestReplicas {
         throw;
     }
 
-    // A command that has returned something never counts as equal to an earlier one.
-    void record_command(const assent_step_t& step, const StepResult& result) {
-        // These are the encodings of nil, false, 0, and an empty string, array and map.
-        constexpr std::string_view kEmptyValues("\xc0\xc2\x00\xa0\x90\x80", 6);
-        std::string command = step.call->method;
-        command.append(static_cast<const char*>(step.call->arguments), step.call->length);
-        if (result.value.find_first_not_of(kEmptyValues) != std::string::npos)
-            command += std::to_string(index_);
-        for (const auto& query : watches_)
-            if (query->callback && query->caller.id == step.client) query->reaction += command;
-    }
-
     static StepResult make_expulsion() {
         return {ASSENT_CALL_FENCED, 108, "", "", "the membership has ended. Join again"};
     }
 
     void announce_membership(uint64_t client) {
-        for (const auto& query : watches_) {
-            if (query->caller.id != client) continue;
-            query->is_due = true;
-            query->is_expulsion_due = expelled_.contains(client);
-        }
+        for (const auto& query : watches_)
+            if (query->caller.id == client) query->is_expulsion_due = expelled_.contains(client);
     }
 
     // ---- Steps
@@ -499,7 +474,6 @@ class TestReplicas {
         compare_replicas(results);
         if (old_machine_) check_versions(step, result);
         run_probes(step);
-        if (step.call) record_command(step, result);
         repeat_watches(step.upgrades ? nullptr : &notified, 0);
         if (after_write) after_write();
         return result;

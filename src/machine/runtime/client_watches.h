@@ -2,9 +2,6 @@
 // answers when the result has changed (see parked_watches.h). The next read starts only after the
 // program has taken the previous result, so a slow program skips results instead of queueing them.
 //
-// A result can change and change back between two reads. A program whose own command has seen the
-// state in between would then wait forever, so a watch *repeats* its result after such a command.
-//
 // The class is not thread-safe. The mutex that is passed to the constructor must be held during
 // every call, and must not be held while the handle is dispatched.
 #pragma once
@@ -33,8 +30,6 @@ class ClientWatches {
         // The daemon's code and cause for a read that failed, or 0.
         int daemon_code = 0;
         assent_cause_t daemon_cause = ASSENT_CAUSE_NONE;
-        // The result equals the previous one.
-        bool is_repetition = false;
         assent_result_fn_t callback = nullptr;
         void* user = nullptr;
     };
@@ -53,14 +48,9 @@ class ClientWatches {
     // Implements assent_client_watch_request().
     void request_callback(uint64_t id, assent_result_fn_t callback, void* user);
 
-    // Makes all watches repeat their results, because a command of the client has finished.
-    void observe_command(const pb::MachineCall& call, const pb::MachineResult& result);
     // Makes each current and later watch report once that the membership has ended for `reason`.
     // An empty reason ends that.
     void set_expulsion(const std::string& reason);
-    // Interrupts a parked read whose repetition is due. Returns when it must be called again,
-    // unless another function or a dispatch of the handle comes first.
-    lib::Time tick();
 
     // Returns whether the watch exists, and has not delivered its final result.
     bool is_active(uint64_t id) const;
@@ -86,16 +76,6 @@ class ClientWatches {
         std::optional<uint64_t> history{};
         std::optional<Change> change{};
         std::string outage{};
-        uint64_t result_hash = 0;
-        // The values of `commands_` at the last delivery and at the start of the last read.
-        uint64_t delivered_commands = 0;
-        uint64_t read_commands = 0;
-        // The growth of `commands_` between the last two deliveries.
-        uint64_t last_reaction = 0;
-        lib::Time delivery_time{};
-        lib::Clock::duration backoff{};
-        // An outdated repetition has been discarded since the last delivery.
-        bool has_discarded = false;
         // The callback receives only one result.
         bool is_callback_temporary = false;
         bool is_expulsion_due = false;
@@ -108,10 +88,6 @@ class ClientWatches {
         bool is_removed = false;
     };
 
-    // Returns when the watch must request its result even if that is unchanged.
-    lib::Time find_repetition_time(const Watch& watch) const;
-    void record_delivery(Watch& watch, bool is_repetition);
-    cs_error_t cancel_read(uint64_t id, assent_reply_fn_t done);
     void start_read(Watch& watch);
     static void on_reply(assent_handle_t, const assent_reply_t* reply, void* watch);
     void handle_result(Watch& watch, const assent_reply_t& reply);
@@ -129,11 +105,6 @@ class ClientWatches {
     // The number of watches that have a callback and have not ended.
     size_t callback_count_ = 0;
     std::deque<uint64_t> due_callbacks_;
-    // The sum of the hashes of the client's commands, so that a difference identifies a series.
-    uint64_t commands_ = 0;
-    // The earliest times at which a parked read needs an interruption, and may have one.
-    lib::Time next_repetition_ = lib::kNever;
-    lib::Time next_interruption_;
     std::string expulsion_;
 };
 

@@ -131,7 +131,6 @@ void MachineClient::enqueue(CallPtr call) {
 
 void MachineClient::handle_finished(CallPtr call) {
     call->is_finished = true;
-    if (call->kind != ASSENT_METHOD_QUERY) watches_.observe_command(call->call, call->result);
     if (call->done) finished_calls_.push_back(std::move(call));
 }
 
@@ -316,7 +315,6 @@ void MachineClient::deliver_changes(Lock& lock) {
 template <typename Predicate>
 void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
     while (!is_done() && !is_cancelled_) {
-        tick_watches();
         if (batcher_.can_send()) {
             batcher_.send();
             announce_changes();
@@ -345,7 +343,6 @@ void MachineClient::poll(Lock& lock, lib::Time until) {
                     {poller_wakeup_.fd(), POLLIN, 0},
                     {replica_fd, POLLIN, 0}};
     is_polling_ = true;
-    until = std::min(until, next_tick_);
     lock.unlock();
     // Dispatching the handle does not block, so a caller that will not wait needs no poll().
     const int timeout_ms = lib::milliseconds_until(until);
@@ -364,19 +361,7 @@ void MachineClient::poll(Lock& lock, lib::Time until) {
     require_ok(error);
 }
 
-void MachineClient::tick_watches() {
-    if (next_tick_ != lib::kNever && next_tick_ <= lib::Clock::now()) {
-        borrowed_.reactor->run_ready();
-        next_tick_ = lib::kNever;
-    }
-    const lib::Time next = watches_.tick();
-    if (next >= next_tick_) return;
-    borrowed_.reactor->wake_at(next_tick_ = next);
-    if (is_polling_) poller_wakeup_.signal();
-}
-
 void MachineClient::announce_changes() {
-    tick_watches();
     changed_.notify_all();
     if (is_polling_) poller_wakeup_.signal();
     // A dispatch updates the descriptor once, when it ends.

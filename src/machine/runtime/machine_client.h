@@ -75,7 +75,6 @@ class MachineClient {
     // Waits until `until` for I/O and performs it. No other thread may be polling.
     void poll(Lock& lock, lib::Time until);
     void deliver_changes(Lock& lock);
-    void tick_watches();
     // Wakes the waiting threads and updates the descriptor, after calls have started or finished.
     void announce_changes();
 
@@ -109,8 +108,6 @@ class MachineClient {
     std::condition_variable changed_;
     // The descriptor is updated only after get_fd(), because that costs system calls.
     bool is_descriptor_used_ = false;
-    // The time for which the descriptor's timer is set.
-    lib::Time next_tick_ = lib::kNever;
     // The last join that has begun, the last that has succeeded, and why its membership has ended.
     CallPtr last_join_;
     CallPtr membership_;

@@ -1,58 +1,24 @@
 """Tests that the workers of a state machine neither hang nor spin."""
 
 import asyncio
-import time
 
 import pytest
 
 from assentcluster import wait_for
 from assentcluster.tenants import DEADLINE_S, start_tenants
 
-# This is less than the 10 seconds after which a replica answers a parked read anyway.
-PROMPT_S = 8
 
-
-def test_watch_repeats_its_result_after_own_command():
-    async def check_asyncio(api, address):
-        async with api.AsyncClient(object, "kv", address=address, timeout=DEADLINE_S) as client:
-            watch = client.watch("total")
-            total = (await anext(watch)).value
-            for _ in range(5):
-                waiting = asyncio.ensure_future(anext(watch))
-                await client.call("do_nothing")
-                assert (await asyncio.wait_for(waiting, PROMPT_S)).value == total
-            for method in ("do_nothing", "total", "total"):
-                await client.call(method)
-            await client.call("add", "a")
-            assert (await anext(watch)).value == total + 1, "the repetition is outdated"
-
+def test_watch_delivers_only_changes_to_a_client_that_reports():
     with start_tenants(release="Loaded") as tenants:
         for host in (tenants.cluster.wait_master(), tenants.find_follower()):
-            client, other = tenants.open_client(host.node), tenants.open_client(host.node)
+            client = tenants.open_client(host.node)
             watch = client.watch("total")
             total = watch.get(DEADLINE_S).value
-            # The read is parked in the second round.
-            for _ in range(2):
-                client.call("do_nothing")
-                assert watch.get(PROMPT_S).value == total
-                other.call("do_nothing")
-                client.call("total")
-                assert watch.get(0.2) is None
-            for method in ("do_nothing", "total", "total", "total"):
+            for method in ("do_nothing", "identify", "identify"):
                 client.call(method)
+                assert watch.get(0.2) is None
             client.call("add", "a")
-            assert watch.get(PROMPT_S).value == total + 1, "the repetition is outdated"
-
-            def measure(command, count):
-                start = time.monotonic()
-                for _ in range(count):
-                    client.call(command)
-                    assert watch.get(PROMPT_S)
-                return time.monotonic() - start
-
-            assert measure("do_nothing", 8) > 2, "a worker without work spins"
-            assert measure("identify", 50) < DEADLINE_S, "a worker with work is slowed down"
-            asyncio.run(check_asyncio(tenants.api, host.unix_socket))
+            assert watch.get(DEADLINE_S).value == total + 1
 
 
 def test_watches_report_the_end_of_the_membership():
@@ -60,7 +26,6 @@ def test_watches_report_the_end_of_the_membership():
         master, follower = tenants.cluster.wait_master(), tenants.find_follower()
         client, fenced = tenants.open_client(follower.node), tenants.api.Fenced
         observer, backup = tenants.open_client(master.node), master.back_up()
-        watch = client.watch("total")
 
         def stop_daemon():
             follower.daemon.stop()
@@ -69,6 +34,7 @@ def test_watches_report_the_end_of_the_membership():
 
         for expel in (stop_daemon, lambda: master.restore(backup)):
             client.join()
+            watch = client.watch("total")
             assert next(result for result in watch if not result.is_contact_lost).value == 0
             client.join()
             while result := watch.get(0.2):

@@ -223,13 +223,14 @@ struct Backlog {
     }
 };
 
-TEST(Worker, WatchRepeatsAfterOwnCommandsUntilTheyAreFruitless) {
+TEST(Worker, WatchIgnoresOwnCommandsThatChangeNothing) {
     assent::TestCluster<Backlog> cluster;
-    std::vector<bool> taken;
-    const assent::Watch watch =
-        cluster.watch([&](auto) { taken.push_back(cluster.call(&Backlog::take)); },
-                      &Backlog::has_work);
-    EXPECT_EQ(taken, (std::vector{true, true, false, false}));
+    int results = 0;
+    const assent::Watch watch = cluster.watch([&](auto) { ++results; }, &Backlog::has_work);
+    EXPECT_TRUE(cluster.call(&Backlog::take));
+    EXPECT_EQ(results, 1);
+    EXPECT_TRUE(cluster.call(&Backlog::take));
+    EXPECT_EQ(results, 2);
 }
 
 TEST(Worker, ExpelledMemberIsFencedUntilItJoins) {
@@ -239,7 +240,7 @@ TEST(Worker, ExpelledMemberIsFencedUntilItJoins) {
     const assent::Watch watch =
         cluster.watch([&](auto result) { seen.push_back(result.status()); }, &Backlog::has_work);
     cluster.expel();
-    EXPECT_EQ(seen, (std::vector{ASSENT_CALL_OK, ASSENT_CALL_FENCED, ASSENT_CALL_OK}));
+    EXPECT_EQ(seen, (std::vector{ASSENT_CALL_OK, ASSENT_CALL_FENCED}));
     EXPECT_THROW(cluster.call(&Backlog::take), assent::Fenced);
     cluster.join();
     EXPECT_TRUE(cluster.call(&Backlog::take));

@@ -72,7 +72,7 @@ class _BaseWatch(Generic[_R]):
 class Watch(_BaseWatch[_R]):
     """Iterates over the results of a query: first the current one, and then each changed one.
 
-    A result also follows the client's own commands, even if it is unchanged.
+    A result that changes and changes back can go unnoticed, so a worker must use wait_until().
     A slow reader misses intermediate results, but never the latest one. The watch continues through
     failovers. The iteration ends when any thread closes the watch or its client, and raises a
     CallError if the watch cannot continue.

@@ -51,8 +51,6 @@ _MAX_TIMER_STEPS = 100_000
 _MAX_CHECKED_QUERIES = 32
 _CONTAINERS = (list, tuple, deque, set, frozenset, dict)
 _ABSENT = "absent"
-# The encodings of None, False, 0, "", [] and {}.
-_EMPTY_VALUES = b"\xc0\xc2\x00\xa0\x90\x80"
 _EXPELLED = Reply(Status.FENCED, 108, b"", "", "the membership has ended. Join again", 0, 0, 0)
 _GENERAL_CAUSES = (
     "the method depends on something other than the state, its arguments and the context, such as "
@@ -337,9 +335,6 @@ class _WatchedQuery:
     reply: Reply
     topics: set[str]
     mailbox: Mailbox | None = None
-    # The client's commands since the last delivery, and between the last two deliveries.
-    reaction: list[object] = dataclasses.field(default_factory=list)
-    last_reaction: list[object] | None = None
     is_expulsion_due: bool = False
 
 
@@ -626,13 +621,7 @@ class TestCluster(Caller[_S]):
         # As in a cluster, a query needs only one replica that has the method.
         answering = [replica for replica in self._replicas if _has_query(replica, request.name)]
         if not answering:
-            reply = _EXPELLED
-            try:
-                if not client._is_expelled:
-                    reply = self._run_write(step, None)
-            finally:
-                self._record_command(client, request, reply)
-            return request.decode(reply)
+            return request.decode(_EXPELLED if client._is_expelled else self._run_write(step, None))
         _, reply = self._run_step(step, answering)
         _raise_failure(answering[0].executions)
         if answering[0].topics and len(self._watches) < _MAX_CHECKED_QUERIES:
@@ -683,25 +672,11 @@ class TestCluster(Caller[_S]):
             if query.is_expulsion_due:
                 query.is_expulsion_due = False
                 return _EXPELLED
-            reaction, query.reaction = query.reaction, []
             if reply := mailbox.take():
-                query.last_reaction = None
                 return reply
-            # A real client slows down an endless series of repetitions, whereas the kit ends it.
-            if reaction and reaction != query.last_reaction:
-                query.last_reaction = reaction
-                return query.reply
-            query.last_reaction = None
             raise EOFError
 
         return Watch(request.decode, lambda: self._watches.remove(query), fetch)
-
-    def _record_command(self, client: TestClient[Any], request: Request, reply: Reply) -> None:
-        """A command that has returned something never counts as equal to an earlier one."""
-        is_fruitless = not reply.data.strip(_EMPTY_VALUES)
-        for query in self._watches:
-            if query.client is client and query.mailbox:
-                query.reaction.append((request.name, request.data) if is_fruitless else object())
 
     def _set_expelled(self, client: TestClient[Any], is_expelled: bool) -> None:
         if client._is_expelled != is_expelled:
@@ -709,7 +684,6 @@ class TestCluster(Caller[_S]):
             for query in self._watches:
                 if query.client is client:
                     query.is_expulsion_due = is_expelled
-                    query.reaction.append(object())
 
     def _repeat_watches(self, title: str, notified: set[str] | None, flags: int = 0) -> None:
         """`notified` is None if a real replica would repeat every watch."""
