@@ -413,11 +413,11 @@ class MasterTaskTest(unittest.TestCase):
             self.assertEqual(self.effects, expected)
             self.assertRaisesRegex(am.Fatal, r"Cron: \.\.\., ", cluster.while_master, old)
 
-    def test_forgotten_handler_exits_with_78(self) -> None:
-        code = "from test_mistakes import *; am.Replica(Cron2, 'g', '/dev/null', on_ready=print)"
+    def test_forgotten_task_exits_with_78(self) -> None:
+        code = "from test_mistakes import *; am.Replica(Cron2, 'g', '/dev/null', while_master=id)"
         directory = os.path.dirname(os.path.abspath(__file__))
         result = subprocess.run([sys.executable, "-Bc", code], cwd=directory, capture_output=True)
-        self.assertIn(b"Pass on_ready={test_mistakes.Cron: ..., ", result.stderr)
+        self.assertIn(b"Pass while_master={test_mistakes.Cron: ..., ", result.stderr)
         self.assertEqual(result.returncode, 78)
 
 

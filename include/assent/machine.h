@@ -426,14 +426,6 @@ typedef struct {
      * resource that the master's work changes.
      */
     void (*mastership)(void* object, uint64_t fencing_number);
-    /**
-     * Called when the state may be used: after the replay at startup, and again after a snapshot
-     * or a switch has replaced the state. Only assent_replica_dispatch() calls this callback and
-     * the next one. Both may read the state and use clients, but they delay the replica.
-     */
-    void (*ready)(void* object);
-    /** Called after one or more writes have been applied to a state that is ready. */
-    void (*changed)(void* object);
 } assent_replica_options_t;
 
 /**

@@ -564,17 +564,9 @@ template <typename T> class Replica {
     // throws, the replica reports a fault and starts the task again after a second. The task must
     // reach the state only through Mastership::client().
     //
-    // This function and the next two set the handler for the class V and the versions that inherit
-    // from V. Call them before run(), which throws Fatal if only some of T and its predecessors
-    // have a handler. Pass nullptr for a class that needs none.
+    // This function sets the task for the class V and the versions that inherit from V. Call it
+    // before run(), which throws Fatal if only some of T and its predecessors have a task. Pass nullptr for a class that needs none.
     template <typename V = T> void while_master(detail::Handler<Mastership<V>> task);
-
-    // Calls `handler` when the state may be used: after the replay at startup, and again after a
-    // snapshot or an upgrade has replaced it. Rebuild everything that you derive from it there.
-    template <typename V = T> void on_ready(detail::Handler<const V> handler);
-    // Calls `handler` after one or more writes have been applied, but never during a replay. Both
-    // handlers run in dispatch(), which rethrows their exceptions, and they delay the replica.
-    template <typename V = T> void on_change(detail::Handler<const V> handler);
 
     // Unstable: returns the handle for the functions of `<assent/machine.h>`.
     assent_replica_t* handle() const;

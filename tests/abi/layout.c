@@ -289,8 +289,6 @@ static void machines(void) {
     FIELD(assent_replica_options_t, member_timeout_ms);
     FIELD(assent_replica_options_t, log);
     FIELD(assent_replica_options_t, mastership);
-    FIELD(assent_replica_options_t, ready);
-    FIELD(assent_replica_options_t, changed);
     SIZE(assent_client_options_t);
     FIELD(assent_client_options_t, timeout_ms);
     FIELD(assent_client_options_t, group);

@@ -169,11 +169,6 @@ template <typename T> void serve(const std::vector<std::string>& words) {
         {.group = words.at(1), .directory = words.at(2), .member_timeout = kMemberTimeout});
     replica.template while_master<Journal>(run_master_task<Journal>);
     if constexpr (!std::is_same_v<T, Journal>) replica.while_master(run_master_task<T>);
-    replica.template on_ready<Journal>(
-        [](const Journal& state) { report("ready " + to_string(state.lines.size())); });
-    replica.template on_change<Journal>([](const Journal& state) {
-        if (!state.lines.empty() && state.lines.back() == "seen") report("changed to seen");
-    });
     if (words[0] == "poll")
         run_own_loop(replica);
     else

@@ -42,14 +42,13 @@ inline void install_terminate_handler() {
     });
 }
 
-// One kind of handler for each class of a program.
-template <typename Function> class Handlers {
-  public:
-    // `name` is that of the function with which the author sets a handler.
-    explicit Handlers(std::string name) : name_(std::move(name)) {}
+using Task = std::function<void(uint64_t fencing_number, const std::stop_token&)>;
 
-    // Sets the handler of V for each class that inherits from V, among T and its predecessors.
-    // `make` receives a null pointer to such a class, and returns its Function.
+// The master's task of each class of a program.
+class Tasks {
+  public:
+    // Sets the task of V for each class that inherits from V, among T and its predecessors. `make`
+    // receives a null pointer to such a class, and returns its Task.
     template <typename T, typename V, typename Make> void set(const Make& make) {
         Entry& entry = entries_[description_of<T>().version];
         if constexpr (std::is_base_of_v<V, T>) {
@@ -59,35 +58,32 @@ template <typename Function> class Handlers {
         if constexpr (HasPrevious<T>) set<typename T::Previous, V>(make);
     }
 
-    // Returns the handler of a version, which may be empty.
-    Function find(uint32_t version) const {
-        return entries_.contains(version) ? entries_.at(version).function : nullptr;
+    // Returns the task of a version, which may be empty.
+    Task find(uint32_t version) const {
+        return entries_.contains(version) ? entries_.at(version).task : nullptr;
     }
 
-    // Throws Fatal if handlers were set for only some of the classes.
+    // Throws Fatal if tasks were set for only some of the classes.
     void require_complete() const {
         for (const auto& [version, entry] : entries_) {
             if (entry.owner) continue;
-            throw Fatal(name_ + "() has no function for version " + std::to_string(version) +
-                            ", but each version runs only its own code. Also call " + name_ +
-                            "<Class>(function) with the class of that version, or pass nullptr if "
-                            "it needs no function",
+            throw Fatal("while_master() has no function for version " + std::to_string(version) +
+                            ", but each version runs only its own code. Also call "
+                            "while_master<Class>(function) with the class of that version, or pass "
+                            "nullptr if it needs no function",
                         78);
         }
     }
 
   private:
     struct Entry {
-        // The version of the class for which the handler was written, or 0 if none was set.
+        // The version of the class for which the task was written, or 0 if none was set.
         uint32_t owner = 0;
-        Function function{};
+        Task task{};
     };
 
-    std::string name_;
     std::map<uint32_t, Entry> entries_;
 };
-
-using Task = std::function<void(uint64_t fencing_number, const std::stop_token&)>;
 
 // `backend` is the first argument for the constructor of Mastership.
 template <typename V, typename Backend>
@@ -216,9 +212,7 @@ class Server {
             options_.checkpoint_bytes,
             static_cast<uint32_t>(clamp_ms(options_.member_timeout, 1)),
             options_.log ? &on_log : nullptr,
-            &on_mastership,
-            &run_handler<&Server::ready_handlers>,
-            &run_handler<&Server::change_handlers>};
+            &on_mastership};
         check(assent_replica_open(&converted, &instance_->type(), instance_.get(), &handle_));
     }
     Server(const Server&) = delete;
@@ -232,11 +226,8 @@ class Server {
 
     bool dispatch(int timeout_ms) {
         tasks.require_complete();
-        ready_handlers.require_complete();
-        change_handlers.require_complete();
         if (!std::exchange(has_started_, true)) update_task();
         const cs_error_t error = assent_replica_dispatch(handle_, timeout_ms);
-        if (handler_error_) std::rethrow_exception(std::exchange(handler_error_, nullptr));
         if (error == CS_OK) return true;
         if (supervisor_) supervisor_->finish();
         if (error != CS_ERR_INTERRUPT) check(error);
@@ -262,10 +253,7 @@ class Server {
 
     void end_task() { supervisor_.reset(); }
 
-    using StateHandlers = Handlers<std::function<void(const void* object)>>;
-    Handlers<Task> tasks{"while_master"};
-    StateHandlers ready_handlers{"on_ready"};
-    StateHandlers change_handlers{"on_change"};
+    Tasks tasks;
 
   private:
     // The priorities of syslog(3), whose macros would collide with names in the author's code.
@@ -311,35 +299,13 @@ class Server {
         self.update_task();
     }
 
-    template <auto kHandler> static void run_handler(void* instance) noexcept {
-        Server& self = *static_cast<Instance*>(instance)->server;
-        try {
-            if (const auto handler = (self.*kHandler).find(self.version()))
-                handler(self.instance_->object());
-        } catch (...) {
-            if (!self.handler_error_) self.handler_error_ = std::current_exception();
-        }
-    }
-
     ReplicaOptions options_;
     std::unique_ptr<Instance> instance_;
     assent_replica_t* handle_ = nullptr;
     uint64_t fencing_number_ = 0;
     bool has_started_ = false;
     std::unique_ptr<TaskSupervisor> supervisor_;
-    std::exception_ptr handler_error_;
 };
-
-template <typename T, typename V>
-void set_state_handler(Server::StateHandlers& handlers, std::function<void(const V&)> handler) {
-    // All copies share the handler, because it may have mutable captures.
-    const auto shared = std::make_shared<detail::Handler<const V>>(std::move(handler));
-    handlers.set<T, V>([&]<typename Class>(Class*) {
-        return [shared](const void* object) {
-            if (*shared) (*shared)(*static_cast<const Class*>(object));
-        };
-    });
-}
 
 // Stops a server at SIGINT or SIGTERM for as long as this object exists.
 class StopAtSignal {
@@ -389,7 +355,7 @@ Replica<T>::Replica(ReplicaOptions options)
     : server_(std::make_unique<detail::Server>(std::move(options), detail::Instance::make<T>())) {}
 
 // The task ends before `server_` is destroyed, because the task uses this object.
-// The handlers are destroyed with the server, and may own clients.
+// The tasks' functions are destroyed with the server, and may own clients.
 template <typename T> Replica<T>::~Replica() {
     server_->end_task();
     server_.reset();
@@ -422,18 +388,6 @@ void Replica<T>::while_master(detail::Handler<Mastership<V>> task) {
     server_->tasks.set<T, V>(
         [made = detail::make_task<V>(handle(), std::move(task))](void*) { return made; });
     server_->start_supervisor();
-}
-
-template <typename T>
-template <typename V>
-void Replica<T>::on_ready(detail::Handler<const V> handler) {
-    detail::set_state_handler<T, V>(server_->ready_handlers, std::move(handler));
-}
-
-template <typename T>
-template <typename V>
-void Replica<T>::on_change(detail::Handler<const V> handler) {
-    detail::set_state_handler<T, V>(server_->change_handlers, std::move(handler));
 }
 
 template <typename T> assent_replica_t* Replica<T>::handle() const { return server_->handle(); }

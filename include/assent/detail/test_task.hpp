@@ -187,7 +187,7 @@ class TestTask final : public Simulation, TaskRunner {
     }
 
     TestReplicas& replicas_;
-    Handlers<Task> tasks_{"while_master"};
+    Tasks tasks_;
     // The version for which the task has last started.
     uint32_t version_ = 0;
     TestCaller caller_;

@@ -331,10 +331,6 @@ void MachineClient::wait(Lock& lock, lib::Time until, Predicate is_done) {
         }
         if (until != lib::kNever && lib::Clock::now() >= until) break;
     }
-    if (!replica_ || !replica_->needs_this_thread()) return;
-    lock.unlock();
-    replica_->wake_for_callbacks();
-    lock.lock();
 }
 
 void MachineClient::poll(Lock& lock, lib::Time until) {

@@ -84,7 +84,7 @@ void require_outside_callback() {
 Replica::Replica(const assent_replica_options_t& options, const assent_machine_type_t& type,
                  void* object)
     : group_(options.group), address_(options.address ? options.address : ""), object_(object),
-      on_mastership_(options.mastership), on_ready_(options.ready), on_changed_(options.changed),
+      on_mastership_(options.mastership),
       logger_(options, object), own_sender_{make_user_principal(::geteuid()), true},
       machine_(type, object,
                [this](std::string_view source, const pb::MachineResult& result) {
@@ -210,7 +210,6 @@ void Replica::dispatch(lib::Time until) {
     loop_thread_ = std::this_thread::get_id();
     wait_readable(fd(), until);
     process();
-    report_changes();
     // `error_` does not change once `has_stopped_` is set.
     if (has_stopped_) throw FatalError(*error_);
     if (is_stop_requested_) throw FatalError("the replica was asked to stop", CS_ERR_INTERRUPT);
@@ -230,8 +229,10 @@ void Replica::process() noexcept {
             reactor_.run_ready();
             reactor_deadline_ = lib::kNever;
         }
-        if (is_ready() && !was_ready_) is_ready_due_ = true;
-        was_ready_ = is_ready();
+        if (is_ready() && !std::exchange(has_been_ready_, true)) {
+            logger_.write(LOG_INFO, "the replica is ready at index {}", machine_.applied_index());
+            if (should_signal_readiness_) notify_service_manager("READY=1");
+        }
         reactor_deadline_ =
             std::min({reactor_deadline_, tick_components(now), publish_report(now)});
         if (!waiting_reads_.empty() && !machine_.awaits_creation()) reactor_deadline_ = now;
@@ -256,23 +257,6 @@ void Replica::report_mastership(uint64_t fencing_number) {
     task_monitor_.set_fencing_number(fencing_number, lib::Clock::now());
     if (previous) on_mastership_(object_, 0);
     if (fencing_number) on_mastership_(object_, fencing_number);
-}
-
-void Replica::report_changes() {
-    if (has_stopped_) return;
-    const bool has_changed = is_change_due_.exchange(false);
-    if (is_ready_due_.exchange(false)) {
-        if (on_ready_) on_ready_(object_);
-        if (std::exchange(should_signal_readiness_, false)) notify_service_manager("READY=1");
-    } else if (has_changed) {
-        on_changed_(object_);
-    }
-}
-
-void Replica::wake_for_callbacks() noexcept {
-    if (!is_ready_due_ && !is_change_due_) return;
-    const std::lock_guard lock(dispatch_mutex_);
-    run_locked([this] { reactor_.wake_at(reactor_deadline_ = lib::Clock::now()); });
 }
 
 std::vector<assent_fault_t> Replica::list_faults() const {
@@ -405,7 +389,6 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     switch_voter_.observe_write();
     result_audit_.observe_write(write_, !is_ready());
     watches_.observe_write();
-    if (was_ready_ && on_changed_) is_change_due_ = true;
     if (machine_.versions().group_version() != previous_version)
         handle_version_change(previous_version);
     if (write_.has_upgrade() || write_.has_vote() || write_.has_clear_faults()) next_report_ = {};
@@ -425,7 +408,6 @@ void Replica::handle_version_change(uint32_t previous_version) {
     result_audit_.restart();
     coordinator_.restart_task();
     watches_.schedule_all();
-    was_ready_ = is_change_due_ = false;
     next_report_ = {};
 }
 
@@ -434,7 +416,7 @@ void Replica::discard_state(uint64_t index, const SwitchFailure& failure) {
     state_loss_ =
         fmt::format("the group has switched its version, but on this node {}", failure.what());
     logger_.write(LOG_ERR, "{}. The replica waits for a snapshot from another node", state_loss_);
-    is_state_valid_ = was_ready_ = is_ready_due_ = is_change_due_ = false;
+    is_state_valid_ = false;
     waiting_reads_.clear();
     switch_voter_.cancel_job();
     checkpointer_.cancel_jobs();
@@ -565,7 +547,6 @@ void Replica::handle_validity(bool is_valid) {
     // The writes that precede the report belong to the replay.
     apply_deferred_writes();
     is_state_valid_ = is_valid && state_loss_.empty();
-    if (!is_valid) was_ready_ = is_ready_due_ = is_change_due_ = false;
 }
 
 void Replica::start_snapshot(uint64_t token, int fd) {
@@ -583,7 +564,6 @@ void Replica::load_snapshot(uint64_t token, int fd, uint64_t index, assent_clust
     result_audit_.restart();
     coordinator_.handle_state_replaced();
     watches_.schedule_all();
-    was_ready_ = false;
     // After a restore, the same indexes belong to other writes.
     result_cache_ = {};
 }

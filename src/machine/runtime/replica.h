@@ -53,8 +53,6 @@ class Replica {
     bool needs_this_thread() const;
     // Performs the pending work without waiting. An error is kept for the next dispatch().
     void process() noexcept;
-    // Makes the descriptor readable if process() has left callbacks for the next dispatch().
-    void wake_for_callbacks() noexcept;
     // Runs a query if this replica's state is valid and has `min_index`.
     // Returns the applied index, or nothing if the query must go through the daemon.
     std::optional<uint64_t> try_query(const pb::MachineCall& call, uint64_t min_index,
@@ -83,8 +81,6 @@ class Replica {
     template <auto Handler, typename... Args>
     static void invoke_checkpointer(void* replica, Args... args);
     void report_mastership(uint64_t fencing_number);
-    // Calls the author's `ready` and `changed` callbacks if they are due. No lock may be held.
-    void report_changes();
     // Performs the periodic work on the state. Returns when it must be called again.
     lib::Time tick_components(lib::Time now);
     // The result points into the members of this object.
@@ -128,8 +124,6 @@ class Replica {
     const std::string address_;
     void* const object_;
     void (*const on_mastership_)(void*, uint64_t);
-    void (*const on_ready_)(void*);
-    void (*const on_changed_)(void*);
     const Logger logger_;
     // The sender of the queries that do not pass through the daemon.
     const Sender own_sender_;
@@ -156,12 +150,8 @@ class Replica {
     std::string state_loss_;
     // The history of the last confirmed write.
     uint64_t write_history_ = 0;
-    // Whether the state has been ready since it was last invalid or replaced.
-    bool was_ready_ = false;
-    // Whether the `ready` and `changed` callbacks are due.
-    std::atomic<bool> is_ready_due_ = false;
-    std::atomic<bool> is_change_due_ = false;
-    bool should_signal_readiness_;
+    bool has_been_ready_ = false;
+    const bool should_signal_readiness_;
     lib::Time next_report_;
     // A hash of the last report in this session.
     uint64_t report_hash_ = 0;

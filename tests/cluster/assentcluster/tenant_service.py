@@ -443,7 +443,5 @@ if __name__ == "__main__":
         globals()[sys.argv[2]],
         "kv",
         sys.argv[1],
-        on_ready={object: lambda state: logging.info("ready with %d", state.total())},
-        on_change={object: lambda state: logging.info("changed to %d", state.total())},
         checkpoint_bytes=int(os.environ.get("CHECKPOINT_BYTES", 64 << 20)),
     ).run()

@@ -44,7 +44,7 @@ class Tenants:
     def deploy(self, node, name, crashes=False):
         """Like start_release(), but waits until the replica is ready."""
         self.start_release(node, name, crashes)
-        self.wait_logged(node, "ready with")
+        self.wait_logged(node, "is ready")
         self.replicas.wait_healthy([node])
 
     def expect_refusal(self, node, name, text, crashes=False):
@@ -88,6 +88,6 @@ def start_tenants(environment=None, release="Release1", nodes=None, **options):
         cluster.start()
         tenants = Tenants(cluster, replicas, stack)
         for node in nodes:
-            tenants.wait_logged(node, "ready with")
+            tenants.wait_logged(node, "is ready")
         replicas.wait_healthy(nodes)
         yield tenants

@@ -224,9 +224,6 @@ def check_watch_in_cpp(service):
         wait_output(watcher, f"watched {line}")
     assert watcher.wait_exit(DEADLINE_S) == 0 and find_output(watcher, "repeated seen")
     assert service.read_equal().count("seen") == 1
-    for replica in service.replicas.values():
-        wait_output(replica, "changed to seen")
-        assert find_output(replica, "ready ")
 
 
 def check_context(service):

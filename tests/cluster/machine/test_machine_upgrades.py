@@ -165,7 +165,7 @@ def test_upgrade_with_downtime_keeps_the_old_version_until_the_switch():
 def test_new_group_starts_with_the_newest_class_and_prepares_itself_once():
     with start_tenants(release="Standalone2") as tenants:
         for node in NODES:
-            assert "ready with 1" in tenants.read_log(node)
+            assert tenants.open_client(node).call_local("total") == 1
             tenants.deploy(node, "Standalone2", crashes=True)
         tenants.cluster[1].restore(tenants.cluster[1].back_up())
         assert tenants.open_client(2).call("get", "created") == 1

@@ -155,11 +155,11 @@ def test_handlers_readiness_and_idempotency_keys():
             reused = tenants.run_ctl(2, *repeat, '"b"', code=65).json
             assert reused["error_name"] == "IdempotencyKeyReused"
 
-            tenants.wait_logged(3, "changed to 2")
+            client = tenants.open_client(3)
+            client.wait_until(lambda total: total == 2, DEADLINE_S, "total")
             tenants.deploy(3, "Release1", crashes=True)
             assert manager.recv(100) == b"READY=1"
-            assert "ready with 2" in tenants.read_log(3)
-            assert "changed to 1" not in tenants.read_log(3), "no handler runs during a replay"
+            assert client.call_local("total") == 2
 
 
 @pytest.mark.ci

@@ -441,14 +441,14 @@ struct Journal2 : Journal {
     static void describe(assent::Methods<Journal2>& methods) { methods.inherit<Journal>(); }
 };
 
-TEST_F(MachineWithoutDaemon, ForgottenHandlerExitsWith78) {
+TEST_F(MachineWithoutDaemon, ForgottenTaskExitsWith78) {
     const auto serve = [this] {
         assent::Replica<Journal2> replica(options);
-        replica.on_ready([](const Journal2&) {});
+        replica.while_master([](auto&) {});
         replica.dispatch();
     };
     // GoogleTest would catch the exception in its own thread.
-    EXPECT_EXIT(std::thread(serve).join(), testing::ExitedWithCode(78), "version 1.*on_ready<");
+    EXPECT_EXIT(std::thread(serve).join(), testing::ExitedWithCode(78), "version 1.*while_master<");
 }
 
 TEST(MasterTask, EachVersionRunsItsOwnOrAnInheritedTask) {

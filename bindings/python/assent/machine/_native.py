@@ -106,7 +106,6 @@ LoadFn = CFUNCTYPE(c_int, c_void_p, Bytes, c_size_t, c_void_p)
 ForkFn = CFUNCTYPE(c_int, use_errno=True)
 LogFn = CFUNCTYPE(None, c_void_p, c_int, c_char_p)
 MastershipFn = CFUNCTYPE(None, c_void_p, c_uint64)
-StateFn = CFUNCTYPE(None, c_void_p)
 
 
 class MachineType(ctypes.Structure):
@@ -143,8 +142,6 @@ class ReplicaOptions(ctypes.Structure):
         ("member_timeout_ms", c_uint32),
         ("log", LogFn),
         ("mastership", MastershipFn),
-        ("ready", StateFn),
-        ("changed", StateFn),
     ]
 
 

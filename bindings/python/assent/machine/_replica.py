@@ -19,7 +19,7 @@ from . import _native
 from ._client import Client, Connection
 from ._errors import Fatal, Fenced
 from ._driver import Driver, logger
-from ._task import Handler, Mastership, PerClass, Task, assign_handlers
+from ._task import Handler, Mastership, PerClass, Task, assign_tasks
 
 _S = TypeVar("_S")
 
@@ -114,8 +114,6 @@ class Replica(Generic[_S]):
         *,
         address: str | None = None,
         while_master: Callable[[Mastership[_S]], object] | PerClass | None = None,
-        on_ready: Callable[[_S], object] | PerClass | None = None,
-        on_change: Callable[[_S], object] | PerClass | None = None,
         signal_readiness: bool = True,
         checkpoint_bytes: int = 64 << 20,
         member_timeout: float = 3.0,
@@ -127,21 +125,17 @@ class Replica(Generic[_S]):
         commands. The master reports the departure of a replica that is silent for `member_timeout`
         seconds. Raises Fatal.
 
-        `on_ready` receives the object when it may be used: after the replay at startup, and again
-        after a snapshot or an upgrade has replaced it. `on_change` receives it after one or more
-        writes, but never during a replay. Neither may change the object. They delay the replica,
-        and their exceptions stop it. With `signal_readiness`, the replica notifies systemd when it
-        is ready.
+        With `signal_readiness`, the replica notifies systemd when it has caught up.
 
-        If the class has a PREVIOUS, give each of the three functions as a dict from the classes to
-        their functions or None. A class that has no entry uses that of its base class.
+        If the class has a PREVIOUS, give `while_master` as a dict from the classes to their
+        functions or None. A class that has no entry uses that of its base class.
 
         If the program does not catch Fatal, it exits with the exception's `exit_code`.
         """
         if not isinstance(sys.excepthook, _ExitHook):
             sys.excepthook = _ExitHook()
         self._driver = Driver(machine)
-        self._tasks = assign_handlers("while_master", while_master, self._driver.program)
+        self._tasks = assign_tasks(while_master, self._driver.program)
         self._library = _native.library()
         # Protects the set of clients, and the handle against close().
         self._lock = threading.RLock()
@@ -163,10 +157,6 @@ class Replica(Generic[_S]):
         )
         if self._runner:
             self._options.mastership = _native.MastershipFn(self._wrap_callback(self._replace_task))
-        if on_ready:
-            self._options.ready = self._make_state_callback("on_ready", on_ready)
-        if on_change:
-            self._options.changed = self._make_state_callback("on_change", on_change)
         self._handle = ctypes.c_void_p()
         try:
             self._driver.check(
@@ -193,15 +183,6 @@ class Replica(Generic[_S]):
                 self.stop()
 
         return run
-
-    def _make_state_callback(self, option: str, given: Handler | PerClass) -> Any:
-        handlers = assign_handlers(option, given, self._driver.program)
-
-        def run() -> None:
-            if handler := handlers[self._driver.definition.cls]:
-                handler(self._driver.object)
-
-        return _native.StateFn(self._wrap_callback(run))
 
     def _replace_task(self, number: int) -> None:
         function = self._tasks[self._driver.definition.cls] if number else None

@@ -20,11 +20,11 @@ Handler = Callable[[Any], object]
 PerClass = Mapping[type, Handler | None]
 
 
-def assign_handlers(option: str, given: Handler | PerClass | None, program: Definition) -> PerClass:
-    """Returns the handler for each class of `program`. Raises Fatal if `given` omits a class."""
+def assign_tasks(given: Handler | PerClass | None, program: Definition) -> PerClass:
+    """Returns the task for each class of `program`. Raises Fatal if `given` omits a class."""
     if not isinstance(given, Mapping):
         given = {object if given is None else program.cls: given}
-    handlers = {}
+    tasks = {}
     for cls in (definition.cls for definition in program.list_versions()):
         owner = next((base for base in cls.__mro__ if base in given), None)
         if owner is None:
@@ -32,13 +32,13 @@ def assign_handlers(option: str, given: Handler | PerClass | None, program: Defi
                 f"{c.__module__}.{c.__name__}".removeprefix("__main__.") for c in (cls, *given)
             ]
             raise Fatal(
-                f"{option} has no function for {names[0]}, but each version runs only its own "
-                f"code. Pass {option}={{{', '.join(name + ': ...' for name in names)}}}, with None "
+                f"while_master has no function for {names[0]}, but each version runs only its own "
+                f"code. Pass while_master={{{', '.join(name + ': ...' for name in names)}}}, with None "
                 "for a class that needs no function.",
                 assent.ErrorCode.NOT_SUPPORTED,
             )
-        handlers[cls] = given[owner]
-    return handlers
+        tasks[cls] = given[owner]
+    return tasks
 
 
 @dataclass(frozen=True)

@@ -37,7 +37,7 @@ from ._errors import Failed, NotDone
 from ._driver import Failure, Driver
 from ._native import Kind, Reply, Status
 from ._perturb import Environment
-from ._task import Mastership, PerClass, assign_handlers
+from ._task import Mastership, PerClass, assign_tasks
 from ._test_task import TaskRun
 from ._watch import Mailbox, Watch
 
@@ -512,7 +512,7 @@ class TestCluster(Caller[_S]):
         if self._tasks is None:
             return
         first = self._replicas[0]
-        function = assign_handlers("while_master", self._tasks, first.program)[first.definition.cls]
+        function = assign_tasks(self._tasks, first.program)[first.definition.cls]
         if self._task_class is None:
             self._task_class = first.definition.cls
             self._fencing_number += 1
