@@ -47,11 +47,11 @@ struct Map {
     }
 
     static void describe(api::Methods<Map>& methods) {
-        methods.add("set", &Map::set);
-        methods.add("get", &Map::get);
-        methods.add("fill", &Map::fill);
-        methods.add("publish", &Map::publish);
-        methods.add("follow", &Map::follow);
+        methods.add("set", &Map::set, "key", "value");
+        methods.add("get", &Map::get, "key");
+        methods.add("fill", &Map::fill, "first", "count", "value_bytes");
+        methods.add("publish", &Map::publish, "key", "value");
+        methods.add("follow", &Map::follow, "key");
     }
 };
 

@@ -67,9 +67,10 @@ struct Accounts {
 
     static void describe(assent::Methods<Accounts>& methods) {
         methods.doc("Accounts that cannot be overdrawn.");
-        methods.add("deposit", &Accounts::deposit).doc("Returns the new balance.");
-        methods.add("withdraw", &Accounts::withdraw);
-        methods.add("mark_sent", &Accounts::mark_sent);
+        methods.add("deposit", &Accounts::deposit, "name", "amount")
+            .doc("Returns the new balance.");
+        methods.add("withdraw", &Accounts::withdraw, "name", "amount");
+        methods.add("mark_sent", &Accounts::mark_sent, "through_number");
         methods.add("list", &Accounts::list);
         methods.add("list_unsent", &Accounts::list_unsent);
         methods.add_refusal<InsufficientFunds>().http_status(402).doc("The balance is too low.");

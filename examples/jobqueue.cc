@@ -60,9 +60,9 @@ class Queue {
     const std::map<uint64_t, Job>& list() const { return jobs_; }
 
     static void describe(assent::Methods<Queue>& methods) {
-        methods.add("add", &Queue::add);
-        methods.add("take", &Queue::take);
-        methods.add("finish", &Queue::finish);
+        methods.add("add", &Queue::add, "text");
+        methods.add("take", &Queue::take, "limit");
+        methods.add("finish", &Queue::finish, "number");
         methods.add("has_waiting_job", &Queue::has_waiting_job);
         methods.add("list", &Queue::list);
         methods.add("requeue", &Queue::requeue).internal();

@@ -33,8 +33,8 @@ struct Pool {
     std::map<std::string, std::string> list() const { return leases; }
 
     static void describe(assent::Methods<Pool>& methods) {
-        methods.add("allocate", &Pool::allocate);
-        methods.add("release", &Pool::release);
+        methods.add("allocate", &Pool::allocate, "owner", "seconds");
+        methods.add("release", &Pool::release, "owner");
         methods.add("list", &Pool::list);
     }
 };

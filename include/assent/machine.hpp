@@ -11,7 +11,7 @@
 //         int64_t get() const { return value; }                    // a query
 //
 //         static void describe(assent::Methods<Counter>& methods) {
-//             methods.add("add", &Counter::add);
+//             methods.add("add", &Counter::add, "amount");
 //             methods.add("get", &Counter::get);
 //         }
 //     };
@@ -194,9 +194,6 @@ template <detail::Method M> class MethodSettings {
     // @private
     explicit MethodSettings(detail::MethodEntry& entry) : entry_(entry) {}
 
-    // Names the parameters, for callers that use JSON or another version of the class. The default
-    // names are arg1, arg2 and so on.
-    template <typename... Names> MethodSettings parameters(const Names&... names);
     // Describes the method in the OpenAPI document of assent-gateway(8).
     MethodSettings doc(std::string text);
     // Hides the command from clients, so that only timers can call it.
@@ -236,8 +233,10 @@ template <typename T> class Methods {
     explicit Methods(detail::Description& description) : description_(description) {}
 
     // Makes a method callable under `name` (1 to 64 bytes). A const method is a query, which runs
-    // on one replica. Any other method is a command, which runs on all replicas.
-    template <detail::Method M> MethodSettings<M> add(std::string name, M method);
+    // on one replica. Any other method is a command, which runs on all replicas. `parameters` names
+    // each parameter except the Context, in order. JSON and other versions use these names.
+    template <detail::Method M, typename... Names>
+    MethodSettings<M> add(std::string name, M method, const Names&... parameters);
 
     // Registers everything that the base class Base does, except for its upgrade handler and its
     // discards. Call this function first. A later method or handler replaces the inherited one.

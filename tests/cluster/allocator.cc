@@ -36,7 +36,7 @@ struct Pool2 : Pool {
 
     static void describe(assent::Methods<Pool2>& methods) {
         methods.inherit<Pool>();
-        methods.add("revoke", &Pool2::revoke);
+        methods.add("revoke", &Pool2::revoke, "owner");
     }
 };
 

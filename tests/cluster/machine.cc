@@ -93,15 +93,15 @@ struct Journal {
     }
 
     static void describe(assent::Methods<Journal>& methods) {
-        methods.add("append", &Journal::append);
+        methods.add("append", &Journal::append, "line");
         methods.add("stamp", &Journal::stamp);
-        methods.add("schedule", &Journal::schedule);
-        methods.add("fire", &Journal::fire).internal();
-        methods.add("produce", &Journal::produce);
+        methods.add("schedule", &Journal::schedule, "name", "delay_ms");
+        methods.add("fire", &Journal::fire, "name").internal();
+        methods.add("produce", &Journal::produce, "letter", "count");
         methods.add("fail", &Journal::fail);
-        methods.add("ignore", &Journal::ignore);
-        methods.add("diverge", &Journal::diverge);
-        methods.add("repeat", &Journal::repeat);
+        methods.add("ignore", &Journal::ignore, "value");
+        methods.add("diverge", &Journal::diverge, "host");
+        methods.add("repeat", &Journal::repeat, "letter", "count");
         methods.add("lines", &Journal::get_lines);
         methods.add("sender", &Journal::get_sender);
         methods.add("stamps", &Journal::get_stamps);

@@ -33,9 +33,9 @@ struct Inventory {
     void record_departure(assent::Member member) { departed.push_back(member); }
 
     static void describe(assent::Methods<Inventory>& methods) {
-        methods.add("put", &Inventory::put);
-        methods.add("erase", &Inventory::erase);
-        methods.add("get", &Inventory::get);
+        methods.add("put", &Inventory::put, "name", "item", "microseconds");
+        methods.add("erase", &Inventory::erase, "name");
+        methods.add("get", &Inventory::get, "name");
         methods.on_client_left(&Inventory::record_departure);
     }
 };

@@ -203,10 +203,11 @@ struct Parameter {
     std::string type_name;
 };
 
-template <typename... Types> std::vector<Parameter> list_parameters(const std::tuple<Types...>*) {
-    [[maybe_unused]] int number = 0;
-    return {
-        {"arg" + std::to_string(++number), &SchemaBuilder::add_type<Types>, name_type<Types>()}...};
+template <typename... Types>
+std::vector<Parameter> list_parameters(const std::tuple<Types...>*,
+                                       std::initializer_list<std::string> names) {
+    [[maybe_unused]] const std::string* name = names.begin();
+    return {{*name++, &SchemaBuilder::add_type<Types>, name_type<Types>()}...};
 }
 
 struct MethodEntry {
@@ -230,10 +231,8 @@ struct MethodEntry {
 
     // Skips the pointers to replaced methods, unless their arguments have the same meaning here.
     std::vector<std::any>::const_iterator find_usable_pointers() const {
-        const auto is_same = [this](const Parameter& own, const Parameter& replaced) {
-            const bool is_unnamed =
-                parameters[0].name == "arg1" || replaced_parameters[0].name == "arg1";
-            return own.add_type == replaced.add_type && (is_unnamed || own.name == replaced.name);
+        const auto is_same = [](const Parameter& own, const Parameter& replaced) {
+            return own.add_type == replaced.add_type && own.name == replaced.name;
         };
         return std::ranges::equal(parameters, replaced_parameters, is_same) ? pointers.begin()
                                                                             : pointers.end() - 1;

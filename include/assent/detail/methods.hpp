@@ -111,20 +111,6 @@ inline void Context::notify(std::string_view topic) {
     assent_topic_notify(&values_, topic.data(), topic.size());
 }
 
-template <detail::Method M>
-template <typename... Names>
-MethodSettings<M> MethodSettings<M>::parameters(const Names&... names) {
-    static_assert(sizeof...(Names) == std::tuple_size_v<detail::ArgumentsOf<M>>,
-                  "parameters() takes one name for each parameter except the Context");
-    [[maybe_unused]] auto parameter = entry_.parameters.begin();
-    (((parameter++)->name = names), ...);
-    std::string list;
-    for (const detail::Parameter& named : entry_.parameters)
-        detail::append_to_list(list, named.name + ": " + named.type_name);
-    entry_.signature.replace(1, entry_.signature.find(") -> ") - 1, list);
-    return *this;
-}
-
 template <detail::Method M> MethodSettings<M> MethodSettings<M>::doc(std::string text) {
     entry_.doc = std::move(text);
     return *this;
@@ -143,12 +129,15 @@ template <detail::Method M> MethodSettings<M> MethodSettings<M>::use_disk_reserv
 }
 
 template <typename T>
-template <detail::Method M>
-MethodSettings<M> Methods<T>::add(std::string name, M method) {
+template <detail::Method M, typename... Names>
+MethodSettings<M> Methods<T>::add(std::string name, M method, const Names&... parameters) {
     using Signature = detail::Signature<M>;
     using Arguments = detail::ArgumentsOf<M>;
     using R = detail::ResultOf<M>;
     static_assert(detail::MethodOf<M, T>, "the method belongs to another class");
+    static_assert(sizeof...(Names) == std::tuple_size_v<Arguments>,
+                  "add() takes one name for each parameter except the Context, as in "
+                  "methods.add(\"book\", &Rooms::book, \"room\", \"guest\")");
     static_assert(
         !(Signature::kIsQuery && Signature::kChangesContext),
         "a const method is a query and cannot set timers. Take a const assent::Context&.");
@@ -163,10 +152,11 @@ MethodSettings<M> Methods<T>::add(std::string name, M method) {
         return is_replaced;
     });
     entry.name = std::move(name);
-    entry.signature = '(' + detail::name_types(static_cast<Arguments*>(nullptr)) + ") -> " +
-                      detail::name_type<R>();
     entry.kind = Signature::kIsQuery ? ASSENT_METHOD_QUERY : ASSENT_METHOD_COMMAND;
-    entry.parameters = detail::list_parameters(static_cast<Arguments*>(nullptr));
+    entry.parameters = detail::list_parameters(static_cast<Arguments*>(nullptr), {parameters...});
+    for (const detail::Parameter& parameter : entry.parameters)
+        detail::append_to_list(entry.signature, parameter.name + ": " + parameter.type_name);
+    entry.signature = '(' + entry.signature + ") -> " + detail::name_type<R>();
     entry.add_result_type = &detail::SchemaBuilder::add_type<R>;
     entry.pointers.emplace_back(method);
     entry.check_arguments = &detail::decode_arguments<Arguments>;

@@ -13,8 +13,9 @@ CXX = os.environ.get("CXX", "g++").split()
 
 # Each entry has the members of a class S, the statements of its describe(), and the message.
 MISTAKES = [
-    ("void f(int*) {}", 'm.add("f", &S::f);', "cannot encode a pointer"),
-    ("struct P {}; void f(P) {}", 'm.add("f", &S::f);', "Add ASSENT_FIELDS(...) to a struct"),
+    ("void f(int) {}", 'm.add("f", &S::f);', "one name for each parameter"),
+    ("void f(int*) {}", 'm.add("f", &S::f, "a");', "cannot encode a pointer"),
+    ("struct P {}; void f(P) {}", 'm.add("f", &S::f, "a");', "Add ASSENT_FIELDS(...) to a struct"),
     (
         "void f(std::chrono::steady_clock::time_point) {} void g(assent::Context& c) "
         "{ c.set_timer({}, std::chrono::hours(), &S::f, std::chrono::steady_clock::now()); }",
@@ -36,10 +37,10 @@ UNLISTED = [
     ("std::optional<int> a; bool b, c; ASSENT_FIELDS(a, b)", "void f(P) {}"),
     ("int a; bool b, c; ASSENT_FIELDS(a, b)", "void f(std::map<int, std::optional<P>>) {}"),
     ("P() {} std::string a; bool b; ASSENT_FIELDS(a)", "void f(P) {}"),
-    ("std::vector<P> a; bool b; ASSENT_FIELDS(a)", "P f() { return {}; }"),
+    ("std::vector<P> a; bool b; ASSENT_FIELDS(a)", "P f(int) { return {}; }"),
 ]
 MISTAKES += [
-    (f"struct P {{ {members} }}; {method}", 'm.add("f", &S::f);', "missing from ASSENT_FIELDS")
+    (f"struct P {{ {members} }}; {method}", 'm.add("f", &S::f, "a");', "missing from ASSENT_FIELDS")
     for members, method in UNLISTED
 ]
 

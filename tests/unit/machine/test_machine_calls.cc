@@ -18,10 +18,10 @@ struct Shop {
     void wait(std::chrono::seconds) {}
 
     static void describe(assent::Methods<Shop>& methods) {
-        methods.add("store", &Shop::store);
-        methods.add("order", &Shop::order).parameters("cpus", "gib");
-        methods.add("count", &Shop::count);
-        methods.add("wait", &Shop::wait);
+        methods.add("store", &Shop::store, "value");
+        methods.add("order", &Shop::order, "cpus", "gib");
+        methods.add("count", &Shop::count, "gib");
+        methods.add("wait", &Shop::wait, "value");
     }
 };
 
@@ -35,9 +35,9 @@ struct Shop2 : Shop {
 
     static void describe(assent::Methods<Shop2>& methods) {
         methods.inherit<Shop>();
-        methods.add("order", &Shop2::order).parameters("gib", "gpus", "cpus");
-        methods.add("count", &Shop2::count);
-        methods.add("wait", &Shop2::wait);
+        methods.add("order", &Shop2::order, "gib", "gpus", "cpus");
+        methods.add("count", &Shop2::count, "gpus", "value");
+        methods.add("wait", &Shop2::wait, "value");
     }
 };
 

@@ -63,8 +63,8 @@ struct Sloppy {
     int64_t get_host_time() const { return time(nullptr); }
 
     static void describe(assent::Methods<Sloppy>& methods) {
-        methods.add("insert", &Sloppy::insert);
-        methods.add("act", &Sloppy::act);
+        methods.add("insert", &Sloppy::insert, "name");
+        methods.add("act", &Sloppy::act, "what");
         methods.add("get_forgotten", &Sloppy::get_forgotten);
         methods.add("get_any", &Sloppy::get_any);
         methods.add("toss_coin", &Sloppy::toss_coin);
@@ -164,14 +164,16 @@ struct Version1 {
     int sum = 0;
     ASSENT_FIELDS(sum)
     int add(int amount) { return sum += amount; }
-    static void describe(assent::Methods<Version1>& methods) { methods.add("add", &Version1::add); }
+    static void describe(assent::Methods<Version1>& methods) {
+        methods.add("add", &Version1::add, "amount");
+    }
 };
 
 // Stands for the class of version 1 after an edit to one of its helpers.
 struct EditedVersion1 : Version1 {
     int add(int amount) { return amount == 13 ? 13 : sum += amount == 14 ? 0 : amount; }
     static void describe(assent::Methods<EditedVersion1>& methods) {
-        methods.add("add", &EditedVersion1::add);
+        methods.add("add", &EditedVersion1::add, "amount");
     }
 };
 

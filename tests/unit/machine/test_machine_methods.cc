@@ -78,18 +78,18 @@ struct Journal {
     }
 
     static void describe(assent::Methods<Journal>& methods) {
-        methods.add("note", &Journal::note);
-        methods.add("take_huge", &Journal::take_huge);
-        methods.add("exhaust_memory", &Journal::exhaust_memory);
-        methods.add("note_time", &Journal::note_time).internal();
-        methods.add("schedule", &Journal::schedule);
+        methods.add("note", &Journal::note, "line");
+        methods.add("take_huge", &Journal::take_huge, "value");
+        methods.add("exhaust_memory", &Journal::exhaust_memory, "value");
+        methods.add("note_time", &Journal::note_time, "name").internal();
+        methods.add("schedule", &Journal::schedule, "name", "seconds");
         methods.add("schedule_failure", &Journal::schedule_failure);
         methods.add("schedule_unregistered", &Journal::schedule_unregistered);
-        methods.add("cancel", &Journal::cancel).use_disk_reserve();
+        methods.add("cancel", &Journal::cancel, "name").use_disk_reserve();
         methods.add("get_seed", &Journal::get_seed);
-        methods.add("take", &Journal::take);
-        methods.add("fill", &Journal::fill);
-        methods.add("fail", &Journal::fail);
+        methods.add("take", &Journal::take, "value", "other");
+        methods.add("fill", &Journal::fill, "length");
+        methods.add("fail", &Journal::fail, "how");
         methods.add("get_size", &Journal::get_size);
         methods.add("get_members", &Journal::get_members);
         methods.add_refusal<Missing>();

@@ -45,7 +45,7 @@ template <int kProcess> struct Jobs {
     ASSENT_FIELDS(jobs)
 
     int add(Job job) { return jobs.emplace_back(job).process; }
-    static void describe(assent::Methods<Jobs>& methods) { methods.add("add", &Jobs::add); }
+    static void describe(assent::Methods<Jobs>& methods) { methods.add("add", &Jobs::add, "job"); }
 };
 
 TEST(Defaults, VaryingInitializerMakesFieldRequired) {
@@ -100,8 +100,8 @@ struct Cron {
     int count() const { return runs; }
 
     static void describe(assent::Methods<Cron>& methods) {
-        methods.add("set_workers", &Cron::set_workers);
-        methods.add("start", &Cron::start);
+        methods.add("set_workers", &Cron::set_workers, "count");
+        methods.add("start", &Cron::start, "seconds");
         methods.add("tick", &Cron::tick);
         methods.add("fail_late", &Cron::fail_late);
         methods.add("fail_later", &Cron::fail_later);

@@ -47,7 +47,7 @@ struct Fleet {
     int get_mib() const { return gib * 1024; }
     static void describe(assent::Methods<Fleet>& methods) {
         methods.on_create(&Fleet::prepare);
-        methods.add("create", &Fleet::create);
+        methods.add("create", &Fleet::create, "name", "cores");
         methods.add("create_later", &Fleet::create_later);
         methods.add("get_mib", &Fleet::get_mib);
     }
@@ -86,7 +86,7 @@ template <Mistake kMistake> struct Fleet2 {
         methods.add("get_mib", &Fleet2::get_mib);
         methods.on_load(&Fleet2::build_index);
         methods.on_upgrade(&Fleet2::migrate);
-        if (kMistake != kLostCommand) methods.add("create", &Fleet2::create);
+        if (kMistake != kLostCommand) methods.add("create", &Fleet2::create, "name", "cpus");
         if (kMistake != kLostField) methods.discard("gib");
         if (kMistake != kLostInnerField) methods.discard("Vm.cores");
         if (kMistake == kUnknownDiscard) methods.discard("cores");
@@ -101,7 +101,7 @@ struct Fleet3 : Fleet {
     void create(std::string name, int cpus) { Fleet::create(name, 2 * cpus); }
     static void describe(assent::Methods<Fleet3>& methods) {
         methods.inherit<Fleet>();
-        methods.add("create", &Fleet3::create);
+        methods.add("create", &Fleet3::create, "name", "cpus");
     }
 };
 
@@ -153,7 +153,7 @@ struct Indexed {
     void add(int number) { numbers.push_back(number); }
     void build_index() { std::sort(numbers.begin(), numbers.end()); }
     static void describe(assent::Methods<Indexed>& methods) {
-        methods.add("add", &Indexed::add);
+        methods.add("add", &Indexed::add, "number");
         methods.on_load(&Indexed::build_index);
     }
 };
@@ -231,7 +231,9 @@ struct Shop {
     std::vector<Order> orders;
     ASSENT_FIELDS(orders)
     void place(Order order) { orders.push_back(order); }
-    static void describe(assent::Methods<Shop>& methods) { methods.add("place", &Shop::place); }
+    static void describe(assent::Methods<Shop>& methods) {
+        methods.add("place", &Shop::place, "order");
+    }
 };
 
 TEST(MachineArguments, OmittedFieldMustHaveAValidDefault) {
@@ -263,9 +265,9 @@ struct Counters {
     }
 
     static void describe(assent::Methods<Counters>& methods) {
-        methods.add("add", &Counters::add).parameters("name", "notifies");
-        methods.add("pad", &Counters::pad);
-        methods.add("get", &Counters::get);
+        methods.add("add", &Counters::add, "name", "notifies");
+        methods.add("pad", &Counters::pad, "size");
+        methods.add("get", &Counters::get, "name");
         methods.add("size", &Counters::size);
         methods.add("identify", &Counters::identify);
     }
