@@ -65,7 +65,7 @@ class Queue {
         methods.add("finish", &Queue::finish, "number");
         methods.add("has_waiting_job", &Queue::has_waiting_job);
         methods.add("list", &Queue::list);
-        methods.add("requeue", &Queue::requeue).internal();
+        methods.add("requeue", &Queue::requeue, "number").internal();
         methods.on_client_left(&Queue::requeue_jobs_of);
     }
 

@@ -104,14 +104,36 @@ class Calls(unittest.TestCase):
     def setUp(self) -> None:
         self.cluster: Any = TestCluster(Fleet)
 
+    def test_switch_lists_the_methods_that_old_clients_would_lose(self) -> None:
+        with self.assertRaises(am.Failed) as raised:
+            self.cluster.upgrade(Fleet2)
+        self.assertEqual(
+            str(raised.exception).partition("must be forced: ")[2].split("; "),
+            [
+                "create: the parameter 'gib' has moved, which breaks calls by position",
+                "grow: the parameter 'gib' no longer exists",
+                "place: the field 'spec.zone' is new",
+                "quote: the parameter 'gib' has moved, which breaks calls by position",
+                "renew: 'result' has another type",
+            ],
+        )
+        self.assertIs(type(self.cluster.state), Fleet)
+
+    def test_untyped_call_cannot_omit_a_new_field(self) -> None:
+        self.cluster.upgrade(Fleet2, force=True)
+        spec: dict[str, object] = {"tags": [], "weights": {}}
+        self.assertRaisesRegex(am.Invalid, "'zone'", self.cluster.call, "place", spec=spec)
+        self.assertEqual(self.cluster.call("place", spec=spec | {"zone": "b"}), "b")
+
     def test_old_client_is_matched_by_name_or_refused(self) -> None:
-        self.cluster.upgrade(Fleet2)
+        self.cluster.upgrade(Fleet2, force=True)
         for machine in (Fleet2, Fleet2Alone):
             self.cluster.restart(machine=machine)
             self.assertEqual(self.cluster.call(Fleet.create, 2, 16), [2, 0, 16])
             self.assertEqual(self.cluster.call(Fleet.create), [1, 0, 1])
             self.assertEqual(self.cluster.call(Fleet.quote, 16), [0, 16])
-            self.assertIsNone(self.cluster.call(Fleet.place, Spec(set(), {})))
+            with self.assertRaisesRegex(am.Unsupported, "'spec.zone' is new"):
+                self.cluster.call(Fleet.place, Spec(set(), {}))
             self.assertRaisesRegex(am.Unsupported, "'gib'", self.cluster.call, Fleet.grow, 1)
             self.assertRaisesRegex(am.Unsupported, "result", self.cluster.call, Fleet.renew)
 
@@ -128,7 +150,7 @@ class Calls(unittest.TestCase):
         self.assertRaisesRegex(am.Unsupported, "'gpus'", self.cluster.call, Fleet2.create, 2, 16)
 
     def test_untyped_call_must_be_unambiguous(self) -> None:
-        self.cluster.upgrade(Fleet2)
+        self.cluster.upgrade(Fleet2, force=True)
         self.assertRaisesRegex(am.Invalid, "by name", self.cluster.call, "create", 2, 16)
         self.assertEqual(self.cluster.call("create", 2), [2, 0, 1])
         self.assertEqual(self.cluster.call("create", 2, 3, 16), [2, 3, 16])
@@ -142,12 +164,12 @@ class Calls(unittest.TestCase):
             def quote(self, gpus: int = 0, gib: int = 1) -> Json:
                 return None
 
-        self.assertRaisesRegex(Exception, "'gib' of quote", self.cluster.restart, machine=Edited)
+        self.assertRaisesRegex(am.Fatal, "'quote' has changed", self.cluster.restart, machine=Edited)
 
     def test_timers_and_watches_span_the_switch(self) -> None:
         watch = self.cluster.watch(Fleet.quote, 16)
         self.cluster.call(Fleet.create_later, "pending")
-        self.cluster.upgrade(Fleet2)
+        self.cluster.upgrade(Fleet2, force=True)
         self.cluster.call(Fleet.create_later, "inherited")
         self.cluster.advance(5)
         self.assertEqual(self.cluster.state.log, [[2, 0, 16]] * 2)
@@ -155,7 +177,7 @@ class Calls(unittest.TestCase):
 
     def test_timer_with_a_lost_argument_aborts_the_switch(self) -> None:
         self.cluster.call(Fleet.grow_later)
-        self.assertRaisesRegex(am.Failed, "'gib'", self.cluster.upgrade, Fleet2)
+        self.assertRaisesRegex(am.Failed, "timer.*'gib'", self.cluster.upgrade, Fleet2, force=True)
 
     def test_retry_is_recognized_by_its_meaning(self) -> None:
         call = self.cluster.call_idempotent
@@ -172,7 +194,7 @@ class Calls(unittest.TestCase):
         call = self.cluster.call_idempotent
         call("a", Fleet.create, 1, 16)
         call("b", Fleet.renew)
-        self.cluster.upgrade(Fleet2)
+        self.cluster.upgrade(Fleet2, force=True)
         self.cluster.restart(machine=Fleet2Alone)
         for retry in ((Fleet.create, 1, 16), ("create", 1, 16), (Fleet2.create, 1, 0, 16)):
             self.assertEqual(call("a", *retry), [1, 16])
@@ -187,7 +209,7 @@ class Calls(unittest.TestCase):
         for invalid in (b"", {1: 2}, [float("nan")], 2**63):
             for method in (Fleet.note, "note"):
                 self.assertRaises(am.Invalid, self.cluster.call, method, invalid)
-        self.cluster.upgrade(Fleet2)
+        self.cluster.upgrade(Fleet2, force=True)
         self.cluster.restart()
         self.assertEqual(repr(self.cluster.state.log), repr([value]))
 

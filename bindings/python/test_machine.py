@@ -272,13 +272,6 @@ class NewBank(Bank):
 
 
 @dataclass
-class IncompatibleBank(Bank):
-    @command(internal=True)
-    def note(self, context: Context, text: int) -> None:  # type: ignore[override]
-        pass
-
-
-@dataclass
 class Gate:
     last: int = 0
 
@@ -383,17 +376,12 @@ class CallTest(unittest.TestCase):
     def test_exit_decoding_and_queries_cannot_stop_the_replica(self) -> None:
         self.assertRaises(am.Failed, self.bank.call, Bank.fail, "exit")
         for kind in ("fatal", "memory", "recursion", "exit"):
-            self.assertRaises(am.Invalid, self.bank.call, "take", kind)
+            self.assertRaises(am.Invalid if kind == "exit" else am.NotDone, self.bank.call, "take", kind)
             self.assertRaises(am.Failed, self.bank.call, Bank.fail_in_query, kind)
         self.assertEqual(self.bank.call(Bank.deposit, "ann"), 1)
 
     def test_long_rejection_ends_at_a_character(self) -> None:
-        self.assertRaisesRegex(am.Invalid, "^é{120,512}$", self.bank.call, "take", "long")
-
-    def test_timer_that_a_new_version_cannot_decode_stops_the_replica(self) -> None:
-        self.bank.call(Bank.remind, "a", 1)
-        with self.assertRaisesRegex(am.Fatal, "saved timer.*expected int"):
-            self.bank.restart(machine=IncompatibleBank)
+        self.assertRaisesRegex(am.NotDone, ": é{90,128}$", self.bank.call, "take", "long")
 
     def test_idempotency_key_belongs_to_its_principal(self) -> None:
         other = self.bank.add_client(principal="key:web")
@@ -840,7 +828,7 @@ class ForgetfulFleet:
 
 
 class Fleet2(ForgetfulFleet):
-    DISCARDS = ["notes", "Vm1.cores"]
+    DISCARDS = ["notes", "vms.cores"]
 
     @am.on_create
     def prepare(self, context: Context) -> None:
@@ -882,7 +870,7 @@ class Plan1:
 @dataclass
 class Plan2:
     VERSION, PREVIOUS = 2, Plan1
-    DISCARDS = ["Task1.is_paused"]
+    DISCARDS = ["tasks.is_paused"]
     tasks: dict[str, list[tuple[int, Task2 | str | None]]] = field(default_factory=dict)
     log: list[str] = field(default_factory=list)
 
@@ -917,15 +905,15 @@ def carry(old_hint: Any, value: object, new_hint: Any, *discards: str) -> Any:
 class SwitchTest(unittest.TestCase):
     def test_failed_migration_keeps_the_old_version_and_its_state(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Fleet1)
-        self.assertRaisesRegex(am.Failed, "ZeroDivisionError", cluster.upgrade, Fleet2)
+        self.assertRaisesRegex(am.Failed, "ZeroDivisionError", cluster.upgrade, Fleet2, force=True)
         self.assertEqual(cluster.state, Fleet1())
         cluster.call("create", Vm1(1))
-        cluster.upgrade()
+        cluster.upgrade(force=True)
         self.assertEqual(cluster.state.quota, 104)
 
     def test_old_client_never_receives_the_default_of_a_dropped_field(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Plan1)
-        cluster.upgrade(Plan2)
+        cluster.upgrade(Plan2, force=True)
         self.assertEqual(cluster.call(Plan2.get), Task2("purge"))
         self.assertRaisesRegex(am.CallError, "is_paused|is missing", cluster.call, Plan1.get)
 
@@ -934,7 +922,7 @@ class SwitchTest(unittest.TestCase):
             dict[Access1, list[tuple[int, Task1 | str | None]]],
             {Access1.WRITE: [(1, Task1("x")), (2, None), (3, "text")]},
             dict[Access2, deque[tuple[int, Task2 | str | None]]],
-            "Task1.is_paused",
+            "item.is_paused",
         )
         self.assertEqual(carried, {Access2.WRITE: deque([(1, Task2("x")), (2, None), (3, "text")])})
         self.assertIsNone(carry(int, 1, str, "item"))
@@ -947,10 +935,10 @@ class SwitchTest(unittest.TestCase):
             (list[int | None], [], list[int]),
         ):
             self.assertRaisesRegex(am.Fatal, "'item' has another type", carry, *change)
-        with self.assertRaisesRegex(am.Fatal, "constant default for Vm1.cores"):
-            carry(Vm2, Vm2(), Vm1, "Vm2.cpus", "Vm2.gpus")
+        with self.assertRaisesRegex(am.Fatal, "'item.cores' needs a constant default"):
+            carry(Vm2, Vm2(), Vm1, "item.cpus", "item.gpus")
         with self.assertRaisesRegex(am.Failed, "would lose elements"):
-            carry(set[Task1], {Task1("a"), Task1("a", True)}, set[Task2], "Task1.is_paused")
+            carry(set[Task1], {Task1("a"), Task1("a", True)}, set[Task2], "item.is_paused")
 
     def test_load_handler_must_not_change_a_field(self) -> None:
         cluster = TestCluster(Indexed)
@@ -1021,29 +1009,50 @@ class OtherBuild(Calls2):
 
 
 class UpgradeTest(unittest.TestCase):
-    def test_calls_that_the_old_version_cannot_decode_are_unsupported(self) -> None:
-        cluster: TestCluster[Any] = TestCluster(Calls1)
-        cluster.restart(1, machine=EditedCalls)
-        for call, part in (
-            (("grant", Access2.RUN | Access2.READ), "a new flag"),
-            (("label", {"str": "text"}), "another type in place of int"),
-            (("create", {}), "a default for 'cores'"),
-        ):
-            self.assertRaisesRegex(am.Unsupported, part, cluster.call, *call)
+    def test_class_with_other_commands_does_not_start(self) -> None:
+        class Hidden(Calls1):
+            @command(internal=True)
+            def label(self, value: int) -> None:
+                pass
+
+        class Extended(Calls1):
+            @command
+            def clear(self) -> None:
+                pass
+
+        edits: list[tuple[type, type, str]] = [
+            (Calls1, Hidden, "'label' has changed: it is another kind"),
+            (Calls1, Extended, "'clear' is new"),
+            (Extended, Calls1, "'clear' is missing"),
+        ]
+        for name in ("grant", "label", "create"):
+            edited = type("Edited", (Calls1,), {name: vars(EditedCalls)[name]})
+            edits.append((Calls1, edited, f"'{name}' has changed"))
+        for released, edited, pattern in edits:
+            with self.assertRaisesRegex(am.Fatal, pattern):
+                TestCluster(released).restart(1, machine=edited)
+
+    def test_inherited_query_cannot_drop_a_new_field(self) -> None:
+        larger: Any = make_dataclass("Larger", [("gpus", int, 0)], bases=(Vm1,))
+        fields = [("vms", list[larger], field(default_factory=list))]
+        declarations = {"VERSION": 2, "PREVIOUS": Fleet1}
+        newer = make_dataclass("Newer", fields, bases=(Fleet1,), namespace=declarations)
+        self.assertRaisesRegex(TypeError, "inherits create.*replaced Vm1", TestCluster, newer)
 
     def test_timer_that_the_new_version_cannot_run_aborts_the_switch(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Calls1)
         cluster.call(Calls1.remind)
-        self.assertRaisesRegex(am.Failed, "cannot run the pending timer", cluster.upgrade, Calls2)
+        with self.assertRaisesRegex(am.Failed, "cannot run the pending timer"):
+            cluster.upgrade(Calls2, force=True)
         cluster.advance(5)
-        cluster.upgrade()
+        cluster.upgrade(force=True)
 
     def test_switch_waits_until_all_replicas_run_the_same_build(self) -> None:
         cluster: TestCluster[Any] = TestCluster(Calls1)
         for replica, machine in enumerate((Calls2, Calls2, OtherBuild), 1):
             cluster.restart(replica, machine=machine)
         self.assertRaisesRegex(am.Failed, "same build", cluster.upgrade)
-        cluster.upgrade(OtherBuild)
+        cluster.upgrade(OtherBuild, force=True)
         cluster.call("create", {})
 
     def setUp(self) -> None:
@@ -1056,7 +1065,7 @@ class UpgradeTest(unittest.TestCase):
         self.assertEqual(self.fleet.call(Fleet2.count), 2)
         self.fleet.restart(1, machine=Fleet1)
         self.assertEqual(self.fleet.state, Fleet1([Vm1(1), Vm1(2)], ".."))
-        self.fleet.upgrade(Fleet3)
+        self.fleet.upgrade(Fleet3, force=True)
         self.assertEqual(self.fleet.call(Fleet2.count), 3)
         self.assertEqual(self.fleet.state, Fleet3([Vm2(1), Vm2(2)], 54))
 
@@ -1081,11 +1090,11 @@ class UpgradeTest(unittest.TestCase):
         self.assertRaisesRegex(am.Fatal, "internal command 'note'", TestCluster, Exposing)
 
     def test_state_of_another_format_is_refused(self) -> None:
-        for number in (4, 6):
+        for number in (5, 7):
             # This is a MachineState with the fields `format` and `version`.
             tables = bytes([0x08, number, 0x10, 1])
             saved = bytes(8) + len(tables).to_bytes(8, "little") + tables + b"\x80"
-            with self.assertRaisesRegex(am.Fatal, f"format {number}, but.*only format 5") as raised:
+            with self.assertRaisesRegex(am.Fatal, f"format {number}, but.*only format 6") as raised:
                 TestCluster(Fleet2)._replicas[0].load(saved, 0)
             self.assertEqual(raised.exception.exit_code, 78)
 
@@ -1097,10 +1106,10 @@ class UpgradeTest(unittest.TestCase):
     def test_mistakes_are_named(self) -> None:
         unmarked = {"VERSION": 2, "PREVIOUS": Fleet1, "migrate": lambda self, old: None}
         for machine, error, pattern in (
-            (ForgetfulFleet, am.Fatal, "'Vm1.cores' would be lost"),
-            (UnversionedFleet, am.Fatal, "extra is new.*new class with version 2"),
+            (ForgetfulFleet, am.Fatal, "'vms.cores' would be lost"),
+            (UnversionedFleet, am.Fatal, "'extra' is new.*new class with version 2"),
             (type("Alone", (Fleet2,), {"VERSION": 3}), am.Fatal, "needs version 1"),
-            (type("Same", (Fleet1,), {"PREVIOUS": Fleet1}), TypeError, "must be at least 2"),
+            (type("Same", (Fleet1,), {"PREVIOUS": Fleet1}), am.Fatal, "must follow"),
             (type("Unmarked", (Fleet1,), unmarked), TypeError, "@on_upgrade"),
             (
                 type("Plain", (Fleet1,), unmarked | {"count": lambda self: 0}),

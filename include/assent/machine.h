@@ -68,13 +68,8 @@ typedef enum {
     ASSENT_CALL_FATAL = 10
 } assent_call_status_t;
 
-/** The flags of a result. All but the first concern only watches. */
+/** The flags of the result of a watch. */
 enum assent_result_flag {
-    /**
-     * The value is from a later version than the call. A field that it lacks was dropped, so the
-     * decoder must fail instead of using the field's default.
-     */
-    ASSENT_RESULT_FROM_NEWER_VERSION = 1 << 8,
     /** The group was restored or rolled back, so this result may be older than the previous one. */
     ASSENT_RESULT_RESTORED = 1,
     /** The watch has ended with this error. It must still be freed with assent_client_unwatch(). */
@@ -276,7 +271,7 @@ typedef struct assent_machine_type_t {
      * abandon a callback and return an arbitrary value, as Python's ctypes does.
      */
     assent_call_status_t* status;
-    /** The class of an earlier version, or NULL. */
+    /** The class of the preceding version, or NULL. */
     const struct assent_machine_type_t* previous;
     /** 1 if 'create' runs a handler of the author, and otherwise 0. */
     uint32_t has_create_handler;
@@ -785,8 +780,9 @@ typedef struct {
     /** NULL, or a machine whose newest class the step announces, as its replica's join would. */
     const assent_machine_t* announced;
     /**
-     * 1 switches to 'version', which must have been announced. If the migration fails, so does the
-     * step, and the machine keeps its version and its state.
+     * 1 switches to 'version', which must have been announced. If the migration fails or old
+     * clients would lose a method, the step fails, and the machine keeps its version and its state.
+     * 2 accepts the loss of methods.
      */
     uint32_t upgrades;
 } assent_step_t;

@@ -22,8 +22,8 @@
 // A command runs on every replica, so its effect must depend only on the fields, the arguments and
 // the Context. `<assent/testing.hpp>` checks this. The class must be default-constructible.
 //
-// Each later version is a class of its own, which declares `static constexpr uint32_t version` and
-// `using Previous = ...`. Only the class of the group's version runs; see Methods::on_upgrade().
+// Each later version is a class of its own, which declares the next number as `static constexpr
+// uint32_t version`, and `using Previous = ...`. Only the class of the group's version runs.
 //
 // `<assent/errors.hpp>` lists the exceptions, and doc/reference/cpp-state-machine.md is the manual.
 #ifndef ASSENT_MACHINE_HPP
@@ -280,9 +280,9 @@ template <typename T> class Methods {
     // that are not discarded. The replicas first try the method in child processes. If it fails
     // there, the group keeps its version and its state.
     template <detail::Method M> void on_upgrade(M handler);
-    // Declares that a field of Previous is not carried over, as in `discard("notes")`, or for a
-    // struct within it, `discard("Job.notes")`. A replica refuses to start if any other field would
-    // be lost or has another type.
+    // Declares that a field of Previous is not carried over, as in `discard("notes")`, or
+    // `discard("jobs.notes")` for a field of the structs in the field `jobs`. A replica refuses to
+    // start if any other field would be lost or has another type.
     void discard(std::string field) { description_.discards.push_back(std::move(field)); }
 
   private:

@@ -174,9 +174,12 @@ class TestCluster : private detail::TestReplicasOf<T, Old>, public TestClient<T>
     // Restarts all replicas from their checkpoints.
     void restart() { this->replicas.restart_all(); }
 
-    // Switches to T's version, like "assentctl machine upgrade". If the migration fails, this
-    // function throws Failed, and the cluster keeps the old version and its state.
-    void upgrade() { this->replicas.upgrade(); }
+    // Switches to T's version, like "assentctl machine upgrade". If the migration fails, or old
+    // clients could no longer call a method, this function throws Failed with the reasons, and the
+    // cluster keeps the old version and its state.
+    void upgrade() { this->replicas.upgrade(false); }
+    // Like upgrade(), but accepts that old clients lose methods, as --force=old-clients does.
+    void force_upgrade() { this->replicas.upgrade(true); }
 
     // Returns the object of one replica, whose class must be V. The reference is valid until
     // restart(), upgrade() or load_backup().

@@ -30,8 +30,9 @@ void convert_values(const schema::Schema& types, const schema::Schema& older, st
             check_json(calls::format_value(*arguments, &method.parameters));
         check_json(calls::format_value(bytes, method.result, true));
     }
-    schema::compare_types(older.state(), types.state(), "");
-    schema::find_unknown_part(bytes, types.state());
+    (void)schema::check_same_version(older, types);
+    schema::list_broken_methods(older, types);
+    schema::find_omitted_field(bytes, older.state(), types.state());
     schema::add_defaults(bytes, types.state());
 }
 

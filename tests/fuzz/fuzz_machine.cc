@@ -29,10 +29,7 @@ struct Copy {
 
 void apply_write(StateMachine& machine, const assent::pb::MachineWrite& write, uint64_t index) {
     const assent::machine::WriteStamp stamp{index, 1, index * 100, index, 1, 1};
-    if (const assent::Result<void> checked = machine.check_write(write, stamp); !checked) {
-        (void)assent::machine::parse_rejection(checked.error());
-        return;
-    }
+    if (!machine.check_write(write, stamp)) return;
     assent::pb::MachineReply reply;
     machine.apply(write, stamp, reply);
     if (reply.results_size() < write.calls_size()) std::abort();
@@ -41,8 +38,7 @@ void apply_write(StateMachine& machine, const assent::pb::MachineWrite& write, u
 void interpret_arguments(std::string_view bytes, const assent::schema::Method& method) try {
     using namespace assent::machine;
     hash_meaning(bytes, method);
-    is_ambiguous(bytes, method, method);
-    translate_arguments(bytes, method, method, true);
+    translate_arguments(bytes, method, method);
 } catch (const assent::schema::EncodingError&) {
 }
 
@@ -65,6 +61,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) try {
             write.mutable_calls(0)->set_arguments(std::string(bytes));
             apply_write(original.machine, write, index);
         } else if (action == 1 && write.ParseFromArray(bytes.data(), int(bytes.size()))) {
+            // The corpus stays useful when the number of the format changes.
+            if (write.format()) write.set_format(assent::machine::kFormat);
             apply_write(original.machine, write, index);
         } else if (action == 2) {
             assent::pb::MachineResult result;

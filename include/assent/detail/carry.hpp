@@ -12,25 +12,26 @@ namespace assent::detail {
 
 class Carrier {
   public:
-    // `discards` must outlive this object. See Methods::discard().
-    explicit Carrier(const std::vector<std::string>& discards) : discards_(discards) {}
-
-    // Copies the fields with equal names. `owner` is the name of Old, or empty for the state
-    // itself.
-    template <size_t kFrom = 0, Struct Old, Struct New>
-    void carry_fields(const Old& old, New& value, std::string_view owner) const {
-        if constexpr (kFrom < kFieldNames<Old>.size()) {
-            constexpr std::string_view kName = kFieldNames<Old>[kFrom];
+    // Copies the fields with equal names, except those whose paths are in `discards`. See
+    // Methods::discard().
+    template <size_t kFrom = 0, typename Old, Struct New>
+    void carry_fields(Old& old, New& value) const {
+        constexpr auto& kOldNames = kFieldNames<std::remove_const_t<Old>>;
+        if constexpr (kFrom < kOldNames.size()) {
+            constexpr std::string_view kName = kOldNames[kFrom];
             constexpr auto& kNames = kFieldNames<New>;
             constexpr auto kTo = static_cast<size_t>(
                 std::find(kNames.begin(), kNames.end(), kName) - kNames.begin());
             if constexpr (kTo < kNames.size()) {
-                if (!is_discarded(owner, kName))
-                    carry(std::get<kFrom>(Fields::tie(old)), std::get<kTo>(Fields::tie(value)));
+                if (std::find(discards.begin(), discards.end(), kName) == discards.end())
+                    enter(kName).carry(std::get<kFrom>(Fields::tie(old)),
+                                       std::get<kTo>(Fields::tie(value)));
             }
-            carry_fields<kFrom + 1>(old, value, owner);
+            carry_fields<kFrom + 1>(old, value);
         }
     }
+
+    std::vector<std::string_view> discards;
 
   private:
     template <typename T>
@@ -40,12 +41,13 @@ class Carrier {
         requires std::tuple_size<Old>::value == std::tuple_size<New>::value;
     };
 
-    bool is_discarded(std::string_view owner, std::string_view field) const {
-        return std::any_of(discards_.begin(), discards_.end(), [&](std::string_view name) {
-            const size_t dot = name.rfind('.');
-            return name.substr(dot + 1) == field &&
-                   name.substr(0, dot == name.npos ? 0 : dot) == owner;
-        });
+    // Returns the carrier for the value of a field.
+    Carrier enter(std::string_view field) const {
+        Carrier inner;
+        for (const std::string_view path : discards)
+            if (path.starts_with(field) && path.substr(field.size()).starts_with('.'))
+                inner.discards.push_back(path.substr(field.size() + 1));
+        return inner;
     }
 
     template <typename Old, typename New> void carry(const Old& old, New& value) const {
@@ -58,7 +60,7 @@ class Carrier {
             carry(old, encoded);
             value = Converter<New>::decode(std::move(encoded));
         } else if constexpr (Struct<Old> && Struct<New>) {
-            carry_fields(old, value, name_class<Old>());
+            carry_fields(old, value);
         } else if constexpr (Optional<Old> && Optional<New>) {
             if (old) {
                 carry(*old, value.emplace());
@@ -112,8 +114,6 @@ class Carrier {
             throw EncodingError(
                 "a container would lose elements, because the new version merges them");
     }
-
-    const std::vector<std::string>& discards_;
 };
 
 }  // namespace assent::detail

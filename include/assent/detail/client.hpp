@@ -414,10 +414,7 @@ Result<R>::Result(const assent_result_t& result, const detail::Description* desc
         error_ = detail::make_error(result, description);
     } else if constexpr (!std::is_void_v<R>) {
         try {
-            detail::Reader reader({static_cast<const char*>(result.data), result.length});
-            reader.is_from_newer_version = result.flags & ASSENT_RESULT_FROM_NEWER_VERSION;
-            detail::decode(reader, value_);
-            reader.require_end();
+            detail::from_bytes({static_cast<const char*>(result.data), result.length}, value_);
         } catch (const detail::EncodingError& error) {
             status_ = ASSENT_CALL_NO_RESULT;
             error_ = std::make_exception_ptr(NoResult(

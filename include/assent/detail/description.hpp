@@ -282,6 +282,7 @@ struct Description {
                                 .set("name", entry->name)
                                 .set("doc", entry->doc)
                                 .set("is_query", entry->kind == ASSENT_METHOD_QUERY)
+                                .set("is_internal", entry->kind == ASSENT_METHOD_INTERNAL)
                                 .set_nodes("parameters", fields)
                                 .set("result", entry->add_result_type(builder)));
         }

@@ -478,9 +478,6 @@ template <Struct T> void decode_struct(Reader& reader, T& value) {
         throw EncodingError("a field of " + std::string(name_class<T>()) +
                             " is missing, and may have been renamed to '" +
                             std::string(unknown_name.substr(0, 64)) + "'");
-    if (reader.is_from_newer_version && known_count < kFieldNames<T>.size())
-        throw EncodingError("a newer version has dropped a field of " +
-                            std::string(name_class<T>()) + ". Upgrade this client");
 }
 
 template <typename... Types> void decode_variant(Reader& reader, std::variant<Types...>& value) {

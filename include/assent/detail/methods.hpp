@@ -306,6 +306,27 @@ template <typename T> const std::string& schema_of() {
     return schema;
 }
 
+// Throws Fatal if T declares a field of its base class again, because the inherited methods would
+// use the hidden member, which is neither carried over nor saved.
+template <typename T> void require_no_hidden_field() {
+    using Old = typename T::Previous;
+    if constexpr (std::is_convertible_v<T*, Old*>) {
+        const auto object = std::make_unique<T>();
+        const auto locate = [](auto&... fields) { return std::vector<const void*>{&fields...}; };
+        const auto inherited = std::apply(locate, Fields::tie(static_cast<Old&>(*object)));
+        const auto own = std::apply(locate, Fields::tie(*object));
+        for (size_t i = 0; const std::string_view name : kFieldNames<Old>) {
+            if (std::ranges::count(own, inherited[i++]) ||
+                !std::ranges::count(kFieldNames<T>, name))
+                continue;
+            throw Fatal(std::string(name_class<T>()) + " hides the field '" + std::string(name) +
+                            "' of its base class. To change the type of a field, write a class "
+                            "that is not derived from its predecessor",
+                        78);
+        }
+    }
+}
+
 // Returns the message of the exception that is being handled. It is valid until the handler ends.
 inline const char* current_exception_message() noexcept {
     try {
@@ -371,6 +392,7 @@ class Instance {
         Class added;
         assent_machine_type_t& type = added.type;
         if constexpr (HasPrevious<T>) {
+            require_no_hidden_field<T>();
             type.previous = add_class<typename T::Previous>();
             type.upgrade = &on_upgrade<T>;
         }
@@ -414,7 +436,8 @@ class Instance {
 
     template <typename T> void migrate(const assent_context_t& values) {
         const auto old = std::static_pointer_cast<typename T::Previous>(object_);
-        Carrier(description_of<T>().discards).carry_fields(*old, reset<T>(), "");
+        const std::vector<std::string>& discards = description_of<T>().discards;
+        Carrier{{discards.begin(), discards.end()}}.carry_fields(*old, reset<T>());
         run_load_handler();
         if (!description_->upgrade_handler) return;
         Context context(values, *description_, topic_log);

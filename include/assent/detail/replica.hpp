@@ -201,7 +201,6 @@ class Server {
   public:
     Server(ReplicaOptions options, std::unique_ptr<Instance> instance)
         : options_(std::move(options)), instance_(std::move(instance)) {
-        install_terminate_handler();
         instance_->server = this;
         const assent_replica_options_t converted = {
             sizeof converted,
@@ -350,9 +349,10 @@ template <typename T> bool Mastership<T>::wait_for(std::chrono::milliseconds dur
     return detail::wait_unless_stopped(stop_token_, duration);
 }
 
-template <typename T>
-Replica<T>::Replica(ReplicaOptions options)
-    : server_(std::make_unique<detail::Server>(std::move(options), detail::Instance::make<T>())) {}
+template <typename T> Replica<T>::Replica(ReplicaOptions options) {
+    detail::install_terminate_handler();
+    server_ = std::make_unique<detail::Server>(std::move(options), detail::Instance::make<T>());
+}
 
 // The task ends before `server_` is destroyed, because the task uses this object.
 // The tasks' functions are destroyed with the server, and may own clients.

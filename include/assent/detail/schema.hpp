@@ -149,6 +149,8 @@ class SchemaBuilder {
             return make_node("int")
                 .set("min", int64_t{std::numeric_limits<T>::min()})
                 .set("max", uint64_t{std::numeric_limits<T>::max()});
+        } else if constexpr (Floating<T>) {
+            return make_node("float").set("bits", sizeof(T) * 8);
         } else if constexpr (std::is_enum_v<T>) {
             return describe_enum<T>();
         } else if constexpr (Duration<T>) {
@@ -166,12 +168,10 @@ class SchemaBuilder {
         } else if constexpr (!String<T> && !ByteVector<T> &&
                              (Array<T> || Sequence<T> || Associative<T>)) {
             SchemaNode node = describe_container<typename T::value_type>("list");
-            if constexpr (Associative<T>) {
-                constexpr bool kIsUnique = requires(T & set, typename T::value_type key) {
-                    set.insert(key).second;
-                };
-                node.set_text("format", kIsUnique ? "set" : "multiset");
-            }
+            if constexpr (Associative<T>)
+                node.set_text("format", UniqueKeys<T> ? "set" : "multiset");
+            if constexpr (Array<T>)
+                node.set("min", std::tuple_size_v<T>).set("max", std::tuple_size_v<T>);
             return node;
         } else {
             return SchemaNode().set_text("kind", name_alternative<T>());

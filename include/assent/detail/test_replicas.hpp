@@ -274,10 +274,10 @@ class TestReplicas {
         if (after_write) after_write();
     }
 
-    void upgrade() {
+    void upgrade(bool is_forced) {
         old_machine_.reset();
         assent_step_t step = make_step(0, 0);
-        step.upgrades = 1;
+        step.upgrades = is_forced ? 2 : 1;
         throw_if_failed(run_write(step, "the switch to version " + std::to_string(step.version)));
     }
 
@@ -534,12 +534,9 @@ class TestReplicas {
         // The new replicas are the majority, so a write that they did not accept is cancelled.
         if (machines_[kReference]->read_position().index != step.index) return;
         const StepResult old_result = old_machine_->run(step);
-        const auto classify = [](assent_call_status_t status) {
-            return status == ASSENT_CALL_UNSUPPORTED ? ASSENT_CALL_INVALID : status;
-        };
         // A new build may reword messages.
-        if (classify(old_result.status) != classify(result.status) ||
-            old_result.error_name != result.error_name || old_result.value != result.value)
+        if (old_result.status != result.status || old_result.error_name != result.error_name ||
+            old_result.value != result.value)
             fail(Divergence::kVersion, "the result is " + old_result.print() +
                                            " in the old program and " + result.print() +
                                            " in the new program");

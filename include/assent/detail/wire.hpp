@@ -254,8 +254,6 @@ class Reader {
 
     int depth = 0;
     bool rejects_unknown_fields = false;
-    // The input is from a later version, so a missing field was dropped and has no default.
-    bool is_from_newer_version = false;
     bool rejects_unknown_enumerators = false;
 
   private:

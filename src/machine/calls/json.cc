@@ -284,23 +284,18 @@ class NamedArguments {
         value = encoder.take_bytes();
     }
 
-    // Trailing defaults are omitted, because older replicas may lack those parameters.
-    std::string finish() {
-        while (!values_.empty() && values_.back().empty() &&
-               parameters_[values_.size() - 1].has_default)
-            values_.pop_back();
+    std::string finish() const {
         detail::Writer writer;
-        writer.begin_array(values_.size());
+        writer.begin_map(values_.size() - size_t(std::ranges::count(values_, "")));
         for (size_t i = 0; i < values_.size(); ++i) {
-            const std::string_view value =
-                values_[i].empty() ? parameters_[i].implied_value() : values_[i];
-            if (value.empty()) fail(fmt::format("needs the parameter \"{}\"", parameters_[i].name));
-            writer.write(value.data(), value.size());
+            if (values_[i].empty() && parameters_[i].implied_value().empty())
+                fail(fmt::format("needs the parameter \"{}\"", parameters_[i].name));
+            if (!values_[i].empty()) writer.write_string(parameters_[i].name);
+            writer.buffer() += values_[i];
         }
         return std::move(writer.buffer());
     }
 
-  private:
     [[noreturn]] void fail(const std::string& problem) const {
         std::vector<std::string_view> names;
         for (const schema::Field& parameter : parameters_) names.push_back(parameter.name);
@@ -308,6 +303,7 @@ class NamedArguments {
             fmt::format("{}({}) {}", method_.name, fmt::join(names, ", "), problem));
     }
 
+  private:
     const schema::Method& method_;
     const std::vector<schema::Field>& parameters_;
     std::vector<std::string> values_;
@@ -452,17 +448,12 @@ bool is_object_key(const Type& key) {
     return key.kind == Kind::string || key.kind == Kind::integer || key.kind == Kind::enumeration;
 }
 
-bool is_positional(std::string_view text) {
-    // The parser also skips a byte order mark.
-    const size_t start = text.find_first_not_of(" \t\r\n\xef\xbb\xbf");
-    return start != std::string_view::npos && text[start] != '{';
-}
-
 std::string quote_text(std::string_view text) {
     return Json(text).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 
-Result<std::string> encode_arguments(std::string_view text, const schema::Method& method) try {
+Result<std::string> encode_arguments(std::string_view text, const schema::Method& method,
+                                     Positions positions) try {
     const Node root = parse_json(text);
     if (root.value.is_object()) {
         NamedArguments named(method);
@@ -473,6 +464,8 @@ Result<std::string> encode_arguments(std::string_view text, const schema::Method
         }
         return named.finish();
     }
+    if (positions == Positions::refused)
+        NamedArguments(method).fail("takes an object whose keys are the names of its parameters");
     detail::Writer header;
     const size_t count = root.value.is_array() ? root.children.size() : 1;
     header.begin_array(count);

@@ -24,12 +24,13 @@ inline constexpr int64_t kMaxSafeInteger = (int64_t{1} << 53) - 1;
 // Pairs of a parameter's name and its value. A string or an enumerator has no quotation marks.
 using TextArguments = std::vector<std::pair<std::string, std::string>>;
 
-// Returns the MessagePack array of arguments for `method`. `text` is an array of arguments, an
-// object whose keys are the names of parameters, or a scalar as the only argument.
-Result<std::string> encode_arguments(std::string_view text, const schema::Method& method);
+enum class Positions { permitted, refused };
+
+// Returns the value of MachineCall.arguments for `method`. `text` is an object whose keys are the
+// names of parameters or, if `positions` permits it, an array of arguments or a single scalar.
+Result<std::string> encode_arguments(std::string_view text, const schema::Method& method,
+                                     Positions positions = Positions::permitted);
 Result<std::string> encode_arguments(const TextArguments& arguments, const schema::Method& method);
-// Returns whether `text` passes its arguments by position.
-bool is_positional(std::string_view text);
 
 // Returns one MessagePack value as JSON, without a final newline. `type` may be null. Fails if
 // `bytes` are malformed or nested too deeply.

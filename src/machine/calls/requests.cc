@@ -9,7 +9,6 @@
 
 #include "machine/calls/json.h"
 #include "machine/runtime/protocol.h"
-#include "machine/schema/evolution.h"
 
 namespace assent::calls {
 namespace {
@@ -25,7 +24,7 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
     Outcome outcome = make_failure(machine::parse_status(result.status()), result.message());
     outcome.error_name = result.error_name();
     outcome.is_paused = decoded.is_paused();
-    outcome.has_outdated_types = result.is_from_newer_version();
+    outcome.has_outdated_types = result.version() > method.version;
     for (const schema::Refusal& refusal : method.schema->refusals())
         if (refusal.name == outcome.error_name) outcome.refusal_status = refusal.http_status;
     if (result.is_overloaded()) outcome.cause = ASSENT_CAUSE_OVERLOADED;
@@ -46,21 +45,9 @@ Outcome decode_command_failure(const pb::Reply& reply) {
             fmt::format("{}. Retry with its idempotency key, or use a query to check its effect",
                         machine::kReplyIsMissing));
     }
-    if (reply.cause() == ASSENT_CAUSE_WRITE_REJECTED) {
-        if (const auto rejection = machine::parse_rejection(reply.result()))
-            return make_failure(ASSENT_CALL_INVALID, rejection->message);
-    }
     Outcome outcome = make_not_done(reply);
     if (reply.code() == pb::UNKNOWN) outcome.status = ASSENT_CALL_OUTCOME_UNKNOWN;
     return outcome;
-}
-
-// Returns whether the result has a part that a later version of the application has added.
-bool has_unknown_part(const pb::MachineResult& result, const Method& method) try {
-    return result.status() == ASSENT_CALL_OK &&
-           !schema::find_unknown_part(result.value(), *method.types->result).empty();
-} catch (const schema::EncodingError&) {
-    return false;
 }
 
 }  // namespace
@@ -155,6 +142,7 @@ pb::Request make_resumption_request() {
 
 pb::Request make_call_request(pb::MachineCall call, const Method& method, pb::ReadLevel level) {
     call.set_version(method.version);
+    call.set_is_version_assumed(true);
     if (method.is_query()) {
         pb::MachineQuery query;
         *query.add_calls() = std::move(call);
@@ -209,6 +197,7 @@ WatchCursor::WatchCursor(pb::MachineCall call, Method method) : method_(std::mov
     query_.set_client(generate_id());
     query_.mutable_watch()->set_id(1);
     call.set_version(method_.version);
+    call.set_is_version_assumed(true);
     *query_.add_calls() = std::move(call);
 }
 
@@ -250,7 +239,7 @@ std::optional<WatchCursor::Change> WatchCursor::consume_result(const pb::Reply& 
     pb::MachineReply decoded;
     const bool is_valid = decoded.ParseFromString(reply.result()) && decoded.result_hash();
     if (is_valid && decoded.results().empty()) return std::nullopt;
-    if (is_valid && !is_refreshed && has_unknown_part(decoded.results(0), method_)) {
+    if (is_valid && !is_refreshed && decoded.results(0).version() > method_.version) {
         types_ = Types::outdated;
         return std::nullopt;
     }

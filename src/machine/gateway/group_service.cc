@@ -28,7 +28,7 @@ Result<std::string> encode_request_arguments(const http::Request& request,
                                              const calls::Method& method) {
     if (request.body.empty()) return calls::encode_arguments(request.parameters, *method.types);
     if (!request.parameters.empty()) return Error{"they are both in the URL and in the body"};
-    return calls::encode_arguments(request.body, *method.types);
+    return calls::encode_arguments(request.body, *method.types, calls::Positions::refused);
 }
 
 bool is_empty_result(const calls::Outcome& outcome) {
@@ -152,7 +152,6 @@ void GroupService::dispatch(const Visit& visit) {
     pb::MachineCall encoded;
     encoded.set_method(method->properties.name());
     encoded.set_arguments(std::move(*arguments));
-    encoded.set_is_version_assumed(calls::is_positional(request.body));
     encoded.set_on_behalf_of(visit.user);
     const bool accepts_events =
         request.find_header("accept").value_or("").find(kEventStreamType) != std::string::npos;

@@ -8,7 +8,6 @@
 #include <utility>
 
 #include "machine/runtime/hash.h"
-#include "machine/schema/evolution.h"
 
 namespace assent::machine {
 
@@ -20,18 +19,7 @@ using schema::EncodingError;
 using schema::Field;
 using schema::Kind;
 
-// The encoded argument for each parameter, which is empty if the caller has omitted it.
 using ArgumentValues = std::vector<std::string_view>;
-
-ArgumentValues split_arguments(std::string_view arguments, const schema::Method& method) {
-    ArgumentValues values(method.parameters.fields.size());
-    Reader reader(arguments);
-    const size_t count = reader.read_size(Item::kArray);
-    if (count > values.size()) throw EncodingError("the call has too many arguments");
-    for (size_t i = 0; i < count; ++i) values[i] = reader.skip();
-    reader.require_end();
-    return values;
-}
 
 std::string join_arguments(const ArgumentValues& values, const schema::Method& method) {
     detail::Writer writer;
@@ -44,36 +32,6 @@ std::string join_arguments(const ArgumentValues& values, const schema::Method& m
         writer.buffer() += value;
     }
     return std::move(writer.buffer());
-}
-
-// Fails if a value of `source` would have another meaning for `target`.
-Result<void> check_same_meaning(const Field& source, const Field& target) {
-    // This shortcut matters for a switch with many timers.
-    if (source.type->kind == target.type->kind && source.type->kind <= Kind::bytes &&
-        source.type->format == target.type->format)
-        return {};
-    if (source.type->kind == Kind::integer && target.type->kind == Kind::floating &&
-        source.type->format == target.type->format)
-        return {};
-    std::string change =
-        schema::compare_types(*source.type, *target.type, source.name).changed_type;
-    if (!change.empty()) return Error{std::move(change)};
-    return {};
-}
-
-// Returns the parameter of `target` that corresponds to a position in `source`, or null. C++ can
-// leave parameters unnamed. Those correspond by position, unless a parameter may have moved.
-const Field* find_counterpart(const schema::Method& source, size_t position,
-                              const schema::Method& target) {
-    const std::vector<Field>&from = source.parameters.fields, &to = target.parameters.fields;
-    if (to.empty() || (from[0].name != "arg1" && to[0].name != "arg1"))
-        return target.parameters.find_field(from[position].name);
-    const auto &shorter = from.size() < to.size() ? from : to,
-               &longer = &shorter == &to ? from : to;
-    if (position >= shorter.size()) return nullptr;
-    for (size_t shift = 1; shift <= longer.size() - shorter.size(); ++shift)
-        if (check_same_meaning(shorter[position], longer[position + shift])) return nullptr;
-    return &to[position];
 }
 
 class MeaningHasher {
@@ -146,6 +104,16 @@ class MeaningHasher {
 
 }  // namespace
 
+ArgumentValues split_arguments(std::string_view arguments, const schema::Method& method) {
+    ArgumentValues values(method.parameters.fields.size());
+    Reader reader(arguments);
+    const size_t count = reader.read_size(Item::kArray);
+    if (count > values.size()) throw EncodingError("the call has too many arguments");
+    for (size_t i = 0; i < count; ++i) values[i] = reader.skip();
+    reader.require_end();
+    return values;
+}
+
 std::string order_arguments(std::string_view named, const schema::Method& method) {
     ArgumentValues values(method.parameters.fields.size());
     Reader reader(named);
@@ -165,7 +133,7 @@ std::string order_arguments(std::string_view named, const schema::Method& method
 // An omitted argument keeps the default that its sender knows. The default of a parameter that a
 // newer version adds stands for the older behaviour, unless that parameter replaces another.
 std::string translate_arguments(std::string_view arguments, const schema::Method& source,
-                                const schema::Method& target, bool is_source_older) {
+                                const schema::Method& target) {
     const ArgumentValues given = split_arguments(arguments, source);
     ArgumentValues values(target.parameters.fields.size());
     const Field* dropped = nullptr;
@@ -174,35 +142,16 @@ std::string translate_arguments(std::string_view arguments, const schema::Method
     };
     for (size_t i = 0; i < given.size(); ++i) {
         const Field& parameter = source.parameters.fields[i];
-        if (const Field* counterpart = find_counterpart(source, i, target)) {
-            if (const Result<void> same = check_same_meaning(parameter, *counterpart); !same)
-                throw EncodingError(same.error());
+        if (const Field* counterpart = target.parameters.find_field(parameter.name)) {
             values[size_t(counterpart - target.parameters.fields.data())] =
                 given[i].empty() ? parameter.implied_value() : given[i];
         } else if (!given[i].empty()) {
-            if (is_source_older || given[i] != parameter.implied_value()) refuse(parameter);
+            if (given[i] != parameter.implied_value()) refuse(parameter);
             dropped = &parameter;
         }
     }
     if (dropped && std::ranges::count(values, std::string_view())) refuse(*dropped);
-    std::string translated = join_arguments(values, target);
-    if (const std::string part = schema::find_unknown_part(translated, target.parameters);
-        !part.empty())
-        throw EncodingError("the arguments need " + part);
-    return translated;
-}
-
-bool is_ambiguous(std::string_view arguments, const schema::Method& older,
-                  const schema::Method& newer) {
-    const std::vector<Field>& parameters = newer.parameters.fields;
-    const size_t count = Reader(arguments).read_size(Item::kArray);
-    if (count > std::min(older.parameters.fields.size(), parameters.size())) return false;
-    for (size_t i = 0; i < count; ++i) {
-        if (find_counterpart(older, i, newer) != &parameters[i] ||
-            !check_same_meaning(older.parameters.fields[i], parameters[i]))
-            return schema::find_unknown_part(arguments, older.parameters).empty();
-    }
-    return false;
+    return join_arguments(values, target);
 }
 
 uint64_t hash_meaning(std::string_view arguments, const schema::Method& method) {

@@ -9,13 +9,13 @@ namespace assent::machine {
 // Converts a map from the names of parameters to an array.
 std::string order_arguments(std::string_view named, const schema::Method& method);
 
-// Returns the arguments that mean for `target` what `arguments` mean for `source`.
-std::string translate_arguments(std::string_view arguments, const schema::Method& source,
-                                const schema::Method& target, bool is_source_older);
+// Returns the encoded argument for each parameter, which is empty if the caller has omitted it.
+std::vector<std::string_view> split_arguments(std::string_view arguments,
+                                              const schema::Method& method);
 
-// Returns whether `older` also accepts the arguments for `newer`, but with another meaning.
-bool is_ambiguous(std::string_view arguments, const schema::Method& older,
-                  const schema::Method& newer);
+// Rearranges the arguments of `source` for `target` by their names, without checking their types.
+std::string translate_arguments(std::string_view arguments, const schema::Method& source,
+                                const schema::Method& target);
 
 // Returns a hash of a call that ignores the encodings of scalars, the order of parameters, fields,
 // maps and sets, and values that equal their defaults. The hash is part of the saved state.

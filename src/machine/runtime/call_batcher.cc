@@ -277,18 +277,6 @@ void CallBatcher::handle_failure(Lane& lane, const assent_reply_t& reply) {
     if (reply.outcome == ASSENT_UNKNOWN)
         return fail_batch(lane, ASSENT_CALL_OUTCOME_UNKNOWN, reply.reason, reply.exit_code,
                           reply.cause);
-    // A replica rejects a write with a call that would stop it, for example because its class is
-    // too narrow. A cancelled write never takes effect, so its other commands can be sent again.
-    const std::optional<CallRejection> rejection =
-        reply.cause == ASSENT_CAUSE_WRITE_REJECTED
-            ? parse_rejection({static_cast<const char*>(reply.data), reply.length})
-            : std::nullopt;
-    if (rejection && rejection->call < lane.sent.size()) {
-        const auto rejected = lane.sent.begin() + std::ptrdiff_t(rejection->call);
-        fail_call(std::move(*rejected), ASSENT_CALL_INVALID, rejection->message);
-        lane.sent.erase(rejected);
-        return requeue_batch(lane);
-    }
     if (reply.cause == ASSENT_CAUSE_WRITE_TOO_LARGE && lane.sent.size() > 1) {
         max_batch_bytes_ /= 2;
         return requeue_batch(lane);

@@ -3,7 +3,7 @@
 // Commands, linearizable queries and local queries each have a lane, in which at most one request
 // is outstanding. The calls that start in the meantime form the next request. The cost of a ledger
 // entry is thus shared by many commands, while a lone call is never delayed. One write at a time
-// also keeps the commands in order when a write is rejected and its other commands are sent again.
+// also keeps the commands in order when a paused write is sent again.
 //
 // The class is not thread-safe. The mutex that is passed to the constructor must be held during
 // every call, and must not be held while the handle is dispatched.

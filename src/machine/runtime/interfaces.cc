@@ -29,18 +29,6 @@ std::string list_arguments(const pb::MachineCall& call, const schema::Method& me
     return has_named_arguments(call) ? order_arguments(call.arguments(), method) : call.arguments();
 }
 
-// Fails if a caller of `expected` could not read the result of `actual`.
-Result<void> check_result_readable(const schema::Method& expected, const schema::Method& actual,
-                                   bool is_caller_older) {
-    if (expected.result->kind == schema::Kind::nil) return {};
-    std::string conflict =
-        schema::compare_types(*(is_caller_older ? expected : actual).result,
-                              *(is_caller_older ? actual : expected).result, "result")
-            .conflict;
-    if (!conflict.empty()) return Error{std::move(conflict)};
-    return {};
-}
-
 void refuse_version(const pb::MachineCall& call, uint32_t group_version, std::string_view reason,
                     pb::MachineResult& result) {
     set_failure(
@@ -84,6 +72,7 @@ void Interfaces::retire_version() {
 }
 
 void Interfaces::add_version(uint32_t version, std::string_view schema) try {
+    relations_.clear();
     earlier_.erase(version);
     earlier_.try_emplace(version, schema);
     if (earlier_.size() > kMaxEarlierVersions) earlier_.erase(earlier_.begin());
@@ -101,6 +90,7 @@ void Interfaces::save(pb::MachineState& state) const {
 }
 
 void Interfaces::load(const pb::MachineState& state) {
+    relations_.clear();
     earlier_.clear();
     for (const auto& saved : state.earlier_versions()) add_version(saved.version(), saved.schema());
 }
@@ -112,6 +102,7 @@ const schema::Schema* Interfaces::find_schema(uint32_t version) const {
         const pb::MachineVersion* target = versions_.find_target(version);
         if (!target) return nullptr;
         if (!announced_ || announced_->bytes() != target->schema()) {
+            relations_.clear();
             try {
                 announced_.emplace(target->schema());
             } catch (const EncodingError&) {
@@ -134,44 +125,69 @@ const schema::Method* Interfaces::find_method(uint32_t version, std::string_view
     return schema ? schema->find_method(name) : nullptr;
 }
 
-uint32_t Interfaces::find_ambiguity(const pb::MachineCall& call,
-                                    const schema::Method& target) const {
-    for (const auto& [version, schema] : earlier_) {
-        const schema::Method* older = schema.find_method(call.method());
-        if (older && is_ambiguous(call.arguments(), *older, target)) return version;
+const Interfaces::Relation& Interfaces::relate(uint32_t version, const schema::Method& method,
+                                               uint32_t current,
+                                               const schema::Method& current_method,
+                                               bool is_query) const {
+    const auto [known, is_new] = relations_.try_emplace({version, current, is_query, method.name});
+    if (!is_new) return known->second;
+    return known->second = {version < current ? schema::check_older_caller(method, current_method)
+                                              : schema::check_newer_caller(current_method, method),
+                            schema::count_stable_parameters(method, current_method)};
+}
+
+void Interfaces::require_one_meaning(const pb::MachineCall& call, const schema::Method& method,
+                                     bool is_query) const {
+    const uint32_t assumed = call.version() ? call.version() : versions_.group_version();
+    const size_t count = has_named_arguments(call)
+                             ? 0
+                             : detail::Reader(call.arguments()).read_size(detail::Item::kArray);
+    for (const auto& [version, earlier] : earlier_) {
+        const schema::Method* older = earlier.find_method(call.method());
+        if (version >= assumed || !older || older->is_internal) continue;
+        const Relation& relation = relate(version, *older, assumed, method, is_query);
+        if (count > relation.stable_parameters && count <= older->parameters.fields.size()) {
+            throw EncodingError(fmt::format(
+                "they had another meaning in version {}. Pass them by name, or use a typed call",
+                version));
+        }
+        if (relation.compatibility || is_query) continue;
+        const std::string arguments = list_arguments(call, method);
+        for (size_t i = 0; const std::string_view value : split_arguments(arguments, method)) {
+            const schema::Field& parameter = method.parameters.fields[i++];
+            const schema::Field* former = older->parameters.find_field(parameter.name);
+            if (!former || value.empty() || value == parameter.default_value) continue;
+            const std::string field =
+                schema::find_omitted_field(value, *former->type, *parameter.type);
+            if (field.empty()) continue;
+            throw EncodingError(
+                fmt::format("they omit the field '{}', which a client of version {} would erase. "
+                            "Pass its value",
+                            field, version));
+        }
     }
-    return 0;
 }
 
 // A query uses the program's schemas, because queries can be added without a new version.
 std::optional<std::string> Interfaces::translate(const pb::MachineCall& call, bool is_query,
                                                  pb::MachineResult& result) const {
     const uint32_t current = versions_.group_version();
-    const bool is_older = call.version() < current;
     const bool is_current = !call.version() || call.version() == current;
     const bool is_named = has_named_arguments(call);
-    const bool may_be_ambiguous = !is_named && has_unknown_version(call) && !earlier_.empty();
+    const bool may_be_ambiguous = has_unknown_version(call) && !earlier_.empty();
     if (is_current && !is_named && !may_be_ambiguous) return std::nullopt;
     try {
         const schema::Method* target = find_method(current, call.method(), is_query);
         if (!target && is_current) return std::nullopt;
         if (!target) throw EncodingError("the group's version lacks the method");
-        if (const uint32_t other = may_be_ambiguous ? find_ambiguity(call, *target) : 0) {
-            set_failure(
-                result, ASSENT_CALL_INVALID,
-                fmt::format("the arguments of '{}' have different meanings in versions {} and {} "
-                            "of the application. Pass them by name, or use a typed call",
-                            target->name, other, current));
-            return std::nullopt;
-        }
-        if (is_current)
-            return is_named ? std::optional(list_arguments(call, *target)) : std::nullopt;
-        const schema::Method* source = find_method(call.version(), call.method(), is_query);
+        const schema::Method* source =
+            is_current ? target : find_method(call.version(), call.method(), is_query);
         if (!source) throw EncodingError("the caller's form of the method is unknown");
-        if (const Result<void> readable = check_result_readable(*source, *target, is_older);
-            !readable)
-            throw EncodingError(readable.error());
-        return translate_arguments(list_arguments(call, *source), *source, *target, is_older);
+        if (may_be_ambiguous) require_one_meaning(call, *source, is_query);
+        if (is_current) return list_arguments(call, *target);
+        const Relation& relation = relate(call.version(), *source, current, *target, is_query);
+        if (!relation.compatibility) throw EncodingError(relation.compatibility.error());
+        return translate_arguments(list_arguments(call, *source), *source, *target);
     } catch (const EncodingError& error) {
         if (is_current) {
             set_failure(result, ASSENT_CALL_INVALID,
@@ -187,14 +203,17 @@ std::optional<std::string> Interfaces::translate(const pb::MachineCall& call, bo
 void Interfaces::adapt_result(const pb::MachineCall& call, pb::MachineResult& result) const {
     const uint32_t caller = call.version() ? call.version() : versions_.group_version();
     const uint32_t version = result.version();
-    result.clear_version();
-    result.set_is_from_newer_version(caller < version);
+    if (caller == version) result.clear_version();
     if (caller == version || result.status() != ASSENT_CALL_OK) return;
     const schema::Method* expected = find_method(caller, call.method());
     const schema::Method* actual = find_method(version, call.method());
     if (!expected || !actual) return;
-    if (expected->result->kind == schema::Kind::nil) result.set_value("\xc0");
-    const Result<void> readable = check_result_readable(*expected, *actual, caller < version);
+    if (expected->result->kind == schema::Kind::nil) return result.set_value("\xc0");
+    const Result<void> readable =
+        schema::check_change(*actual->result, *expected->result,
+                             caller < version ? schema::Change::dropped_fields
+                                              : schema::Change::added_fields,
+                             "result");
     if (readable) return;
     set_failure(
         result, ASSENT_CALL_NO_RESULT,
@@ -228,10 +247,8 @@ std::vector<uint64_t> Interfaces::list_former_hashes(const pb::MachineCall& call
         if (!other) return;
         if (has_unknown_version(call)) add(*other, [&] { return list_arguments(call, *other); });
         if (!source) return;
-        add(*other, [&] {
-            return translate_arguments(list_arguments(call, *source), *source, *other,
-                                       call.version() && call.version() < version);
-        });
+        add(*other,
+            [&] { return translate_arguments(list_arguments(call, *source), *source, *other); });
     };
     for (const auto& earlier : earlier_) add_version(earlier.first);
     add_version(versions_.group_version());

@@ -42,19 +42,34 @@ class Interfaces {
     std::vector<uint64_t> list_former_hashes(const pb::MachineCall& call) const;
 
   private:
+    struct Relation {
+        // Fails if the callers of the one version cannot use the other.
+        Result<void> compatibility;
+        // See schema::count_stable_parameters().
+        size_t stable_parameters = 0;
+    };
+
     void add_version(uint32_t version, std::string_view schema);
     // These functions return null for anything unknown. The version 0 is that of the group.
     const schema::Schema* find_schema(uint32_t version) const;
     const schema::Method* find_method(uint32_t version, std::string_view name,
                                       bool prefers_program = false) const;
-    // Returns an earlier version in which positional arguments had another meaning, or 0.
-    uint32_t find_ambiguity(const pb::MachineCall& call, const schema::Method& target) const;
+    // Returns the relation of a method in `version` to the same method in `current`, which is
+    // computed only once.
+    const Relation& relate(uint32_t version, const schema::Method& method, uint32_t current,
+                           const schema::Method& current_method, bool is_query) const;
+    // Throws EncodingError if a call without a known version may have been written for an earlier
+    // version than that of `method`, in which it had another meaning.
+    void require_one_meaning(const pb::MachineCall& call, const schema::Method& method,
+                             bool is_query) const;
 
     const Versions& versions_;
     // See MachineState.earlier_versions.
     std::map<uint32_t, schema::Schema> earlier_;
     // The announced schema that was parsed last.
     mutable std::optional<schema::Schema> announced_;
+    // The results of relate() since the schemas last changed.
+    mutable std::map<std::tuple<uint32_t, uint32_t, bool, std::string>, Relation> relations_;
 };
 
 }  // namespace assent::machine

@@ -105,7 +105,7 @@ pb::MachineWrite make_step_write(const StateMachine& machine, const assent_step_
     if (step.announced)
         *write.mutable_program() = step.announced->state.versions().newest_class().describe();
     if (!machine.time_us()) machine.interfaces().describe_older_classes(write);
-    if (step.upgrades) write.set_upgrade(true);
+    if (step.upgrades) write.mutable_upgrade()->set_breaks_old_clients(step.upgrades == 2);
     return write;
 }
 
@@ -155,7 +155,7 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
                      step.time_us, 0, {},           sender};
     if (step.event) stamp.members = make_step_change(machine.state, step);
     if (const Result<void> checked = machine.state.check_write(write, stamp); !checked) {
-        set_failure(result, ASSENT_CALL_INVALID, parse_rejection(checked.error()).value().message);
+        set_failure(result, ASSENT_CALL_NOT_DONE, checked.error());
         return result;
     }
     pb::MachineReply reply;

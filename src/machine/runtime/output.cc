@@ -51,7 +51,6 @@ assent_result_t view_result(const pb::MachineResult& result, uint64_t index) {
     if (view.status == ASSENT_CALL_INVALID && result.error_name() == kKeyOfOtherPrincipalError)
         view.cause = ASSENT_CAUSE_RESULT_UNAVAILABLE;
     view.index = index;
-    if (result.is_from_newer_version()) view.flags = ASSENT_RESULT_FROM_NEWER_VERSION;
     view.data = result.value().data();
     view.length = result.value().size();
     view.error_name = result.error_name().c_str();

@@ -5,9 +5,7 @@
 #include <assent/machine.h>
 #include <fmt/format.h>
 
-#include <charconv>
 #include <chrono>
-#include <optional>
 #include <string>
 #include <string_view>
 
@@ -15,8 +13,8 @@ namespace assent::machine {
 
 // The only supported formats of requests and of saved states. Raise both numbers when a write gets
 // another effect, so that replicas with different rules cannot share a group.
-constexpr uint32_t kFormat = 4;
-constexpr uint32_t kStateFormat = 5;
+constexpr uint32_t kFormat = 5;
+constexpr uint32_t kStateFormat = 6;
 // The maximum number of calls in one write or read. It bounds the time for which one request
 // occupies a replica.
 constexpr int kMaxCallsPerRequest = 256;
@@ -89,35 +87,6 @@ constexpr bool is_temporary_failure(int code) {
 // has failed. Close to its deadline, the command would only end with an unknown outcome.
 inline bool can_resend_after_pause(std::chrono::steady_clock::time_point deadline) {
     return std::chrono::steady_clock::now() + std::chrono::milliseconds(500) < deadline;
-}
-
-// A replica's reason for rejecting a write because it cannot decode one of the calls. The reason
-// travels as text, because operators see it in the status and in the ledger.
-struct CallRejection {
-    // The position of the call in the write, starting at 0.
-    size_t call = 0;
-    std::string message;
-};
-
-constexpr std::string_view kRejectionLabel = " invalid: ";
-
-// Returns text such as "call 3 invalid: ...", in which the calls are counted from 1.
-inline std::string format_rejection(const CallRejection& rejection) {
-    return fmt::format("call {}{}{}", rejection.call + 1, kRejectionLabel, rejection.message);
-}
-
-// Extracts the output of format_rejection() from the data of the reply to a rejected write, in
-// which it follows the node. Returns nothing if the write was cancelled for another reason.
-inline std::optional<CallRejection> parse_rejection(std::string_view reason) {
-    constexpr std::string_view kPrefix = "call ";
-    const size_t start = reason.find(kPrefix);
-    if (start == std::string_view::npos) return std::nullopt;
-    reason.remove_prefix(start + kPrefix.size());
-    size_t number = 0;
-    const char* end = std::from_chars(reason.data(), reason.data() + reason.size(), number).ptr;
-    reason.remove_prefix(size_t(end - reason.data()));
-    if (number == 0 || !reason.starts_with(kRejectionLabel)) return std::nullopt;
-    return CallRejection{number - 1, std::string(reason.substr(kRejectionLabel.size()))};
 }
 
 }  // namespace assent::machine

@@ -1,5 +1,7 @@
 #include "machine/runtime/state_machine.h"
 
+#include <fmt/ranges.h>
+
 #include <algorithm>
 #include <ctime>
 
@@ -72,9 +74,7 @@ uint64_t hash_outcome(const pb::MachineResult& result, uint64_t previous) {
                       previous + result.status());
 }
 
-// Returns whether a call has failed before any code of its command could run. Replays and other
-// replicas need not reproduce such a result, because a call can be invalid in one build of a
-// version and unsupported in another, to the same effect.
+// Returns whether a call has failed before any code of its command could run.
 bool is_unusable_call(const pb::MachineResult& result) {
     return result.status() == ASSENT_CALL_INVALID || result.status() == ASSENT_CALL_UNSUPPORTED;
 }
@@ -176,7 +176,7 @@ void StateMachine::run_query(const pb::MachineCall& call, uint64_t client, const
         uint64_t seed_state = time_us_ ^ client;
         context.seed = next_random(seed_state);
         execute(*method, translated ? *translated : call.arguments(), context, result);
-        result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
+        if (call.version() != type().version) result.set_version(type().version);
     }
     blame_version(call, result);
 }
@@ -191,27 +191,25 @@ Result<void> StateMachine::check_write(const pb::MachineWrite& write, const Writ
     if (!stamp.time_us)
         return Error{"the write has no time stamp; send it with ASSENT_STAMP_WRITES"};
     if (Result<void> checked = check_control(write, stamp.sender); !checked) return checked;
-    for (int i = 0; i < write.calls_size(); ++i) {
-        pb::MachineResult result;
-        if (check_call(write.calls(i), result)) continue;
-        // The daemon would cut a longer reason in the middle of a character.
-        constexpr size_t kMaxReasonBytes = 256;
-        const CallRejection rejection{size_t(i), result.message()};
-        return Error{truncate_text(format_rejection(rejection).c_str(), kMaxReasonBytes)};
-    }
+    for (const pb::MachineCall& call : write.calls())
+        if (Result<void> checked = check_call(call); !checked) return checked;
     return {};
 }
 
-bool StateMachine::check_call(const pb::MachineCall& call, pb::MachineResult& result) {
-    if (!check_call_options(call, result)) return true;
+Result<void> StateMachine::check_call(const pb::MachineCall& call) {
+    pb::MachineResult result;
+    if (!check_call_options(call, result)) return {};
     const std::optional<std::string> translated = interfaces_.translate(call, false, result);
-    if (result.status() != ASSENT_CALL_OK) return true;
-    const std::string& arguments = translated ? *translated : call.arguments();
-    const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
-    if (method) check_arguments(*method, arguments, result);
-    if (result.status() == ASSENT_CALL_INVALID)
-        return !versions_.is_class_too_narrow(call.method(), arguments);
-    return result.status() != ASSENT_CALL_FAILED;
+    if (result.status() != ASSENT_CALL_OK) return {};
+    if (const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result))
+        check_arguments(*method, translated ? *translated : call.arguments(), result);
+    if (result.status() != ASSENT_CALL_FAILED) return {};
+    // The daemon would cut a longer reason in the middle of a character.
+    constexpr size_t kMaxReasonBytes = 256;
+    const std::string reason =
+        fmt::format("decoding the arguments of '{}' would stop a replica: {}", call.method(),
+                    result.message());
+    return Error{truncate_text(reason.c_str(), kMaxReasonBytes)};
 }
 
 void StateMachine::check_arguments(size_t method, std::string_view arguments,
@@ -390,40 +388,17 @@ void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     interfaces_.adapt_result(call, result);
 }
 
-// All replicas know the group's schema, so they agree on the invalid calls and on those that it
-// does not support. Any other command must run, because skipping it would silently leave this
-// replica with another state.
+// The classes of all replicas have the group's schema, so they agree on the unusable calls.
 bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& context,
                                pb::MachineResult& result) {
     const std::optional<std::string> translated = interfaces_.translate(call, false, result);
     if (result.status() != ASSENT_CALL_OK) return false;
-    const std::string& arguments = translated ? *translated : call.arguments();
-    std::optional<size_t> method;
-    Result<void> supported;
     const bool has_run = run_step("command", call.method().c_str(), result, [&] {
-        method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result);
-        if (!method) return;
-        supported = versions_.check_supported(call.method(), method, arguments, false);
-        if (supported) execute(*method, arguments, context, result);
-        result.set_is_from_newer_version(versions_.is_result_newer(call.version()));
+        if (const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result))
+            execute(*method, translated ? *translated : call.arguments(), context, result);
     });
-    // A malformed call is invalid even if the class has other parameters than the group's schema.
-    if (!supported) check_arguments(*method, arguments, result);
-    const bool has_failed = is_unusable_call(result);
-    if (has_failed && !versions_.is_class_too_narrow(call.method(), arguments)) {
-        blame_version(call, result);
-        return false;
-    }
-    if (has_failed) supported = versions_.check_supported(call.method(), method, arguments, true);
-    if (!supported) {
-        set_failure(result, ASSENT_CALL_UNSUPPORTED, supported.error());
-        return false;
-    }
-    if (!has_failed) return has_run;
-    throw FatalError(fmt::format("this program cannot run the confirmed command at index {}: {}. "
-                                 "Start the same version of the application as on the other nodes",
-                                 applied_index_, result.message()),
-                     CS_ERR_NOT_SUPPORTED);
+    blame_version(call, result);
+    return has_run && !is_unusable_call(result);
 }
 
 // ---- Versions
@@ -464,12 +439,10 @@ void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStam
     // A replica that announces itself may run another build than the one that has voted.
     if (switch_.is_active() && write.has_program())
         abort_switch(fmt::format("the replica on node {} has restarted", stamp.node));
-    if (write.upgrade() || (write.has_program() && !versions_.has_newer_replica()))
+    if (write.has_upgrade() || (write.has_program() && !versions_.has_newer_replica()))
         faults_.clear(ASSENT_FAULT_SWITCH_FAILED);
     if (!switch_.is_active()) {
-        const pb::MachineVersion* target = versions_.find_target(stamp.version);
-        if (target && write.upgrade())
-            switch_ = {*target, describe_position(next_random(seed_state_))};
+        if (write.has_upgrade()) start_switch(write.upgrade(), stamp.version);
         return;
     }
     const SwitchAttempt::Start now = describe_position(next_random(seed_state_));
@@ -483,6 +456,22 @@ void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStam
     // second when a majority has accepted the first, and so has migrated too. Thus, no lease
     // expires because of the migration, and no command runs in a class that has not checked it.
     if (switch_.pauses_commands()) clock_.set_awaited_resumptions(2);
+}
+
+void StateMachine::start_switch(const pb::MachineWrite::Upgrade& upgrade, uint32_t voters_version) {
+    const pb::MachineVersion* target = versions_.find_target(voters_version);
+    if (!target) return;
+    const std::vector<std::string> broken = versions_.list_broken_methods(target->version());
+    if (broken.empty() || upgrade.breaks_old_clients()) {
+        switch_ = {*target, describe_position(next_random(seed_state_))};
+        return;
+    }
+    pb::MachineResult result;
+    set_failure(result, ASSENT_CALL_FAILED,
+                fmt::format("old clients could no longer call these methods, so the switch must be "
+                            "forced: {}",
+                            fmt::join(broken, "; ")));
+    on_failure_(fmt::format("the switch to version {}", target->version()), result);
 }
 
 std::set<uint32_t> StateMachine::list_running_nodes() const {
@@ -577,21 +566,37 @@ void StateMachine::switch_version(uint32_t version, const SwitchAttempt::Start& 
 
 std::map<std::string, std::string> StateMachine::carry_timers(
     const MachineClass& previous, const schema::Schema& previous_schema) {
+    // The checks run once for each command, because a state can have millions of timers.
+    struct Plan {
+        const schema::Method *source, *target;
+        Result<void> checked = Error{"the class has no such command"};
+        size_t method = Timer::kNoMethod;
+        bool is_unchanged = false;
+    };
+    std::vector<Plan> plans;
+    for (const pb::MachineMethod& method : previous.methods) {
+        Plan& plan = plans.emplace_back(Plan{previous_schema.find_method(method.name()),
+                                             versions_.group_schema().find_method(method.name())});
+        if (!plan.source || !plan.target || plan.target->is_query) continue;
+        plan.checked =
+            schema::check_parameters(*plan.source, *plan.target, schema::Change::added_fields);
+        if (plan.checked) plan.method = *versions_.active_class().find_method(method.name());
+        plan.is_unchanged =
+            std::ranges::equal(plan.source->parameters.fields, plan.target->parameters.fields,
+                               [](const schema::Field& from, const schema::Field& to) {
+                                   return from.name == to.name &&
+                                          from.default_value == to.default_value;
+                               });
+    }
     std::map<std::string, std::string> problems;
     timers_.change_calls([&](const std::string& name, size_t& method, std::string& arguments) {
-        const std::string& command = previous.methods[method].name();
-        const schema::Method* source = previous_schema.find_method(command);
-        const schema::Method* target = versions_.group_schema().find_method(command);
-        Result<void> checked;
-        try {
-            if (source && target)
-                arguments = translate_arguments(arguments, *source, *target, true);
-            checked = check_timer(command, arguments);
-        } catch (const schema::EncodingError& error) {
-            checked = Error{error.what()};
+        const Plan& plan = plans[method];
+        method = plan.method;
+        if (!plan.checked) {
+            problems[name] = plan.checked.error();
+        } else if (!plan.is_unchanged) {
+            arguments = translate_arguments(arguments, *plan.source, *plan.target);
         }
-        method = checked ? *versions_.active_class().find_method(command) : Timer::kNoMethod;
-        if (!checked) problems[name] = checked.error();
     });
     return problems;
 }
@@ -659,9 +664,6 @@ void StateMachine::set_timer(std::string_view name, uint64_t delay_us, std::stri
                                      make_printable(command), type().version),
                          CS_ERR_INVALID_PARAM);
     }
-    const Result<void> supported = versions_.check_supported(command, method, arguments, false);
-    if (!supported)
-        throw FatalError("cannot set a timer, because " + supported.error(), CS_ERR_INVALID_PARAM);
     // The minimum delay defers the timer to a later write, so that a timer which sets itself again
     // cannot keep run_due_timers() from returning.
     delay_us = std::clamp<uint64_t>(delay_us, 1, INT64_MAX);
@@ -827,13 +829,10 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     for (const pb::MachineState::Timer& timer : state.timers()) {
         const pb::MachineCall& call = timer.call();
         const std::optional<size_t> method = versions_.active_class().find_method(call.method());
-        const bool is_suspect = !method || versions_.has_other_parameters(*method);
-        const Result<void> checked =
-            is_suspect ? check_timer(call.method(), call.arguments()) : Result<void>();
-        if (!checked) {
-            throw FatalError(fmt::format("this program cannot run a saved timer: {}. Make the "
-                                         "change in a new version instead. The data is intact",
-                                         checked.error()),
+        if (!method || methods()[*method].kind() == ASSENT_METHOD_QUERY) {
+            throw FatalError(fmt::format("the class lacks the command '{}' of a saved timer. Make "
+                                         "the change in a new version instead. The data is intact",
+                                         make_printable(call.method())),
                              CS_ERR_NOT_SUPPORTED);
         }
         timers_.set(timer.name(), {timer.due_us(), *method, call.arguments(),
@@ -851,17 +850,6 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     fencing_epoch_ = state.fencing_epoch();
     applied_index_ = index;
     load_object(bytes);
-}
-
-// The mistake would otherwise stop all replicas at once when the timer is due.
-Result<void> StateMachine::check_timer(std::string_view command, std::string_view arguments) {
-    const std::optional<size_t> method = versions_.active_class().find_method(command);
-    if (!method || methods()[*method].kind() == ASSENT_METHOD_QUERY)
-        return Error{fmt::format("the class has no command '{}'", make_printable(command))};
-    pb::MachineResult result;
-    check_arguments(*method, arguments, result);
-    if (result.status() == ASSENT_CALL_INVALID) return Error{result.message()};
-    return {};
 }
 
 void StateMachine::load_object(std::string_view bytes) {

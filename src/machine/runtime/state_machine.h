@@ -206,9 +206,8 @@ class StateMachine {
     // in `result`.
     std::optional<size_t> resolve_call(std::string_view name, assent_method_kind_t kind,
                                        pb::MachineResult& result) const;
-    // Returns whether a write with this command can be accepted, and otherwise stores the reason in
-    // `result`. Only a call that would stop this replica is unacceptable.
-    bool check_call(const pb::MachineCall& call, pb::MachineResult& result);
+    // Fails only for a command whose arguments would stop this replica.
+    Result<void> check_call(const pb::MachineCall& call);
     void check_arguments(size_t method, std::string_view arguments, pb::MachineResult& result);
     // Returns the ID under which the result of a call with an idempotency key is, or will be, kept.
     KeptResults::Id identify_call(const std::string& principal, const pb::MachineCall& call) const;
@@ -247,6 +246,8 @@ class StateMachine {
     SwitchAttempt::Start describe_position(uint64_t seed) const;
     // Starts, cancels, commits or aborts a switch as `write` requires.
     void advance_switch(const pb::MachineWrite& write, const WriteStamp& stamp);
+    // `voters_version` is the lowest version among the voters' programs.
+    void start_switch(const pb::MachineWrite::Upgrade& upgrade, uint32_t voters_version);
     // Returns the nodes whose replicas are members, including any deferred change.
     std::set<uint32_t> list_running_nodes() const;
     void commit_switch();
@@ -273,8 +274,6 @@ class StateMachine {
     pb::MachineState export_tables(bool includes_results) const;
     void save_object(const Sink& sink);
     void save_with(const pb::MachineState& state, const Sink& sink);
-    // Fails if the active class cannot run a timer of another class or build.
-    Result<void> check_timer(std::string_view command, std::string_view arguments);
     void load_object(std::string_view bytes);
 
     void* const object_;

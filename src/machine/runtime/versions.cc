@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include "machine/runtime/fatal_error.h"
-#include "machine/runtime/output.h"
 #include "machine/runtime/protocol.h"
 
 namespace assent::machine {
@@ -14,20 +13,6 @@ using schema::EncodingError;
 
 void require_parameter(bool is_valid, const std::string& message) {
     if (!is_valid) throw FatalError(message, CS_ERR_INVALID_PARAM);
-}
-
-// The application's decoder reports a malformed value.
-template <typename Convert> std::optional<std::string> try_conversion(const Convert& convert) try {
-    return convert();
-} catch (const EncodingError&) {
-    return std::nullopt;
-}
-
-bool has_same_fields(const std::string& first_schema, const std::string& second_schema) {
-    const schema::Comparison comparison =
-        schema::compare_types(schema::Schema(first_schema).state(),
-                              schema::Schema(second_schema).state(), "");
-    return comparison.conflict.empty() && comparison.changed_field.empty();
 }
 
 // An author who overrides such a command easily forgets to repeat its settings.
@@ -101,18 +86,21 @@ Versions::Versions(const assent_machine_type_t& newest) {
     const MachineClass* newer = nullptr;
     for (const assent_machine_type_t* type = &newest; type; type = type->previous) {
         const uint32_t version = std::max(type->version, 1u);
-        require_parameter(!newer || version < newer->type.version,
-                          "a class must have a higher version than its previous class");
+        require_parameter(
+            !newer || version + 1 == newer->type.version,
+            "the version of a class must follow that of its previous class. Check that "
+            "the class declares its own version and its own PREVIOUS (Python) or Previous (C++)");
         const MachineClass& older = classes_.try_emplace(version, *type).first->second;
         const Result<void> carried =
             newer ? schema::check_carry_over(older.schema, newer->schema) : Result<void>();
         if (!carried) {
             throw FatalError(
-                fmt::format("version {} cannot carry over the state of version {}, because {}. "
-                            "Correct the class, or list each field that is not carried over in "
-                            "DISCARDS (Python) or discard() (C++). The upgrade handler can still "
-                            "read such a field",
-                            newer->type.version, version, carried.error()),
+                fmt::format(
+                    "version {} cannot carry over the state of version {}, because {}. "
+                    "Correct the class, or list the path of each field that is not carried over in "
+                    "DISCARDS (Python) or discard() (C++). The upgrade handler can still "
+                    "read such a field",
+                    newer->type.version, version, carried.error()),
                 CS_ERR_NOT_SUPPORTED);
         }
         if (newer) require_internal_commands_hidden(older, *newer);
@@ -125,6 +113,14 @@ bool Versions::has_newer_replica() const {
     return std::ranges::any_of(announced_, [](const auto& item) {
         return !item.second.nodes().empty() || !item.second.differing_nodes().empty();
     });
+}
+
+std::vector<std::string> Versions::list_broken_methods(uint32_t version) const {
+    for (auto it = announced_.rbegin(); it != announced_.rend(); ++it) {
+        if (version ? it->first == version : !it->second.nodes().empty())
+            return schema::list_broken_methods(group_schema(), schema::Schema(it->second.schema()));
+    }
+    return {};
 }
 
 const pb::MachineVersion* Versions::find_target(uint32_t version) const {
@@ -140,9 +136,9 @@ bool Versions::changes_state(uint32_t version) const {
                            const MachineClass& newer = item.second;
                            return newer.type.has_upgrade_handler ||
                                   !newer.schema.discards().empty() ||
-                                  !schema::compare_types(active_->schema.state(),
-                                                         newer.schema.state(), "")
-                                       .is_identical;
+                                  !schema::check_change(active_->schema.state(),
+                                                        newer.schema.state(), schema::Change::none,
+                                                        "");
                        });
 }
 
@@ -185,7 +181,9 @@ void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     }
     if (program.version() <= group_version()) return;
     pb::MachineVersion& announced = announced_[program.version()];
-    if (!announced.nodes().empty() && !has_same_fields(announced.schema(), program.schema())) {
+    if (!announced.nodes().empty() &&
+        !schema::check_same_version(schema::Schema(announced.schema()),
+                                    schema::Schema(program.schema()))) {
         announced.mutable_differing_nodes()->MergeFrom(announced.nodes());
         announced.clear_nodes();
     }
@@ -218,95 +216,29 @@ void Versions::activate(uint32_t version, std::string_view group_schema) try {
     group_schema_ =
         group_schema.empty() ? nullptr : std::make_unique<const schema::Schema>(group_schema);
     announced_.erase(announced_.begin(), announced_.upper_bound(version));
-    const schema::Type& state = active_->schema.state();
-    if (group_schema_) require_same_type(group_schema_->state(), state, state.name);
-    plans_.clear();
-    for (const schema::Method& method : active_->schema.methods()) {
-        MethodPlan& plan = plans_.emplace_back();
-        plan.in_group = group_schema_ ? group_schema_->find_method(method.name) : nullptr;
-        if (!plan.in_group) continue;
-        if (!method.is_query)
-            require_same_type(*plan.in_group->result, *method.result, method.name + "()");
-        const schema::Comparison parameters =
-            schema::compare_types(plan.in_group->parameters, method.parameters, method.name);
-        const std::vector<schema::Field>& own = method.parameters.fields;
-        for (size_t i = 0; const schema::Field& recorded : plan.in_group->parameters.fields) {
-            const schema::Field* found = method.parameters.find_field(recorded.name);
-            if (found && size_t(found - own.data()) != i)
-                refuse_class(
-                    fmt::format("the parameter '{}' of {} has moved", found->name, method.name));
-            ++i;
-        }
-        plan.needs_completion = !method.is_query && parameters.has_other_defaults;
-        plan.has_other_parameters = !parameters.is_identical;
-    }
+    may_have_other_defaults_ = group_schema_ && group_schema != active_->schema.bytes();
+    if (!may_have_other_defaults_) return;
+    const Result<void> same = schema::check_same_version(*group_schema_, active_->schema);
+    if (same) return;
+    throw FatalError(
+        fmt::format("this program's class of version {} differs from the group's, because {}. "
+                    "Restore that class and the types that it uses, and make the change in a new "
+                    "class with version {}. The data is intact",
+                    version, same.error(), version + 1),
+        CS_ERR_NOT_SUPPORTED);
 } catch (const EncodingError& error) {
     throw FatalError(
         fmt::format("the group's schema is unreadable: {}. Upgrade libassent", error.what()));
 }
 
-void Versions::require_same_type(const schema::Type& in_group, const schema::Type& own,
-                                 const std::string& name) const {
-    const schema::Comparison comparison = schema::compare_types(in_group, own, name);
-    if (comparison.conflict.empty() && comparison.changed_field.empty()) return;
-    refuse_class(comparison.conflict.empty()
-                     ? fmt::format("the field {} is new or has moved", comparison.changed_field)
-                     : comparison.conflict);
-}
-
-void Versions::refuse_class(const std::string& difference) const {
-    throw FatalError(
-        fmt::format("this program's class of version {} differs from the group's, because {}. "
-                    "Restore that class and the types that it uses, and make the change in a new "
-                    "class with version {}. The data is intact",
-                    group_version(), difference, group_version() + 1),
-        CS_ERR_NOT_SUPPORTED);
-}
-
-// ---- Values
-
-Result<void> Versions::check_supported(std::string_view name, std::optional<size_t> method,
-                                       std::string_view arguments, bool is_suspect) const {
-    if (!group_schema_) return {};
-    const schema::Method* in_group =
-        method ? plans_[*method].in_group : group_schema_->find_method(name);
-    if (in_group && in_group->is_query) in_group = nullptr;
-    if (in_group && method && !is_suspect && !plans_[*method].has_other_parameters) return {};
-    std::string part = "that command";
-    if (in_group) {
-        part = try_conversion([&] {
-                   return schema::find_unknown_part(arguments, in_group->parameters);
-               }).value_or("");
-    }
-    if (part.empty()) return {};
-    return Error{
-        fmt::format("the call of '{}' needs {}, which the group's version {} lacks. Add it in a "
-                    "new version, and run 'assentctl machine upgrade'",
-                    make_printable(name), make_printable(part), group_version())};
-}
-
-bool Versions::is_class_too_narrow(std::string_view name, std::string_view arguments) const try {
-    const schema::Method* in_group = group_schema_ ? group_schema_->find_method(name) : nullptr;
-    if (!in_group || in_group->is_query) return false;
-    const schema::Type& permitted = in_group->parameters;
-    if (!schema::find_unknown_part(arguments, permitted).empty()) return false;
-    const schema::Method* own = active_->schema.find_method(name);
-    if (!own || own->is_query) return true;
-    const schema::Comparison comparison = schema::compare_types(permitted, own->parameters, "");
-    if (comparison.has_other_formats || !comparison.conflict.empty()) return true;
-    if (comparison.is_identical) return false;
-    const std::string completed = schema::add_defaults(arguments, permitted);
-    return !schema::find_unknown_part(completed, own->parameters).empty();
-} catch (const EncodingError&) {
-    return false;
-}
-
 std::optional<std::string> Versions::complete_arguments(size_t method,
-                                                        std::string_view arguments) const {
-    const MethodPlan& plan = plans_[method];
-    if (!plan.needs_completion) return std::nullopt;
-    return try_conversion(
-        [&] { return schema::add_defaults(arguments, plan.in_group->parameters); });
+                                                        std::string_view arguments) const try {
+    const schema::Method& own = active_->schema.methods()[method];
+    if (!may_have_other_defaults_ || own.is_query) return std::nullopt;
+    return schema::add_defaults(arguments, group_schema_->find_method(own.name)->parameters);
+} catch (const EncodingError&) {
+    // The application's decoder reports a malformed value.
+    return std::nullopt;
 }
 
 }  // namespace assent::machine

@@ -50,6 +50,9 @@ class Versions {
     uint32_t group_version() const { return active_->type.version; }
     // Returns whether the latest announcement of any node names a newer version.
     bool has_newer_replica() const;
+    // Returns the result of schema::list_broken_methods() for an announced version, or for the
+    // newest one if `version` is 0.
+    std::vector<std::string> list_broken_methods(uint32_t version = 0) const;
     // Returns the announcement of `version` if the group can switch to that version, or null.
     const pb::MachineVersion* find_target(uint32_t version) const;
     // Returns whether a switch to `version` would run a handler or change the state's type.
@@ -70,37 +73,13 @@ class Versions {
     void save(pb::MachineState& state) const;
     void load(const pb::MachineState& state);
 
-    // ---- Values. `method` is a position in the active class.
-
-    // Fails if the group's schema does not permit a call. Unless `is_suspect`, the arguments are
-    // examined only if the class has other parameters.
-    Result<void> check_supported(std::string_view name, std::optional<size_t> method,
-                                 std::string_view arguments, bool is_suspect) const;
-    // Given a call that the class cannot decode, returns whether other replicas may run it, because
-    // the class has lost a command or a part of a parameter that the group's schema has.
-    bool is_class_too_narrow(std::string_view name, std::string_view arguments) const;
-    bool has_other_parameters(size_t method) const { return plans_[method].has_other_parameters; }
     // Gives the omitted parameters and fields of a command the defaults in the group's schema,
     // because this process may have computed other defaults than the other replicas. Returns
     // nothing if the arguments need no change or are malformed.
     std::optional<std::string> complete_arguments(size_t method, std::string_view arguments) const;
-    // Returns whether a result may lack a field that a client of `version` expects.
-    bool is_result_newer(uint32_t version) const { return version && version < group_version(); }
 
   private:
-    // The relation of one of the active class's methods to the group's schema.
-    struct MethodPlan {
-        // The method in the group's schema, or null.
-        const schema::Method* in_group = nullptr;
-        bool needs_completion = false;
-        bool has_other_parameters = false;
-    };
-
     void activate(uint32_t version, std::string_view group_schema);
-    // Throws if the active class encodes a value differently from the other builds of its version.
-    void require_same_type(const schema::Type& in_group, const schema::Type& own,
-                           const std::string& name) const;
-    [[noreturn]] void refuse_class(const std::string& difference) const;
 
     std::map<uint32_t, MachineClass> classes_;
     const MachineClass* active_ = nullptr;
@@ -109,7 +88,8 @@ class Versions {
     // The newer versions that replicas have announced.
     std::map<uint32_t, pb::MachineVersion> announced_;
     bool is_version_assumed_ = false;
-    std::vector<MethodPlan> plans_;
+    // The active class's schema differs from the group's, which only defaults can make relevant.
+    bool may_have_other_defaults_ = false;
 };
 
 }  // namespace assent::machine

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <deque>
+#include <map>
 #include <set>
 #include <tuple>
 
@@ -29,270 +30,171 @@ const Type* find_element_type(const Type& type, size_t position) {
 
 // ---- Comparing types
 
-// Returns whether a decoder for `newer` reads the values of `older`, or rejects them with an error,
-// and whether the reverse also holds, which a rollback needs.
-bool can_change_kind(Kind older, Kind newer) {
-    const auto is_pair = [=](Kind first, Kind second) {
-        return (older == first && newer == second) || (older == second && newer == first);
+// Returns whether `target` has every value of `source` with the same meaning, apart from its parts.
+bool includes_values(const Type& source, const Type& target) {
+    const auto is_kept = [&target](const Enumerator& enumerator) {
+        const auto found =
+            std::ranges::find(target.enumerators, enumerator.name, &Enumerator::name);
+        return found != target.enumerators.end() && found->value == enumerator.value;
     };
-    return is_pair(Kind::string, Kind::bytes) || is_pair(Kind::enumeration, Kind::integer) ||
-           is_pair(Kind::enumeration, Kind::string);
+    const auto has_field = [&target](const Field& field) { return target.find_field(field.name); };
+    return source.kind == target.kind && source.format == target.format &&
+           source.items.size() == target.items.size() && target.min <= source.min &&
+           (!target.max || (source.max && source.max <= target.max)) &&
+           source.bits <= target.bits &&
+           !(source.mask.value_or(UINT64_MAX) & ~target.mask.value_or(UINT64_MAX)) &&
+           std::ranges::all_of(source.enumerators, is_kept) &&
+           (source.kind != Kind::variant || std::ranges::all_of(source.fields, has_field));
 }
 
-// A decoder rejects a string that does not have its format, but accepts a number in any unit, and
-// turns any list into a set.
-bool changes_meaning(const Type& older, const Type& newer) {
-    const bool is_checked = older.kind == Kind::string || older.kind == Kind::bytes;
-    return older.format != newer.format &&
-           (!is_checked || (!older.format.empty() && !newer.format.empty()));
+std::string extend_path(const std::string& path, const Field& field) {
+    constexpr size_t kMaxPathBytes = 400;
+    return (path.empty() ? field.name : path + "." + field.name).substr(0, kMaxPathBytes);
 }
 
-std::string name_format(const Type& type) {
-    return type.format.empty() ? fmt::format("a plain {}", name_kind(type.kind)) : type.format;
-}
-
-// Visits each pair of corresponding types once, because types can be recursive.
+// A path consists of the names of fields, and passes through containers and variants.
 class Comparer {
   public:
-    Comparison compare(const Type& older, const Type& newer, const std::string& path) {
-        add_pair(older, newer, path);
+    Comparer(Change permitted, const std::vector<std::string>& discards)
+        : permitted_(permitted), discards_(discards) {}
+
+    Result<void> compare(const Type& source, const Type& target, const std::string& root) {
+        add_pair(source, target, root);
         for (; !pending_.empty(); pending_.pop_front()) {
-            const auto& [pair_older, pair_newer, pair_path] = pending_.front();
-            compare_pair(*pair_older, *pair_newer, pair_path);
+            const auto& [from, to, path] = pending_.front();
+            if (Result<void> compared = compare_pair(*from, *to, path); !compared) return compared;
         }
-        return result_;
+        for (const std::string& path : discards_) {
+            if (discarded_[path] == 1) continue;
+            return Error{fmt::format("the discarded field '{}' {}", path,
+                                     discarded_[path] ? "names several fields" : "does not exist")};
+        }
+        return {};
     }
 
   private:
-    void add_pair(const Type& older, const Type& newer, const std::string& path) {
-        constexpr size_t kMaxPathBytes = 200;
-        if (visited_.emplace(&older, &newer).second)
-            pending_.emplace_back(&older, &newer, path.substr(0, kMaxPathBytes));
-    }
-    void record_conflict(const std::string& conflict) {
-        result_.is_identical = false;
-        if (result_.conflict.empty()) result_.conflict = conflict;
-        if (result_.changed_type.empty()) result_.changed_type = conflict;
-    }
-    void record_changed_field(const std::string& path) {
-        result_.is_identical = false;
-        if (result_.changed_field.empty()) result_.changed_field = path;
+    // Types can be recursive, so each pair is visited once, except on the way to a discarded field.
+    void add_pair(const Type& source, const Type& target, const std::string& path) {
+        const bool has_discard = std::ranges::any_of(discards_, [&](const std::string& discard) {
+            return discard.starts_with(path + ".");
+        });
+        if (visited_.emplace(&source, &target, has_discard ? path : "").second)
+            pending_.emplace_back(&source, &target, path);
     }
 
-    void compare_pair(const Type& older, const Type& newer, const std::string& path) {
-        if (older.kind != newer.kind || older.min != newer.min || older.max != newer.max ||
-            older.mask != newer.mask || older.items.size() != newer.items.size() ||
-            older.fields.size() != newer.fields.size())
-            result_.is_identical = false;
-        if (older.kind == Kind::tuple &&
-            !std::ranges::equal(older.fields, newer.fields, {}, &Field::has_default,
-                                &Field::has_default))
-            result_.is_identical = false;
-        for (size_t i = 0; i < older.fields.size(); ++i) {
-            const std::string& value = older.fields[i].default_value;
-            const Field* field = older.kind == Kind::tuple && i < newer.fields.size()
-                                     ? &newer.fields[i]
-                                     : newer.find_field(older.fields[i].name);
-            if (!value.empty() && field && field->default_value != value)
-                result_.has_other_defaults = true;
-        }
-        if (older.kind == Kind::optional || newer.kind == Kind::optional)
-            return add_pair(unwrap_optional(older), unwrap_optional(newer), path);
-        if (older.kind != newer.kind && !can_change_kind(older.kind, newer.kind)) {
-            return record_conflict(fmt::format("the type of {} has changed from {} to {}", path,
-                                               name_kind(older.kind), name_kind(newer.kind)));
-        }
-        if (older.format != newer.format ||
-            (older.kind == Kind::bytes && newer.kind == Kind::string))
-            result_.has_other_formats = true;
-        if (changes_meaning(older, newer)) {
-            return record_conflict(fmt::format("the meaning of {} has changed from {} to {}", path,
-                                               name_format(older), name_format(newer)));
-        }
-        for (size_t i = 0; i < std::min(older.items.size(), newer.items.size()); ++i)
-            add_pair(*older.items[i], *newer.items[i], path + "[]");
-        if (!older.enumerators.empty()) compare_enumerators(older, newer, path);
-        if (older.kind == Kind::structure || older.kind == Kind::variant)
-            compare_fields(older, newer, path);
+    Result<void> compare_pair(const Type& source, const Type& target, const std::string& path) {
+        const bool is_exact = permitted_ == Change::none;
+        if (target.kind == Kind::optional && source.kind != Kind::optional && !is_exact)
+            return compare_pair(source, *target.items[0], path);
+        if (!includes_values(source, target) || (is_exact && !includes_values(target, source)))
+            return Error{fmt::format("'{}' has another type", path)};
+        if (source.kind == Kind::structure) return compare_fields(source, target, path);
+        for (size_t i = 0; i < source.items.size(); ++i)
+            add_pair(*source.items[i], *target.items[i], path);
+        for (const Field& alternative : source.fields)
+            if (const Field* kept = target.find_field(alternative.name))
+                add_pair(*alternative.type, *kept->type, path);
+        return {};
     }
 
-    void compare_enumerators(const Type& older, const Type& newer, const std::string& path) {
-        if (older.enumerators.size() != newer.enumerators.size()) result_.is_identical = false;
-        for (const Enumerator& enumerator : older.enumerators) {
-            const auto found =
-                std::ranges::find(newer.enumerators, enumerator.name, &Enumerator::name);
-            if (found == newer.enumerators.end()) {
-                result_.is_identical = false;
-            } else if (found->value != enumerator.value) {
-                record_conflict(fmt::format("the enumerator '{}' of {} has another value",
-                                            enumerator.name, path));
+    Result<void> compare_fields(const Type& source, const Type& target, const std::string& path) {
+        const auto fail = [&path](const Field& field, const char* problem) {
+            return Error{fmt::format("the field '{}' {}", extend_path(path, field), problem)};
+        };
+        const auto is_discarded = [&](const Field& field) {
+            return std::ranges::count(discards_, extend_path(path, field)) > 0;
+        };
+        for (const Field& field : source.fields) {
+            if (is_discarded(field)) {
+                ++discarded_[extend_path(path, field)];
+            } else if (!target.find_field(field.name) && permitted_ != Change::dropped_fields) {
+                return fail(field, "would be lost");
             }
         }
-    }
-
-    void compare_fields(const Type& older, const Type& newer, const std::string& path) {
-        const bool is_structure = older.kind == Kind::structure;
-        for (size_t i = 0; i < older.fields.size(); ++i) {
-            const std::string& name = older.fields[i].name;
-            const std::string inner_path = path + "." + name;
-            const Field* field = newer.find_field(name);
-            const bool has_moved = i >= newer.fields.size() || newer.fields[i].name != name;
-            if (has_moved || field->has_default != older.fields[i].has_default)
-                result_.is_identical = false;
-            if (field) add_pair(*older.fields[i].type, *field->type, inner_path);
-            if (is_structure && has_moved) record_changed_field(inner_path);
-            if (is_structure && !field && result_.conflict.empty())
-                result_.conflict = fmt::format("the field {} is missing", inner_path);
+        for (const Field& field : target.fields) {
+            const Field* from = is_discarded(field) ? nullptr : source.find_field(field.name);
+            if (from) add_pair(*from->type, *field.type, extend_path(path, field));
+            if (from && permitted_ == Change::none &&
+                (from - source.fields.data() != &field - target.fields.data() ||
+                 from->has_default != field.has_default ||
+                 from->may_be_absent != field.may_be_absent))
+                return fail(field, "has moved, or has gained or lost its default");
+            if (from && (field.may_be_absent || !from->may_be_absent)) continue;
+            if (permitted_ == Change::dropped_fields) return fail(field, "is missing");
+            if (permitted_ != Change::added_fields) return fail(field, "is new");
+            // The class's constructor initializes the fields of the state itself.
+            if (!field.has_default && !path.empty()) return fail(field, "needs a constant default");
         }
-        if (is_structure && newer.fields.size() > older.fields.size())
-            record_changed_field(path + "." + newer.fields[older.fields.size()].name);
+        return {};
     }
 
+    const Change permitted_;
+    const std::vector<std::string>& discards_;
+    // The number of fields that each of `discards_` has matched.
+    std::map<std::string, int> discarded_;
     std::deque<std::tuple<const Type*, const Type*, std::string>> pending_;
-    std::set<std::pair<const Type*, const Type*>> visited_;
-    Comparison result_;
+    std::set<std::tuple<const Type*, const Type*, std::string>> visited_;
 };
 
-// ---- Carrying a state over
-
-// Returns whether `newer` has every value of `older` with the same meaning, apart from their parts.
-bool includes_values(const Type& older, const Type& newer) {
-    const auto is_kept = [&newer](const Enumerator& enumerator) {
-        const auto found = std::ranges::find(newer.enumerators, enumerator.name, &Enumerator::name);
-        return found != newer.enumerators.end() && found->value == enumerator.value;
+Result<void> check_same_method(const Method& recorded, const Method& own) {
+    if (recorded.is_query != own.is_query || recorded.is_internal != own.is_internal)
+        return Error{"it is another kind of method"};
+    const auto is_same = [](const Field& first, const Field& second) {
+        return first.name == second.name && first.has_default == second.has_default;
     };
-    const auto has_field = [&newer](const Field& field) { return newer.find_field(field.name); };
-    return older.kind == newer.kind && older.format == newer.format &&
-           older.items.size() == newer.items.size() && newer.min <= older.min &&
-           (!newer.max || (older.max && older.max <= newer.max)) &&
-           !(older.mask.value_or(UINT64_MAX) & ~newer.mask.value_or(UINT64_MAX)) &&
-           std::ranges::all_of(older.enumerators, is_kept) &&
-           (older.kind != Kind::variant || std::ranges::all_of(older.fields, has_field));
+    if (!std::ranges::equal(recorded.parameters.fields, own.parameters.fields, is_same))
+        return Error{"its parameters differ"};
+    if (Result<void> same = check_parameters(recorded, own, Change::none); !same) return same;
+    return check_change(*recorded.result, *own.result, Change::none, "result");
 }
 
-// Both schemas come from this program, so its own types bound the recursion.
-struct CarryOverCheck {
-    const Type& older_state;
-    const std::vector<std::string>& discards;
-    std::set<std::pair<const Type*, const Type*>> visited{};
-    std::string problem{};
-
-    std::string name_field(const Type& owner, const Field& field) const {
-        return &owner == &older_state ? field.name : owner.name + "." + field.name;
-    }
-    bool is_carried(const Type& owner, const Field* field) const {
-        return field && !std::ranges::count(discards, name_field(owner, *field));
-    }
-
-    // `place` names the innermost field that contains the value.
-    void check_value(const Type& older, const Type& newer, const std::string& place) {
-        if (!visited.emplace(&older, &newer).second) return;
-        if (newer.kind == Kind::optional)
-            return check_value(unwrap_optional(older), unwrap_optional(newer), place);
-        if (!includes_values(older, newer))
-            return void(problem = fmt::format("the field '{}' has another type", place));
-        if (older.kind == Kind::structure) return check_fields(older, newer, place);
-        for (size_t i = 0; i < older.items.size(); ++i)
-            check_value(*older.items[i], *newer.items[i], place);
-        for (const Field& alternative : older.fields)
-            check_value(*alternative.type, *newer.find_field(alternative.name)->type, place);
-    }
-
-    void check_fields(const Type& older, const Type& newer, const std::string& place) {
-        for (const Field& field : newer.fields) {
-            const Field* source = older.find_field(field.name);
-            if (is_carried(older, source))
-                check_value(*source->type, *field.type, name_field(older, *source));
-            if (&older == &older_state || field.has_default) continue;
-            if (!is_carried(older, source) || source->may_be_absent)
-                problem = fmt::format("the field '{}' needs a constant default for {}.{}", place,
-                                      newer.name, field.name);
+// Fails if scripts, which pass their arguments by position or rely on defaults, would be refused.
+Result<void> check_untyped_caller(const Method& older, const Method& newer) {
+    const size_t stable_count = count_stable_parameters(older, newer);
+    for (size_t i = 0; const Field& parameter : older.parameters.fields) {
+        if (i++ == stable_count) {
+            return Error{fmt::format("the parameter '{}' has moved, which breaks calls by position",
+                                     parameter.name)};
         }
-        for (const Field& field : older.fields) {
-            if (is_carried(older, &field) && !newer.find_field(field.name))
-                problem = fmt::format("the field '{}' would be lost", name_field(older, field));
-        }
+        if (parameter.has_default && !newer.parameters.find_field(parameter.name)->has_default)
+            return Error{fmt::format("the parameter '{}' has lost its default", parameter.name)};
     }
-};
+    return {};
+}
 
 // ---- Checking values
 
-bool is_in_range(const Item& item, const Type& type) {
-    if (item.type == Item::kUnsigned) return !type.max || item.number <= *type.max;
-    return item.type != Item::kNegative || !type.min || int64_t(item.number) >= *type.min;
-}
-
-// Returns whether the decoders accept such an item for a type of this kind.
-bool matches_kind(Item::Type item, Kind kind) {
-    switch (item) {
-        case Item::kBool: return kind == Kind::boolean;
-        case Item::kUnsigned:
-        case Item::kNegative:
-            return kind == Kind::integer || kind == Kind::floating || kind == Kind::enumeration;
-        case Item::kFloat: return kind == Kind::floating;
-        case Item::kArray: return kind == Kind::list || kind == Kind::tuple;
-        case Item::kMap:
-            return kind == Kind::map || kind == Kind::structure || kind == Kind::variant;
-        default: return kind == Kind::string || kind == Kind::bytes || kind == Kind::enumeration;
-    }
-}
-
-// Returns a field of a structure or a parameter that needs a value and is not among `given`.
-const Field* find_missing_field(const Type& type, const std::set<const Field*>& given) {
-    if (type.kind == Kind::variant) return nullptr;
-    const auto found = std::ranges::find_if(type.fields, [&given](const Field& field) {
-        return !field.has_default && !given.contains(&field);
-    });
-    return found == type.fields.end() ? nullptr : &*found;
-}
-
-bool is_enumerator(const Item& item, const Type& type) {
-    return std::ranges::any_of(type.enumerators, [&item](const Enumerator& enumerator) {
-        const Item known = Reader(enumerator.value).read();
-        return known.type == item.type && known.number == item.number && known.bytes == item.bytes;
-    });
-}
-
-// Reads one value, unless it returns a part.
-std::string find_unknown_part(Reader& reader, const Type& declared) {
-    const Type& type = unwrap_optional(declared);
-    if (type.kind == Kind::json) {
+// Reads one value, unless it returns a name.
+std::string find_omitted_field(Reader& reader, const Type* declared_older,
+                               const Type* declared_newer) {
+    const Item::Type item_type = reader.peek_type();
+    if (!declared_older || !declared_newer ||
+        (item_type != Item::kArray && item_type != Item::kMap)) {
         reader.skip();
         return {};
     }
-    const Item item = reader.read();
-    if (item.type == Item::kNil)
-        return declared.kind == Kind::optional || type.kind == Kind::nil ? "" : "a null value";
-    if (type.kind == Kind::integer && !is_in_range(item, type)) return "a wider integer";
-    if (!matches_kind(item.type, type.kind))
-        return fmt::format("another type in place of {}", name_kind(type.kind));
-    if (type.mask && (item.number & ~*type.mask)) return "a new flag";
-    if (type.kind == Kind::enumeration && !is_enumerator(item, type)) return "a new enumerator";
-    if (item.type != Item::kArray && item.type != Item::kMap) return {};
-    const bool has_names = type.kind == Kind::structure || type.kind == Kind::variant;
-    std::set<const Field*> given;
+    const Type &older = unwrap_optional(*declared_older), &newer = unwrap_optional(*declared_newer);
     const Nesting nesting(reader.depth);
-    std::string part;
-    for (size_t i = 0; i < item.number && part.empty(); ++i) {
-        const Type* inner = find_element_type(type, i);
-        if (has_names) {
-            const std::string_view name = reader.read_string();
-            const Field* field = type.find_field(name);
-            if (!field) return fmt::format("the field '{:.64}'", name);
-            inner = field->type;
-            given.insert(field);
-        } else if (type.kind == Kind::map) {
-            if (part = find_unknown_part(reader, *type.items[0]); !part.empty()) return part;
-            inner = type.items[1];
-        } else if (!inner) {
-            return fmt::format("more than {} elements", i);
-        } else if (i < type.fields.size()) {
-            given.insert(&type.fields[i]);
+    std::set<std::string_view> given;
+    std::string omitted;
+    for (size_t i = 0, count = reader.read_size(item_type); i < count && omitted.empty(); ++i) {
+        if (item_type == Item::kArray) {
+            omitted = find_omitted_field(reader, find_element_type(older, i),
+                                         find_element_type(newer, i));
+        } else if (older.kind == Kind::map && newer.kind == Kind::map) {
+            for (size_t part = 0; part < 2 && omitted.empty(); ++part)
+                omitted = find_omitted_field(reader, older.items[part], newer.items[part]);
+        } else {
+            const std::string_view name = *given.insert(Reader(reader.skip()).read().bytes).first;
+            const Field *from = older.find_field(name), *to = newer.find_field(name);
+            omitted =
+                find_omitted_field(reader, from ? from->type : nullptr, to ? to->type : nullptr);
         }
-        part = find_unknown_part(reader, *inner);
     }
-    const Field* missing = part.empty() ? find_missing_field(type, given) : nullptr;
-    return missing ? fmt::format("a default for '{:.64}'", missing->name) : part;
+    if (!omitted.empty() || older.kind != Kind::structure) return omitted;
+    for (const Field& field : newer.fields)
+        if (!older.find_field(field.name) && !given.contains(field.name)) return field.name;
+    return {};
 }
 
 // ---- Completing values
@@ -341,25 +243,91 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
 
 }  // namespace
 
-Comparison compare_types(const Type& older, const Type& newer, const std::string& path) {
-    return Comparer().compare(older, newer, path);
+Result<void> check_change(const Type& source, const Type& target, Change permitted,
+                          const std::string& path, const std::vector<std::string>& discards) {
+    return Comparer(permitted, discards).compare(source, target, path);
+}
+
+Result<void> check_same_version(const Schema& recorded, const Schema& own) {
+    for (const Method& method : own.methods())
+        if (!method.is_query && !recorded.find_method(method.name))
+            return Error{fmt::format("the command '{}' is new", method.name)};
+    for (const Method& method : recorded.methods()) {
+        const Method* found = own.find_method(method.name);
+        if (!found && method.is_query) continue;
+        if (!found) return Error{fmt::format("the command '{}' is missing", method.name)};
+        if (const Result<void> same = check_same_method(method, *found); !same)
+            return Error{fmt::format("the method '{}' has changed: {}", method.name, same.error())};
+    }
+    return check_change(recorded.state(), own.state(), Change::none, "");
 }
 
 Result<void> check_carry_over(const Schema& older, const Schema& newer) {
-    CarryOverCheck check{older.state(), newer.discards()};
-    std::set<std::string> unknown(newer.discards().begin(), newer.discards().end());
-    for (const Type& type : older.types())
-        for (const Field& field : type.fields) unknown.erase(check.name_field(type, field));
-    if (!unknown.empty())
-        return Error{fmt::format("the discarded field '{}' does not exist", *unknown.begin())};
-    check.check_value(older.state(), newer.state(), "");
-    if (!check.problem.empty()) return Error{check.problem};
+    return check_change(older.state(), newer.state(), Change::added_fields, "", newer.discards());
+}
+
+Result<void> check_parameters(const Method& older, const Method& newer, Change permitted) {
+    for (const Field& parameter : older.parameters.fields) {
+        const Field* kept = newer.parameters.find_field(parameter.name);
+        if (!kept) return Error{fmt::format("the parameter '{}' no longer exists", parameter.name)};
+        Result<void> checked = check_change(*parameter.type, *kept->type, permitted, kept->name);
+        if (!checked) return checked;
+    }
+    for (const Field& parameter : newer.parameters.fields)
+        if (!older.parameters.find_field(parameter.name) && parameter.implied_value().empty())
+            return Error{fmt::format("the new parameter '{}' has no default", parameter.name)};
     return {};
 }
 
-std::string find_unknown_part(std::string_view value, const Type& older) {
+// A client that reads a record, changes it and stores it would reset each field that it does not
+// know. Only the arguments of a query may therefore gain fields.
+Result<void> check_older_caller(const Method& older, const Method& newer) {
+    if (older.is_query != newer.is_query || newer.is_internal)
+        return Error{"it is another kind of method"};
+    const Change permitted = older.is_query ? Change::added_fields : Change::widening;
+    Result<void> checked = check_parameters(older, newer, permitted);
+    if (!checked || older.result->kind == Kind::nil) return checked;
+    return check_change(*newer.result, *older.result, Change::dropped_fields, "result");
+}
+
+Result<void> check_newer_caller(const Method& older, const Method& newer) {
+    for (const Field& parameter : older.parameters.fields) {
+        const Field* kept = newer.parameters.find_field(parameter.name);
+        if (!kept) continue;
+        Result<void> checked =
+            check_change(*parameter.type, *kept->type, Change::added_fields, kept->name);
+        if (!checked) return checked;
+    }
+    if (newer.result->kind == Kind::nil) return {};
+    return check_change(*older.result, *newer.result, Change::added_fields, "result");
+}
+
+size_t count_stable_parameters(const Method& older, const Method& newer) {
+    const auto is_stable = [](const Field& from, const Field& to) {
+        return from.name == to.name &&
+               check_change(*from.type, *to.type, Change::added_fields, from.name);
+    };
+    const std::vector<Field>& parameters = older.parameters.fields;
+    return size_t(std::ranges::mismatch(parameters, newer.parameters.fields, is_stable).in1 -
+                  parameters.begin());
+}
+
+std::vector<std::string> list_broken_methods(const Schema& older, const Schema& newer) {
+    std::vector<std::string> broken;
+    for (const Method& method : older.methods()) {
+        if (method.is_internal) continue;
+        const Method* kept = newer.find_method(method.name);
+        Result<void> checked = Error{"the method no longer exists"};
+        if (kept) checked = check_older_caller(method, *kept);
+        if (checked) checked = check_untyped_caller(method, *kept);
+        if (!checked) broken.push_back(method.name + ": " + checked.error());
+    }
+    return broken;
+}
+
+std::string find_omitted_field(std::string_view value, const Type& older, const Type& newer) {
     Reader reader(value);
-    return find_unknown_part(reader, older);
+    return find_omitted_field(reader, &older, &newer);
 }
 
 std::string add_defaults(std::string_view value, const Type& type) {

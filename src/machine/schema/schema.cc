@@ -189,7 +189,8 @@ void Schema::read_type(Reader& reader, Type& type) const {
         if (key == "min") type.min = int64_t(read_number(reader));
         if (key == "max") type.max = read_number(reader);
         if (key == "mask") type.mask = read_number(reader);
-        return key == "kind" || key == "min" || key == "max" || key == "mask";
+        if (key == "bits") type.bits = read_number(reader);
+        return key == "kind" || key == "min" || key == "max" || key == "mask" || key == "bits";
     });
 }
 
@@ -203,7 +204,8 @@ Method Schema::read_method(Reader& reader) const {
             return read_list(reader, method.parameters.fields, [&] { return read_field(reader); });
         if (key == "result") method.result = read_reference(reader);
         if (key == "is_query") method.is_query = reader.skip() == "\xc3";
-        return key == "result" || key == "is_query";
+        if (key == "is_internal") method.is_internal = reader.skip() == "\xc3";
+        return key == "result" || key == "is_query" || key == "is_internal";
     });
     require(method.result, "a method has no result type");
     method.parameters.name = method.name;

@@ -73,9 +73,11 @@ struct Type {
     std::string format;
     // The author's description, or empty.
     std::string doc;
-    // The range of an integer, if the language limits it.
+    // The range of an integer or of a list's length, if the language limits it.
     std::optional<int64_t> min;
     std::optional<uint64_t> max;
+    // The size of a floating-point number.
+    uint64_t bits = 64;
     // The bits that an integer may have, if it is a set of flags.
     std::optional<uint64_t> mask;
     // The inner type of an optional or a list, the parts of a tuple, or the key and value of a map.
@@ -94,6 +96,8 @@ struct Method {
     Type parameters;
     const Type* result = nullptr;
     bool is_query = false;
+    // Only timers can call the command.
+    bool is_internal = false;
     // The author's description, or empty.
     std::string doc;
 };
@@ -116,8 +120,8 @@ class Schema {
     // Returns the input of the constructor.
     const std::string& bytes() const { return bytes_; }
     const Type& state() const { return *state_; }
-    // Returns the fields of the previous version that are not carried over. A field of the state
-    // itself appears as FIELD, and any other as STRUCT.FIELD.
+    // Returns the paths of the previous version's fields that are not carried over, such as
+    // "jobs.notes".
     const std::vector<std::string>& discards() const { return discards_; }
     const std::vector<Type>& types() const { return types_; }
     const std::vector<Method>& methods() const { return methods_; }

@@ -147,14 +147,6 @@ class Narrowed(Common):
         return super().add(context, str(name), step)
 
 
-class Binary(Common):
-    """Accepts names that Common cannot decode, although the version is the same."""
-
-    @command
-    def add(self, context: Context, name: bytes, step: int = 1) -> int:
-        return super().add(context, name.hex(), step)
-
-
 @dataclass
 class Vm1:
     name: str

@@ -108,9 +108,9 @@ def expect_error(reply, code, status, text=""):
 def test_command_and_query_work_over_http():
     with start_tenants(size=1) as tenants:
         gateway = Gateway(tenants, 1)
-        assert gateway.post("add", ["a", 2]) == (200, 2)
+        assert gateway.post("add", {"name": "a", "step": 2}) == (200, 2)
         assert gateway.request("get?name=a") == (200, 2)
-        assert gateway.post("add", [5])[1]["cause"] == "bad_request"
+        assert gateway.post("add", {"name": 5})[1]["cause"] == "bad_request"
         assert gateway.request("total", user=None)[1]["cause"] == "key_not_accepted"
 
 
@@ -179,17 +179,17 @@ def test_calls_errors_watches_and_credentials():
     with start_tenants() as tenants:
         gateway = Gateway(tenants, tenants.find_follower().node, "--timeout", "3")
         assert gateway.post("add", {"name": "a b"}) == (200, 1)
-        assert gateway.post("add", ["a b", 2]) == (200, 3)
+        assert gateway.post("add", {"name": "a b", "step": 2}) == (200, 3)
         assert gateway.request("get?name=a%20b") == (200, 3)
         assert gateway.request("pad?size=2") == (200, "3 "), "an earlier parameter has its default"
         assert gateway.post("echo", {"order": ORDER}) == (200, ORDER)
         assert gateway.request("identify", "-X", "POST", user="bob") == (200, "user:root:bob")
 
         key = ("-H", "Idempotency-Key: one")
-        assert [gateway.post("add", ["k"], *key) for _ in range(2)] == [(200, 1)] * 2
-        expect_error(gateway.post("add", ["k"], *key, user="bob"), 422, "invalid", "principal")
-        assert gateway.post("add", ["k", 2], *key, user="bob") == (200, 3)
-        expect_error(gateway.post("add", ["other"], *key), 422, "invalid", "has already run")
+        assert [gateway.post("add", {"name": "k"}, *key) for _ in range(2)] == [(200, 1)] * 2
+        expect_error(gateway.post("add", {"name": "k"}, *key, user="bob"), 422, "invalid", "principal")
+        assert gateway.post("add", {"name": "k", "step": 2}, *key, user="bob") == (200, 3)
+        expect_error(gateway.post("add", {"name": "other"}, *key), 422, "invalid", "has already run")
 
         expect_error(gateway.request("total", user=None), 401, "not_done")
         wrong = ("--oauth2-bearer", f"alice:{KEYS['bob']}")
@@ -198,10 +198,10 @@ def test_calls_errors_watches_and_credentials():
         expect_error(gateway.request("../other/total"), 404, "invalid", "/v1/kv/")
         expect_error(gateway.request("add?name=a"), 405, "invalid", "needs POST")
         expect_error(gateway.request("add", "-d", "{"), 400, "invalid", "parse error")
-        expect_error(gateway.post("add", [5]), 400, "invalid", "expected str")
-        expect_error(gateway.post("echo", [ORDER | {"phase": 99}]), 400, "invalid", "99")
-        expect_error(gateway.post("fail", []), 500, "failed")
-        replies = [gateway.post("create", [{"name": "vm"}]) for _ in range(5)]
+        expect_error(gateway.post("add", {"name": 5}), 400, "invalid", "expected str")
+        expect_error(gateway.post("echo", {"order": ORDER | {"phase": 99}}), 400, "invalid", "99")
+        expect_error(gateway.post("fail", {}), 500, "failed")
+        replies = [gateway.post("create", {"vm": {"name": "vm"}}) for _ in range(5)]
         expect_error(replies[4], 409, "refused")
         assert replies[4][1]["error_name"] == "QuotaExceeded"
         large = os.path.join(gateway.host.directory, "large")
@@ -222,7 +222,7 @@ def test_calls_errors_watches_and_credentials():
         watches = [gateway.watch(user, "get?name=w", user=user) for user in KEYS]
         for count in range(20):
             wait_event(watches[0], f"data: {count}\n\n")
-            gateway.post("add", ["w"])
+            gateway.post("add", {"name": "w"})
         expect_error(
             gateway.request("get?name=1&x=2", "-H", "Accept: text/event-stream"), 400, "invalid"
         )
@@ -231,7 +231,7 @@ def test_calls_errors_watches_and_credentials():
         wait_for(
             lambda: gateway.request("total", user="bob")[0] == 401, DEADLINE_S, "the revocation"
         )
-        gateway.post("add", ["w"])
+        gateway.post("add", {"name": "w"})
         assert watches[1].wait_exit(DEADLINE_S) == 0
         wait_event(watches[1], "the key has been revoked")
 
@@ -258,7 +258,7 @@ def test_tls_and_slow_clients():
         *neighbors, silent = [gateway.connect() for _ in range(600)]
         local = ("--cacert", certificate, "--connect-to", "::127.0.0.1:")
         url = f"https://{host.address}:5411/v1/kv/"
-        assert gateway.post("total", [], *local, url=url) == (200, 0)
+        assert gateway.post("total", {}, *local, url=url) == (200, 0)
         watch = tenants.start_process(
             2,
             "watch",
@@ -271,7 +271,7 @@ def test_tls_and_slow_clients():
         silent.settimeout(60)
         while silent.recv(100):
             pass
-        assert gateway.post("add", ["a"], "--cacert", certificate, url=url) == (200, 1)
+        assert gateway.post("add", {"name": "a"}, "--cacert", certificate, url=url) == (200, 1)
         wait_event(watch, "data: 1\n")
         wait_event(watch, ": keepalive\n")
 
@@ -288,14 +288,14 @@ def test_insecure_settings_are_refused():
 def test_values_refusals_and_descriptions_arrive_unchanged():
     with start_tenants(size=1, release="Mirror") as tenants:
         gateway = Gateway(tenants, 1)
-        assert repr(gateway.post("reflect", [VALUES])) == repr((200, VALUES))
+        assert repr(gateway.post("reflect", {"values": VALUES})) == repr((200, VALUES))
         show = "show?start=2027-01-01T01:00:00%2B01:00&id=1&every="
         assert gateway.request(show + "PT1M") == (200, "2027-01-01 00:00:00+00:00 0:01:00 1 ")
         expect_error(gateway.request(show + "60"), 400, "invalid", "PT60S")
         assert gateway.request("page?limit=null") == (200, "('all', None)")
         expect_error(gateway.request("page?owner=null"), 400, "invalid", "POST")
         expect_error(gateway.request("find?name=a"), 404, "refused")
-        expect_error(gateway.post("add/watch", ["a"]), 404, "invalid", "not a query")
+        expect_error(gateway.post("add/watch", {"name": "a"}), 404, "invalid", "not a query")
 
         document = gateway.request("openapi.json")[1]
         paths, schemas = document["paths"], document["components"]["schemas"]
@@ -315,7 +315,7 @@ def test_values_refusals_and_descriptions_arrive_unchanged():
         wait_event(watch, '{"event":"failure","data":{"status":"refused"')
         tenants.deploy(1, "Mirror2")
         tenants.run_ctl(1, "machine", "upgrade")
-        gateway.post("add", ["a"])
+        gateway.post("add", {"name": "a"})
         wait_event(watch, '{"event":"result","data":{"gib":1,"age":"PT60S"}}')
 
 
@@ -327,7 +327,7 @@ def test_cpp_service_has_descriptions_and_status_codes():
         cluster.start()
         accounts.wait_healthy()
         gateway = Gateway(Tenants(cluster, accounts, stack), 1)
-        expect_error(gateway.post("withdraw", ["ann", 1]), 402, "refused")
+        expect_error(gateway.post("withdraw", {"name": "ann", "amount": 1}), 402, "refused")
         document = gateway.request("openapi.json")[1]
         deposit = document["paths"]["/v1/kv/deposit"]["post"]
         assert document["info"]["description"] == "Accounts that cannot be overdrawn."
@@ -430,7 +430,7 @@ PAGE_SCRIPT = """
 (async (url, Authorization) => {
     const watch = await fetch(url + "total/watch", { headers: { Authorization } });
     const headers = { Authorization, "Content-Type": "application/json", "Idempotency-Key": "a" };
-    const call = await fetch(url + "add", { method: "POST", headers, body: '["a", 5]' });
+    const call = await fetch(url + "add", { method: "POST", headers, body: '{"name":"a","step":5}' });
     let events = "";
     for await (const text of watch.body.pipeThrough(new TextDecoderStream()))
         if ((events += text).includes('"data":5')) break;
@@ -506,10 +506,10 @@ def test_command_waits_for_the_end_of_a_switch():
         tenants.deploy(1, "Migrating")
         pool.submit(tenants.run_ctl, 1, "machine", "upgrade")
         tenants.wait_logged(1, "rehearsing")
-        assert gateway.post("add", ["wait"]) == (200, 1)
+        assert gateway.post("add", {"name": "wait"}) == (200, 1)
         markers[0].unlink()
         tenants.wait_logged(1, "pausing the commands")
-        paused = pool.submit(gateway.post, "add", ["paused"])
+        paused = pool.submit(gateway.post, "add", {"name": "paused"})
         wait_for(lambda: "paused" in tenants.run_ctl(1, "machine", "log").out, 30, "the command")
         markers[1].unlink()
         assert paused.result() == (200, 1)
@@ -522,7 +522,7 @@ def test_json_body_has_one_interpretation():
             expect_error(gateway.post("select", body), 400, "invalid", "parameter")
             tenants.run_ctl(1, "call", "kv", "select", json.dumps(body), code=65)
         for value in (2**60, {"b": [1.0, None, {}, [], "7"], "a": {"bytes_b64": "AA=="}}):
-            assert repr(gateway.post("select", [None, value])) == repr((200, value))
+            assert repr(gateway.post("select", {"labels": None, "extra": value})) == repr((200, value))
         assert "Any JSON value" in str(gateway.request("openapi.json")[1]["paths"]["/v1/kv/select"])
 
 
@@ -531,20 +531,20 @@ def test_calls_keep_their_meaning_across_a_switch():
         gateway, key = Gateway(tenants, 1), ("-H", "Idempotency-Key: one")
         client = tenants.open_client(2)
         old, new = tenants.classes.Sizes, tenants.classes.Sizes2
-        assert gateway.post("resize", [1, 16], *key) == (200, "1 16")
+        assert gateway.post("resize", {"cpus": 1, "gib": 16}, *key) == (200, "1 16")
         watch = gateway.watch("watch", "quote?gib=16")
         wait_event(watch, '"16"')
         for node in tenants.cluster.hosts:
             tenants.deploy(node, "Sizes2")
         assert gateway.post("resize", {"gib": 2}) == (200, "1 2")
-        tenants.run_ctl(1, "machine", "upgrade")
+        tenants.run_ctl(1, "machine", "upgrade", "--force=old-clients")
         assert gateway.post("resize", {"gpus": 3}) == (200, "1 3 1")
         wait_event(watch, '"0 16"')
         for node in tenants.cluster.hosts:
             tenants.deploy(node, "Sizes2Alone")
         for method in (old.resize, new.resize, "resize"):
             assert client.call(method, cpus=2, gib=16) == "2 0 16"
-        for body in ([1, 16], {"gib": 16}):
+        for body in ({"cpus": 1, "gib": 16}, {"gib": 16}):
             assert gateway.post("resize", body, *key) == (200, "1 16")
-        expect_error(gateway.post("resize", [1, 16]), 400, "invalid", "by name")
+        expect_error(gateway.post("resize", [1, 16]), 400, "invalid", "takes an object")
         tenants.run_ctl(3, "call", "kv", "resize", "[1, 16]", code=65)

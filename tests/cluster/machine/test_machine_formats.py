@@ -12,7 +12,7 @@ pytestmark = pytest.mark.ci
 
 # Version 0.12.0 has made this backup of Release1. Do not regenerate it with a later build.
 OLD_BACKUP = Path(TEST_DIRECTORY, "other-formats/machine-0.12.0.tar")
-REFUSAL = "has format 4, but this version of assent supports only format 5"
+REFUSAL = "has format 4, but this version of assent supports only format 6"
 
 
 def read_old_checkpoint():
@@ -33,7 +33,7 @@ def test_old_backup_and_requests_of_other_formats_are_refused():
         assert refused.rc == 65 and REFUSAL in refused.err, str(refused)
         assert REFUSAL in tenants.run_ctl(1, "machine", "dump", OLD_BACKUP, code=65).err
         # These requests have only the field `format`.
-        for request in ("\x08\x02", "\x08\x03", "\x08\x05"):
+        for request in ("\x08\x02", "\x08\x04", "\x08\x06"):
             for command in ("write", "read"):
                 refused = host.ctl("debug", command, input=request, timeout=20)
                 assert refused.rc != 0 and "has another format" in str(refused), str(refused)

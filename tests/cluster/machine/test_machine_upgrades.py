@@ -6,7 +6,6 @@ import importlib
 import json
 import os
 import shutil
-from contextlib import suppress
 
 import pytest
 
@@ -14,6 +13,7 @@ from assentcluster import wait_for
 from assentcluster.tenants import DEADLINE_S, start_tenants
 
 NODES = (1, 2, 3)
+FORCED_UPGRADE = ("machine", "upgrade", "--force=old-clients")
 
 
 def create(client, names):
@@ -60,13 +60,16 @@ def test_trial_rollback_and_migration():
         create(client, "d")
         wait_names(tenants, "abcd")
         tenants.run_ctl(3, "machine", "diff", "node2", 3)
-        tenants.run_ctl(1, "machine", "upgrade", code=78)
+        tenants.run_ctl(1, *FORCED_UPGRADE, code=78)
 
         for node in (2, 3):
             tenants.deploy(node, "Release2")
-        assert "from version 1" in tenants.run_ctl(2, "machine", "upgrade", as_json=False).out
+        refusal = tenants.run_ctl(2, "machine", "upgrade", code=107, as_json=False).err
+        assert "create: the field 'vm.gpus' is new" in refusal and "renew: " in refusal, refusal
+        assert "from version 1" in tenants.run_ctl(2, *FORCED_UPGRADE, as_json=False).out
         assert new_client.call(classes.Release2.create, classes.Vm2("e", gpus=1)) == 5
-        create(client, "f")
+        pytest.raises(tenants.api.Invalid, create, client, "f")
+        client.call("create", {"name": "f", "gpus": 0})
         tenants.expect_refusal(2, "Release1", "needs version 2")
         tenants.deploy(2, "Standalone2")
         wait_names(tenants, "abcdef")
@@ -84,7 +87,7 @@ def test_trial_rollback_and_migration():
         os.environ["PATH"] += ":" + os.path.dirname(tenants.cluster.build.program("assentctl"))
         kit = importlib.import_module("assent.machine.testing").TestCluster(classes.Release2)
         kit.load_backup(backup)
-        kit.upgrade()
+        kit.upgrade(force=True)
         assert (kit.call("list_names"), kit.state.quota) == (["a", "b"], 8)
 
         refused = tenants.cluster[2].try_restore(backup, "--force")
@@ -95,7 +98,7 @@ def test_trial_rollback_and_migration():
         tenants.deploy(3, "Release1")
         assert dump(tenants, 3)["state"]["notes"] == "ab", "the way back after the switch"
         tenants.deploy(3, "Release2")
-        tenants.run_ctl(1, "machine", "upgrade")
+        tenants.run_ctl(1, *FORCED_UPGRADE)
         assert dump(tenants, 1)["state"]["quota"] == 8
 
 
@@ -158,7 +161,7 @@ def test_upgrade_with_downtime_keeps_the_old_version_until_the_switch():
         create(tenants.open_client(1), "a")
         wait_names(tenants, "a")
         assert dump(tenants, tenants.cluster[1].back_up())["version"] == 1
-        assert tenants.run_ctl(3, "machine", "upgrade").json["version"] == 2
+        assert tenants.run_ctl(3, *FORCED_UPGRADE).json["version"] == 2
         wait_names(tenants, "a")
 
 
@@ -177,7 +180,7 @@ def test_new_group_offers_the_whole_interface_with_a_majority():
         classes, client = tenants.classes, tenants.open_client(1)
         assert client.call("add", step=2, name="a") == 2
         old_client = tenants.open_client(2, classes.Release1)
-        assert old_client.call(classes.Release1.create, classes.Vm1("a")) == 1
+        assert old_client.call(classes.Release1.add, "a") == 3
         assert tenants.run_ctl(1, "machine", "upgrade").json["version"] == 2
 
         # This program lacks the older class, and must nevertheless replay the old client's call.
@@ -201,25 +204,12 @@ def test_invalid_calls_cancel_no_write():
         tenants.run_ctl(1, "machine", "diff", 1, 2)
 
 
-def test_replica_never_skips_a_command_that_only_its_program_lacks():
-    with start_tenants(release="Loaded") as tenants:
-        client = tenants.open_client(1, tenants.classes.Loaded)
-        for node in (2, 3):
-            tenants.deploy(node, "Narrowed")
-        pytest.raises(tenants.api.Invalid, client.call, "add", "not a UUID")
-        pytest.raises(tenants.api.Invalid, client.call, tenants.classes.Loaded.do_nothing)
-        tenants.deploy(2, "Loaded")
-        assert client.call_local("total") == 0
-        with suppress(tenants.api.OutcomeUnknown):
-            client.call(tenants.classes.Loaded.do_nothing)
-        assert tenants.replicas.by_node[3].wait_exit(DEADLINE_S) == 78
-
-
-def test_replica_never_skips_bytes_that_only_its_program_reads_as_text():
-    with start_tenants(release="Binary") as tenants:
-        for node in (2, 3):
-            tenants.deploy(node, "Common")
-        client = tenants.open_client(1)
-        pytest.raises(tenants.api.Invalid, client.call, "add", b"\xff")
-        assert client.call("add", "a") == 1
-        assert client.call_local("total") == 1
+def test_replica_with_edited_commands_does_not_start_with_or_without_its_data():
+    with start_tenants(release="Common") as tenants:
+        tenants.open_client(1).call("add", "not a UUID")
+        tenants.expect_refusal(3, "Narrowed", "the method 'add' has changed")
+        tenants.expect_refusal(3, "Loaded", "is new")
+        shutil.rmtree(tenants.replicas.store[3])
+        tenants.expect_refusal(3, "Narrowed", "the method 'add' has changed")
+        tenants.deploy(3, "Common")
+        assert tenants.open_client(3).call_local("total") == 1

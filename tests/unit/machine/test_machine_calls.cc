@@ -45,7 +45,7 @@ TEST(MachineCalls, ArgumentsAreMatchedByNameOrRefused) {
     assent::TestCluster<Shop2, Shop> cluster;
     EXPECT_EQ(cluster.call(&Shop2::order, 16, std::nullopt, 2), 216);
     EXPECT_THROW(cluster.call(&Shop2::order, 16, 1, 2), assent::Unsupported);
-    cluster.upgrade();
+    cluster.force_upgrade();
     auto old = cluster.add_old_client();
     EXPECT_EQ(old.call(&Shop::order, 2, 16), 216);
     EXPECT_THROW(old.call(&Shop::count, 16), assent::Unsupported);
@@ -58,7 +58,7 @@ TEST(MachineCalls, JsonValuesAreCheckedAndSurviveASwitch) {
     const Json value = Json::Object{{"a", Json::Array{-1, 1.0, true, Json(), "text"}}};
     EXPECT_TRUE(cluster.call(&Shop::store, value) == value);
     EXPECT_THROW(cluster.add_old_client().call(&Shop::store, Json("\xff")), assent::Invalid);
-    cluster.upgrade();
+    cluster.force_upgrade();
     EXPECT_TRUE(cluster.state().last == value);
 }
 

@@ -142,7 +142,7 @@ TEST_F(MachineMethods, LackOfMemoryStopsReplica) {
 }
 
 TEST_F(MachineMethods, LackOfMemoryInDecodingOrQueryFailsOnlyThatCall) {
-    EXPECT_THROW(cluster.call(&Journal::take_huge, Huge{}), assent::Invalid);
+    EXPECT_THROW(cluster.call(&Journal::take_huge, Huge{}), assent::NotDone);
     EXPECT_THROW(cluster.call(&Journal::exhaust_memory, 0), assent::Failed);
     cluster.call(&Journal::note, "alive");
     EXPECT_EQ(lines(), Lines{"alive"});

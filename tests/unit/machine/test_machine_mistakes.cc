@@ -67,7 +67,7 @@ struct Salted : Jobs<3> {
     using Previous = Jobs<3>;
     uint64_t salt = std::random_device()();
     ASSENT_FIELDS(jobs, salt)
-    static void describe(assent::Methods<Salted>&) {}
+    static void describe(assent::Methods<Salted>& methods) { methods.inherit<Previous>(); }
 };
 
 TEST(Defaults, NewFieldWithVaryingInitializerIsReported) {

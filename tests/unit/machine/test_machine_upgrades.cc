@@ -62,7 +62,7 @@ struct Vm {
     ASSENT_FIELDS(phase, cpus)
 };
 
-enum Mistake { kNone, kLostField, kLostInnerField, kUnknownDiscard, kLostCommand };
+enum Mistake { kNone, kLostField, kLostInnerField, kLostNamesake, kUnknownDiscard, kLostCommand };
 
 template <Mistake kMistake> struct Fleet2 {
     static constexpr uint32_t version = 2;
@@ -86,9 +86,10 @@ template <Mistake kMistake> struct Fleet2 {
         methods.add("get_mib", &Fleet2::get_mib);
         methods.on_load(&Fleet2::build_index);
         methods.on_upgrade(&Fleet2::migrate);
-        if (kMistake != kLostCommand) methods.add("create", &Fleet2::create, "name", "cpus");
+        if (kMistake != kLostCommand) methods.add("create", &Fleet2::create, "name", "cores");
         if (kMistake != kLostField) methods.discard("gib");
-        if (kMistake != kLostInnerField) methods.discard("Vm.cores");
+        if (kMistake != kLostInnerField) methods.discard("vms.cores");
+        if (kMistake != kLostNamesake) methods.discard("history.cores");
         if (kMistake == kUnknownDiscard) methods.discard("cores");
     }
 };
@@ -101,19 +102,19 @@ struct Fleet3 : Fleet {
     void create(std::string name, int cpus) { Fleet::create(name, 2 * cpus); }
     static void describe(assent::Methods<Fleet3>& methods) {
         methods.inherit<Fleet>();
-        methods.add("create", &Fleet3::create, "name", "cpus");
+        methods.add("create", &Fleet3::create, "name", "cores");
     }
 };
 
 TEST(MachineUpgrade, OnlyThePreviousClassRunsUntilTheSwitch) {
     TestCluster<Fleet, v1::Fleet> cluster;
-    EXPECT_MESSAGE(assent::Failed, cluster.upgrade(), "the planned failure");
+    EXPECT_MESSAGE(assent::Failed, cluster.force_upgrade(), "the planned failure");
     cluster.add_old_client().call(&v1::Fleet::create, "web", 3);
     cluster.restart();
     EXPECT_EQ(cluster.call(&Fleet::get_mib), 4096);
     EXPECT_EQ(cluster.state<v1::Fleet>().gib, 4);
     EXPECT_THROW(cluster.state(), std::logic_error);
-    cluster.upgrade();
+    cluster.force_upgrade();
     EXPECT_EQ(cluster.call(&Fleet::get_mib), 4096);
     EXPECT_EQ(cluster.state().vms.at("web").cpus, 3);
     EXPECT_EQ(cluster.state().history.at(0).first, 7);
@@ -124,7 +125,7 @@ TEST(MachineUpgrade, ChainRunsEachMigrationAndKeepsTheTimers) {
     TestCluster<Fleet3, v1::Fleet> cluster;
     cluster.call("create", "web", 3);
     cluster.call("create_later");
-    cluster.upgrade();
+    cluster.force_upgrade();
     cluster.advance(5s);
     EXPECT_EQ(cluster.call(&Fleet3::get_mib), 4096);
     EXPECT_EQ(cluster.state().vms.at("later").cpus, 10);
@@ -135,15 +136,16 @@ TEST(MachineUpgrade, TimerWithoutItsCommandAbortsTheSwitchUnlessItIsCancelled) {
     TestCluster<Fleet2<kLostCommand>, v1::Fleet> cluster;
     cluster.call("create", "web", 3);
     cluster.call("create_later");
-    EXPECT_MESSAGE(assent::Failed, cluster.upgrade(), "cannot run the pending timer 't'");
+    EXPECT_MESSAGE(assent::Failed, cluster.force_upgrade(), "cannot run the pending timer 't'");
     cluster.call("create", "cancel", 3);
-    cluster.upgrade();
+    cluster.force_upgrade();
 }
 
 TEST(MachineUpgrade, LossOfAFieldNeedsConsent) {
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostField>>(), "'gib' would be lost");
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostInnerField>>(),
-                   "'Vm.cores' would be lost");
+                   "'vms.cores' would be lost");
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostNamesake>>(), "'history.cores' would be");
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kUnknownDiscard>>(), "'cores' does not exist");
 }
 
@@ -180,7 +182,7 @@ template <typename Job, uint32_t kVersion> struct Cron {
     Job get() const { return job; }
     static void describe(assent::Methods<Cron>& methods) {
         methods.add("get", &Cron::get);
-        if (kVersion == 2) methods.discard("Job1.is_paused");
+        if (kVersion == 2) methods.discard("job.is_paused");
     }
 };
 
@@ -189,7 +191,9 @@ TEST(MachineUpgrade, OldClientNeverReceivesTheDefaultOfADroppedField) {
     using New = Cron<Job2, 2>;
     TestCluster<New, Old> cluster;
     cluster.add_old_client().call(&Old::get);
-    cluster.upgrade();
+    EXPECT_MESSAGE(assent::Failed, cluster.upgrade(),
+                   "get: the field 'result.is_paused' is missing");
+    cluster.force_upgrade();
     EXPECT_MESSAGE(assent::Unsupported, cluster.add_old_client().call(&Old::get), "is missing");
 }
 
@@ -210,15 +214,88 @@ TEST(MachineUpgrade, ChangeOfUnitOrTypeIsRefused) {
     expect_change_refused<std::chrono::seconds, std::chrono::milliseconds>();
     expect_change_refused<int64_t, int>();
     expect_change_refused<int64_t, double>();
+    expect_change_refused<double, float>();
+    expect_change_refused<std::array<int, 2>, std::array<int, 3>>();
     expect_change_refused<Phase, v1::Phase>();
     expect_change_refused<std::vector<int>, std::set<int>>();
 }
 
 TEST(MachineUpgrade, ProgramNeedsTheUneditedClassOfTheData) {
     using Edited = TestCluster<Timeout<double, 2, Timeout<double, 1>>, Timeout<int64_t, 1>>;
-    EXPECT_MESSAGE(assent::Fatal, Edited(), "has changed from int to float");
+    EXPECT_MESSAGE(assent::Fatal, Edited(), "'timeout' has another type");
     using Omitted = TestCluster<Timeout<int64_t, 2>, Timeout<int64_t, 1>>;
     EXPECT_MESSAGE(assent::Fatal, Omitted(), "needs version 1");
+}
+
+template <typename Record, uint32_t kVersion = 1, typename Old = void> struct Catalog {
+    static constexpr uint32_t version = kVersion;
+    using Previous = Old;
+    int count = 0;
+    ASSENT_FIELDS(count)
+    void put(Record) { ++count; }
+    int match(Record) const { return count; }
+    static void describe(assent::Methods<Catalog>& methods) {
+        methods.add("put", &Catalog::put, "record");
+        methods.add("match", &Catalog::match, "record");
+    }
+};
+
+TEST(MachineUpgrade, OldClientCannotEraseANewField) {
+    using Old = Catalog<Job2>;
+    TestCluster<Catalog<Job1, 2, Old>, Old> cluster;
+    EXPECT_MESSAGE(assent::Failed, cluster.upgrade(), "put: the field 'record.is_paused' is new");
+    cluster.force_upgrade();
+    auto old = cluster.add_old_client();
+    EXPECT_MESSAGE(assent::Unsupported, old.call(&Old::put, Job2{}), "is new");
+    EXPECT_MESSAGE(assent::Invalid, old.call("put", Job2{}), "omit the field 'is_paused'");
+    old.call("put", Job1{});
+    EXPECT_EQ(old.call(&Old::match, Job2{}), 1);
+}
+
+TEST(MachineUpgrade, EditedCommandDoesNotStart) {
+    using Widened = TestCluster<Catalog<int64_t>, Catalog<int>>;
+    EXPECT_MESSAGE(assent::Fatal, Widened(), "the method 'put' has changed");
+}
+
+struct Forgetful : Fleet {
+    static constexpr uint32_t version = 3;
+    static void describe(assent::Methods<Forgetful>& methods) { methods.inherit<Fleet>(); }
+};
+
+struct Hiding : Fleet {
+    static constexpr uint32_t version = 3;
+    using Previous = Fleet;
+    int64_t mib = 0;
+    ASSENT_FIELDS(vms, history, mib)
+    static void describe(assent::Methods<Hiding>& methods) { methods.inherit<Fleet>(); }
+};
+
+TEST(MachineUpgrade, DerivedClassCannotSkipAVersionOrHideAField) {
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Forgetful>(), "its own PREVIOUS");
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Hiding>(), "hides the field 'mib'");
+}
+
+struct Pools {
+    Job1 first{1, true};
+    Job1 second{2, true};
+    ASSENT_FIELDS(first, second)
+    static void describe(assent::Methods<Pools>&) {}
+};
+
+struct Pools2 {
+    static constexpr uint32_t version = 2;
+    using Previous = Pools;
+    Job1 first, second;
+    ASSENT_FIELDS(first, second)
+    static void describe(assent::Methods<Pools2>& methods) { methods.discard("first.is_paused"); }
+};
+
+TEST(MachineUpgrade, DiscardAffectsOnlyItsPath) {
+    TestCluster<Pools2, Pools> cluster;
+    cluster.upgrade();
+    EXPECT_EQ(cluster.state().first.id, 1);
+    EXPECT_FALSE(cluster.state().first.is_paused);
+    EXPECT_TRUE(cluster.state().second.is_paused);
 }
 
 enum class Tier { kSmall = 1, kLarge };

@@ -18,15 +18,14 @@ def _keep(value: Any) -> Any:
     return value
 
 
-def plan_fields(
-    old: Record, new: Record, discards: Collection[str], prefix: str = ""
-) -> dict[str, _Convert]:
-    """Returns the conversion of each field that is carried over."""
-    return {
-        name: _plan_value(codec, new._codecs[name], discards)
-        for name, codec in old._codecs.items()
-        if prefix + name not in discards
-    }
+def plan_fields(old: Record, new: Record, discards: Collection[str]) -> dict[str, _Convert]:
+    """Returns the conversion of each field that is carried over. `discards` are paths in `old`."""
+    plans = {}
+    for name, codec in old._codecs.items():
+        if name not in discards:
+            inner = [path.partition(".")[2] for path in discards if path.startswith(name + ".")]
+            plans[name] = _plan_value(codec, new._codecs[name], inner)
+    return plans
 
 
 def _plan_value(old: Any, new: Any, discards: Collection[str]) -> _Convert:
@@ -55,7 +54,7 @@ def _plan_parts(old: Any, new: Any, discards: Collection[str]) -> tuple[list[Any
         inner = _plan_value(old, new._inner, discards)
         return [], lambda value: new._conversion.decode(inner(value))
     if isinstance(old, Record):
-        fields = plan_fields(old, new, discards, old.tag + ".")
+        fields = plan_fields(old, new, discards)
         parts = [fields.get(name) for name in old._codecs]
         if old.cls is dict:
             return parts, lambda value: {n: fields[n](v) for n, v in value.items() if n in fields}

@@ -14,7 +14,7 @@ from typing import Any, Callable, Concatenate, Generic, ParamSpec, Protocol, Typ
 import assent
 
 from . import _native
-from ._codec import Codec, Mismatch, Untyped, Use, is_from_newer_version, parse
+from ._codec import Codec, Mismatch, Untyped, Use, parse
 from ._context import Context
 from ._definition import get_method, get_version
 from ._errors import Invalid, NoResult, NotDone, OutcomeUnknown, TaskCancelled, make_error
@@ -86,16 +86,13 @@ class Request:
     def decode(self, reply: Reply) -> Any:
         if reply.status != Status.OK:
             raise make_error(reply, getattr(self._method, "__module__", None))
-        return self.decode_value(reply.data, reply.flags)
+        return self.decode_value(reply.data)
 
-    def decode_value(self, data: bytes, flags: int) -> Any:
-        token = is_from_newer_version.set(bool(flags & _native.RESULT_FROM_NEWER_VERSION))
+    def decode_value(self, data: bytes) -> Any:
         try:
             return self._result.read(parse(data, _RESULT))
         except Mismatch as error:
             raise NoResult(f"{self.name} ran, but its result is invalid: {error}") from None
-        finally:
-            is_from_newer_version.reset(token)
 
 
 def _check(error: int) -> None:
@@ -572,7 +569,7 @@ class AsyncClient(Connection[_S]):
                 result = pointer[0]
                 if result.status:
                     request.decode(_native.copy_result(result))
-                future.set_result(request.decode_value(result.data[: result.length], result.flags))
+                future.set_result(request.decode_value(result.data[: result.length]))
             except BaseException as error:
                 future.set_exception(error)
 

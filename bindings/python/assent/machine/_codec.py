@@ -6,7 +6,6 @@ Recursive types are not supported, so the type bounds the depth of every convers
 from __future__ import annotations
 
 import contextlib
-import contextvars
 import copy
 import dataclasses
 import enum
@@ -39,8 +38,6 @@ _MISTYPED = 2
 _MAX_MISTYPED_DEPTH = 16
 # The extension type of an integer in the state that needs more than 64 bits.
 _BIG_INTEGER = 1
-# Set while a result with the flag RESULT_FROM_NEWER_VERSION is being decoded.
-is_from_newer_version = contextvars.ContextVar("is_from_newer_version", default=False)
 
 
 class Use(enum.Enum):
@@ -178,6 +175,8 @@ class SchemaBuilder:
 
     def __init__(self) -> None:
         self.types: list[dict[str, Any]] = []
+        # The classes of the structures and the enumerations.
+        self.classes: set[type] = set()
         self._positions: dict[str, int] = {}
 
     def add(self, codec: Codec) -> int:
@@ -185,6 +184,7 @@ class SchemaBuilder:
         node = codec.describe(self)
         if node.get("name"):
             node |= describe_doc(codec.cls)
+            self.classes.add(codec.cls)
         position = self._positions.setdefault(repr(node), len(self.types))
         if position == len(self.types):
             self.types.append(node)
@@ -822,8 +822,6 @@ class Record(Codec):
                 f"a field of {self.name} is missing, and may have been renamed to "
                 f"{unknown_name!r:.40}"
             )
-        if is_from_newer_version.get() and (name := self._find_missing(values)):
-            raise Mismatch(f"a newer version has dropped {self.name}.{name}. Upgrade this client")
         return values
 
     def read(self, data: Any) -> Any:

@@ -356,20 +356,35 @@ class Definition:
         self._check_version(fields)
 
     def _check_version(self, fields: set[str]) -> None:
-        name, oldest = self.cls.__name__, self.previous.version + 1 if self.previous else 1
-        if not isinstance(self.version, int) or not oldest <= self.version < 2**32:
-            raise TypeError(f"{name}.VERSION must be at least {oldest} and fit in 32 bits")
+        name = self.cls.__name__
+        if not isinstance(self.version, int) or not 1 <= self.version < 2**32:
+            raise TypeError(f"{name}.VERSION must be at least 1 and fit in 32 bits")
         if isinstance(self.discards, str) or "DISCARDS" in fields:
             raise TypeError(f"{name}.DISCARDS must be a list of names, and must have no type hint")
         if self.previous and issubclass(self.cls, self.previous.cls):
             for member, old in inspect.getmembers(self.previous.cls, _is_marked):
                 if inspect.isfunction(new := getattr(self.cls, member)) and not _is_marked(new):
                     raise TypeError(f"{name}.{member} lacks the decorator of {old.__qualname__}")
+            self._check_inherited_methods(self.previous)
         migrate = vars(self.cls).get("migrate")
         is_unmarked = inspect.isfunction(migrate) and not _is_marked(migrate)
         if is_unmarked and "old" in inspect.signature(cast(Any, migrate)).parameters:
             if self.previous and not self.upgrade_handler:
                 raise TypeError(f"{name}.migrate would never run. Mark it with @on_upgrade.")
+
+    def _check_inherited_methods(self, previous: Definition) -> None:
+        """Refuses an inherited method whose types would omit the new fields of the state."""
+        old, new = SchemaBuilder(), SchemaBuilder()
+        for field in previous.state._codecs.keys() & self.state._codecs.keys():
+            old.add(previous.state._codecs[field])
+            new.add(self.state._codecs[field])
+        for method in (m for m in self.methods if m in previous.methods):
+            method.signature.describe(used := SchemaBuilder())
+            if stale := sorted(c.__name__ for c in used.classes & (old.classes - new.classes)):
+                raise TypeError(
+                    f"{self.cls.__name__} inherits {method.name}{method.signature}, but its state "
+                    f"has replaced {stale[0]}. Override the method."
+                )
 
     def list_versions(self) -> list[Definition]:
         """Returns this definition and those of the previous classes, newest first."""
@@ -399,7 +414,7 @@ class Definition:
         state = schema.add(self.state)
         methods = [
             {"name": m.name, "is_query": m.kind is Kind.QUERY, **m.signature.describe(schema)}
-            | describe_doc(m.function)
+            | {"is_internal": m.kind is Kind.INTERNAL, **describe_doc(m.function)}
             for m in self.methods
         ]
         return {

@@ -18,7 +18,6 @@ from typing import Any, NamedTuple
 import assent
 
 SIGNAL_READINESS = 1 << 16
-RESULT_FROM_NEWER_VERSION = 1 << 8
 RESULT_RESTORED = 1
 RESULT_FINAL = 2
 RESULT_CONTACT_LOST = 4

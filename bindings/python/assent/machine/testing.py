@@ -339,9 +339,7 @@ class _WatchedQuery:
 
 
 def _get_outcome(reply: Reply) -> tuple[int, bytes, str]:
-    # A call can be invalid in one build of a version and unsupported in another.
-    status = Status.INVALID if reply.status == Status.UNSUPPORTED else reply.status
-    return status, reply.data, reply.error_name
+    return reply.status, reply.data, reply.error_name
 
 
 def _describe_reply(reply: Reply) -> str:
@@ -556,15 +554,16 @@ class TestCluster(Caller[_S]):
             if new.cls is not old.cls:
                 self._step(node=number, announced=new)
 
-    def upgrade(self, machine: type | None = None) -> None:
+    def upgrade(self, machine: type | None = None, *, force: bool = False) -> None:
         """Restarts all replicas with `machine`, if it is given, and switches to their version, like
         "assentctl machine upgrade". Raises Failed if the migration fails, after which the cluster
-        continues with the old version and its state.
+        continues with the old version and its state. Unless `force` is true, that also happens if
+        old clients could no longer call a method, and the message lists those methods.
         """
         if machine:
             self.restart(machine=machine)
         version, step = self._version, self._make_step(0, 0)
-        step.upgrades = True
+        step.upgrades = 2 if force else 1
         reply = self._run_write(step, None)
         if self._version == version:
             raise Failed(reply.message or "not all replicas run the same build of a newer version")

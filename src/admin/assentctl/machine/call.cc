@@ -102,7 +102,6 @@ struct Call : Command {
         pb::MachineCall call;
         call.set_method(method_name);
         call.set_arguments(*encoded);
-        call.set_is_version_assumed(calls::is_positional(text));
         call.set_idempotency_key(idempotency_key);
         if (watches) return watch(calls::WatchCursor(call, *method), context);
         return send(call, *method, context);

@@ -16,6 +16,7 @@
 #include "admin/assentctl/table.h"
 #include "admin/connections/backup_transfer.h"
 #include "admin/diagnosis/finding.h"
+#include "admin/plans/plan.h"
 #include "machine/calls/json.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/protocol.h"
@@ -398,16 +399,22 @@ struct Keys : Command {
 };
 
 struct Upgrade : Command {
+    static constexpr admin::Check kOldClients{"old-clients"};
+    admin::Consent consent;
+
+    void declare(Arguments& arguments) override { arguments.add_force(consent, {kOldClients}); }
+
     Output run(Context& context) override {
         ReplicaAccess replicas(context);
         pb::MachineReplicaInfo info = replicas.describe();
         const uint32_t previous = info.group_version();
         const std::string ctl = diagnosis::name_assentctl(context.session.group);
+        admin::approve_plan(make_plan(info), consent);
         // The announcement of a replica that has just started may still be on its way.
         const TimePoint end = Clock::now() + std::chrono::seconds(3);
         while (true) {
             pb::MachineWrite write;
-            write.set_upgrade(true);
+            write.mutable_upgrade()->set_breaks_old_clients(consent.overrides(kOldClients));
             replicas.write(std::move(write), "cannot start the switch");
             info = replicas.wait_for_switch();
             if (info.group_version() != previous || Clock::now() > end) break;
@@ -427,7 +434,21 @@ struct Upgrade : Command {
     }
 
   private:
-    static void require_nothing_to_do(const pb::MachineReplicaInfo& info, const std::string& ctl) {
+    static admin::Plan make_plan(const pb::MachineReplicaInfo& info) {
+        admin::Plan plan;
+        std::string list;
+        for (const std::string& text : info.broken_methods()) list += "\n    " + escape_text(text);
+        if (!list.empty()) {
+            plan.refuse(
+                kOldClients,
+                fmt::format("the group would refuse these calls from clients of version {}:{}\n"
+                            "  Keep the methods in the new class, or stop those clients first",
+                            info.group_version(), list));
+        }
+        return plan;
+    }
+
+    void require_nothing_to_do(const pb::MachineReplicaInfo& info, const std::string& ctl) const {
         if (!info.switch_error().empty()) {
             throw Failure(
                 fmt::format("{}. The group continues with version {}. Remove the cause, "
@@ -435,6 +456,7 @@ struct Upgrade : Command {
                             escape_text(info.switch_error()), info.group_version(), ctl));
         }
         if (!info.is_upgrade_held()) return;
+        admin::approve_plan(make_plan(info), consent);
         throw Failure(
             fmt::format("the group stays at version {}, because a voter runs no replica, or "
                         "not the same build of a newer version. '{} status' shows the "

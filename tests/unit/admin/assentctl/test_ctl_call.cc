@@ -109,7 +109,6 @@ TEST_F(CtlCall, ReportsRefusalWithItsName) {
 
 TEST_F(CtlCall, MapsWriteRepliesToExitCodes) {
     const std::tuple<pb::Code, std::string, uint64_t, int, std::string> cases[] = {
-        {pb::CANCELLED, "node 2: call 1 invalid: too few", 5, 65, "invalid: too few"},
         {pb::CANCELLED, "the master changed", 5, 109, "never will"},
         {pb::NO_MASTER, "", 0, 114, "Nothing was written"},
         {pb::UNKNOWN, "timed out", 0, 112, "outcome unknown"},
@@ -119,9 +118,7 @@ TEST_F(CtlCall, MapsWriteRepliesToExitCodes) {
         pb::Reply reply;
         reply.set_code(reply_code);
         reply.set_index(index);
-        const bool is_rejection = reason.starts_with("node 2");
-        *(is_rejection ? reply.mutable_result() : reply.mutable_reason()) = reason;
-        if (is_rejection) reply.set_cause(ASSENT_CAUSE_WRITE_REJECTED);
+        reply.set_reason(reason);
         daemon.handlers.push_back([reply](const pb::Request&) { return reply; });
         expect_failure({"release"}, exit_code, text);
     }

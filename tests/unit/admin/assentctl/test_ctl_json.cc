@@ -47,21 +47,18 @@ TEST_F(CallsJson, AcceptsItsOwnOutput) {
     const Result<std::string> printed = format_value(to_bytes(spec), &types.state());
     ASSERT_TRUE(printed);
     EXPECT_NE(printed->find(R"("disks":{},"links":[])"), std::string::npos) << *printed;
-    for (const std::string& text : {"[" + *printed + "]", "{\"spec\":" + *printed + "}"}) {
-        const Result<std::string> arguments =
-            calls::encode_arguments(text, *types.find_method("create"));
-        ASSERT_TRUE(arguments) << arguments.error();
-        std::tuple<sample::Spec> decoded;
-        detail::from_bytes(*arguments, decoded);
-        EXPECT_EQ(to_bytes(decoded), to_bytes(std::tuple(spec)));
-    }
+    const schema::Method& create = *types.find_method("create");
+    EXPECT_EQ(get_text(calls::encode_arguments("[" + *printed + "]", create)),
+              to_bytes(std::tuple(spec)));
+    EXPECT_EQ(get_text(calls::encode_arguments("{\"spec\":" + *printed + "}", create)),
+              to_bytes(std::map<std::string, sample::Spec>{{"spec", spec}}));
 }
 
 TEST_F(CallsJson, TakesArgumentsByPositionOrByName) {
     EXPECT_EQ(convert("find", R"(["7", "8", "kRunning"])"), R"(["7",8,1])");
-    EXPECT_EQ(convert("find", R"({"limit": 2, "name": "a"})"), R"(["a",2,null])");
+    EXPECT_EQ(convert("find", R"({"limit": 2, "name": "a"})"), R"({"name":"a","limit":2})");
     EXPECT_EQ(convert("find", R"("a")"), R"(["a"])");
-    EXPECT_EQ(convert("count", "{}"), "[]");
+    EXPECT_EQ(convert("count", "{}"), "{}");
     EXPECT_EQ(convert("create", "{}"), R"(error: create(spec) needs the parameter "spec")");
     EXPECT_EQ(convert("create", R"({"id": 1})"), R"(error: create(spec) has no parameter "id")");
     EXPECT_EQ(convert("find", R"({"name": "a"})"),
@@ -72,8 +69,8 @@ TEST_F(CallsJson, TakesArgumentsByPositionOrByName) {
 TEST_F(CallsJson, TakesArgumentsFromAUrl) {
     using Text = calls::TextArguments;
     EXPECT_EQ(convert("find", Text{{"name", "null"}, {"limit", "-3"}, {"phase", "1"}}),
-              R"(["null",-3,1])");
-    EXPECT_EQ(convert("create", Text{{"spec", R"({"id":1})"}}), R"([{"id":1}])");
+              R"({"name":"null","limit":-3,"phase":1})");
+    EXPECT_EQ(convert("create", Text{{"spec", R"({"id":1})"}}), R"({"spec":{"id":1}})");
     EXPECT_TRUE(convert("find", Text{{"name", "a"}, {"name", "b"}}).ends_with("twice"));
 }
 
