@@ -493,18 +493,16 @@ typedef struct {
 typedef enum {
     /** The switch to a newer version was aborted, and the previous version continues. */
     ASSENT_FAULT_SWITCH_FAILED = 1,
-    /** The command of a timer has failed. */
-    ASSENT_FAULT_TIMER_FAILED = 2,
-    /** The handler of a join or a departure has failed. */
-    ASSENT_FAULT_HANDLER_FAILED = 3,
+    /** A command, a timer or an event handler has failed, and may have changed the state. */
+    ASSENT_FAULT_METHOD_FAILED = 2,
     /** A command has returned different results on different nodes. */
-    ASSENT_FAULT_RESULTS_DIFFER = 4,
+    ASSENT_FAULT_RESULTS_DIFFER = 3,
     /** The state contains a value of a wrong type, or cannot be saved. */
-    ASSENT_FAULT_STATE_INVALID = 5,
+    ASSENT_FAULT_STATE_INVALID = 4,
     /** The application has called assent_state_discard(), and waits for a snapshot. */
-    ASSENT_FAULT_STATE_DISCARDED = 6,
+    ASSENT_FAULT_STATE_DISCARDED = 5,
     /** The master's task has failed and has not recovered, or ignores its cancellation. */
-    ASSENT_FAULT_TASK_FAILED = 7
+    ASSENT_FAULT_TASK_FAILED = 6
 } assent_fault_kind_t;
 
 /** A fault that the application has survived, and that `assentctl check` reports. */

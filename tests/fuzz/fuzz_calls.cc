@@ -65,7 +65,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) try {
     for (const bool is_duration : {false, true})
         convert_time({"microseconds", 1000, is_duration}, json);
     (void)ctl::inspection::compare_documents(bytes, schema_bytes, 5);
-    ctl::inspection::format_machine_write(1, bytes, {});
+    pb::WatchedWrite entry;
+    entry.set_data(std::string(bytes));
+    ctl::inspection::format_machine_write(entry, {}, false);
     calls::Description description;
     description.schema =
         schema_bytes.empty() ? sample : std::make_shared<const schema::Schema>(schema_bytes);

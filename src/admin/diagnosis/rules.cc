@@ -120,15 +120,15 @@ std::string describe_fault(const status::Application::Fault& fault) {
 
 Finding explain_fault(status::FaultKind kind) {
     using enum status::FaultKind;
-    const char* const correct = "Correct the program or the data, and run '$CTL machine clear'";
     switch (kind) {
         case switch_failed:
             return {"switch-failed", advice, "The upgrade of $GROUPS was aborted",
                     "Correct the migration or the data, and run '$CTL machine upgrade'"};
-        case timer_failed:
-            return {"timer-failed", warning, "A timer of $GROUPS has failed", correct};
-        case handler_failed:
-            return {"handler-failed", warning, "An event handler of $GROUPS has failed", correct};
+        case method_failed:
+            return {"method-failed", warning, "A method of $GROUPS may have left a partial change",
+                    "Check the data with '$CTL machine log' and '$CTL machine dump', correct the "
+                    "program, "
+                    "and run '$CTL machine clear'"};
         case results_differ:
             return {
                 "results-differ", warning, "The replicas of $GROUPS return different results",

@@ -40,6 +40,7 @@ uint64_t Subscriptions::add(const WatchStart& start, assent_watch_fn_t fn, void*
     watch.fn = fn;
     watch.user = user;
     watch.on_change = start.on_change;
+    watch.on_write = start.on_write;
     if (session_.up()) send_watch_request(watch);
     return last_watch_id_;
 }
@@ -202,6 +203,10 @@ void Subscriptions::report_write(uint64_t id, const Watch& watch, const pb::Watc
     Event event;
     event.bytes = write.data().size();
     event.begin = [this, id] { return table_.count(id) != 0; };
+    if (watch.on_write) {
+        event.run = [write, listener = watch.on_write] { listener(write); };
+        return events_.push(std::move(event));
+    }
     event.run = [this, write, position = position_text(watch), fn = watch.fn, user = watch.user] {
         assent_watched_t notification = make_watch_event(ASSENT_WATCH_WRITE);
         notification.index = write.index();

@@ -17,6 +17,8 @@ struct WatchStart {
     bool reports_positions = false;
     // Optional. Receives each element of Watched.changes, in index order among the writes.
     std::function<void(const pb::MemberTable&)> on_change{};
+    // Optional. Receives each write instead of the watch's callback.
+    std::function<void(const pb::WatchedWrite&)> on_write{};
 };
 
 // The result of Subscriptions::take_change().
@@ -89,6 +91,7 @@ class Subscriptions {
         assent_watch_fn_t fn = nullptr;
         void* user = nullptr;
         std::function<void(const pb::MemberTable&)> on_change;
+        std::function<void(const pb::WatchedWrite&)> on_write;
     };
     using Table = std::map<uint64_t, Watch>;
 

@@ -20,9 +20,9 @@ template <>
 constexpr std::array kNames<ApplicationKind>{"unknown", "kv", "attached", "subscribers",
                                              "settings"};
 template <>
-constexpr std::array kNames<FaultKind>{"unknown",         "switch-failed",  "timer-failed",
-                                       "handler-failed",  "results-differ", "state-invalid",
-                                       "state-discarded", "task-failed"};
+constexpr std::array kNames<FaultKind>{"unknown",        "switch-failed", "method-failed",
+                                       "results-differ", "state-invalid", "state-discarded",
+                                       "task-failed"};
 template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "none"};
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg", "tcp"};
 template <> constexpr std::array kNames<ReplicationPath>{"unknown", "cpg", "tcp"};

@@ -30,8 +30,7 @@ enum class KeySource : uint8_t { unknown, corosync, none };
 enum class FaultKind : uint8_t {
     unknown,
     switch_failed,
-    timer_failed,
-    handler_failed,
+    method_failed,
     results_differ,
     state_invalid,
     state_discarded,

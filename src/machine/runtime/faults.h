@@ -1,6 +1,6 @@
-// The faults of the author's program of which no client has been notified. They are replicated, so
-// that every node reports them, also after a restart. No digest covers them, because their messages
-// may differ between replicas. The class is not thread-safe.
+// The faults of the author's program that need an operator. They are replicated, so that every node
+// reports them, also after a restart. No digest covers them, because their messages may differ
+// between replicas. The class is not thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -17,7 +17,7 @@ class Faults {
     // Records an occurrence at `index`, and replaces the message of an earlier one.
     void record(assent_fault_kind_t kind, const std::string& subject, const std::string& message,
                 uint64_t index) {
-        constexpr int kMaxFaultsPerKind = 6;
+        constexpr int kMaxFaultsPerKind = 12;
         constexpr size_t kMaxFaultBytes = 768;
         auto found = std::ranges::find_if(faults_, [&](const Fault& fault) {
             return fault.kind() == uint32_t(kind) && fault.subject() == subject;

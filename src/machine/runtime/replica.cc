@@ -426,7 +426,11 @@ void Replica::discard_state(uint64_t index, const SwitchFailure& failure) {
     require_ok(assent_state_discard(handle_.get(), index));
 }
 
-void Replica::log_failure(std::string_view source, const pb::MachineResult& result) const {
+// A client or a periodic timer can repeat a failure without limit, and the status has the count.
+void Replica::log_failure(std::string_view source, const pb::MachineResult& result) {
+    lib::Time& next_log_time = next_log_times_[std::string(source)];
+    if (lib::Clock::now() < next_log_time) return;
+    next_log_time = lib::Clock::now() + std::chrono::minutes(1);
     logger_.write(LOG_WARNING, "{} failed at index {}: {}", source, machine_.applied_index(),
                   result.message());
 }
@@ -478,6 +482,8 @@ Result<void> Replica::run_control_query(const Sender& sender) {
     if (query_.has_key_usage())
         *reply_.mutable_key_usage() =
             machine_.kept_results().describe_usage(machine_.timer_clock_us());
+    if (query_.has_outcomes_from())
+        machine_.describe_outcomes(query_.outcomes_from(), *reply_.mutable_outcomes());
     if (query_.has_describe()) machine_.describe(reply_);
     if (query_.has_describe() || query_.has_checkpoint()) describe_replica();
     return {};

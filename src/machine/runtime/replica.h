@@ -118,7 +118,7 @@ class Replica {
     // Answers a read with `reply_`, or with `error` unless that is null.
     void send_reply(uint64_t token, const char* error = nullptr);
     void describe_replica();
-    void log_failure(std::string_view source, const pb::MachineResult& result) const;
+    void log_failure(std::string_view source, const pb::MachineResult& result);
 
     const std::string group_;
     const std::string address_;
@@ -153,6 +153,8 @@ class Replica {
     bool has_been_ready_ = false;
     const bool should_signal_readiness_;
     lib::Time next_report_;
+    // For each method that has failed, when its next failure may be logged.
+    std::map<std::string, lib::Time> next_log_times_;
     // A hash of the last report in this session.
     uint64_t report_hash_ = 0;
     // The confirmed writes that process() applies after it has sent its acceptances. The daemon's

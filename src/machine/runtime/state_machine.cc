@@ -260,7 +260,8 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     size_t result_bytes = 0;
     for (const pb::MachineCall& call : write.calls()) {
         pb::MachineResult& result = *reply.add_results();
-        apply_call(call, write.client(), stamp, fence_check, result);
+        const bool has_run = apply_call(call, write.client(), stamp, fence_check, result);
+        if (!has_run || result.status() != ASSENT_CALL_OK) record_outcome(reply);
         record_result(result);
         if (result_bytes + result.value().size() > kMaxBytesOfAllResults) {
             set_failure(result, ASSENT_CALL_NO_RESULT,
@@ -368,24 +369,47 @@ KeptResults::Id StateMachine::identify_call(const std::string& principal,
     return by_meaning;
 }
 
-void StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
+bool StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                               const Result<void>& fence_check, pb::MachineResult& result) {
-    if (!check_call_options(call, result)) return;
+    if (!check_call_options(call, result)) return false;
     std::string buffer;
     const std::string& principal = select_principal(call, stamp.sender, buffer);
     std::optional<KeptResults::Id> key;
     if (!call.idempotency_key().empty()) key = identify_call(principal, call);
-    if (key && kept_results_.find_result(principal, *key, result))
-        return interfaces_.adapt_result(call, result);
-    if (!fence_check) return set_failure(result, ASSENT_CALL_FENCED, fence_check.error());
-    if (key && !kept_results_.check_room(principal, result)) return;
+    if (key && kept_results_.find_result(principal, *key, result)) {
+        interfaces_.adapt_result(call, result);
+        return false;
+    }
+    if (!fence_check) set_failure(result, ASSENT_CALL_FENCED, fence_check.error());
+    if (!fence_check || (key && !kept_results_.check_room(principal, result))) return false;
     CallContext context = make_command_context(client, stamp.node);
     context.principal = principal.c_str();
     context.sender_pid = stamp.pid;
-    if (!run_command(call, context, result)) return;
+    if (!run_command(call, context, result)) return false;
     result.set_version(type().version);
     if (key) kept_results_.add(principal, *key, clock_.timer_us(), result);
     interfaces_.adapt_result(call, result);
+    return true;
+}
+
+void StateMachine::record_outcome(const pb::MachineReply& reply) {
+    constexpr int kKeptOutcomes = 1'024;
+    if (outcomes_.calls_size() >= 2 * kKeptOutcomes) {
+        outcomes_.set_after(outcomes_.calls(kKeptOutcomes - 1).index());
+        outcomes_.mutable_calls()->DeleteSubrange(0, kKeptOutcomes);
+    }
+    pb::MachineOutcomes::Call& call = *outcomes_.add_calls();
+    call.set_index(applied_index_);
+    call.set_position(uint32_t(reply.results_size() - 1));
+    call.set_status(reply.results().rbegin()->status());
+    call.set_error_name(reply.results().rbegin()->error_name());
+}
+
+void StateMachine::describe_outcomes(uint64_t first_index, pb::MachineOutcomes& outcomes) const {
+    outcomes.set_after(outcomes_.after());
+    outcomes.set_upto(applied_index_);
+    for (const pb::MachineOutcomes::Call& call : outcomes_.calls())
+        if (call.index() >= first_index) *outcomes.add_calls() = call;
 }
 
 // The classes of all replicas have the group's schema, so they agree on the unusable calls.
@@ -397,6 +421,9 @@ bool StateMachine::run_command(const pb::MachineCall& call, const CallContext& c
         if (const auto method = resolve_call(call.method(), ASSENT_METHOD_COMMAND, result))
             execute(*method, translated ? *translated : call.arguments(), context, result);
     });
+    if (has_run && result.status() == ASSENT_CALL_FAILED)
+        report_failure(ASSENT_FAULT_METHOD_FAILED, fmt::format("the command '{}'", call.method()),
+                       result);
     blame_version(call, result);
     return has_run && !is_unusable_call(result);
 }
@@ -605,8 +632,10 @@ std::map<std::string, std::string> StateMachine::carry_timers(
 void StateMachine::defer_write(const pb::MachineWrite& write, const WriteStamp& stamp,
                                pb::MachineReply& reply) {
     reply.set_is_paused(true);
-    for (int i = 0; i < write.calls_size(); ++i)
+    for (int i = 0; i < write.calls_size(); ++i) {
         set_failure(*reply.add_results(), ASSENT_CALL_NOT_DONE, kCommandsArePaused);
+        record_outcome(reply);
+    }
     if (!stamp.members) return;
     if (!deferred_change_) deferred_change_.emplace();
     deferred_change_->mutable_members()->Assign(stamp.members->members.begin(),
@@ -684,7 +713,7 @@ void StateMachine::run_due_timers() {
         });
         record_result(result);
         if (has_run && result.status() != ASSENT_CALL_OK)
-            report_failure(ASSENT_FAULT_TIMER_FAILED, fmt::format("the timer command '{}'", name),
+            report_failure(ASSENT_FAULT_METHOD_FAILED, fmt::format("the timer command '{}'", name),
                            result);
     }
 }
@@ -733,7 +762,7 @@ void StateMachine::report_event(const pb::MachineState::Member& member,
         output.finish(run_callback(type(), type().handle_event, object_, event, &context, &output));
     });
     if (has_run && result.status() != ASSENT_CALL_OK)
-        report_failure(ASSENT_FAULT_HANDLER_FAILED,
+        report_failure(ASSENT_FAULT_METHOD_FAILED,
                        fmt::format("the handler of the event '{}'", kNames[event]), result);
 }
 
@@ -788,6 +817,7 @@ void StateMachine::save(const Sink& sink) {
     versions_.save(state);
     interfaces_.save(state);
     faults_.save(state);
+    *state.mutable_outcomes() = outcomes_;
     if (switch_.is_active()) *state.mutable_pending_switch() = switch_.state();
     if (deferred_change_) *state.mutable_deferred_change() = *deferred_change_;
     state.set_input_hash(history_.input_hash);
@@ -822,6 +852,12 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     interfaces_.load(state);
     if (versions_.group_version() != previous_version) counters_.assign(methods().size(), {});
     faults_.load(state);
+    outcomes_ = state.outcomes();
+    // A restore can assign a lower index to the state, after which later indexes are used again.
+    if (!outcomes_.calls().empty() && outcomes_.calls().rbegin()->index() > index) {
+        outcomes_.clear_calls();
+        outcomes_.set_after(index);
+    }
     switch_ = SwitchAttempt(state.pending_switch());
     deferred_change_.reset();
     if (state.has_deferred_change()) deferred_change_ = state.deferred_change();

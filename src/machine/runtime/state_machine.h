@@ -105,8 +105,7 @@ class StateMachine {
         uint64_t hash = 0;
     };
     using Members = std::map<uint64_t, pb::MachineState::Member>;
-    // Receives a skipped step, or the failure of a timer or an event handler, for which no client
-    // is waiting.
+    // Receives a skipped step, or the failure of a command, a timer, an event handler or a switch.
     using FailureListener =
         std::function<void(std::string_view source, const pb::MachineResult& result)>;
     // Receives the arguments for assent_step_begin().
@@ -130,6 +129,8 @@ class StateMachine {
                    pb::MachineResult& result, Dependencies* dependencies = nullptr);
     // Appends the methods that clients may call to `reply`.
     void describe(pb::MachineReply& reply) const;
+    // Answers MachineQuery.outcomes_from.
+    void describe_outcomes(uint64_t first_index, pb::MachineOutcomes& outcomes) const;
 
     // Sets the function that apply() calls before each step, which is one timer, event or command.
     void set_step_listener(StepListener listener) { on_step_ = std::move(listener); }
@@ -228,14 +229,17 @@ class StateMachine {
     bool run_step(std::string_view kind, const char* name, pb::MachineResult& result,
                   const Work& work);
     void apply_control(const pb::MachineWrite& write, const WriteStamp& stamp);
-    // Runs a call unless its idempotency key is known or `fence_check` has failed.
-    void apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
+    // Runs a call unless its idempotency key is known or `fence_check` has failed. Returns whether
+    // the command has run.
+    bool apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                     const Result<void>& fence_check, pb::MachineResult& result);
     // Returns whether the command has run.
     bool run_command(const pb::MachineCall& call, const CallContext& context,
                      pb::MachineResult& result);
     void record_result(const pb::MachineResult& result);
-    // Reports the failure of a step for which no client is waiting.
+    // Adds the last result in `reply` to `outcomes_`.
+    void record_outcome(const pb::MachineReply& reply);
+    // Logs the failure of a step or a switch, and records a fault unless it was a refusal.
     void report_failure(assent_fault_kind_t kind, const std::string& source,
                         const pb::MachineResult& result);
 
@@ -294,6 +298,7 @@ class StateMachine {
     SwitchAttempt switch_;
     std::optional<pb::MachineState::DeferredChange> deferred_change_;
     Faults faults_;
+    pb::MachineOutcomes outcomes_;
 
     uint64_t applied_index_ = 0;
     // The members in the form that a context exposes.

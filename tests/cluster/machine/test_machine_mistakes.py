@@ -1,9 +1,11 @@
 """Tests that an author's mistake is contained and reported, and that its repair loses nothing."""
 
 import importlib
+import json
 import os
 import pathlib
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -196,11 +198,42 @@ def test_failed_timer_and_differing_results_are_reported_until_they_are_cleared(
             process.kill()
         for node in NODES:
             tenants.start_release(node, "Careless")
-        wait_fault(tenants, "timer-failed", "fail raised KeyError")
+        wait_fault(tenants, "method-failed", "the timer command 'fail' failed: fail raised KeyError")
         assert client.call("add", "after the crash") == 1
         assert "-failed]" in tenants.run_ctl(3, "status", as_json=False).out
         tenants.run_ctl(3, "machine", "clear")
         wait_no_fault(tenants)
+
+
+@pytest.mark.ci
+def test_failed_command_is_reported_and_logged_with_its_caller():
+    def read_calls(node):
+        lines = tenants.run_ctl(node, "machine", "log", "--from", 1).out.splitlines()
+        return [call for call in map(json.loads, lines) if "method" in call]
+
+    with start_tenants() as tenants:
+        client, start_us = tenants.open_client(2), time.time() * 1e6
+        for _ in range(2):
+            client.call_idempotent("key", "add", "a")
+        pytest.raises(tenants.api.Invalid, client.call, "add", 1)
+        for _ in range(20):
+            pytest.raises(tenants.api.Failed, client.call, "fail")
+        wait_fault(tenants, "method-failed", "the command 'fail' failed: fail raised KeyError")
+        assert tenants.read_log(1).count("failed") == 2, "the log has one line and one traceback"
+
+        tenants.deploy(3, "Release1")
+        calls = read_calls(3)
+        assert [call["outcome"] for call in calls] == ["ok", "repeated", "invalid"] + ["failed"] * 20
+        assert calls[0]["principal"] == "user:root"
+        assert start_us <= calls[0]["time_us"] <= time.time() * 1e6
+        check = tenants.cluster[1].ctl("check", as_json=False, timeout=DEADLINE_S).out
+        assert f"20 times, last at index {calls[-1]['index']}" in " ".join(check.split()), check
+        tenants.run_ctl(3, "machine", "clear")
+        wait_no_fault(tenants)
+
+        for process in tenants.replicas.by_node.values():
+            process.kill()
+        assert [call["outcome"] for call in read_calls(1)] == ["unknown"] * len(calls)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import dataclasses
 import gc
 import logging
 import os
+import time
 from functools import partial
 from typing import Any, Callable, Sequence
 
@@ -72,6 +73,7 @@ class Driver:
         self.fatal_error: BaseException | None = None
         self._library = _native.library()
         self._status = ctypes.c_int()
+        self._next_log_times: dict[tuple[str, type], float] = {}
         self._types: list[_native.MachineType] = []
         for self.definition in reversed(self.program.list_versions()):
             self.object = self.definition.create_object()
@@ -239,7 +241,11 @@ class Driver:
         raise Failure(Status.REFUSED, message, name)
 
     def report_exception(self, method: Method, error: BaseException) -> None:
-        logger.error("%s failed", method.function.__qualname__, exc_info=error)
+        """Logs each kind of exception of a method at most once per minute."""
+        key, now = (method.name, type(error)), time.monotonic()
+        if now >= self._next_log_times.get(key, now):
+            self._next_log_times[key] = now + 60
+            logger.error("%s failed", method.function.__qualname__, exc_info=error)
 
     def write_state(
         self, sink: Callable[[bytes], None], tolerance: Tolerance | None = None

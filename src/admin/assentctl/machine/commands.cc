@@ -1,5 +1,6 @@
 #include "admin/assentctl/machine/commands.h"
 
+#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include <unistd.h>
@@ -521,14 +522,37 @@ std::string format_member_change(const pb::MemberTable& change, bool is_json) {
     return text;
 }
 
-std::string format_command(uint64_t index, uint64_t client, const pb::MachineCall& call,
-                           bool is_json) {
+// Returns the name of the outcome of one call, and the name of its error.
+std::pair<std::string, std::string> find_outcome(const pb::MachineOutcomes& outcomes,
+                                                 uint64_t index, uint32_t position) {
+    for (const pb::MachineOutcomes::Call& call : outcomes.calls()) {
+        if (call.index() != index || call.position() != position) continue;
+        return {call.status() ? calls::name_status(machine::parse_status(call.status()))
+                              : "repeated",
+                call.error_name()};
+    }
+    return {index > outcomes.after() && index <= outcomes.upto() ? "ok" : "unknown", ""};
+}
+
+std::string format_command(const pb::WatchedWrite& entry, const pb::MachineWrite& write,
+                           int position, const pb::MachineOutcomes& outcomes, bool is_json) {
+    const pb::MachineCall& call = write.calls(position);
     const Result<std::string> decoded = calls::format_value(call.arguments());
     const std::string arguments = decoded ? *decoded : "null";
-    if (!is_json) return fmt::format("{}\t{}\t{}\n", index, escape_text(call.method()), arguments);
-    Json json{{"schema", 1}, {"index", index}, {"method", call.method()}, {"client", client}};
+    const auto [outcome, error_name] = find_outcome(outcomes, entry.index(), uint32_t(position));
+    const std::string caller =
+        entry.principal() + (call.on_behalf_of().empty() ? "" : ":") + call.on_behalf_of();
+    if (!is_json) {
+        return fmt::format("{}\t{:%FT%T}Z\t{}\t{}\t{}\t{}{}{}\n", entry.index(),
+                           fmt::gmtime(std::time_t(entry.time_us() / 1'000'000)),
+                           escape_text(caller), escape_text(call.method()), arguments, outcome,
+                           error_name.empty() ? "" : " ", escape_text(error_name));
+    }
+    Json json{{"schema", 1},         {"index", entry.index()},   {"time_us", entry.time_us()},
+              {"principal", caller}, {"client", write.client()}, {"method", call.method()},
+              {"outcome", outcome}};
+    if (!error_name.empty()) json["error_name"] = error_name;
     if (!call.idempotency_key().empty()) add_bytes(json, "idempotency_key", call.idempotency_key());
-    if (!call.on_behalf_of().empty()) json["on_behalf_of"] = call.on_behalf_of();
     std::string text = dump_json(json);
     text.pop_back();
     return fmt::format("{},\"arguments\":{}}}\n", text, arguments);
@@ -553,70 +577,87 @@ struct Log : Command {
         position.from = from ? from
                              : std::max(index.first, std::max(index.confirmed, kDefaultCount) -
                                                          kDefaultCount + 1);
-        context_ = &context;
-        last_ = follows ? UINT64_MAX : index.confirmed;
-        if (position.from > last_) return {};
-        const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
-            static_cast<Log*>(self)->handle_event(*event);
+        const uint64_t last = follows ? UINT64_MAX : index.confirmed;
+        if (position.from > last) return {};
+        const auto callback = [](assent_handle_t, const assent_watched_t* event, void* user) {
+            Log& self = *static_cast<Log*>(user);
+            if (event->event == ASSENT_WATCH_ENDED)
+                self.error_ = make_error(to_exit_code(event->exit_code), event->reason);
+            else
+                self.seen_index_ = event->index;
         };
-        const auto on_change = [this](const pb::MemberTable& change) {
-            print(change.changed_index(), format_member_change(change, context_->is_json()));
-        };
-        context.client().watches.add({.position = position, .on_change = on_change}, callback,
-                                     this);
-        // Without --timeout, only a lack of progress ends the command.
-        const bool has_timeout = context.session.has_timeout;
-        for (uint64_t count = UINT64_MAX; !output_ && (follows || count != printed_count_);) {
-            count = printed_count_;
-            context.client().run(has_timeout
-                                     ? context.session.deadline()
-                                     : Clock::now() + admin::TransferDeadline::kStallTimeout,
-                                 [this] { return output_.has_value(); });
-            if (has_timeout) break;
+        const auto queue = [this](const auto& event) { pending_.emplace_back(event); };
+        context.client().watches.add({.position = position, .on_change = queue, .on_write = queue},
+                                     callback, this);
+        const auto has_news = [&] { return error_ || !pending_.empty() || seen_index_ >= last; };
+        while (true) {
+            // Without --timeout, only a lack of progress ends the command.
+            const bool has_timeout = context.session.has_timeout;
+            const TimePoint end = has_timeout
+                                      ? context.session.deadline()
+                                      : Clock::now() + admin::TransferDeadline::kStallTimeout;
+            const bool is_late = !context.client().run(end, has_news) || Clock::now() >= end;
+            if (std::optional<Output> output = print_pending(context, last)) return *output;
+            if (error_ || seen_index_ >= last) return error_.value_or(Output());
+            if (is_late && follows && has_timeout) return {};
+            if (is_late && !follows)
+                return make_error(ExitCode::timed_out,
+                                  "the log is incomplete. Check 'assentctl status'");
         }
-        if (output_ || follows) return output_.value_or(Output());
-        return make_error(ExitCode::timed_out, "the log is incomplete. Check 'assentctl status'");
     }
 
   private:
-    void handle_event(const assent_watched_t& event) {
-        if (output_) return;
-        if (event.event == ASSENT_WATCH_ENDED)
-            output_ = make_error(to_exit_code(event.exit_code), event.reason);
-        if (event.event == ASSENT_WATCH_WRITE) {
-            const std::string_view data(static_cast<const char*>(event.data), event.length);
-            print(event.index, format_machine_write(event.index, data, context_->is_json()));
+    // Returns an output if the command must end.
+    std::optional<Output> print_pending(Context& context, uint64_t last) {
+        for (; !pending_.empty(); pending_.pop_front()) {
+            const auto* write = std::get_if<pb::WatchedWrite>(&pending_.front());
+            const auto* change = std::get_if<pb::MemberTable>(&pending_.front());
+            if ((write ? write->index() : change->changed_index()) > last) return Output();
+            if (write && write->index() > outcomes_.upto()) fetch_outcomes(context, write->index());
+            const std::string text =
+                write ? format_machine_write(*write, outcomes_, context.is_json())
+                      : format_member_change(*change, context.is_json());
+            if (!context.emit(text)) return make_print_error();
+            if (!text.empty() && ++printed_count_ == limit) return Output();
         }
-        if (!output_ && event.index >= last_) output_.emplace();
+        return std::nullopt;
     }
 
-    void print(uint64_t index, const std::string& text) {
-        if (output_ || index > last_) return;
-        if (!context_->emit(text))
-            output_ = make_print_error();
-        else if (!text.empty() && ++printed_count_ == limit)
-            output_.emplace();
+    // The log must also work while no replica runs, so a failure only leaves the outcomes unknown.
+    void fetch_outcomes(Context& context, uint64_t first_index) {
+        if (Clock::now() < next_fetch_) return;
+        pb::MachineQuery query;
+        query.set_outcomes_from(first_index);
+        const pb::Reply reply =
+            context.client().call(calls::make_query_request(query, pb::LEVEL_NEAREST),
+                                  Clock::now() + std::chrono::seconds(1));
+        pb::MachineReply decoded;
+        if (reply.code() == pb::DONE && decoded.ParseFromString(reply.result()))
+            outcomes_ = decoded.outcomes();
+        if (outcomes_.upto() < first_index) next_fetch_ = Clock::now() + std::chrono::seconds(10);
     }
 
-    Context* context_ = nullptr;
-    // The index of the last write to print.
-    uint64_t last_ = 0;
+    // The events that have not been printed yet, and the index that the watch has reached.
+    std::deque<std::variant<pb::WatchedWrite, pb::MemberTable>> pending_;
+    uint64_t seen_index_ = 0;
+    std::optional<Output> error_;
+    pb::MachineOutcomes outcomes_;
+    TimePoint next_fetch_;
     uint64_t printed_count_ = 0;
-    // It is set once the log has ended.
-    std::optional<Output> output_;
 };
 
 }  // namespace
 
-std::string format_machine_write(uint64_t index, std::string_view data, bool is_json) {
+std::string format_machine_write(const pb::WatchedWrite& entry, const pb::MachineOutcomes& outcomes,
+                                 bool is_json) {
     pb::MachineWrite write;
-    if (!write.ParseFromArray(data.data(), int(data.size())) || write.format() != machine::kFormat)
-        return format_operation(index, "not a request to a state machine", {}, is_json);
+    if (!write.ParseFromString(entry.data()) || write.format() != machine::kFormat)
+        return format_operation(entry.index(), "not a request to a state machine", {}, is_json);
     if (const char* name = name_operation(write))
-        return format_operation(index, name, write, is_json);
+        return format_operation(entry.index(), name, write, is_json);
     std::string text;
-    for (const pb::MachineCall& call : write.calls())
-        text += format_command(index, write.client(), call, is_json);
+    for (int position = 0; position < write.calls_size(); ++position)
+        text += format_command(entry, write, position, outcomes, is_json);
     return text;
 }
 

@@ -58,6 +58,10 @@ void Watches::add_write(pb::Watched& watched, const Entry& entry) {
     }
     write.mutable_client()->set_random(client_hash);
     write.set_sequence(entry.sequence);
+    if (entry.stamp) {
+        write.set_time_us(entry.stamp->time_us);
+        write.set_principal(entry.stamp->principal);
+    }
     const auto visible_data = driver_.redact_secrets(entry.data, options_.one_way_hash);
     write.set_data(visible_data ? *visible_data : entry.data);
 }

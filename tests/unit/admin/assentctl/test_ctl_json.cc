@@ -212,8 +212,13 @@ TEST(CtlMachine, NamesEachDifference) {
 TEST(CtlMachine, PrintsEachCommandOfAWrite) {
     pb::MachineWrite write;
     write.set_format(machine::kFormat);
-    const auto print = [&write] {
-        return ctl::inspection::format_machine_write(7, write.SerializeAsString(), {});
+    pb::MachineOutcomes outcomes;
+    const auto print = [&] {
+        pb::WatchedWrite entry;
+        entry.set_index(7);
+        entry.set_principal("p");
+        entry.set_data(write.SerializeAsString());
+        return ctl::inspection::format_machine_write(entry, outcomes, false);
     };
     EXPECT_EQ(print(), "");
     for (const char* arguments : {"\x91\x01", "\x90"}) {
@@ -221,7 +226,14 @@ TEST(CtlMachine, PrintsEachCommandOfAWrite) {
         call.set_method("a\n");
         call.set_arguments(arguments);
     }
-    EXPECT_EQ(print(), "7\ta\\n\t[1]\n7\ta\\n\t[]\n");
+    const std::string start = "7\t1970-01-01T00:00:00Z\tp\ta\\n\t";
+    EXPECT_EQ(print(), start + "[1]\tunknown\n" + start + "[]\tunknown\n");
+    outcomes.set_upto(7);
+    pb::MachineOutcomes::Call& refused = *outcomes.add_calls();
+    refused.set_index(7);
+    refused.set_status(ASSENT_CALL_REFUSED);
+    refused.set_error_name("Taken");
+    EXPECT_EQ(print(), start + "[1]\trefused Taken\n" + start + "[]\tok\n");
     write.clear_calls();
     write.mutable_program()->set_version(3);
     EXPECT_EQ(print(), "7\t(replica started with version 3)\n");
