@@ -940,6 +940,53 @@ class SwitchTest(unittest.TestCase):
         with self.assertRaisesRegex(am.Failed, "would lose elements"):
             carry(set[Task1], {Task1("a"), Task1("a", True)}, set[Task2], "item.is_paused")
 
+    def test_index_is_rebuilt_only_if_its_code_may_have_changed(self) -> None:
+        @dataclass
+        class Zone:
+            @am.on_load
+            def build_index(self) -> None:
+                self.index = [self.make_key()]
+
+            def make_key(self) -> int:
+                return 1
+
+        @dataclass
+        class Fixed(Zone):
+            VERSION, PREVIOUS = 2, Zone
+            limit: int = 7
+
+        class Rekeyed(Fixed):
+            def make_key(self) -> int:
+                return 2
+
+        for newer, key in ((Fixed, 1), (Rekeyed, 2)):
+            cluster: TestCluster[Any] = TestCluster(Zone)
+            cluster.restart(machine=newer)
+            index = cluster._replicas[0].object.index
+            cluster.upgrade()
+            state = cluster._replicas[0].object
+            self.assertEqual((type(state), state.limit, state.index), (newer, 7, [key]))
+            self.assertEqual(state.index is index, newer is Fixed)
+
+    def test_timer_of_a_new_group_must_also_start_in_an_upgraded_one(self) -> None:
+        class Ticking(Gate):
+            VERSION, PREVIOUS = 2, Gate
+
+            @am.on_create
+            def start(self, context: Context) -> None:
+                context.set_periodic_timer("tick", 1, Gate.enter, 5)
+
+        class Started(Ticking):
+            @am.on_upgrade
+            def migrate(self, context: Context, old: Gate) -> None:
+                self.start(context)
+
+        cluster: TestCluster[Any] = TestCluster(Gate)
+        self.assertRaisesRegex(am.Failed, "timer 'tick' in on_create", cluster.upgrade, Ticking)
+        cluster.upgrade(Started)
+        cluster.advance(1)
+        self.assertEqual(cluster.state.last, 5)
+
     def test_load_handler_must_not_change_a_field(self) -> None:
         cluster = TestCluster(Indexed)
         cluster.call(Indexed.add, "first")

@@ -562,8 +562,7 @@ cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* repo
  * such as the number of processed items. The application then does not count as hung.
  *
  * The step lasts until the next call, until assent_applied() reports the write, or until the
- * `confirm` callback returns. Call the function on the thread that calls assent_dispatch(). It
- * makes no system call.
+ * `confirm` callback returns. Any thread may call the function, which makes no system call.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_INVALID_PARAM `index` or `step` is 0.

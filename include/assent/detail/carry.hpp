@@ -13,7 +13,7 @@ namespace assent::detail {
 class Carrier {
   public:
     // Copies the fields with equal names, except those whose paths are in `discards`. See
-    // Methods::discard().
+    // Methods::discard(). Unless Old is const, a field whose type is unchanged is moved instead.
     template <size_t kFrom = 0, typename Old, Struct New>
     void carry_fields(Old& old, New& value) const {
         constexpr auto& kOldNames = kFieldNames<std::remove_const_t<Old>>;
@@ -24,8 +24,8 @@ class Carrier {
                 std::find(kNames.begin(), kNames.end(), kName) - kNames.begin());
             if constexpr (kTo < kNames.size()) {
                 if (std::find(discards.begin(), discards.end(), kName) == discards.end())
-                    enter(kName).carry(std::get<kFrom>(Fields::tie(old)),
-                                       std::get<kTo>(Fields::tie(value)));
+                    enter(kName).carry_field(std::get<kFrom>(Fields::tie(old)),
+                                             std::get<kTo>(Fields::tie(value)));
             }
             carry_fields<kFrom + 1>(old, value);
         }
@@ -48,6 +48,13 @@ class Carrier {
             if (path.starts_with(field) && path.substr(field.size()).starts_with('.'))
                 inner.discards.push_back(path.substr(field.size() + 1));
         return inner;
+    }
+
+    template <typename Old, typename New> void carry_field(Old& old, New& value) const {
+        if constexpr (std::is_same_v<Old, New>) {
+            if (discards.empty()) return void(value = std::move(old));
+        }
+        carry(old, value);
     }
 
     template <typename Old, typename New> void carry(const Old& old, New& value) const {

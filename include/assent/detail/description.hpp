@@ -256,6 +256,8 @@ struct Description {
     // Indexed by assent_event_t.
     std::array<std::function<void(void* object, Context&, const Member&)>, 5> event_handlers;
     std::function<void(void* object)> load_handler;
+    // The type_key of the class that has registered `load_handler`, or null.
+    const void* load_owner = nullptr;
     std::function<void(void* object, Context&)> create_handler;
     std::function<void(void* object, Context&, const void* old)> upgrade_handler;
 

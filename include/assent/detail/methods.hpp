@@ -3,6 +3,8 @@
 #ifndef ASSENT_DETAIL_METHODS_HPP
 #define ASSENT_DETAIL_METHODS_HPP
 
+#include <unistd.h>
+
 #include <new>
 
 namespace assent {
@@ -230,6 +232,7 @@ template <typename T> template <typename M> void Methods<T>::on(assent_event_t e
 
 template <typename T> void Methods<T>::on_load(void (T::*handler)()) {
     description_.load_handler = [handler](void* object) { (static_cast<T*>(object)->*handler)(); };
+    description_.load_owner = &detail::type_key<T>;
 }
 
 template <typename T> void Methods<T>::on_create(void (T::*handler)(Context&)) {
@@ -271,6 +274,7 @@ template <typename T> template <typename Base> void Methods<T>::inherit() {
     }
     for (size_t event = 0; event < base.event_handlers.size(); ++event)
         adopt(description_.event_handlers[event], base.event_handlers[event]);
+    if (!description_.load_handler) description_.load_owner = base.load_owner;
     adopt(description_.load_handler, base.load_handler);
     adopt(description_.create_handler, base.create_handler);
     description_.refusals.insert(description_.refusals.end(), base.refusals.begin(),
@@ -338,8 +342,17 @@ inline const char* current_exception_message() noexcept {
     }
 }
 
+// Whether an object of the class T can serve as its predecessor, because T only adds members and has
+// no constructor or virtual function that would affect the base class.
+template <typename T>
+concept ExtendsPrevious = std::is_aggregate_v<T> && !std::is_polymorphic_v<T> &&
+                          std::is_base_of_v<typename T::Previous, T>;
+
 // An object of the class of the group's version, with the callbacks through which the runtime uses
 // it. The `object` argument of the callbacks is a pointer to the Instance.
+//
+// The object for a class T is created as its last extension, which the templates call Full. A switch
+// to an extension can then keep the object, including the members that are derived from its fields.
 class Instance {
     friend class TestMachine;
 
@@ -347,8 +360,8 @@ class Instance {
     // Returns an instance for the newest class T and its previous classes.
     template <typename T> static std::unique_ptr<Instance> make() {
         auto instance = std::make_unique<Instance>();
-        instance->add_class<T>();
-        instance->reset<T>();
+        instance->add_class<T, T>();
+        instance->reset<T, T>();
         return instance;
     }
 
@@ -381,7 +394,7 @@ class Instance {
         assent_machine_type_t type{};
     };
 
-    template <typename T> const assent_machine_type_t* add_class() {
+    template <typename T, typename Full> const assent_machine_type_t* add_class() {
         static_assert(Struct<T>,
                       "a state machine must list its data members with ASSENT_FIELDS(...)");
         static_assert(
@@ -393,8 +406,9 @@ class Instance {
         assent_machine_type_t& type = added.type;
         if constexpr (HasPrevious<T>) {
             require_no_hidden_field<T>();
-            type.previous = add_class<typename T::Previous>();
-            type.upgrade = &on_upgrade<T>;
+            using Old = typename T::Previous;
+            type.previous = add_class<Old, std::conditional_t<ExtendsPrevious<T>, Full, Old>>();
+            type.upgrade = &on_upgrade<T, Full>;
         }
         for (const auto& entry : description.methods)
             added.methods.push_back({entry->name.c_str(), entry->kind, entry->signature.c_str(),
@@ -408,17 +422,24 @@ class Instance {
         type.check_arguments = &on_check_arguments<T>;
         type.execute = &on_execute;
         type.handle_event = &on_event;
-        type.create = &on_create<T>;
+        type.create = &on_create<T, Full>;
         type.save = &on_save;
-        type.load = &on_load<T>;
+        type.load = &on_load<T, Full>;
         type.has_create_handler = description.create_handler != nullptr;
         type.has_upgrade_handler = description.upgrade_handler != nullptr;
         return &classes_.emplace_back(std::move(added)).type;
     }
 
     // Replaces the object with one of the class T in its initial state.
-    template <typename T> T& reset() {
-        object_ = std::make_shared<T>();
+    template <typename T, typename Full> T& reset() { return adopt<T>(std::make_shared<Full>()); }
+
+    // In a child of fork(), destroying the object would copy all of its pages.
+    void retain_in_child() {
+        if (::getpid() != process_) retained_.push_back(object_);
+    }
+
+    template <typename T> T& adopt(std::shared_ptr<T> adopted) {
+        object_ = std::move(adopted);
         description_ = &description_of<T>();
         save_ = [](Writer& writer, const void* saved) {
             detail::encode(writer, *static_cast<const T*>(saved));
@@ -434,18 +455,28 @@ class Instance {
             throw std::logic_error("the handler for on_load() has changed a field");
     }
 
-    template <typename T> void migrate(const assent_context_t& values) {
-        const auto old = std::static_pointer_cast<typename T::Previous>(object_);
-        const std::vector<std::string>& discards = description_of<T>().discards;
-        Carrier{{discards.begin(), discards.end()}}.carry_fields(*old, reset<T>());
-        run_load_handler();
-        if (!description_->upgrade_handler) return;
-        Context context(values, *description_, topic_log);
-        description_->upgrade_handler(object(), context, old.get());
-        // The derived members must equal those of a replica that restarts now.
-        const auto migrated = std::static_pointer_cast<T>(object_);
-        auto fields = Fields::tie(*migrated);
-        Fields::tie(reset<T>()).swap(fields);
+    template <typename T, typename Full> void migrate(const assent_context_t& values) {
+        const Description& newer = description_of<T>();
+        auto old = std::static_pointer_cast<typename T::Previous>(object_);
+        if constexpr (ExtendsPrevious<T>) {
+            if (!newer.upgrade_handler && newer.discards.empty() &&
+                newer.load_owner == description_->load_owner)
+                return void(adopt(std::static_pointer_cast<T>(old)));
+        }
+        retain_in_child();
+        const Carrier carrier{{newer.discards.begin(), newer.discards.end()}};
+        if (newer.upgrade_handler) {
+            carrier.carry_fields(std::as_const(*old), reset<T, Full>());
+            run_load_handler();
+            Context context(values, newer, topic_log);
+            newer.upgrade_handler(object(), context, old.get());
+            // The derived members must equal those of a replica that restarts now.
+            const auto migrated = std::static_pointer_cast<T>(object_);
+            Carrier().carry_fields(*migrated, reset<T, Full>());
+        } else {
+            carrier.carry_fields(*old, reset<T, Full>());
+        }
+        old.reset();
         run_load_handler();
     }
 
@@ -518,23 +549,25 @@ class Instance {
                             });
     }
 
-    template <typename T>
+    template <typename T, typename Full>
     static assent_call_status_t on_create(void* self, const assent_context_t* values,
                                           assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
         return catch_errors(output, ASSENT_CALL_FAILED, true, [&instance, values] {
             const Description& description = description_of<T>();
-            if (instance.description_ != &description) instance.reset<T>();
+            instance.retain_in_child();
+            if (instance.description_ != &description) instance.reset<T, Full>();
             Context context(*values, description, instance.topic_log);
             if (description.create_handler) description.create_handler(instance.object(), context);
         });
     }
 
-    template <typename T>
+    template <typename T, typename Full>
     static assent_call_status_t on_upgrade(void* self, const assent_context_t* values,
                                            assent_output_t* output) {
-        return catch_errors(output, ASSENT_CALL_FAILED, true,
-                            [self, values] { static_cast<Instance*>(self)->migrate<T>(*values); });
+        return catch_errors(output, ASSENT_CALL_FAILED, true, [self, values] {
+            static_cast<Instance*>(self)->migrate<T, Full>(*values);
+        });
     }
 
     static assent_call_status_t on_save(void* self, assent_output_t* output) {
@@ -546,7 +579,7 @@ class Instance {
         });
     }
 
-    template <typename T>
+    template <typename T, typename Full>
     static assent_call_status_t on_load(void* self, const void* data, size_t length,
                                         assent_output_t* output) {
         Instance& instance = *static_cast<Instance*>(self);
@@ -554,7 +587,7 @@ class Instance {
             Reader reader({static_cast<const char*>(data), length});
             reader.rejects_unknown_fields = true;
             // The old object is destroyed first, so that two large states never exist at once.
-            detail::decode(reader, instance.reset<T>());
+            detail::decode(reader, instance.reset<T, Full>());
             reader.require_end();
             instance.run_load_handler();
         });
@@ -566,6 +599,8 @@ class Instance {
     const Description* description_ = nullptr;
     std::shared_ptr<void> object_;
     void (*save_)(Writer&, const void* object) = nullptr;
+    const pid_t process_ = ::getpid();
+    std::vector<std::shared_ptr<void>> retained_;
 };
 
 }  // namespace detail

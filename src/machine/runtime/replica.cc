@@ -2,9 +2,11 @@
 
 #include <poll.h>
 
+#include <condition_variable>
 #include <span>
 
 #include "common/base/failure.h"
+#include "common/base/scoped_signal_block.h"
 #include "common/base/service_manager.h"
 #include "common/base/users.h"
 #include "machine/runtime/hash.h"
@@ -65,6 +67,27 @@ std::shared_ptr<const MemberChange> read_members(const assent_membership_t& memb
     for (const assent_process_t& process : std::span(membership.left, membership.left_count))
         change->reasons[process.id] = process.reason;
     return change;
+}
+
+// Reports progress while the write at `index` may be committing a switch, so that the daemon does
+// not take the replica for hung. Another master would have to run the same migration. The reports
+// end after `timeout_us`, within which a child process has just completed that migration.
+std::jthread report_switch_progress(assent_handle_t handle, uint64_t index, uint64_t timeout_us) {
+    const ScopedSignalBlock blocked_signals;
+    return std::jthread([=](const std::stop_token& token) {
+        constexpr uint64_t kIntervalUs = 100'000;
+        std::mutex mutex;
+        std::unique_lock lock(mutex);
+        std::condition_variable_any stopped;
+        for (uint64_t elapsed_us = kIntervalUs; elapsed_us < timeout_us;
+             elapsed_us += kIntervalUs) {
+            stopped.wait_for(lock, token, std::chrono::microseconds(kIntervalUs),
+                             [] { return false; });
+            if (token.stop_requested()) return;
+            const std::string name = fmt::format("the migration, for {} ms", elapsed_us / 1000);
+            (void)assent_step_begin(handle, index, 1, name.c_str());
+        }
+    });
 }
 
 uint64_t hash_history(const assent_cluster_id_t& history) {
@@ -372,6 +395,11 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     checkpointer_.save_initial_state();
     const uint32_t previous_version = machine_.versions().group_version();
     try {
+        const SwitchAttempt& attempt = machine_.switch_attempt();
+        const std::jthread reporter =
+            attempt.pauses_commands() && write_.calls().empty()
+                ? report_switch_progress(handle_.get(), stamp.index, attempt.state().timeout_us())
+                : std::jthread();
         machine_.apply(write_, stamp, reply_);
     } catch (const SwitchFailure& failure) {
         return discard_state(stamp.index, failure);
@@ -496,6 +524,7 @@ void Replica::describe_replica() {
     info.set_is_upgrade_held(machine_.awaits_upgrade());
     for (const std::string& text : machine_.versions().list_broken_methods())
         info.add_broken_methods(text);
+    info.set_can_omit_absent_nodes(machine_.find_running_target() != nullptr);
     info.set_pending_version(machine_.switch_attempt().version());
     for (const Faults::Fault& fault : machine_.faults().list())
         if (fault.kind() == ASSENT_FAULT_SWITCH_FAILED) info.set_switch_error(fault.message());

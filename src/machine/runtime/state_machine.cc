@@ -487,6 +487,7 @@ void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStam
 
 void StateMachine::start_switch(const pb::MachineWrite::Upgrade& upgrade, uint32_t voters_version) {
     const pb::MachineVersion* target = versions_.find_target(voters_version);
+    if (!target && upgrade.omits_absent_nodes()) target = find_running_target();
     if (!target) return;
     const std::vector<std::string> broken = versions_.list_broken_methods(target->version());
     if (broken.empty() || upgrade.breaks_old_clients()) {
@@ -532,21 +533,31 @@ void StateMachine::abort_switch(const std::string& error) {
                    result);
 }
 
-// The digest is the only encoding of the state during the pause.
+// Without a handler, only the defaults of new fields can differ between the replicas, and the
+// rehearsal has compared those. The pause then includes no encoding of the state.
 uint64_t StateMachine::run_switch_round() {
-    const bool is_rehearsal = !switch_.pauses_commands();
-    const bool needs_digest = is_rehearsal || versions_.changes_state(switch_.version());
+    const SwitchAttempt attempt = switch_;
+    const bool is_rehearsal = !attempt.pauses_commands();
+    const uint32_t previous_version = versions_.group_version();
+    const bool has_handler = versions_.has_upgrade_handler(attempt.version());
+    const bool needs_digest =
+        has_handler || (is_rehearsal && versions_.changes_fields(attempt.version()));
     commit_switch();
-    if (!needs_digest) return 0;
+    const uint64_t digest = needs_digest ? hash_switched_state(has_handler && is_rehearsal) : 0;
+    if (has_handler && !save_warning_.empty())
+        throw FatalError("the migrated state is invalid: " + save_warning_);
+    if (is_rehearsal) require_initial_timers(previous_version, attempt.start());
+    return digest;
+}
+
+uint64_t StateMachine::hash_switched_state(bool reloads) {
     StreamHash hash;
     std::string object;
     save_object([&](std::string_view bytes) {
         hash.add(bytes);
-        if (is_rehearsal) object += bytes;
+        if (reloads) object += bytes;
     });
-    if (type().has_upgrade_handler && !save_warning_.empty())
-        throw FatalError("the migrated state is invalid: " + save_warning_);
-    if (is_rehearsal) load_object(object);
+    if (reloads) load_object(object);
     uint64_t digest = hash.value();
     for (const auto& [name, timer] : timers_.by_name())
         digest = hash_bytes(timer.arguments,
@@ -554,13 +565,51 @@ uint64_t StateMachine::run_switch_round() {
     return digest;
 }
 
+// A timer that the previous version sets in the same way may have expired or been cancelled since.
+void StateMachine::require_initial_timers(uint32_t previous_version,
+                                          const SwitchAttempt::Start& start) {
+    if (!type().has_create_handler) return;
+    const uint32_t version = versions_.group_version();
+    const auto create_timers = [&](uint32_t created_version) {
+        versions_.create_group(created_version);
+        run_handler("the handler for a new group", type().create, start);
+        return std::exchange(timers_, {});
+    };
+    const Timers upgraded = std::exchange(timers_, {}), older = create_timers(previous_version),
+                 newer = create_timers(version);
+    for (const auto& [name, timer] : newer.by_name()) {
+        const auto has_timer = [&, &key = name, &wanted = timer](const Timers& timers,
+                                                                 uint32_t owner) {
+            const auto found = timers.by_name().find(key);
+            return found != timers.by_name().end() && found->second.period_us == wanted.period_us &&
+                   versions_.require_class(owner).methods[found->second.method].name() ==
+                       method_name(wanted.method);
+        };
+        if (has_timer(upgraded, version) || has_timer(older, previous_version)) continue;
+        throw FatalError(
+            fmt::format("version {} sets the timer '{}' in on_create, but an upgraded group would "
+                        "lack that timer or its period. Also set it in on_upgrade",
+                        version, make_printable(name)));
+    }
+}
+
 void StateMachine::decide_switch_alone() {
-    std::string saved;
-    save([&saved](std::string_view bytes) { saved += bytes; });
+    const auto save_bytes = [this] {
+        std::string saved;
+        save([&saved](std::string_view bytes) { saved += bytes; });
+        return saved;
+    };
+    const std::string original = save_bytes();
+    const SwitchAttempt::Start start = switch_.start();
+    const uint32_t previous_version = versions_.group_version();
     try {
         commit_switch();
-    } catch (const SwitchFailure& error) {
-        load(saved, applied_index_);
+        if (!type().has_create_handler) return;
+        const std::string switched = save_bytes();
+        require_initial_timers(previous_version, start);
+        load(switched, applied_index_);
+    } catch (const std::runtime_error& error) {
+        load(original, applied_index_);
         abort_switch(error.what());
     }
 }

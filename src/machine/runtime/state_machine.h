@@ -152,6 +152,10 @@ class StateMachine {
     bool is_paused() const { return switch_.pauses_commands() || clock_.awaited_resumptions(); }
     // Returns whether a replica has a newer version, to which the group is not yet switching.
     bool awaits_upgrade() const { return versions_.has_newer_replica() && !switch_.is_active(); }
+    // Returns the newest version that all running replicas have announced, or null.
+    const pb::MachineVersion* find_running_target() const {
+        return versions_.find_common_target(list_running_nodes());
+    }
     // Performs the switch of the current round, and returns the digest for the vote. Only a child
     // process may call this function, because the machine is unusable afterwards.
     uint64_t run_switch_round();
@@ -255,6 +259,11 @@ class StateMachine {
     // Returns the nodes whose replicas are members, including any deferred change.
     std::set<uint32_t> list_running_nodes() const;
     void commit_switch();
+    // If `reloads`, also checks that the encoded state can be loaded.
+    uint64_t hash_switched_state(bool reloads);
+    // Throws FatalError if the switched state lacks a timer that only a new group would set. The
+    // machine is unusable afterwards.
+    void require_initial_timers(uint32_t previous_version, const SwitchAttempt::Start& start);
     void abort_switch(const std::string& error);
     // Migrates the state through each class up to `version`, as of `start`.
     void switch_version(uint32_t version, const SwitchAttempt::Start& start);

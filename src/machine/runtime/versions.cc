@@ -130,15 +130,26 @@ const pb::MachineVersion* Versions::find_target(uint32_t version) const {
     return is_agreed ? &found->second : nullptr;
 }
 
-bool Versions::changes_state(uint32_t version) const {
+const pb::MachineVersion* Versions::find_common_target(const std::set<uint32_t>& nodes) const {
+    for (auto it = announced_.rbegin(); it != announced_.rend() && !nodes.empty(); ++it) {
+        const std::set<uint32_t> announcers(it->second.nodes().begin(), it->second.nodes().end());
+        if (std::ranges::includes(announcers, nodes)) return &it->second;
+    }
+    return nullptr;
+}
+
+bool Versions::has_upgrade_handler(uint32_t version) const {
+    return std::any_of(classes_.upper_bound(group_version()), classes_.upper_bound(version),
+                       [](const auto& item) { return item.second.type.has_upgrade_handler; });
+}
+
+bool Versions::changes_fields(uint32_t version) const {
     return std::any_of(classes_.upper_bound(group_version()), classes_.upper_bound(version),
                        [this](const auto& item) {
-                           const MachineClass& newer = item.second;
-                           return newer.type.has_upgrade_handler ||
-                                  !newer.schema.discards().empty() ||
-                                  !schema::check_change(active_->schema.state(),
-                                                        newer.schema.state(), schema::Change::none,
-                                                        "");
+                           const schema::Schema& newer = item.second.schema;
+                           return !newer.discards().empty() ||
+                                  !schema::check_change(active_->schema.state(), newer.state(),
+                                                        schema::Change::widening, "");
                        });
 }
 

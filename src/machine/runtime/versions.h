@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -55,8 +56,12 @@ class Versions {
     std::vector<std::string> list_broken_methods(uint32_t version = 0) const;
     // Returns the announcement of `version` if the group can switch to that version, or null.
     const pb::MachineVersion* find_target(uint32_t version) const;
-    // Returns whether a switch to `version` would run a handler or change the state's type.
-    bool changes_state(uint32_t version) const;
+    // Returns the newest version that all of `nodes` have announced with the same build, or null.
+    const pb::MachineVersion* find_common_target(const std::set<uint32_t>& nodes) const;
+    // Returns whether a switch to `version` would run a handler of the author.
+    bool has_upgrade_handler(uint32_t version) const;
+    // Returns whether a switch to `version` would give a field a value other than its old one.
+    bool changes_fields(uint32_t version) const;
 
     // ---- The replicated state. These functions throw FatalError with CS_ERR_NOT_SUPPORTED if this
     // program cannot serve the group's version.

@@ -270,6 +270,8 @@ class Migrating(Release1):
             time.sleep(0.02)
         if "slow" in mistakes:
             time.sleep(3)
+        if "very slow" in mistakes and os.getpid() == REPLICA_PROCESS:
+            time.sleep(8)
         if "unloadable" in mistakes:
             self.port = Port(-1)
         if "raise" in mistakes:
@@ -280,6 +282,16 @@ class Migrating(Release1):
             self.quota = os.getpid()
         if has_marker("fails-alone") and os.getpid() == REPLICA_PROCESS:
             raise MemoryError
+
+
+class Ticking(Release1):
+    """Only a new group would start the timer."""
+
+    VERSION, PREVIOUS = 2, Release1
+
+    @on_create
+    def start(self, context: Context) -> None:
+        context.set_periodic_timer("tick", 1, Common.add, "ticks")
 
 
 @dataclass

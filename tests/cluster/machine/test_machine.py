@@ -528,7 +528,7 @@ def check_rolling_upgrade(service):
             # A voter whose replica is absent might return with the old version.
             service.replicas[host.node].kill()
             wait_new_task(service, host)
-            assert cluster[1].ctl("machine", "upgrade").rc == 78
+            assert cluster[1].ctl("machine", "upgrade").rc == 107
         service.restart(host, "2")
         wait_output(
             service.replicas[host.node], "assent: group kv: attached to assentd with version 2"

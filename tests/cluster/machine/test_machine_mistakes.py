@@ -172,6 +172,27 @@ def test_pause_that_is_longer_than_a_lease_does_not_end_the_lease():
         wait_for(lambda: client.call("get", "expired") == 1, DEADLINE_S, "the lease to expire")
 
 
+def test_long_migration_causes_no_election():
+    with start_tenants() as tenants, ThreadPoolExecutor() as pool:
+        deploy_on_trial(tenants, "Migrating")
+        client = tenants.open_client(tenants.find_follower().node)
+        client.call("add", "very slow")
+        epoch = tenants.cluster[1].status()["epoch"]
+        upgrade = pool.submit(tenants.run_ctl, 1, "machine", "upgrade")
+        wait_for(lambda: client.call("add", "a") and upgrade.done(), 60, "the switch")
+        assert upgrade.result().json["version"] == 2
+        check_migrated_once(tenants)
+        assert tenants.cluster[1].status()["epoch"] == epoch
+
+
+def test_timer_that_only_a_new_group_would_set_aborts_the_switch():
+    with start_tenants(size=1) as tenants:
+        tenants.deploy(1, "Ticking")
+        error = tenants.run_ctl(1, "machine", "upgrade", code=1, as_json=False).err
+        assert "sets the timer 'tick' in on_create" in error
+        assert tenants.open_client(1).call("add", "a") == 1
+
+
 def test_commit_that_fails_everywhere_is_repeated_after_a_restart():
     with start_tenants() as tenants:
         client = tenants.open_client(1)

@@ -165,6 +165,30 @@ def test_upgrade_with_downtime_keeps_the_old_version_until_the_switch():
         wait_names(tenants, "a")
 
 
+@pytest.mark.ci
+def test_switch_without_an_absent_voter_needs_force():
+    with start_tenants() as tenants:
+        client, broken = tenants.open_client(1), tenants.cluster[3]
+        tenants.replicas.by_node[3].kill()
+        broken.daemon.stop()
+        tenants.deploy(1, "Migrating")
+        tenants.run_ctl(1, "machine", "upgrade", "--force=nodes-missing", code=78)
+        tenants.deploy(2, "Migrating")
+        refusal = tenants.run_ctl(1, "machine", "upgrade", code=107, as_json=False).err
+        assert "--force=nodes-missing" in refusal, refusal
+        assert tenants.run_ctl(1, "machine", "upgrade", "--force=nodes-missing").json["version"] == 2
+        create(client, "a")
+
+        broken.daemon.start()
+        tenants.expect_refusal(3, "Release1", "needs version 2")
+        for host in tenants.cluster:
+            wait_for(lambda: host.status()["critical_nodes"] == [1, 2], DEADLINE_S, "the status")
+        print(tenants.cluster[1].ctl("status", as_json=False).out)
+        tenants.deploy(3, "Migrating")
+        wait_names(tenants, "a")
+        wait_for(lambda: broken.status()["tolerated_failures"] == 1, DEADLINE_S, "the tolerance")
+
+
 def test_new_group_starts_with_the_newest_class_and_prepares_itself_once():
     with start_tenants(release="Standalone2") as tenants:
         for node in NODES:

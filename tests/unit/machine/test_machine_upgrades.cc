@@ -165,6 +165,74 @@ TEST(MachineUpgrade, LoadHandlerMustNotChangeAField) {
                    "has changed a field");
 }
 
+struct Directory {
+    std::map<int, std::string> names{{1, "a"}};
+    ASSENT_FIELDS(names)
+    // The number of calls of build_index() in this process.
+    static inline int builds = 0;
+    const Directory* self = this;
+
+    void build_index() { ++builds; }
+    void purge() { names.clear(); }
+    static void describe(assent::Methods<Directory>& methods) {
+        methods.add("purge", &Directory::purge).internal();
+        methods.on_load(&Directory::build_index);
+    }
+};
+
+enum Release { kFix, kNewIndex, kFailingIndex, kNewTimer, kStartedTimer };
+
+template <Release kRelease> struct Directory2 : Directory {
+    static constexpr uint32_t version = 2;
+    using Previous = Directory;
+    int limit = 7;
+    ASSENT_FIELDS(names, limit)
+
+    void build_other_index() {
+        if (kRelease == kFailingIndex) throw std::runtime_error("the planned failure");
+    }
+    void start(assent::Context& context) { context.set_periodic_timer("t", 1s, &Directory::purge); }
+    void migrate(assent::Context& context, const Previous&) { start(context); }
+    static void describe(assent::Methods<Directory2>& methods) {
+        methods.template inherit<Previous>();
+        if (kRelease == kNewIndex || kRelease == kFailingIndex)
+            methods.on_load(&Directory2::build_other_index);
+        if (kRelease >= kNewTimer) methods.on_create(&Directory2::start);
+        if (kRelease == kStartedTimer) methods.on_upgrade(&Directory2::migrate);
+    }
+};
+
+TEST(MachineUpgrade, FixKeepsTheObjectAndItsIndex) {
+    TestCluster<Directory2<kFix>, Directory> cluster;
+    const Directory* const object = &cluster.state<Directory>();
+    const int builds = Directory::builds;
+    cluster.upgrade();
+    EXPECT_EQ(cluster.state().self, object);
+    EXPECT_EQ(cluster.state().limit, 7);
+    EXPECT_EQ(Directory::builds, builds + 1) << "only the kit's restart loads a state";
+}
+
+TEST(MachineUpgrade, NewLoadHandlerReceivesTheMovedFields) {
+    TestCluster<Directory2<kNewIndex>, Directory> cluster;
+    const std::string* const name = &cluster.state<Directory>().names.at(1);
+    cluster.upgrade();
+    EXPECT_EQ(&cluster.state().names.at(1), name);
+
+    TestCluster<Directory2<kFailingIndex>, Directory> failing;
+    EXPECT_MESSAGE(assent::Failed, failing.upgrade(), "the planned failure");
+    EXPECT_EQ(failing.state<Directory>().names.at(1), "a");
+}
+
+TEST(MachineUpgrade, TimerOfANewGroupMustAlsoStartInAnUpgradedOne) {
+    TestCluster<Directory2<kNewTimer>, Directory> forgotten;
+    EXPECT_MESSAGE(assent::Failed, forgotten.upgrade(), "sets the timer 't' in on_create");
+    TestCluster<Directory2<kStartedTimer>, Directory> cluster;
+    cluster.upgrade();
+    EXPECT_EQ(cluster.state().names.size(), 1u);
+    cluster.advance(1s);
+    EXPECT_TRUE(cluster.state().names.empty());
+}
+
 struct Job1 {
     int id = 0;
     bool is_paused = false;

@@ -28,6 +28,11 @@ def plan_fields(old: Record, new: Record, discards: Collection[str]) -> dict[str
     return plans
 
 
+def keeps_values(plans: dict[str, _Convert]) -> bool:
+    """Returns whether the result of plan_fields() converts no value."""
+    return all(plan is _keep for plan in plans.values())
+
+
 def _plan_value(old: Any, new: Any, discards: Collection[str]) -> _Convert:
     if isinstance(new, _Optional):
         inner = _plan_value(old._inner if isinstance(old, _Optional) else old, new._inner, discards)

@@ -14,7 +14,7 @@ from typing import Any, Callable, Sequence
 import assent
 
 from . import _native
-from ._carry import plan_fields
+from ._carry import keeps_values, plan_fields
 from ._codec import Mismatch, Tolerance, Use, Writer
 from ._context import Context
 from ._definition import Definition, Event, Method
@@ -73,6 +73,8 @@ class Driver:
         self.fatal_error: BaseException | None = None
         self._library = _native.library()
         self._status = ctypes.c_int()
+        self._process = os.getpid()
+        self._retained: list[object] = []
         self._next_log_times: dict[tuple[str, type], float] = {}
         self._types: list[_native.MachineType] = []
         for self.definition in reversed(self.program.list_versions()):
@@ -183,6 +185,9 @@ class Driver:
 
     def _create(self, definition: Definition, context: int, output: int) -> None:
         if definition is not self.definition:
+            # In a child of fork(), freeing the state would copy all of its pages.
+            if os.getpid() != self._process:
+                self._retained.append(self.object)
             self.definition = definition
             self._adopt_fields(definition.create_object())
         self._handle_event(Event.CREATED, context, output)
@@ -193,6 +198,10 @@ class Driver:
         self.definition = definition
         try:
             new = definition.create_object()
+            if definition.only_changes_commands() and keeps_values(fields):
+                # The derived attributes remain valid, so the object only changes its class.
+                vars(old).update(vars(new) | vars(old))
+                return object.__setattr__(old, "__class__", definition.cls)
             for name, convert in fields.items():
                 object.__setattr__(new, name, convert(getattr(old, name)))
             self._adopt_fields(new)

@@ -400,10 +400,12 @@ struct Keys : Command {
 };
 
 struct Upgrade : Command {
-    static constexpr admin::Check kOldClients{"old-clients"};
+    static constexpr admin::Check kOldClients{"old-clients"}, kNodesMissing{"nodes-missing"};
     admin::Consent consent;
 
-    void declare(Arguments& arguments) override { arguments.add_force(consent, {kOldClients}); }
+    void declare(Arguments& arguments) override {
+        arguments.add_force(consent, {kOldClients, kNodesMissing});
+    }
 
     Output run(Context& context) override {
         ReplicaAccess replicas(context);
@@ -416,6 +418,7 @@ struct Upgrade : Command {
         while (true) {
             pb::MachineWrite write;
             write.mutable_upgrade()->set_breaks_old_clients(consent.overrides(kOldClients));
+            write.mutable_upgrade()->set_omits_absent_nodes(consent.overrides(kNodesMissing));
             replicas.write(std::move(write), "cannot start the switch");
             info = replicas.wait_for_switch();
             if (info.group_version() != previous || Clock::now() > end) break;
@@ -457,14 +460,22 @@ struct Upgrade : Command {
                             escape_text(info.switch_error()), info.group_version(), ctl));
         }
         if (!info.is_upgrade_held()) return;
-        admin::approve_plan(make_plan(info), consent);
-        throw Failure(
-            fmt::format("the group stays at version {}, because a voter runs no replica, or "
-                        "not the same build of a newer version. '{} status' shows the "
-                        "version of each. Start or upgrade those replicas, and repeat "
-                        "this command",
-                        info.group_version(), ctl),
-            kExitConfig);
+        admin::Plan plan = make_plan(info);
+        // A late announcement can reveal the broken methods only now, and would explain the delay.
+        if (consent.overrides(kOldClients)) plan.refusals.clear();
+        if (plan.refusals.empty() && info.can_omit_absent_nodes()) {
+            plan.refuse(
+                kNodesMissing,
+                fmt::format("a voter runs no replica, which '{} status' shows. After a switch, it "
+                            "could not serve the group until it has the new program",
+                            ctl));
+        }
+        admin::approve_plan(plan, consent);
+        throw Failure(fmt::format("the group stays at version {}, because not all replicas run the "
+                                  "same build of a newer version. '{} status' shows the version of "
+                                  "each. Upgrade those replicas, and repeat this command",
+                                  info.group_version(), ctl),
+                      kExitConfig);
     }
 };
 
