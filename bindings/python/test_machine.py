@@ -93,6 +93,10 @@ class CodecTest(unittest.TestCase):
         self.assertNotEqual(list(first), list(second))
         self.assertEqual(encode(set[int], first), encode(set[int], second))
 
+    def test_all_nans_have_one_encoding(self) -> None:
+        for nan in (float("nan"), -float("nan")):
+            self.assertEqual(encode(float, nan), bytes.fromhex("cb7ff8000000000000"))
+
     def test_saving_streams(self) -> None:
         pieces: list[bytes] = []
         out, value = Writer(Use.STATE, pieces.append), {"key": [bytes(1000)] * 1000}

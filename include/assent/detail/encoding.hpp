@@ -77,7 +77,10 @@ concept Struct = requires(T& value) {
 template <typename T>
 concept Floating = std::is_same_v<T, float> || std::is_same_v<T, double>;
 template <typename T>
-concept Integer = std::is_integral_v<T> && !std::is_same_v<T, bool> && sizeof(T) <= 8;
+concept Character = std::is_same_v<T, char> || std::is_same_v<T, wchar_t>;
+template <typename T>
+concept Integer =
+    std::is_integral_v<T> && !std::is_same_v<T, bool> && !Character<T> && sizeof(T) <= 8;
 template <typename T>
 concept String = std::is_same_v<T, std::string>;
 template <typename T>
@@ -120,7 +123,10 @@ template <typename T> constexpr void reject_type() {
         !is_pointer,
         "assent cannot encode a pointer, because an address is valid in only one process. "
         "Store the value itself, a std::optional, or a key that identifies the value.");
-    static_assert(is_pointer,
+    static_assert(!Character<T>,
+                  "assent cannot encode a plain char, because its sign depends on the CPU. Use "
+                  "int8_t, uint8_t or std::string.");
+    static_assert(is_pointer || Character<T>,
                   "assent cannot encode this type. Add ASSENT_FIELDS(...) to a struct of your own, "
                   "specialize assent::Converter, or use a number, an enum, std::string, "
                   "std::optional, std::variant, std::pair, std::tuple, a std::chrono type or a "

@@ -93,9 +93,10 @@ class Writer {
     void write_signed(int64_t value) { packer().pack_int64(value); }
     void write_unsigned(uint64_t value) { packer().pack_uint64(value); }
     // The packer is not used here, because some of its versions write whole numbers as integers,
-    // which changes their type for other languages and loses the sign of -0.0.
+    // which changes their type for other languages and loses the sign of -0.0. All NaNs have one
+    // encoding, because their bits depend on the CPU and the compiler.
     void write_double(double value) {
-        const auto bits = std::bit_cast<uint64_t>(value);
+        const uint64_t bits = value != value ? 0x7ff8000000000000 : std::bit_cast<uint64_t>(value);
         char item[9] = {'\xcb'};
         for (int i = 0; i < 8; ++i) item[8 - i] = static_cast<char>(bits >> (8 * i));
         write(item, sizeof item);

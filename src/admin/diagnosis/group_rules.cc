@@ -91,7 +91,10 @@ class GroupRules {
     }
 
     void check_divergence() {
-        const char* const remedy = "See \"A replica has diverged\" in the runbook";
+        const char* const remedy =
+            "See \"A replica has diverged\" in the runbook. The replicas of a state machine need "
+            "one CPU architecture, and its commands must use no floating-point functions other "
+            "than sqrt";
         if (status_.foreign_node)
             add({"two-clusters",
                  danger,

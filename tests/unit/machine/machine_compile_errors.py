@@ -14,6 +14,7 @@ CXX = os.environ.get("CXX", "g++").split()
 # Each entry has the members of a class S, the statements of its describe(), and the message.
 MISTAKES = [
     ("void f(int) {}", 'm.add("f", &S::f);', "one name for each parameter"),
+    ("void f(char) {}", 'm.add("f", &S::f, "a");', "a plain char"),
     ("void f(int*) {}", 'm.add("f", &S::f, "a");', "cannot encode a pointer"),
     ("struct P {}; void f(P) {}", 'm.add("f", &S::f, "a");', "Add ASSENT_FIELDS(...) to a struct"),
     (

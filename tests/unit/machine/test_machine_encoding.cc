@@ -97,6 +97,11 @@ struct Settings {
     ASSENT_FIELDS(kept, list)
 };
 
+TEST(MachineEncoding, AllNansHaveOneEncoding) {
+    const double nan = std::numeric_limits<double>::quiet_NaN();
+    EXPECT_EQ(assent::detail::to_bytes(-nan), std::string("\xcb\x7f\xf8\0\0\0\0\0\0", 9));
+}
+
 TEST(MachineEncoding, EveryKindOfValueSurvivesRoundTrip) {
     EXPECT_TRUE(decode<Everything>(to_bytes(kEverything)) == kEverything);
     EXPECT_TRUE(decode<Everything>(to_bytes(Everything{})) == Everything{});

@@ -311,7 +311,8 @@ class _Scalar(Codec):
                     raise _wrong_value(self.name, value)
                 if self.cls is not str:
                     value = self.cls(value)
-            out.buffer += out.packer.pack(value)
+            # The bits of a NaN depend on the CPU.
+            out.buffer += out.packer.pack(value if value == value else math.nan)
         except OverflowError:
             raise Mismatch("the number does not fit in 64 bits") from None
         except UnicodeError:

@@ -104,7 +104,8 @@ class Signature:
         return dict(self._signature.bind(*values, **keywords).arguments)
 
     def encode_arguments(self, values: tuple[Any, ...], keywords: dict[str, Any]) -> bytes:
-        if not keywords and [*map(type, values)] == self._scalar_types:
+        types = self._scalar_types
+        if not keywords and [*map(type, values)] == types and float not in types:
             try:
                 return packers.strict.pack(values)  # type: ignore[no-any-return]
             except (OverflowError, UnicodeError):
