@@ -45,6 +45,7 @@ nav:
       - how-to/upgrade-application.md
       - how-to/repair-application.md
       - how-to/call-over-http.md
+      - explanation/state-machines-advanced.md
   - There are only messages:
       - Tutorial: tutorials/porting.md
       - Porting guide: reference/man/assent_porting.7.md
