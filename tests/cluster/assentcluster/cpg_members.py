@@ -129,8 +129,16 @@ def check_order(members):
     memberships = [events for member in members for events in split_memberships(member)]
     for events in memberships:
         check_membership(events)
-    for first, second in itertools.permutations(memberships, 2):
-        if second[0] in first:
-            rest = first[first.index(second[0]) :]
-            for own, other in zip(rest, second):
-                assert own == other, f"one member received {own} where another received {other}"
+    for first, start in itertools.product(memberships, (events[0] for events in memberships)):
+        # A process that joins again can cause the same view twice, so any of its stays may match.
+        stays = [events for events in memberships if events[0] == start]
+        for position in (i for i, event in enumerate(first) if event == start):
+            differences = [find_difference(first[position:], stay) for stay in stays]
+            assert not all(differences), differences[0]
+
+
+def find_difference(first, second):
+    for own, other in zip(first, second):
+        if own != other:
+            return f"one member received {own} where another received {other}"
+    return None
