@@ -164,7 +164,9 @@ class Calls(unittest.TestCase):
             def quote(self, gpus: int = 0, gib: int = 1) -> Json:
                 return None
 
-        self.assertRaisesRegex(am.Fatal, "'quote' has changed", self.cluster.restart, machine=Edited)
+        self.assertRaisesRegex(
+            am.Fatal, "'quote' has changed", self.cluster.restart, machine=Edited
+        )
 
     def test_timers_and_watches_span_the_switch(self) -> None:
         watch = self.cluster.watch(Fleet.quote, 16)

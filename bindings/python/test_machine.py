@@ -380,7 +380,9 @@ class CallTest(unittest.TestCase):
     def test_exit_decoding_and_queries_cannot_stop_the_replica(self) -> None:
         self.assertRaises(am.Failed, self.bank.call, Bank.fail, "exit")
         for kind in ("fatal", "memory", "recursion", "exit"):
-            self.assertRaises(am.Invalid if kind == "exit" else am.NotDone, self.bank.call, "take", kind)
+            self.assertRaises(
+                am.Invalid if kind == "exit" else am.NotDone, self.bank.call, "take", kind
+            )
             self.assertRaises(am.Failed, self.bank.call, Bank.fail_in_query, kind)
         self.assertEqual(self.bank.call(Bank.deposit, "ann"), 1)
 

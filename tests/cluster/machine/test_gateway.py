@@ -187,9 +187,13 @@ def test_calls_errors_watches_and_credentials():
 
         key = ("-H", "Idempotency-Key: one")
         assert [gateway.post("add", {"name": "k"}, *key) for _ in range(2)] == [(200, 1)] * 2
-        expect_error(gateway.post("add", {"name": "k"}, *key, user="bob"), 422, "invalid", "principal")
+        expect_error(
+            gateway.post("add", {"name": "k"}, *key, user="bob"), 422, "invalid", "principal"
+        )
         assert gateway.post("add", {"name": "k", "step": 2}, *key, user="bob") == (200, 3)
-        expect_error(gateway.post("add", {"name": "other"}, *key), 422, "invalid", "has already run")
+        expect_error(
+            gateway.post("add", {"name": "other"}, *key), 422, "invalid", "has already run"
+        )
 
         expect_error(gateway.request("total", user=None), 401, "not_done")
         wrong = ("--oauth2-bearer", f"alice:{KEYS['bob']}")
@@ -522,7 +526,9 @@ def test_json_body_has_one_interpretation():
             expect_error(gateway.post("select", body), 400, "invalid", "parameter")
             tenants.run_ctl(1, "call", "kv", "select", json.dumps(body), code=65)
         for value in (2**60, {"b": [1.0, None, {}, [], "7"], "a": {"bytes_b64": "AA=="}}):
-            assert repr(gateway.post("select", {"labels": None, "extra": value})) == repr((200, value))
+            assert repr(gateway.post("select", {"labels": None, "extra": value})) == repr(
+                (200, value)
+            )
         assert "Any JSON value" in str(gateway.request("openapi.json")[1]["paths"]["/v1/kv/select"])
 
 

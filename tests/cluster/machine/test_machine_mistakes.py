@@ -219,7 +219,9 @@ def test_failed_timer_and_differing_results_are_reported_until_they_are_cleared(
             process.kill()
         for node in NODES:
             tenants.start_release(node, "Careless")
-        wait_fault(tenants, "method-failed", "the timer command 'fail' failed: fail raised KeyError")
+        wait_fault(
+            tenants, "method-failed", "the timer command 'fail' failed: fail raised KeyError"
+        )
         assert client.call("add", "after the crash") == 1
         assert "-failed]" in tenants.run_ctl(3, "status", as_json=False).out
         tenants.run_ctl(3, "machine", "clear")
@@ -244,7 +246,9 @@ def test_failed_command_is_reported_and_logged_with_its_caller():
 
         tenants.deploy(3, "Release1")
         calls = read_calls(3)
-        assert [call["outcome"] for call in calls] == ["ok", "repeated", "invalid"] + ["failed"] * 20
+        assert [call["outcome"] for call in calls] == ["ok", "repeated", "invalid"] + [
+            "failed"
+        ] * 20
         assert calls[0]["principal"] == "user:root"
         assert start_us <= calls[0]["time_us"] <= time.time() * 1e6
         check = tenants.cluster[1].ctl("check", as_json=False, timeout=DEADLINE_S).out

@@ -78,7 +78,9 @@ def test_trial_rollback_and_migration():
             assert state["quota"] == 8 and "notes" not in state, "the migration runs once"
 
         log = tenants.run_ctl(2, "machine", "log", as_json=False).out
-        assert '\tcreate\t[{"name":"e","gpus":1}]\tok\n' in log and "(upgrade requested)" in log, log
+        assert (
+            '\tcreate\t[{"name":"e","gpus":1}]\tok\n' in log and "(upgrade requested)" in log
+        ), log
         assert dump(tenants, backup)["state"]["vms"] == [{"name": "a"}, {"name": "b"}]
         lines = tenants.run_ctl(1, "machine", "diff", backup, 3, code=1).out.splitlines()
         difference = {"schema": 1, "path": ".state.quota", "first": 4, "second": 8}
@@ -176,7 +178,9 @@ def test_switch_without_an_absent_voter_needs_force():
         tenants.deploy(2, "Migrating")
         refusal = tenants.run_ctl(1, "machine", "upgrade", code=107, as_json=False).err
         assert "--force=nodes-missing" in refusal, refusal
-        assert tenants.run_ctl(1, "machine", "upgrade", "--force=nodes-missing").json["version"] == 2
+        assert (
+            tenants.run_ctl(1, "machine", "upgrade", "--force=nodes-missing").json["version"] == 2
+        )
         create(client, "a")
 
         broken.daemon.start()
