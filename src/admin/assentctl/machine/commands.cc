@@ -609,7 +609,7 @@ struct Log : Command {
                                       : Clock::now() + admin::TransferDeadline::kStallTimeout;
             const bool is_late = !context.client().run(end, has_news) || Clock::now() >= end;
             if (std::optional<Output> output = print_pending(context, last)) return *output;
-            if (error_ || seen_index_ >= last) return error_.value_or(Output());
+            if (pending_.empty() && has_news()) return error_.value_or(Output());
             if (is_late && follows && has_timeout) return {};
             if (is_late && !follows)
                 return make_error(ExitCode::timed_out,
@@ -620,9 +620,9 @@ struct Log : Command {
   private:
     // Returns an output if the command must end.
     std::optional<Output> print_pending(Context& context, uint64_t last) {
-        for (; !pending_.empty(); pending_.pop_front()) {
-            const auto* write = std::get_if<pb::WatchedWrite>(&pending_.front());
-            const auto* change = std::get_if<pb::MemberTable>(&pending_.front());
+        for (const auto& event : std::exchange(pending_, {})) {
+            const auto* write = std::get_if<pb::WatchedWrite>(&event);
+            const auto* change = std::get_if<pb::MemberTable>(&event);
             if ((write ? write->index() : change->changed_index()) > last) return Output();
             if (write && write->index() > outcomes_.upto()) fetch_outcomes(context, write->index());
             const std::string text =
