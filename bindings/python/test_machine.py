@@ -946,6 +946,21 @@ class SwitchTest(unittest.TestCase):
         with self.assertRaisesRegex(am.Failed, "would lose elements"):
             carry(set[Task1], {Task1("a"), Task1("a", True)}, set[Task2], "item.is_paused")
 
+    def test_handler_cannot_change_the_old_object_through_the_new_one(self) -> None:
+        class Refilling(Fleet1):
+            VERSION, PREVIOUS = 2, Fleet1
+
+            @am.on_upgrade
+            def migrate(self, old: Fleet1) -> None:
+                self.vms[0].cores = 0
+                self.vms.clear()
+                self.vms += [Vm1(2 * vm.cores) for vm in old.vms]
+
+        cluster = TestCluster(Fleet1)
+        cluster.call(Fleet1.create, Vm1(3))
+        cluster.upgrade(Refilling)
+        self.assertEqual(cluster.state.vms, [Vm1(6)])
+
     def test_index_is_rebuilt_only_if_its_code_may_have_changed(self) -> None:
         @dataclass
         class Zone:

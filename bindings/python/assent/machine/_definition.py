@@ -276,9 +276,9 @@ def on_create(function: _Handler, /) -> _Handler:
 
 def on_upgrade(function: _F, /) -> _F:
     """Marks the method that completes the state when the group switches to this class. It takes an
-    optional Context and the object of the class PREVIOUS, whose fields `self` has already received,
-    except for those in DISCARDS. The replicas first try the method in child processes. If it fails
-    there, the group keeps its version and its state. A later version does not inherit the method.
+    optional Context and the object of the class PREVIOUS, of whose fields `self` already has
+    copies, except for those in DISCARDS. The replicas first try the method in child processes. If
+    it fails there, the group keeps its version and its state. A later version does not inherit it.
     """
     if not callable(function) or len(inspect.signature(function).parameters) not in (2, 3):
         raise TypeError(

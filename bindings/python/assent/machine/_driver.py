@@ -194,7 +194,9 @@ class Driver:
 
     def _upgrade(self, definition: Definition, context: int, _output: int) -> None:
         old = self.object
-        fields = plan_fields(self.definition.state, definition.state, definition.discards)
+        # A handler reads the old object while it changes the new one.
+        copies = definition.upgrade_handler is not None
+        fields = plan_fields(self.definition.state, definition.state, definition.discards, copies)
         self.definition = definition
         try:
             new = definition.create_object()
