@@ -114,7 +114,7 @@ class Calls(unittest.TestCase):
                 "grow: the parameter 'gib' no longer exists",
                 "place: the field 'spec.zone' is new",
                 "quote: the parameter 'gib' has moved, which breaks calls by position",
-                "renew: 'result' has another type",
+                "renew: 'result' has another type (microseconds and int differ)",
             ],
         )
         self.assertIs(type(self.cluster.state), Fleet)

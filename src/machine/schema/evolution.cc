@@ -30,21 +30,28 @@ const Type* find_element_type(const Type& type, size_t position) {
 
 // ---- Comparing types
 
-// Returns whether `target` has every value of `source` with the same meaning, apart from its parts.
-bool includes_values(const Type& source, const Type& target) {
-    const auto is_kept = [&target](const Enumerator& enumerator) {
+// Fails unless `target` has every value of `source` with the same meaning, apart from its parts.
+Result<void> check_values(const Type& source, const Type& target) {
+    const auto name = [](const Type& type) {
+        return type.format.empty() ? std::string(name_kind(type.kind)) : type.format;
+    };
+    if (source.kind != target.kind || source.format != target.format)
+        return Error{fmt::format("{} and {} differ", name(source), name(target))};
+    for (const Enumerator& enumerator : source.enumerators) {
         const auto found =
             std::ranges::find(target.enumerators, enumerator.name, &Enumerator::name);
-        return found != target.enumerators.end() && found->value == enumerator.value;
-    };
-    const auto has_field = [&target](const Field& field) { return target.find_field(field.name); };
-    return source.kind == target.kind && source.format == target.format &&
-           source.items.size() == target.items.size() && target.min <= source.min &&
-           (!target.max || (source.max && source.max <= target.max)) &&
-           source.bits <= target.bits &&
-           !(source.mask.value_or(UINT64_MAX) & ~target.mask.value_or(UINT64_MAX)) &&
-           std::ranges::all_of(source.enumerators, is_kept) &&
-           (source.kind != Kind::variant || std::ranges::all_of(source.fields, has_field));
+        if (found == target.enumerators.end() || found->value != enumerator.value)
+            return Error{fmt::format("the enumerator '{}' is missing or has another value",
+                                     enumerator.name)};
+    }
+    for (const Field& alternative : source.fields)
+        if (source.kind == Kind::variant && !target.find_field(alternative.name))
+            return Error{fmt::format("the alternative '{}' is missing", alternative.name)};
+    if (source.items.size() != target.items.size() || target.min > source.min ||
+        (target.max && (!source.max || source.max > target.max)) || source.bits > target.bits ||
+        (source.mask.value_or(UINT64_MAX) & ~target.mask.value_or(UINT64_MAX)))
+        return Error{"its range or its size differs"};
+    return {};
 }
 
 std::string extend_path(const std::string& path, const Field& field) {
@@ -86,8 +93,10 @@ class Comparer {
         const bool is_exact = permitted_ == Change::none;
         if (target.kind == Kind::optional && source.kind != Kind::optional && !is_exact)
             return compare_pair(source, *target.items[0], path);
-        if (!includes_values(source, target) || (is_exact && !includes_values(target, source)))
-            return Error{fmt::format("'{}' has another type", path)};
+        Result<void> checked = check_values(source, target);
+        if (checked && is_exact) checked = check_values(target, source);
+        if (!checked)
+            return Error{fmt::format("'{}' has another type ({})", path, checked.error())};
         if (source.kind == Kind::structure) return compare_fields(source, target, path);
         for (size_t i = 0; i < source.items.size(); ++i)
             add_pair(*source.items[i], *target.items[i], path);
