@@ -884,6 +884,10 @@ class Plan2:
     def get(self) -> Task2:
         return Task2("purge")
 
+    @am.on_upgrade
+    def migrate(self, old: Plan1) -> None:
+        pass
+
 
 @dataclass
 class Indexed:
@@ -900,8 +904,13 @@ class Indexed:
 
 def carry(old_hint: Any, value: object, new_hint: Any, *discards: str) -> Any:
     """Returns the value of a field after a switch that changes its type hint."""
+
+    def migrate(self: Any, old: Any) -> None:
+        pass
+
     old = make_dataclass("Old", [("item", old_hint, field(default_factory=lambda: value))])
     declarations = {"VERSION": 2, "PREVIOUS": old, "DISCARDS": discards}
+    declarations |= {"migrate": am.on_upgrade(migrate)} if discards else {}
     new = make_dataclass("New", [("item", new_hint | None, None)], namespace=declarations)
     cluster: TestCluster[Any] = TestCluster(old)
     cluster.upgrade(new)
@@ -1008,6 +1017,19 @@ class SwitchTest(unittest.TestCase):
         cluster.advance(1)
         self.assertEqual(cluster.state.last, 5)
 
+        class Renamed(Started):
+            VERSION, PREVIOUS = 3, Started  # type: ignore[assignment]
+
+            @am.on_create
+            def start(self, context: Context) -> None:
+                context.set_periodic_timer("tock", 1, Gate.enter, 5)
+
+            @am.on_upgrade
+            def migrate(self, context: Context, old: Gate) -> None:
+                self.start(context)
+
+        self.assertRaisesRegex(am.Failed, "no longer sets.*'tick'", cluster.upgrade, Renamed)
+
     def test_load_handler_must_not_change_a_field(self) -> None:
         cluster = TestCluster(Indexed)
         cluster.call(Indexed.add, "first")
@@ -1090,6 +1112,11 @@ class UpgradeTest(unittest.TestCase):
 
         edits: list[tuple[type, type, str]] = [
             (Calls1, Hidden, "'label' has changed: it is another kind"),
+            (
+                Calls1,
+                type("Handling", (Calls1,), {"forget_client": Bank.forget_client}),
+                "handlers",
+            ),
             (Calls1, Extended, "'clear' is new"),
             (Extended, Calls1, "'clear' is missing"),
         ]
@@ -1172,10 +1199,12 @@ class UpgradeTest(unittest.TestCase):
         self.assertEqual(cluster.state, Fleet3([], 12))
 
     def test_mistakes_are_named(self) -> None:
+        reset = {"VERSION": 2, "PREVIOUS": Fleet1, "DISCARDS": ["quota"]}
         unmarked = {"VERSION": 2, "PREVIOUS": Fleet1, "migrate": lambda self, old: None}
         for machine, error, pattern in (
             (ForgetfulFleet, am.Fatal, "'vms.cores' would be lost"),
             (UnversionedFleet, am.Fatal, "'extra' is new.*new class with version 2"),
+            (type("Reset", (Fleet1,), reset), am.Fatal, "'quota' is new, but it has no upgrade"),
             (type("Alone", (Fleet2,), {"VERSION": 3}), am.Fatal, "needs version 1"),
             (type("Same", (Fleet1,), {"PREVIOUS": Fleet1}), am.Fatal, "must follow"),
             (type("Unmarked", (Fleet1,), unmarked), TypeError, "@on_upgrade"),

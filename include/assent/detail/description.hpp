@@ -291,7 +291,12 @@ struct Description {
         for (const auto& [type, text] : type_docs) builder.set_doc(type, text);
         std::vector<SchemaNode> refusal_nodes;
         for (const Refusal& refusal : refusals) refusal_nodes.push_back(refusal.node);
-        return builder.finish(state, nodes, discards, refusal_nodes);
+        std::vector<std::string> handlers;
+        for (size_t event = ASSENT_CLIENT_JOINED;
+             const char* name :
+             {"on_client_joined", "on_client_left", "on_node_joined", "on_node_left"})
+            if (event_handlers[event++]) handlers.emplace_back(name);
+        return builder.finish(state, nodes, discards, refusal_nodes, handlers);
     }
 };
 

@@ -68,15 +68,18 @@ class SchemaBuilder {
 
     std::string finish(size_t state, const std::vector<SchemaNode>& methods,
                        const std::vector<std::string>& discards = {},
-                       const std::vector<SchemaNode>& refusals = {}) const {
+                       const std::vector<SchemaNode>& refusals = {},
+                       const std::vector<std::string>& handlers = {}) const {
         Writer writer;
-        writer.begin_map(5);
+        writer.begin_map(6);
         writer.write_string("types");
         writer.buffer() += SchemaNode::encode_nodes(types_);
         writer.write_string("state");
         writer.write_unsigned(state);
         writer.write_string("discards");
         detail::encode(writer, discards);
+        writer.write_string("handlers");
+        detail::encode(writer, handlers);
         writer.write_string("methods");
         writer.buffer() += SchemaNode::encode_nodes(methods);
         writer.write_string("refusals");

@@ -568,7 +568,7 @@ uint64_t StateMachine::hash_switched_state(bool reloads) {
 // A timer that the previous version sets in the same way may have expired or been cancelled since.
 void StateMachine::require_initial_timers(uint32_t previous_version,
                                           const SwitchAttempt::Start& start) {
-    if (!type().has_create_handler) return;
+    if (!has_create_handler(previous_version)) return;
     const uint32_t version = versions_.group_version();
     const auto create_timers = [&](uint32_t created_version) {
         versions_.create_group(created_version);
@@ -591,6 +591,15 @@ void StateMachine::require_initial_timers(uint32_t previous_version,
                         "lack that timer or its period. Also set it in on_upgrade",
                         version, make_printable(name)));
     }
+    for (const auto& [name, timer] : older.by_name()) {
+        if (!timer.period_us || newer.by_name().contains(name) ||
+            !upgraded.by_name().contains(name))
+            continue;
+        throw FatalError(fmt::format(
+            "version {} no longer sets the periodic timer '{}' in on_create, but an upgraded "
+            "group would keep running it. Set it there, or cancel it in on_upgrade",
+            version, make_printable(name)));
+    }
 }
 
 void StateMachine::decide_switch_alone() {
@@ -604,7 +613,7 @@ void StateMachine::decide_switch_alone() {
     const uint32_t previous_version = versions_.group_version();
     try {
         commit_switch();
-        if (!type().has_create_handler) return;
+        if (!has_create_handler(previous_version)) return;
         const std::string switched = save_bytes();
         require_initial_timers(previous_version, start);
         load(switched, applied_index_);

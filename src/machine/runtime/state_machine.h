@@ -261,8 +261,13 @@ class StateMachine {
     void commit_switch();
     // If `reloads`, also checks that the encoded state can be loaded.
     uint64_t hash_switched_state(bool reloads);
-    // Throws FatalError if the switched state lacks a timer that only a new group would set. The
-    // machine is unusable afterwards.
+    // Returns whether the active class or that of `previous_version` has a handler for a new group.
+    bool has_create_handler(uint32_t previous_version) const {
+        return type().has_create_handler ||
+               versions_.require_class(previous_version).type.has_create_handler;
+    }
+    // Throws FatalError if the two versions give a new group different timers, and the switched state
+    // does not reflect that. The machine is unusable afterwards.
     void require_initial_timers(uint32_t previous_version, const SwitchAttempt::Start& start);
     void abort_switch(const std::string& error);
     // Migrates the state through each class up to `version`, as of `start`.

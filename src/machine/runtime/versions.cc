@@ -91,16 +91,15 @@ Versions::Versions(const assent_machine_type_t& newest) {
             "the version of a class must follow that of its previous class. Check that "
             "the class declares its own version and its own PREVIOUS (Python) or Previous (C++)");
         const MachineClass& older = classes_.try_emplace(version, *type).first->second;
-        const Result<void> carried =
-            newer ? schema::check_carry_over(older.schema, newer->schema) : Result<void>();
+        const Result<void> carried = newer
+                                         ? schema::check_carry_over(older.schema, newer->schema,
+                                                                    newer->type.has_upgrade_handler)
+                                         : Result<void>();
         if (!carried) {
             throw FatalError(
-                fmt::format(
-                    "version {} cannot carry over the state of version {}, because {}. "
-                    "Correct the class, or list the path of each field that is not carried over in "
-                    "DISCARDS (Python) or discard() (C++). The upgrade handler can still "
-                    "read such a field",
-                    newer->type.version, version, carried.error()),
+                fmt::format("version {} cannot carry over the state of version {}, because {}. A "
+                            "class lists its discards in DISCARDS (Python) or with discard() (C++)",
+                            newer->type.version, version, carried.error()),
                 CS_ERR_NOT_SUPPORTED);
         }
         if (newer) require_internal_commands_hidden(older, *newer);

@@ -268,11 +268,35 @@ Result<void> check_same_version(const Schema& recorded, const Schema& own) {
         if (const Result<void> same = check_same_method(method, *found); !same)
             return Error{fmt::format("the method '{}' has changed: {}", method.name, same.error())};
     }
+    if (recorded.handlers() != own.handlers()) return Error{"it has other event handlers"};
     return check_change(recorded.state(), own.state(), Change::none, "");
 }
 
-Result<void> check_carry_over(const Schema& older, const Schema& newer) {
-    return check_change(older.state(), newer.state(), Change::added_fields, "", newer.discards());
+Result<void> check_carry_over(const Schema& older, const Schema& newer, bool has_handler) {
+    std::vector<std::string> discards = newer.discards();
+    for (const std::string& handler : older.handlers()) {
+        if (std::erase(discards, handler) || std::ranges::count(newer.handlers(), handler))
+            continue;
+        return Error{
+            fmt::format("it lacks the handler '{}'. Keep the handler, or discard that name",
+                        handler)};
+    }
+    Result<void> checked =
+        check_change(older.state(), newer.state(), Change::added_fields, "", discards);
+    if (!checked) {
+        return Error{
+            checked.error() +
+            ". Keep the field and its type. Otherwise, discard its path, and copy any value "
+            "that is still needed in an upgrade handler"};
+    }
+    // A field that is renamed or retyped would silently return to its default.
+    if (!discards.empty() && !has_handler)
+        checked = check_change(older.state(), newer.state(), Change::widening, "", discards);
+    if (checked) return {};
+    return Error{
+        fmt::format("it discards '{}' and {}, but it has no upgrade handler. Register one with "
+                    "on_upgrade, which may be empty if the default is correct",
+                    discards[0], checked.error())};
 }
 
 Result<void> check_parameters(const Method& older, const Method& newer, Change permitted) {

@@ -24,13 +24,14 @@ enum class Change {
 Result<void> check_change(const Type& source, const Type& target, Change permitted,
                           const std::string& path, const std::vector<std::string>& discards = {});
 
-// Fails unless two builds of a version have the same state and the same commands, and agree on the
-// queries that both have. The values of their defaults may differ.
+// Fails unless two builds of a version have the same state, commands and event handlers, and agree
+// on the queries that both have. The values of their defaults may differ.
 Result<void> check_same_version(const Schema& recorded, const Schema& own);
 
 // Fails if the state of `older` cannot be carried over to `newer` without a loss that `newer` has
-// not declared.
-Result<void> check_carry_over(const Schema& older, const Schema& newer);
+// not declared. `has_handler` is true if `newer` has an upgrade handler. The error ends with a
+// remedy.
+Result<void> check_carry_over(const Schema& older, const Schema& newer, bool has_handler);
 
 // Fails unless `newer` accepts all arguments for `older`, which are matched by name.
 Result<void> check_parameters(const Method& older, const Method& newer, Change permitted);

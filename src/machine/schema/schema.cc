@@ -135,6 +135,7 @@ Schema::Schema(std::string_view bytes) : bytes_(bytes) {
             return read_list(reader, refusals_, [&] { return read_refusal(reader); });
         if (key == "state") state_ = read_reference(reader);
         if (key == "methods") read_list(reader, methods_, [&] { return read_method(reader); });
+        if (key == "handlers") return read_names(reader, handlers_);
         if (key == "discards") return read_names(reader, discards_);
         if (key != "types") return key == "state" || key == "methods";
         const size_t count = reader.read_size(Item::kArray);

@@ -121,8 +121,10 @@ class Schema {
     const std::string& bytes() const { return bytes_; }
     const Type& state() const { return *state_; }
     // Returns the paths of the previous version's fields that are not carried over, such as
-    // "jobs.notes".
+    // "jobs.notes", and the names of its event handlers that this version omits.
     const std::vector<std::string>& discards() const { return discards_; }
+    // Returns the names of the events that have handlers, such as "on_client_left".
+    const std::vector<std::string>& handlers() const { return handlers_; }
     const std::vector<Type>& types() const { return types_; }
     const std::vector<Method>& methods() const { return methods_; }
     const std::vector<Refusal>& refusals() const { return refusals_; }
@@ -141,6 +143,7 @@ class Schema {
     std::vector<Method> methods_;
     std::vector<Refusal> refusals_;
     std::vector<std::string> discards_;
+    std::vector<std::string> handlers_;
 };
 
 // Returns the name of `kind` in an encoded schema.

@@ -350,16 +350,44 @@ struct Pools {
     static void describe(assent::Methods<Pools>&) {}
 };
 
-struct Pools2 {
+template <bool kHasHandler> struct Pools2 {
     static constexpr uint32_t version = 2;
     using Previous = Pools;
     Job1 first, second;
     ASSENT_FIELDS(first, second)
-    static void describe(assent::Methods<Pools2>& methods) { methods.discard("first.is_paused"); }
+    void migrate(const Pools&) {}
+    static void describe(assent::Methods<Pools2>& methods) {
+        methods.discard("first.is_paused");
+        if (kHasHandler) methods.on_upgrade(&Pools2::migrate);
+    }
 };
 
+struct Locks {
+    int holder = 0;
+    ASSENT_FIELDS(holder)
+    void release(assent::Member) { holder = 0; }
+    static void describe(assent::Methods<Locks>& methods) {
+        methods.on_client_left(&Locks::release);
+    }
+};
+
+template <bool kDiscards> struct Locks2 : Locks {
+    static constexpr uint32_t version = 2;
+    using Previous = Locks;
+    static void describe(assent::Methods<Locks2>& methods) {
+        if (kDiscards) methods.discard("on_client_left");
+    }
+};
+
+TEST(MachineUpgrade, ForgottenHandlerIsRefused) {
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Pools2<false>>(), "has no upgrade handler");
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Locks2<false>>(),
+                   "lacks the handler 'on_client_left'");
+    TestCluster<Locks2<true>, Locks>().upgrade();
+}
+
 TEST(MachineUpgrade, DiscardAffectsOnlyItsPath) {
-    TestCluster<Pools2, Pools> cluster;
+    TestCluster<Pools2<true>, Pools> cluster;
     cluster.upgrade();
     EXPECT_EQ(cluster.state().first.id, 1);
     EXPECT_FALSE(cluster.state().first.is_paused);

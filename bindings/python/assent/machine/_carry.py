@@ -20,7 +20,9 @@ def _keep(value: Any) -> Any:
     return value
 
 
-def plan_fields(old: Record, new: Record, discards: Collection[str], copies: bool) -> dict[str, _Convert]:
+def plan_fields(
+    old: Record, new: Record, discards: Collection[str], copies: bool
+) -> dict[str, _Convert]:
     """Returns the conversion of each field that is carried over. `discards` are paths in `old`."""
     plans = {}
     for name, codec in old._codecs.items():
@@ -37,11 +39,14 @@ def keeps_values(plans: dict[str, _Convert]) -> bool:
 
 def _plan_value(old: Any, new: Any, discards: Collection[str], copies: bool) -> _Convert:
     if isinstance(new, _Optional):
-        inner = _plan_value(old._inner if isinstance(old, _Optional) else old, new._inner, discards, copies)
+        inner = _plan_value(
+            old._inner if isinstance(old, _Optional) else old, new._inner, discards, copies
+        )
         return _keep if inner is _keep else lambda value: None if value is None else inner(value)
     if isinstance(old, _Union):
         plans = {
-            c.cls: _plan_value(c, new._by_tag[tag], discards, copies) for tag, c in old._by_tag.items()
+            c.cls: _plan_value(c, new._by_tag[tag], discards, copies)
+            for tag, c in old._by_tag.items()
         }
         if all(plan is _keep for plan in plans.values()):
             return _keep
@@ -55,7 +60,9 @@ def _plan_value(old: Any, new: Any, discards: Collection[str], copies: bool) -> 
     return lambda value: rebuild(value) if isinstance(value, old.cls) else value
 
 
-def _plan_parts(old: Any, new: Any, discards: Collection[str], copies: bool) -> tuple[list[Any], _Convert]:
+def _plan_parts(
+    old: Any, new: Any, discards: Collection[str], copies: bool
+) -> tuple[list[Any], _Convert]:
     """Returns the conversions of a value's parts, and a function that rebuilds the value."""
     if isinstance(old, _Converted):
         inner = _plan_value(old._inner, new, discards, copies) if old.cls is not new.cls else _keep

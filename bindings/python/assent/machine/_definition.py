@@ -442,6 +442,7 @@ class Definition:
             "state": state,
             "methods": methods,
             "discards": sorted(self.discards),
+            "handlers": [f"on_{e.name.lower()}" for e in Event if e and e in self.handlers],
             "refusals": describe_refusals(self.cls.__module__),
         }
 
