@@ -970,33 +970,21 @@ class SwitchTest(unittest.TestCase):
         cluster.upgrade(Refilling)
         self.assertEqual(cluster.state.vms, [Vm1(6)])
 
-    def test_index_is_rebuilt_only_if_its_code_may_have_changed(self) -> None:
+    def test_switch_rebuilds_the_derived_attributes(self) -> None:
         @dataclass
         class Zone:
             @am.on_load
             def build_index(self) -> None:
-                self.index = [self.make_key()]
-
-            def make_key(self) -> int:
-                return 1
+                self.index = getattr(self, "limit", 0)
 
         @dataclass
         class Fixed(Zone):
             VERSION, PREVIOUS = 2, Zone
             limit: int = 7
 
-        class Rekeyed(Fixed):
-            def make_key(self) -> int:
-                return 2
-
-        for newer, key in ((Fixed, 1), (Rekeyed, 2)):
-            cluster: TestCluster[Any] = TestCluster(Zone)
-            cluster.restart(machine=newer)
-            index = cluster._replicas[0].object.index
-            cluster.upgrade()
-            state = cluster._replicas[0].object
-            self.assertEqual((type(state), state.limit, state.index), (newer, 7, [key]))
-            self.assertEqual(state.index is index, newer is Fixed)
+        cluster: TestCluster[Any] = TestCluster(Zone)
+        cluster.upgrade(Fixed)
+        self.assertEqual(cluster._replicas[0].object.index, 7)
 
     def test_timer_of_a_new_group_must_also_start_in_an_upgraded_one(self) -> None:
         class Ticking(Gate):

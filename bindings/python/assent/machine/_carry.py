@@ -32,11 +32,6 @@ def plan_fields(
     return plans
 
 
-def keeps_values(plans: dict[str, _Convert]) -> bool:
-    """Returns whether the result of plan_fields() converts no value."""
-    return all(plan is _keep for plan in plans.values())
-
-
 def _plan_value(old: Any, new: Any, discards: Collection[str], copies: bool) -> _Convert:
     if isinstance(new, _Optional):
         inner = _plan_value(

@@ -387,25 +387,6 @@ class Definition:
                     f"has replaced {stale[0]}. Override the method."
                 )
 
-    def only_changes_commands(self) -> bool:
-        """Returns whether the class inherits all code that the @on_load method could call, and
-        needs no migration.
-        """
-        if not self.previous or self.upgrade_handler or self.discards:
-            return False
-        old, new = self.previous.cls, self.cls
-        commands = {n for n, m in _list_marked_members(new) if get_method(m).kind is not Kind.QUERY}
-        return (
-            issubclass(new, old)
-            and not any(vars(base).get("__slots__") for base in new.__mro__)
-            and self.load_handler is self.previous.load_handler
-            and all(
-                inspect.getattr_static(old, name) is inspect.getattr_static(new, name)
-                for name in set(dir(old)) - commands - {"VERSION", "PREVIOUS", "DISCARDS"}
-                if not name.startswith("__")
-            )
-        )
-
     def list_versions(self) -> list[Definition]:
         """Returns this definition and those of the previous classes, newest first."""
         return [self, *(self.previous.list_versions() if self.previous else ())]

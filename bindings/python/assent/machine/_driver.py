@@ -14,7 +14,7 @@ from typing import Any, Callable, Sequence
 import assent
 
 from . import _native
-from ._carry import keeps_values, plan_fields
+from ._carry import plan_fields
 from ._codec import Mismatch, Tolerance, Use, Writer
 from ._context import Context
 from ._definition import Definition, Event, Method
@@ -200,10 +200,6 @@ class Driver:
         self.definition = definition
         try:
             new = definition.create_object()
-            if definition.only_changes_commands() and keeps_values(fields):
-                # The derived attributes remain valid, so the object only changes its class.
-                vars(old).update(vars(new) | vars(old))
-                return object.__setattr__(old, "__class__", definition.cls)
             for name, convert in fields.items():
                 object.__setattr__(new, name, convert(getattr(old, name)))
             self._adopt_fields(new)
