@@ -986,6 +986,24 @@ class SwitchTest(unittest.TestCase):
         cluster.upgrade(Fixed)
         self.assertEqual(cluster._replicas[0].object.index, 7)
 
+    def test_inherited_query_is_refused_although_another_field_keeps_the_record(self) -> None:
+        @dataclass
+        class Jobs:
+            active: Task1 | None = None
+            archived: Task1 | None = None
+
+            @query
+            def get_active(self) -> Task1 | None:
+                return self.active
+
+        @dataclass
+        class Owned(Jobs):
+            VERSION, PREVIOUS = 2, Jobs
+            active: Task2 | None = None  # type: ignore[assignment]
+
+        with self.assertRaisesRegex(TypeError, "has replaced Task1"):
+            TestCluster(Owned)
+
     def test_timer_of_a_new_group_must_also_start_in_an_upgraded_one(self) -> None:
         class Ticking(Gate):
             VERSION, PREVIOUS = 2, Gate

@@ -366,6 +366,7 @@ class Definition:
             for member, old in inspect.getmembers(self.previous.cls, _is_marked):
                 if inspect.isfunction(new := getattr(self.cls, member)) and not _is_marked(new):
                     raise TypeError(f"{name}.{member} lacks the decorator of {old.__qualname__}")
+        if self.previous:
             self._check_inherited_methods(self.previous)
         migrate = vars(self.cls).get("migrate")
         is_unmarked = inspect.isfunction(migrate) and not _is_marked(migrate)
@@ -375,13 +376,14 @@ class Definition:
 
     def _check_inherited_methods(self, previous: Definition) -> None:
         """Refuses an inherited method whose types would omit the new fields of the state."""
-        old, new = SchemaBuilder(), SchemaBuilder()
+        replaced = set()
         for field in previous.state._codecs.keys() & self.state._codecs.keys():
-            old.add(previous.state._codecs[field])
-            new.add(self.state._codecs[field])
+            (old := SchemaBuilder()).add(previous.state._codecs[field])
+            (new := SchemaBuilder()).add(self.state._codecs[field])
+            replaced |= old.classes - new.classes
         for method in (m for m in self.methods if m in previous.methods):
             method.signature.describe(used := SchemaBuilder())
-            if stale := sorted(c.__name__ for c in used.classes & (old.classes - new.classes)):
+            if stale := sorted(c.__name__ for c in used.classes & replaced):
                 raise TypeError(
                     f"{self.cls.__name__} inherits {method.name}{method.signature}, but its state "
                     f"has replaced {stale[0]}. Override the method."
