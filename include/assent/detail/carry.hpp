@@ -6,7 +6,9 @@
 #ifndef ASSENT_DETAIL_CARRY_HPP
 #define ASSENT_DETAIL_CARRY_HPP
 
-#include <assent/detail/encoding.hpp>
+#include <assent/detail/description.hpp>
+#include <set>
+#include <typeindex>
 
 namespace assent::detail {
 
@@ -52,9 +54,34 @@ class Carrier {
 
     template <typename Old, typename New> void carry_field(Old& old, New& value) const {
         if constexpr (std::is_same_v<Old, New>) {
-            if (discards.empty()) return void(value = std::move(old));
+            std::set<std::type_index> visited;
+            if (discards.empty() && has_only_fields<Old>(visited))
+                return void(value = std::move(old));
         }
         carry(old, value);
+    }
+
+    // Returns whether T consists only of encoded values. Another member must not be moved, because
+    // it would differ from that of a replica which loads a checkpoint.
+    template <typename T> static bool has_only_fields(std::set<std::type_index>& visited) {
+        const auto check_each =
+            [&]<template <typename...> class List, typename... Types>(const List<Types...>*) {
+                return (has_only_fields<std::remove_cvref_t<Types>>(visited) && ...);
+            };
+        if constexpr (Converted<T>) {
+            return false;
+        } else if constexpr (Struct<T>) {
+            constexpr decltype(Fields::tie(std::declval<T&>()))* kListed = nullptr;
+            constexpr bool kHasBase = requires { T{AnyBase<T>()}; };
+            return std::is_aggregate_v<T> && !kHasBase && !has_unlisted_member<T>(kListed) &&
+                   (!visited.insert(typeid(T)).second || check_each(kListed));
+        } else if constexpr (Tuple<T> || Variant<T>) {
+            return check_each(static_cast<T*>(nullptr));
+        } else if constexpr (Optional<T> || Array<T> || kIsContainer<T>) {
+            return has_only_fields<std::remove_cv_t<typename T::value_type>>(visited);
+        } else {
+            return true;
+        }
     }
 
     template <typename Old, typename New> void carry(const Old& old, New& value) const {

@@ -149,6 +149,33 @@ TEST(MachineUpgrade, LossOfAFieldNeedsConsent) {
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kUnknownDiscard>>(), "'cores' does not exist");
 }
 
+struct Shelf {
+    int size = 3;
+    ASSENT_FIELDS(size)
+    int indexed_size = 0;
+};
+
+template <uint32_t kVersion> struct Store {
+    std::vector<Shelf> shelves{1};
+    ASSENT_FIELDS(shelves)
+    void build_index() { shelves[0].indexed_size += shelves[0].size; }
+    static void describe(assent::Methods<Store>& methods) { methods.on_load(&Store::build_index); }
+};
+
+struct Store2 : Store<2> {
+    static constexpr uint32_t version = 2;
+    using Previous = Store<1>;
+    static void describe(assent::Methods<Store2>& methods) {
+        methods.on_load(&Store2::build_index);
+    }
+};
+
+TEST(MachineUpgrade, DerivedMemberOfARecordIsRebuilt) {
+    TestCluster<Store2, Store<1>> cluster;
+    cluster.upgrade();
+    EXPECT_EQ(cluster.state().shelves[0].indexed_size, 3);
+}
+
 struct Indexed {
     std::vector<int> numbers{5};
     ASSENT_FIELDS(numbers)
