@@ -876,7 +876,7 @@ class Plan1:
 @dataclass
 class Plan2:
     VERSION, PREVIOUS = 2, Plan1
-    DISCARDS = ["tasks.is_paused"]
+    DISCARDS = ["tasks.Task1.is_paused"]
     tasks: dict[str, list[tuple[int, Task2 | str | None]]] = field(default_factory=dict)
     log: list[str] = field(default_factory=list)
 

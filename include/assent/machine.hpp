@@ -281,7 +281,8 @@ template <typename T> class Methods {
     // there, the group keeps its version and its state.
     template <detail::Method M> void on_upgrade(M handler);
     // Declares that a field of Previous is not carried over, as in `discard("notes")`, or
-    // `discard("jobs.notes")` for a field of the structs in the field `jobs`. A replica refuses to
+    // `discard("jobs.notes")` for a field of the structs in the field `jobs`. Within a
+    // variant, the path includes the alternative, as in "devices.Disk.notes". A replica refuses to
     // start if any other field would be lost or has another type, or if T has new fields and
     // discards, but no upgrade handler. `discard("on_client_left")` omits that event handler.
     void discard(std::string field) { description_.discards.push_back(std::move(field)); }

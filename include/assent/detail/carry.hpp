@@ -43,7 +43,7 @@ class Carrier {
         requires std::tuple_size<Old>::value == std::tuple_size<New>::value;
     };
 
-    // Returns the carrier for the value of a field.
+    // Returns the carrier for the value of a field or of an alternative.
     Carrier enter(std::string_view field) const {
         Carrier inner;
         for (const std::string_view path : discards)
@@ -125,7 +125,7 @@ class Carrier {
             throw EncodingError("the new version lacks an alternative of a variant");
         } else if constexpr (name_alternative<std::variant_alternative_t<kTo, New>>() ==
                              name_alternative<Old>()) {
-            carry(old, value.template emplace<kTo>());
+            enter(name_alternative<Old>()).carry(old, value.template emplace<kTo>());
         } else {
             carry_alternative<kTo + 1>(old, value);
         }
@@ -146,7 +146,8 @@ class Carrier {
         }
         if (value.size() != old.size())
             throw EncodingError(
-                "a container would lose elements, because the new version merges them");
+                "a container would lose elements, because the new version merges them. Discard "
+                "the container, and fill it in an upgrade handler");
     }
 };
 

@@ -125,7 +125,7 @@ template <typename T> constexpr void reject_type() {
         "Store the value itself, a std::optional, or a key that identifies the value.");
     static_assert(!Character<T>,
                   "assent cannot encode a plain char, because its sign depends on the CPU. Use "
-                  "int8_t, uint8_t or std::string.");
+                  "int8_t, uint8_t or std::string, also as the underlying type of an enum.");
     static_assert(is_pointer || Character<T>,
                   "assent cannot encode this type. Add ASSENT_FIELDS(...) to a struct of your own, "
                   "specialize assent::Converter, or use a number, an enum, std::string, "

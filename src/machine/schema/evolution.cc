@@ -59,7 +59,7 @@ std::string extend_path(const std::string& path, const Field& field) {
     return (path.empty() ? field.name : path + "." + field.name).substr(0, kMaxPathBytes);
 }
 
-// A path consists of the names of fields, and passes through containers and variants.
+// A path consists of the names of fields and alternatives, and passes through containers.
 class Comparer {
   public:
     Comparer(Change permitted, const std::vector<std::string>& discards)
@@ -102,7 +102,7 @@ class Comparer {
             add_pair(*source.items[i], *target.items[i], path);
         for (const Field& alternative : source.fields)
             if (const Field* kept = target.find_field(alternative.name))
-                add_pair(*alternative.type, *kept->type, path);
+                add_pair(*alternative.type, *kept->type, extend_path(path, alternative));
         return {};
     }
 

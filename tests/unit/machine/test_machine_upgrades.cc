@@ -89,7 +89,7 @@ template <Mistake kMistake> struct Fleet2 {
         if (kMistake != kLostCommand) methods.add("create", &Fleet2::create, "name", "cores");
         if (kMistake != kLostField) methods.discard("gib");
         if (kMistake != kLostInnerField) methods.discard("vms.cores");
-        if (kMistake != kLostNamesake) methods.discard("history.cores");
+        if (kMistake != kLostNamesake) methods.discard("history.Vm.cores");
         if (kMistake == kUnknownDiscard) methods.discard("cores");
     }
 };
@@ -145,7 +145,8 @@ TEST(MachineUpgrade, LossOfAFieldNeedsConsent) {
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostField>>(), "'gib' would be lost");
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostInnerField>>(),
                    "'vms.cores' would be lost");
-    EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostNamesake>>(), "'history.cores' would be");
+    EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kLostNamesake>>(),
+                   "'history.Vm.cores' would be");
     EXPECT_MESSAGE(assent::Fatal, TestCluster<Fleet2<kUnknownDiscard>>(), "'cores' does not exist");
 }
 

@@ -24,12 +24,15 @@ def plan_fields(
     old: Record, new: Record, discards: Collection[str], copies: bool
 ) -> dict[str, _Convert]:
     """Returns the conversion of each field that is carried over. `discards` are paths in `old`."""
-    plans = {}
-    for name, codec in old._codecs.items():
-        if name not in discards:
-            inner = [path.partition(".")[2] for path in discards if path.startswith(name + ".")]
-            plans[name] = _plan_value(codec, new._codecs[name], inner, copies)
-    return plans
+    return {
+        name: _plan_value(codec, new._codecs[name], _enter(name, discards), copies)
+        for name, codec in old._codecs.items()
+        if name not in discards
+    }
+
+
+def _enter(name: str, paths: Collection[str]) -> list[str]:
+    return [path[len(name) + 1 :] for path in paths if path.startswith(name + ".")]
 
 
 def _plan_value(old: Any, new: Any, discards: Collection[str], copies: bool) -> _Convert:
@@ -40,7 +43,7 @@ def _plan_value(old: Any, new: Any, discards: Collection[str], copies: bool) -> 
         return _keep if inner is _keep else lambda value: None if value is None else inner(value)
     if isinstance(old, _Union):
         plans = {
-            c.cls: _plan_value(c, new._by_tag[tag], discards, copies)
+            c.cls: _plan_value(c, new._by_tag[tag], _enter(tag, discards), copies)
             for tag, c in old._by_tag.items()
         }
         if all(plan is _keep for plan in plans.values()):
@@ -88,5 +91,8 @@ def _plan_parts(
 
 def _check_size(old: Any, new: Any) -> Any:
     if len(new) != len(old):
-        raise ValueError("a container would lose elements, because the new version merges them")
+        raise ValueError(
+            "a container would lose elements, because the new version merges them. Discard the "
+            "container, and fill it in an upgrade handler"
+        )
     return new
