@@ -577,18 +577,22 @@ void StateMachine::require_initial_timers(uint32_t previous_version,
     };
     const Timers upgraded = std::exchange(timers_, {}), older = create_timers(previous_version),
                  newer = create_timers(version);
+    const auto identify = [this](const Timers& timers, const std::string& name, uint32_t owner) {
+        const auto found = timers.by_name().find(name);
+        if (found == timers.by_name().end()) return uint64_t{0};
+        const auto& timer = found->second;
+        const schema::Method& method =
+            versions_.require_class(owner).schema.methods()[timer.method];
+        return hash_bytes(method.name, hash_meaning(timer.arguments, method) + timer.period_us);
+    };
     for (const auto& [name, timer] : newer.by_name()) {
-        const auto has_timer = [&, &key = name, &wanted = timer](const Timers& timers,
-                                                                 uint32_t owner) {
-            const auto found = timers.by_name().find(key);
-            return found != timers.by_name().end() && found->second.period_us == wanted.period_us &&
-                   versions_.require_class(owner).methods[found->second.method].name() ==
-                       method_name(wanted.method);
-        };
-        if (has_timer(upgraded, version) || has_timer(older, previous_version)) continue;
+        const uint64_t wanted = identify(newer, name, version);
+        if (identify(upgraded, name, version) == wanted ||
+            identify(older, name, previous_version) == wanted)
+            continue;
         throw FatalError(
             fmt::format("version {} sets the timer '{}' in on_create, but an upgraded group would "
-                        "lack that timer or its period. Also set it in on_upgrade",
+                        "lack that timer, its period or its arguments. Also set it in on_upgrade",
                         version, make_printable(name)));
     }
     for (const auto& [name, timer] : older.by_name()) {
