@@ -260,8 +260,8 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     size_t result_bytes = 0;
     for (const pb::MachineCall& call : write.calls()) {
         pb::MachineResult& result = *reply.add_results();
-        const bool has_run = apply_call(call, write.client(), stamp, fence_check, result);
-        if (!has_run || result.status() != ASSENT_CALL_OK) record_outcome(reply);
+        const bool is_repeated = apply_call(call, write.client(), stamp, fence_check, result);
+        if (is_repeated || result.status() != ASSENT_CALL_OK) record_outcome(reply, is_repeated);
         record_result(result);
         if (result_bytes + result.value().size() > kMaxBytesOfAllResults) {
             set_failure(result, ASSENT_CALL_NO_RESULT,
@@ -378,7 +378,7 @@ bool StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     if (!call.idempotency_key().empty()) key = identify_call(principal, call);
     if (key && kept_results_.find_result(principal, *key, result)) {
         interfaces_.adapt_result(call, result);
-        return false;
+        return !is_unusable_call(result);
     }
     if (!fence_check) set_failure(result, ASSENT_CALL_FENCED, fence_check.error());
     if (!fence_check || (key && !kept_results_.check_room(principal, result))) return false;
@@ -389,10 +389,10 @@ bool StateMachine::apply_call(const pb::MachineCall& call, uint64_t client, cons
     result.set_version(type().version);
     if (key) kept_results_.add(principal, *key, clock_.timer_us(), result);
     interfaces_.adapt_result(call, result);
-    return true;
+    return false;
 }
 
-void StateMachine::record_outcome(const pb::MachineReply& reply) {
+void StateMachine::record_outcome(const pb::MachineReply& reply, bool is_repeated) {
     constexpr int kKeptOutcomes = 1'024;
     if (outcomes_.calls_size() >= 2 * kKeptOutcomes) {
         outcomes_.set_after(outcomes_.calls(kKeptOutcomes - 1).index());
@@ -401,6 +401,7 @@ void StateMachine::record_outcome(const pb::MachineReply& reply) {
     pb::MachineOutcomes::Call& call = *outcomes_.add_calls();
     call.set_index(applied_index_);
     call.set_position(uint32_t(reply.results_size() - 1));
+    if (is_repeated) return;
     call.set_status(reply.results().rbegin()->status());
     call.set_error_name(reply.results().rbegin()->error_name());
 }
@@ -696,7 +697,7 @@ void StateMachine::defer_write(const pb::MachineWrite& write, const WriteStamp& 
     reply.set_is_paused(true);
     for (int i = 0; i < write.calls_size(); ++i) {
         set_failure(*reply.add_results(), ASSENT_CALL_NOT_DONE, kCommandsArePaused);
-        record_outcome(reply);
+        record_outcome(reply, false);
     }
     if (!stamp.members) return;
     if (!deferred_change_) deferred_change_.emplace();

@@ -234,7 +234,7 @@ class StateMachine {
                   const Work& work);
     void apply_control(const pb::MachineWrite& write, const WriteStamp& stamp);
     // Runs a call unless its idempotency key is known or `fence_check` has failed. Returns whether
-    // the command has run.
+    // the result is that of an earlier call.
     bool apply_call(const pb::MachineCall& call, uint64_t client, const WriteStamp& stamp,
                     const Result<void>& fence_check, pb::MachineResult& result);
     // Returns whether the command has run.
@@ -242,7 +242,7 @@ class StateMachine {
                      pb::MachineResult& result);
     void record_result(const pb::MachineResult& result);
     // Adds the last result in `reply` to `outcomes_`.
-    void record_outcome(const pb::MachineReply& reply);
+    void record_outcome(const pb::MachineReply& reply, bool is_repeated);
     // Logs the failure of a step or a switch, and records a fault unless it was a refusal.
     void report_failure(assent_fault_kind_t kind, const std::string& source,
                         const pb::MachineResult& result);

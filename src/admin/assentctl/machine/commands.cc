@@ -641,7 +641,7 @@ struct Log : Command {
         query.set_outcomes_from(first_index);
         const pb::Reply reply =
             context.client().call(calls::make_query_request(query, pb::LEVEL_NEAREST),
-                                  Clock::now() + std::chrono::seconds(1));
+                                  Clock::now() + std::chrono::seconds(3));
         pb::MachineReply decoded;
         if (reply.code() == pb::DONE && decoded.ParseFromString(reply.result()))
             outcomes_ = decoded.outcomes();
