@@ -1004,6 +1004,25 @@ class SwitchTest(unittest.TestCase):
         with self.assertRaisesRegex(TypeError, "has replaced Task1"):
             TestCluster(Owned)
 
+    def test_changed_argument_of_an_initial_timer_is_reported(self) -> None:
+        @dataclass
+        class Purger:
+            days: typing.ClassVar[int] = 30
+
+            @am.on_create
+            def start(self, context: am.Context) -> None:
+                context.set_periodic_timer("purge", 60, self.purge, self.days)
+
+            @command
+            def purge(self, days: int) -> None:
+                pass
+
+        class Eager(Purger):
+            VERSION, PREVIOUS, days = 2, Purger, 7
+
+        with self.assertRaisesRegex(am.Failed, "or its arguments"):
+            TestCluster(Purger).upgrade(Eager)
+
     def test_timer_of_a_new_group_must_also_start_in_an_upgraded_one(self) -> None:
         class Ticking(Gate):
             VERSION, PREVIOUS = 2, Gate

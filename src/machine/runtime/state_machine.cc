@@ -578,19 +578,21 @@ void StateMachine::require_initial_timers(uint32_t previous_version,
     };
     const Timers upgraded = std::exchange(timers_, {}), older = create_timers(previous_version),
                  newer = create_timers(version);
+    // Returns the hashes of a timer's method and period, and of its arguments.
     const auto identify = [this](const Timers& timers, const std::string& name, uint32_t owner) {
         const auto found = timers.by_name().find(name);
-        if (found == timers.by_name().end()) return uint64_t{0};
+        if (found == timers.by_name().end()) return std::pair<uint64_t, uint64_t>();
         const auto& timer = found->second;
         const schema::Method& method =
             versions_.require_class(owner).schema.methods()[timer.method];
-        return hash_bytes(method.name, hash_meaning(timer.arguments, method) + timer.period_us);
+        return std::pair(hash_bytes(method.name, timer.period_us),
+                         hash_meaning(timer.arguments, method));
     };
     for (const auto& [name, timer] : newer.by_name()) {
-        const uint64_t wanted = identify(newer, name, version);
-        if (identify(upgraded, name, version) == wanted ||
-            identify(older, name, previous_version) == wanted)
-            continue;
+        const auto wanted = identify(newer, name, version),
+                   kept = identify(upgraded, name, version),
+                   former = identify(older, name, previous_version);
+        if (former == wanted || (kept.first == wanted.first && kept != former)) continue;
         throw FatalError(
             fmt::format("version {} sets the timer '{}' in on_create, but an upgraded group would "
                         "lack that timer, its period or its arguments. Also set it in on_upgrade",
