@@ -19,6 +19,13 @@ class FatalError : public std::runtime_error {
     cs_error_t error_;
 };
 
+// This program's classes cannot serve the group's version. No write is to blame.
+class ClassMismatch : public FatalError {
+  public:
+    explicit ClassMismatch(const std::string& message)
+        : FatalError(message, CS_ERR_NOT_SUPPORTED) {}
+};
+
 // The group has committed a switch of the version, but this replica has failed to perform it. The
 // state is undefined until a snapshot replaces it.
 class SwitchFailure : public FatalError {

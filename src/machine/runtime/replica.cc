@@ -394,6 +394,12 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     reply_.Clear();
     checkpointer_.save_initial_state();
     const uint32_t previous_version = machine_.versions().group_version();
+    // The write counts as applied, because the daemon would otherwise suggest skipping it.
+    const auto exit_without_blame = [&](const std::string& message) {
+        (void)assent_applied(handle_.get(), stamp.index, checkpointer_.durable_index(), nullptr,
+                             ASSENT_NO_RESULT);
+        throw ClassMismatch(message);
+    };
     try {
         const SwitchAttempt& attempt = machine_.switch_attempt();
         const std::jthread reporter =
@@ -403,16 +409,13 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
         machine_.apply(write_, stamp, reply_);
     } catch (const SwitchFailure& failure) {
         return discard_state(stamp.index, failure);
+    } catch (const ClassMismatch& mismatch) {
+        exit_without_blame(mismatch.what());
     }
     const Result<void> verified =
         checkpointer_.record_write(payload.size(), write_.has_program() &&
                                                        write_.client() == coordinator_.client_id());
-    if (!verified) {
-        // The write counts as applied, because the daemon would otherwise suggest skipping it.
-        (void)assent_applied(handle_.get(), stamp.index, checkpointer_.durable_index(), nullptr,
-                             ASSENT_NO_RESULT);
-        throw FatalError(verified.error(), CS_ERR_NOT_SUPPORTED);
-    }
+    if (!verified) exit_without_blame(verified.error());
     coordinator_.observe_write(write_, stamp.epoch);
     switch_voter_.observe_write();
     result_audit_.observe_write(write_, !is_ready());

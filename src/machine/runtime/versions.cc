@@ -157,14 +157,13 @@ bool Versions::changes_fields(uint32_t version) const {
 const MachineClass& Versions::require_class(uint32_t version) const {
     if (const auto found = classes_.find(version); found != classes_.end()) return found->second;
     const uint32_t newest = newest_class().type.version;
-    throw FatalError(
+    throw ClassMismatch(
         fmt::format("the group's data needs version {} of the application, but this program is "
                     "version {}{}; the data is intact",
                     version, newest,
                     version > newest ? ". Start the newer program"
                                      : " and lacks the older class. Name that class in PREVIOUS "
-                                       "(Python) or Previous (C++), or start the older program"),
-        CS_ERR_NOT_SUPPORTED);
+                                       "(Python) or Previous (C++), or start the older program"));
 }
 
 void Versions::create_group(uint32_t version) {
@@ -177,11 +176,11 @@ void Versions::create_group(uint32_t version) {
 void Versions::announce(const pb::MachineVersion& program, uint32_t node) {
     constexpr size_t kMaxAnnouncedVersions = 8;
     if (std::exchange(is_version_assumed_, false) && program.version() != group_version()) {
-        throw FatalError(fmt::format("the group was created with version {} of the application, "
-                                     "but this replica has run its first write with version {}. "
-                                     "Empty the replica's directory, and start version {}",
-                                     program.version(), group_version(), program.version()),
-                         CS_ERR_NOT_SUPPORTED);
+        throw ClassMismatch(
+            fmt::format("the group was created with version {} of the application, "
+                        "but this replica has run its first write with version {}. "
+                        "Empty the replica's directory, and start version {}",
+                        program.version(), group_version(), program.version()));
     }
     if (program.version() == group_version() && !group_schema_)
         activate(group_version(), program.schema());
@@ -230,12 +229,11 @@ void Versions::activate(uint32_t version, std::string_view group_schema) try {
     if (!may_have_other_defaults_) return;
     const Result<void> same = schema::check_same_version(*group_schema_, active_->schema);
     if (same) return;
-    throw FatalError(
+    throw ClassMismatch(
         fmt::format("this program's class of version {} differs from the group's, because {}. "
                     "Restore that class and the types that it uses, and make the change in a new "
                     "class with version {}. The data is intact",
-                    version, same.error(), version + 1),
-        CS_ERR_NOT_SUPPORTED);
+                    version, same.error(), version + 1));
 } catch (const EncodingError& error) {
     throw FatalError(
         fmt::format("the group's schema is unreadable: {}. Upgrade libassent", error.what()));

@@ -63,8 +63,8 @@ class Versions {
     // Returns whether a switch to `version` would give a field a value other than its old one.
     bool changes_fields(uint32_t version) const;
 
-    // ---- The replicated state. These functions throw FatalError with CS_ERR_NOT_SUPPORTED if this
-    // program cannot serve the group's version.
+    // ---- The replicated state. These functions throw ClassMismatch if this program
+    // cannot serve the group's version.
 
     const MachineClass& require_class(uint32_t version) const;
     // Sets the version of a new group. If `version` is 0 because the first write does not show it,
