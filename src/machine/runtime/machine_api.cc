@@ -1,6 +1,7 @@
 // The C interface of machine.h. Each function validates its arguments, forwards the call, and
 // converts exceptions to error codes.
 #include <assent/machine.h>
+#include <fmt/ranges.h>
 
 #include "client/libassent/errors.h"
 #include "machine/runtime/backup_loader.h"
@@ -105,7 +106,7 @@ pb::MachineWrite make_step_write(const StateMachine& machine, const assent_step_
     if (step.announced)
         *write.mutable_program() = step.announced->state.versions().newest_class().describe();
     if (!machine.time_us()) machine.interfaces().describe_older_classes(write);
-    if (step.upgrades) write.mutable_upgrade()->set_breaks_old_clients(step.upgrades == 2);
+    if (step.upgrades) write.mutable_upgrade()->set_version(step.version);
     return write;
 }
 
@@ -148,6 +149,16 @@ pb::MachineResult run_step(assent_machine& machine, const assent_step_t& step) {
     if (step.call && is_query(machine.state, *step.call)) {
         machine.state.run_query(encode_call(*step.call), step.client, sender, result);
         return result;
+    }
+    if (step.upgrades == 1 && machine.state.versions().find_target(step.version)) {
+        const auto broken = machine.state.versions().list_broken_methods(step.version);
+        if (!broken.empty()) {
+            set_failure(result, ASSENT_CALL_FAILED,
+                        fmt::format("old clients could no longer call these methods, so the switch "
+                                    "must be forced: {}",
+                                    fmt::join(broken, "; ")));
+            return result;
+        }
     }
     const pb::MachineWrite write = make_step_write(machine.state, step);
     // With this elapsed time, the clock of the timers equals the simulated wall clock.

@@ -525,9 +525,12 @@ void Replica::describe_replica() {
     *info.mutable_program() = machine_.versions().active_class().describe();
     info.set_group_version(machine_.versions().group_version());
     info.set_is_upgrade_held(machine_.awaits_upgrade());
-    for (const std::string& text : machine_.versions().list_broken_methods())
-        info.add_broken_methods(text);
-    info.set_can_omit_absent_nodes(machine_.find_running_target() != nullptr);
+    for (const auto& [version, program] : machine_.versions().announced()) {
+        pb::MachineReplicaInfo::Announcement& announcement = *info.add_announcements();
+        announcement.set_version(version);
+        for (const std::string& text : machine_.versions().list_broken_methods(version))
+            announcement.add_broken_methods(text);
+    }
     info.set_pending_version(machine_.switch_attempt().version());
     for (const Faults::Fault& fault : machine_.faults().list())
         if (fault.kind() == ASSENT_FAULT_SWITCH_FAILED) info.set_switch_error(fault.message());

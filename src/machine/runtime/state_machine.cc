@@ -487,20 +487,12 @@ void StateMachine::advance_switch(const pb::MachineWrite& write, const WriteStam
 }
 
 void StateMachine::start_switch(const pb::MachineWrite::Upgrade& upgrade, uint32_t voters_version) {
-    const pb::MachineVersion* target = versions_.find_target(voters_version);
-    if (!target && upgrade.omits_absent_nodes()) target = find_running_target();
-    if (!target) return;
-    const std::vector<std::string> broken = versions_.list_broken_methods(target->version());
-    if (broken.empty() || upgrade.breaks_old_clients()) {
+    const bool is_forced = upgrade.omits_absent_nodes();
+    if (upgrade.version() != voters_version && !is_forced) return;
+    const std::set<uint32_t> running = list_running_nodes();
+    if (const auto* target =
+            versions_.find_target(upgrade.version(), is_forced ? &running : nullptr))
         switch_ = {*target, describe_position(next_random(seed_state_))};
-        return;
-    }
-    pb::MachineResult result;
-    set_failure(result, ASSENT_CALL_FAILED,
-                fmt::format("old clients could no longer call these methods, so the switch must be "
-                            "forced: {}",
-                            fmt::join(broken, "; ")));
-    on_failure_(fmt::format("the switch to version {}", target->version()), result);
 }
 
 std::set<uint32_t> StateMachine::list_running_nodes() const {

@@ -152,10 +152,6 @@ class StateMachine {
     bool is_paused() const { return switch_.pauses_commands() || clock_.awaited_resumptions(); }
     // Returns whether a replica has a newer version, to which the group is not yet switching.
     bool awaits_upgrade() const { return versions_.has_newer_replica() && !switch_.is_active(); }
-    // Returns the newest version that all running replicas have announced, or null.
-    const pb::MachineVersion* find_running_target() const {
-        return versions_.find_common_target(list_running_nodes());
-    }
     // Performs the switch of the current round, and returns the digest for the vote. Only a child
     // process may call this function, because the machine is unusable afterwards.
     uint64_t run_switch_round();

@@ -114,27 +114,24 @@ bool Versions::has_newer_replica() const {
     });
 }
 
-std::vector<std::string> Versions::list_broken_methods(uint32_t version) const {
-    for (auto it = announced_.rbegin(); it != announced_.rend(); ++it) {
-        if (version ? it->first == version : !it->second.nodes().empty())
-            return schema::list_broken_methods(group_schema(), schema::Schema(it->second.schema()));
-    }
-    return {};
-}
-
-const pb::MachineVersion* Versions::find_target(uint32_t version) const {
+// The active class can have queries that were added after the group had recorded its schema.
+std::set<std::string> Versions::list_broken_methods(uint32_t version) const {
     const auto found = announced_.find(version);
-    const bool is_agreed = found != announced_.end() && found->second.differing_nodes().empty() &&
-                           !found->second.nodes().empty();
-    return is_agreed ? &found->second : nullptr;
+    if (found == announced_.end()) return {};
+    const schema::Schema newer(found->second.schema());
+    std::set<std::string> broken;
+    for (const schema::Schema* older : {&group_schema(), &active_->schema})
+        for (const std::string& text : schema::list_broken_methods(*older, newer))
+            broken.insert(text);
+    return broken;
 }
 
-const pb::MachineVersion* Versions::find_common_target(const std::set<uint32_t>& nodes) const {
-    for (auto it = announced_.rbegin(); it != announced_.rend() && !nodes.empty(); ++it) {
-        const std::set<uint32_t> announcers(it->second.nodes().begin(), it->second.nodes().end());
-        if (std::ranges::includes(announcers, nodes)) return &it->second;
-    }
-    return nullptr;
+const pb::MachineVersion* Versions::find_target(uint32_t version,
+                                                const std::set<uint32_t>* running) const {
+    const auto found = announced_.find(version);
+    if (found == announced_.end() || found->second.nodes().empty()) return nullptr;
+    const auto matters = [running](uint32_t node) { return !running || running->contains(node); };
+    return std::ranges::any_of(found->second.differing_nodes(), matters) ? nullptr : &found->second;
 }
 
 bool Versions::has_upgrade_handler(uint32_t version) const {

@@ -51,13 +51,13 @@ class Versions {
     uint32_t group_version() const { return active_->type.version; }
     // Returns whether the latest announcement of any node names a newer version.
     bool has_newer_replica() const;
-    // Returns the result of schema::list_broken_methods() for an announced version, or for the
-    // newest one if `version` is 0.
-    std::vector<std::string> list_broken_methods(uint32_t version = 0) const;
-    // Returns the announcement of `version` if the group can switch to that version, or null.
-    const pb::MachineVersion* find_target(uint32_t version) const;
-    // Returns the newest version that all of `nodes` have announced with the same build, or null.
-    const pb::MachineVersion* find_common_target(const std::set<uint32_t>& nodes) const;
+    const std::map<uint32_t, pb::MachineVersion>& announced() const { return announced_; }
+    // Returns the result of schema::list_broken_methods() for an announced version.
+    std::set<std::string> list_broken_methods(uint32_t version) const;
+    // Returns the announcement of `version` if no node has announced another build of it, or null.
+    // If `running` is given, only those nodes count.
+    const pb::MachineVersion* find_target(uint32_t version,
+                                          const std::set<uint32_t>* running = nullptr) const;
     // Returns whether a switch to `version` would run a handler of the author.
     bool has_upgrade_handler(uint32_t version) const;
     // Returns whether a switch to `version` would give a field a value other than its old one.

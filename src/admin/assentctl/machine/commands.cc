@@ -412,13 +412,21 @@ struct Upgrade : Command {
         pb::MachineReplicaInfo info = replicas.describe();
         const uint32_t previous = info.group_version();
         const std::string ctl = diagnosis::name_assentctl(context.session.group);
-        admin::approve_plan(make_plan(info), consent);
-        // The announcement of a replica that has just started may still be on its way.
+        // A replica that has just started may not have attached or announced itself yet.
         const TimePoint end = Clock::now() + std::chrono::seconds(3);
+        admin::Plan plan;
         while (true) {
+            const pb::Reply reply = context.request_status();
+            require_done(reply, "cannot start the switch");
+            const Target target = choose_target(require_status(reply));
+            plan = make_plan(target, info, ctl);
             pb::MachineWrite write;
-            write.mutable_upgrade()->set_breaks_old_clients(consent.overrides(kOldClients));
-            write.mutable_upgrade()->set_omits_absent_nodes(consent.overrides(kNodesMissing));
+            const auto is_overridden = [this](const auto& r) { return consent.overrides(r.check); };
+            const bool may_start = find_announcement(info, target.version) &&
+                                   std::ranges::all_of(plan.refusals, is_overridden);
+            // Without a version, the request only clears the error of an earlier attempt.
+            write.mutable_upgrade()->set_version(may_start ? target.version : 0);
+            write.mutable_upgrade()->set_omits_absent_nodes(!target.absent_nodes.empty());
             replicas.write(std::move(write), "cannot start the switch");
             info = replicas.wait_for_switch();
             if (info.group_version() != previous || Clock::now() > end) break;
@@ -427,7 +435,7 @@ struct Upgrade : Command {
                                  [] { return false; });
         }
         const uint32_t version = info.group_version();
-        if (version == previous) require_nothing_to_do(info, ctl);
+        if (version == previous) require_nothing_to_do(info, plan, ctl);
         return {
             version == previous
                 ? fmt::format("done: the group is at version {}, and no replica has a newer one\n",
@@ -438,10 +446,41 @@ struct Upgrade : Command {
     }
 
   private:
-    static admin::Plan make_plan(const pb::MachineReplicaInfo& info) {
+    struct Target {
+        // The lowest version of the voters that run a replica.
+        uint32_t version = UINT32_MAX;
+        // The other voters, unless they last ran that version or a newer one.
+        std::string absent_nodes;
+    };
+
+    static Target choose_target(const status::Status& status) {
+        Target target;
+        for (const status::Participant& voter : status.voters) {
+            if (voter.health != status::Health::absent && voter.health < status::Health::offline)
+                target.version = std::min(target.version, voter.application_version);
+        }
+        status::Nodes absent;
+        for (const status::Participant& voter : status.voters)
+            if (voter.application_version < target.version) absent.push_back(voter.node);
+        if (!absent.empty()) target.absent_nodes = diagnosis::describe_nodes(status.names, absent);
+        return target;
+    }
+
+    static const pb::MachineReplicaInfo::Announcement* find_announcement(
+        const pb::MachineReplicaInfo& info, uint32_t version) {
+        for (const auto& announcement : info.announcements())
+            if (announcement.version() == version) return &announcement;
+        return nullptr;
+    }
+
+    static admin::Plan make_plan(const Target& target, const pb::MachineReplicaInfo& info,
+                                 const std::string& ctl) {
         admin::Plan plan;
+        const auto* announcement = find_announcement(info, target.version);
+        if (!announcement) return plan;
         std::string list;
-        for (const std::string& text : info.broken_methods()) list += "\n    " + escape_text(text);
+        for (const std::string& text : announcement->broken_methods())
+            list += "\n    " + escape_text(text);
         if (!list.empty()) {
             plan.refuse(
                 kOldClients,
@@ -449,10 +488,18 @@ struct Upgrade : Command {
                             "  Keep the methods in the new class, or stop those clients first",
                             info.group_version(), list));
         }
+        if (!target.absent_nodes.empty()) {
+            plan.refuse(
+                kNodesMissing,
+                fmt::format("no replica runs on {}, which '{} status' shows. After a switch, "
+                            "only version {} of the program could serve the group there",
+                            target.absent_nodes, ctl, target.version));
+        }
         return plan;
     }
 
-    void require_nothing_to_do(const pb::MachineReplicaInfo& info, const std::string& ctl) const {
+    void require_nothing_to_do(const pb::MachineReplicaInfo& info, const admin::Plan& plan,
+                               const std::string& ctl) const {
         if (!info.switch_error().empty()) {
             throw Failure(
                 fmt::format("{}. The group continues with version {}. Remove the cause, "
@@ -460,16 +507,6 @@ struct Upgrade : Command {
                             escape_text(info.switch_error()), info.group_version(), ctl));
         }
         if (!info.is_upgrade_held()) return;
-        admin::Plan plan = make_plan(info);
-        // A late announcement can reveal the broken methods only now, and would explain the delay.
-        if (consent.overrides(kOldClients)) plan.refusals.clear();
-        if (plan.refusals.empty() && info.can_omit_absent_nodes()) {
-            plan.refuse(
-                kNodesMissing,
-                fmt::format("a voter runs no replica, which '{} status' shows. After a switch, it "
-                            "could not serve the group until it has the new program",
-                            ctl));
-        }
         admin::approve_plan(plan, consent);
         throw Failure(fmt::format("the group stays at version {}, because not all replicas run the "
                                   "same build of a newer version. '{} status' shows the version of "
