@@ -937,7 +937,7 @@ class SwitchTest(unittest.TestCase):
             dict[Access1, list[tuple[int, Task1 | str | None]]],
             {Access1.WRITE: [(1, Task1("x")), (2, None), (3, "text")]},
             dict[Access2, deque[tuple[int, Task2 | str | None]]],
-            "item.is_paused",
+            "item.Task1.is_paused",
         )
         self.assertEqual(carried, {Access2.WRITE: deque([(1, Task2("x")), (2, None), (3, "text")])})
         self.assertIsNone(carry(int, 1, str, "item"))
@@ -1007,7 +1007,7 @@ class SwitchTest(unittest.TestCase):
     def test_changed_argument_of_an_initial_timer_is_reported(self) -> None:
         @dataclass
         class Purger:
-            days: typing.ClassVar[int] = 30
+            days: ClassVar[int] = 30
 
             @am.on_create
             def start(self, context: am.Context) -> None:

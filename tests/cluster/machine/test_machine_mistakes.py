@@ -239,16 +239,15 @@ def test_failed_command_is_reported_and_logged_with_its_caller():
         for _ in range(2):
             client.call_idempotent("key", "add", "a")
         pytest.raises(tenants.api.Invalid, client.call, "add", 1)
-        for _ in range(20):
-            pytest.raises(tenants.api.Failed, client.call, "fail")
+        for key in map(str, [0, *range(20)]):
+            pytest.raises(tenants.api.Failed, client.call_idempotent, key, "fail")
         wait_fault(tenants, "method-failed", "the command 'fail' failed: fail raised KeyError")
         assert tenants.read_log(1).count("failed") == 2, "the log has one line and one traceback"
 
         tenants.deploy(3, "Release1")
         calls = read_calls(3)
-        assert [call["outcome"] for call in calls] == ["ok", "repeated", "invalid"] + [
-            "failed"
-        ] * 20
+        outcomes = ["ok", "repeated", "invalid", "failed", "repeated"] + ["failed"] * 19
+        assert [call["outcome"] for call in calls] == outcomes
         assert calls[0]["principal"] == "user:root"
         assert start_us <= calls[0]["time_us"] <= time.time() * 1e6
         check = tenants.cluster[1].ctl("check", as_json=False, timeout=DEADLINE_S).out

@@ -187,7 +187,7 @@ def test_switch_without_an_absent_voter_needs_force():
         tenants.expect_refusal(3, "Release1", "needs version 2")
         for host in tenants.cluster:
             wait_for(lambda: host.status()["critical_nodes"] == [1, 2], DEADLINE_S, "the status")
-        assert broken.status()["failed_write"] is None, "the write is not to blame"
+        assert "repair skip" not in broken.status()["application"]["reason"]
         tenants.deploy(3, "Migrating")
         wait_names(tenants, "a")
         wait_for(lambda: broken.status()["tolerated_failures"] == 1, DEADLINE_S, "the tolerance")
