@@ -62,6 +62,14 @@ AS_IF([test "x$enable_asan" = xyes || test "x$enable_tsan" = xyes],
 AC_PROG_CC
 AC_PROG_CXX
 AC_LANG([C++])
+AC_MSG_CHECKING([whether $CXX compiles for a 64-bit little-endian system])
+AC_COMPILE_IFELSE([AC_LANG_SOURCE([[
+#if __SIZEOF_POINTER__ != 8 || __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
+#error
+#endif
+]])], [AC_MSG_RESULT([yes])], [AC_MSG_RESULT([no])
+    AC_MSG_ERROR([assent needs a 64-bit little-endian system, and $CXX does not compile for one.
+Use amd64 (x86_64) or arm64 (aarch64), with a 64-bit operating system.])])
 AM_PROG_AR
 AC_PROG_RANLIB
 LT_INIT([disable-static])

@@ -3,6 +3,7 @@
 
 import glob
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -269,6 +270,19 @@ class OtherMachines(unittest.TestCase):
         self.assertEqual(self.run_tool("install-deps", "check").returncode, 0)
         self.assertEqual(self.run_tool("install-deps", "check", ci="true").returncode, 1)
         self.assertEqual(self.run_tool("restrict-programs", "local-program").returncode, 0)
+
+    @unittest.skipUnless(shutil.which("clang++"), "requires clang, which has every target")
+    def test_configure_refuses_32_bit_and_big_endian_systems(self):
+        # configure refuses a source directory that has been configured, so it gets another one.
+        source = pathlib.Path(self.directory)
+        (source / "src/consensus/core").mkdir(parents=True)
+        (source / "src/consensus/core/replica.h").touch()
+        shutil.copytree(f"{TOP}/build-aux", source / "build-aux")
+        shutil.copy(f"{TOP}/configure", source)
+        for target in ("arm-linux-gnueabihf", "s390x-linux-gnu"):
+            result = run("./configure", f"CXX=clang++ --target={target}", cwd=source)
+            self.assertIn("error: assent needs a 64-bit little-endian system", result.stdout)
+            self.assertEqual(result.returncode, 1)
 
     @unittest.skipUnless(shutil.which("autoconf") and shutil.which("g++"), "needs autoconf and g++")
     def test_build_tolerates_broken_clang_unwritable_cache_and_linked_directory(self):
