@@ -114,7 +114,7 @@ ASSENT_PKG([PUGIXML], [pugixml], [libpugixml-dev])
 ASSENT_HEADER([CLI/CLI.hpp], [libcli11-dev])
 ASSENT_HEADER([nlohmann/json.hpp], [nlohmann-json3-dev])
 AS_IF([test "x$enable_machine" != xno],
-    [ASSENT_HEADER([msgpack/version_master.hpp], [libmsgpack-cxx-dev])])
+    [ASSENT_HEADER([msgpack/version.hpp], [libmsgpack-cxx-dev])])
 ASSENT_HEADER([xxhash.h], [libxxhash-dev])
 AS_IF([test "x$enable_tests" = xyes],
     [ASSENT_PKG([SQLITE], [sqlite3], [libsqlite3-dev])])
