@@ -271,6 +271,37 @@ class OtherMachines(unittest.TestCase):
         self.assertEqual(self.run_tool("install-deps", "check", ci="true").returncode, 1)
         self.assertEqual(self.run_tool("restrict-programs", "local-program").returncode, 0)
 
+    @unittest.skipUnless(shutil.which("apt-get"), "requires apt")
+    def test_demo_refuses_a_system_that_lacks_a_dependency_in_one_sentence(self):
+        # As on Ubuntu 22.04, RocksDB is too old and msgpack's package has another name.
+        versions = dict.fromkeys(self.run_tool("install-deps", "--list", "demo").stdout.split(), 99)
+        versions["librocksdb-dev"] = "6.11.4-3"
+        del versions["libmsgpack-cxx-dev"]
+        stanza = (
+            "Package: {}\nVersion: {}\nArchitecture: all\nMaintainer: -\nDescription: -\n{}\n\n"
+        )
+        root = pathlib.Path(self.directory)
+        for directory in ("etc/apt/apt.conf.d", "var/lib/apt/lists", "var/cache/apt/archives"):
+            (root / directory).mkdir(parents=True)
+        (root / "Packages").write_text(
+            "".join(stanza.format(*item, "Filename: none\nSize: 1") for item in versions.items())
+        )
+        (root / "status").write_text(stanza.format("dpkg", 1, "Status: install ok installed"))
+        (root / "etc/apt/sources.list").write_text(f"deb [trusted=yes] file:{root} ./\n")
+        (root / "apt.conf").write_text(f'Dir "{root}";\nDir::State::status "{root}/status";\n')
+        environment = dict(
+            os.environ, APT_CONFIG=f"{root}/apt.conf", DPKG_ADMINDIR=root, TMPDIR=root
+        )
+        self.assertEqual(run("apt-get", "update", env=environment).returncode, 0)
+
+        result = run(f"{TOP}/demo", env=environment)
+        self.assertRegex(
+            result.stdout,
+            r"\Aassent cannot be built on .*, because its package sources lack "
+            r"librocksdb-dev \(>= 7.8\) and libmsgpack-cxx-dev; use .*\.\n\Z",
+        )
+        self.assertEqual(result.returncode, 69)
+
     @unittest.skipUnless(shutil.which("clang++"), "requires clang, which has every target")
     def test_configure_refuses_32_bit_and_big_endian_systems(self):
         # configure refuses a source directory that has been configured, so it gets another one.
