@@ -7,12 +7,13 @@ dist_examples_DATA += examples/CMakeLists.txt examples/accounts.cc examples/jobq
 allocator_exampledir = $(examplesdir)/allocator
 dist_allocator_example_DATA = examples/allocator/CMakeLists.txt examples/allocator/main.cc \
 	examples/allocator/pool.hpp examples/allocator/pool_test.cc
-# ./demo runs the allocator, so it is built even without the tests.
-noinst_PROGRAMS += examples/allocator/allocator
+# ./demo runs the allocator, so it can be built on request even without the tests.
+EXTRA_PROGRAMS += examples/allocator/allocator
+CLEANFILES += examples/allocator/allocator
 examples_allocator_allocator_SOURCES = examples/allocator/main.cc examples/allocator/pool.hpp
 examples_allocator_allocator_LDADD = src/client/libassent/libassent.la
 if WITH_TESTS
-noinst_PROGRAMS += examples/accounts examples/jobqueue
+noinst_PROGRAMS += examples/accounts examples/allocator/allocator examples/jobqueue
 examples_accounts_SOURCES = examples/accounts.cc
 examples_accounts_LDADD = src/client/libassent/libassent.la
 examples_jobqueue_SOURCES = examples/jobqueue.cc
