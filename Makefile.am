@@ -292,7 +292,7 @@ EXTRA_DIST += tests/cluster/kubernetes tests/cluster/kubernetes-storage \
 	tests/cluster/kubernetes_test_server.go tests/cluster/patroni \
 	tests/cluster/postgresql-pacemaker tests/cluster/regression-seeds tests/package \
 	tests/sim/campaigns tests/sim/known-failures tests/sim/regression-seeds \
-	tests/stages.sh tools/build-packages tools/check-debian \
+	tests/stages.sh tools/build-packages tools/check-debian tools/create-sysroot tools/emulate-arm64 \
 	tools/check-python tools/check-scripts tools/create-root tools/load-machine tools/make-in \
 	tools/report-stage tools/report-unit-tests tools/run-in-root tools/run-linter tools/search
 # The script ./check is not in EXTRA_DIST, because make would run the target of the same name.

@@ -7,9 +7,9 @@
 # shellcheck disable=SC2016 # make expands the variables in single quotes.
 # shellcheck disable=SC2034,SC2119,SC2120,SC2154 # ./check shares variables and passes arguments.
 
-# tests/cluster/pytest.ini describes the markers.
+# tests/cluster/pytest.ini describes the markers. If `wrapper` is set, that program starts pytest.
 run_pytest() {
-    ASSENT_BUILD=$build_dir in_build env -C "$top/tests/cluster" \
+    ASSENT_BUILD=$build_dir in_build env -C "$top/tests/cluster" ${wrapper:+"$wrapper"} \
         "${PYTHON:-/usr/bin/python3}" -B -m pytest "${@#tests/cluster/}"
 }
 
@@ -276,6 +276,26 @@ stage_day() { run_cluster_script day "$@"; }
 
 stage "vm ..." "pauses and power cuts of a virtual machine [root, amd64, a Debian mirror]"
 stage_vm() { build all && run_pytest -m vm "$@"; }
+
+stage "arm64 ..." "the unit tests and a restore under qemu-user [root, amd64, a Debian mirror]"
+stage_arm64() {
+    local programs=(src/admin/assentctl/assentctl src/daemon/assentd/assentd
+        examples/allocator/allocator) emulate=$top/tools/emulate-arm64
+    [ -z "$wants_help" ] || return 0
+    if [[ $* != restore ]]; then
+        use arm64
+        time_limit=7200 in_build "$emulate" make -j"$JOBS" check-TESTS TEST_SECONDS=3600 \
+            TESTS='$(emulated_tests)' UNIT="${*:-/}" \
+            GTEST_FILTER="${GTEST_FILTER:-}"'-$(emulator_excluded_cases)'
+    fi
+    [[ $# -eq 0 || $* == restore ]] || return 0
+    use arm64
+    build "${programs[@]}"
+    export ASSENT_ARM64_BUILD=$build_dir
+    use quick
+    build "${programs[@]}"
+    wrapper=$emulate run_pytest core/test_arm64.py
+}
 
 stage "patroni ..." "the failures in the Patroni guide [root, patroni, python3-etcd, jq, strace]"
 stage_patroni() { run_cluster_script patroni "$@"; }

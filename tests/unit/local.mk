@@ -38,3 +38,8 @@ single_threaded_tests = $(planted_programs) tests/sim/scenario/scenario_test
 tsan_tests = $(filter-out $(single_threaded_tests),$(asan_tests))
 # These cases start no threads, and would take minutes under ThreadSanitizer.
 tsan_excluded_cases = ArbiterRecords.*
+
+# "./check arm64" runs these programs under qemu-user, in which the simulator would take too long.
+emulated_tests = $(filter-out $(planted_programs),$(asan_tests))
+# qemu-user 7.2 supports neither new threads in the child of a threaded process, nor sock_diag(7).
+emulator_excluded_cases = *.ResolvesNamesInForkedChild:*.PageKnowsTheUserOfALoopbackClient
