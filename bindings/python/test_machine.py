@@ -999,7 +999,7 @@ class SwitchTest(unittest.TestCase):
         @dataclass
         class Owned(Jobs):
             VERSION, PREVIOUS = 2, Jobs
-            active: Task2 | None = None  # type: ignore[assignment]
+            active: Task2 | None = None
 
         with self.assertRaisesRegex(TypeError, "has replaced Task1"):
             TestCluster(Owned)
@@ -1011,7 +1011,7 @@ class SwitchTest(unittest.TestCase):
 
             @am.on_create
             def start(self, context: am.Context) -> None:
-                context.set_periodic_timer("purge", 60, self.purge, self.days)
+                context.set_periodic_timer("purge", 60, Purger.purge, self.days)
 
             @command
             def purge(self, days: int) -> None:

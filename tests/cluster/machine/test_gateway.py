@@ -434,7 +434,8 @@ PAGE_SCRIPT = """
 (async (url, Authorization) => {
     const watch = await fetch(url + "total/watch", { headers: { Authorization } });
     const headers = { Authorization, "Content-Type": "application/json", "Idempotency-Key": "a" };
-    const call = await fetch(url + "add", { method: "POST", headers, body: '{"name":"a","step":5}' });
+    const call = await fetch(url + "add",
+                             { method: "POST", headers, body: '{"name":"a","step":5}' });
     let events = "";
     for await (const text of watch.body.pipeThrough(new TextDecoderStream()))
         if ((events += text).includes('"data":5')) break;

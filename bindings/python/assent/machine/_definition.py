@@ -417,7 +417,8 @@ class Definition:
         state = schema.add(self.state)
         methods = [
             {"name": m.name, "is_query": m.kind is Kind.QUERY, **m.signature.describe(schema)}
-            | {"is_internal": m.kind is Kind.INTERNAL, **describe_doc(m.function)}
+            | {"is_internal": m.kind is Kind.INTERNAL}
+            | describe_doc(m.function)
             for m in self.methods
         ]
         return {

@@ -33,8 +33,8 @@ def assign_tasks(given: Handler | PerClass | None, program: Definition) -> PerCl
             ]
             raise Fatal(
                 f"while_master has no function for {names[0]}, but each version runs only its own "
-                f"code. Pass while_master={{{', '.join(name + ': ...' for name in names)}}}, with None "
-                "for a class that needs no function.",
+                f"code. Pass while_master={{{', '.join(name + ': ...' for name in names)}}}, with "
+                "None for a class that needs no function.",
                 assent.ErrorCode.NOT_SUPPORTED,
             )
         tasks[cls] = given[owner]
