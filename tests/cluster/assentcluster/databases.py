@@ -125,16 +125,15 @@ class Databases:
         ), f"{len(lost)} acknowledged rows are lost, the first: {lost[0]}"
         return len(lost)
 
-    def kill_all(self, node, uid=None):
-        """Kills all processes of a host, or only those of the user `uid`."""
+    def kill_all(self, node):
+        """Kills all processes of a host."""
 
         def kill_remaining():
             killed_any = False
             for pid in self.cluster[node].namespaces.processes():
-                with suppress(ProcessLookupError, FileNotFoundError):
-                    if uid in (None, os.stat(f"/proc/{pid}").st_uid):
-                        os.kill(pid, signal.SIGKILL)
-                        killed_any = True
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+                    killed_any = True
             return not killed_any
 
         wait_for(kill_remaining, 30, f"the processes of node {node} to exit")
