@@ -52,10 +52,6 @@ class ShiftedClock {
 
 }  // namespace assent::detail
 
-// On 32-bit systems, the names of these functions depend on the size of time_t. The clock is not
-// shifted there, so a test finds only uses of the clock that differ between consecutive calls.
-#ifdef __LP64__
-
 // Clang links its sanitizers statically, and their weak definitions would take precedence over
 // other weak ones. A global alias of an inline function takes precedence over both, and the linker
 // still keeps only one copy. Link-time optimization breaks such an alias, so it is not the default.
@@ -97,7 +93,5 @@ time_t ASSENT_CLOCK_FUNCTION(time)(time_t* now) noexcept {
 }
 #pragma GCC visibility pop
 #undef ASSENT_CLOCK_FUNCTION
-
-#endif
 
 #endif
