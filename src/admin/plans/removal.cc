@@ -122,11 +122,12 @@ std::string explain_dependence(const status::Status& group) {
     for (const status::Participant& voter : group.voters) {
         if (voter.node == group.node) continue;
         if (voter.health != status::Health::healthy)
-            causes.push_back(fmt::format("the replica on node {} is {}",
-                                         group.names.name(voter.node), to_string(voter.health)));
+            causes.push_back(fmt::format("the replica on {} is {}",
+                                         group.names.describe(voter.node),
+                                         to_string(voter.health)));
         if (voter.disk == status::DiskState::nearly_full)
             causes.push_back(
-                fmt::format("the disk of node {} is nearly full", group.names.name(voter.node)));
+                fmt::format("the disk of {} is nearly full", group.names.describe(voter.node)));
     }
     if (!group.tolerance_reason.empty()) causes.push_back(group.tolerance_reason);
     if (!causes.empty()) return fmt::to_string(fmt::join(causes, " and "));

@@ -24,10 +24,10 @@ std::string describe_pending_work(const status::Status& status) {
             (participant.is_voter && participant.health == status::Health::healthy))
             continue;
         if (participant.loading)
-            return fmt::format("node {} has received {} bytes", status.names.name(participant.node),
+            return fmt::format("{} has received {} bytes", status.names.describe(participant.node),
                                participant.loading->bytes);
-        return fmt::format("node {} is joining (application: {})",
-                           status.names.name(participant.node), to_string(participant.health));
+        return fmt::format("{} is joining (application: {})",
+                           status.names.describe(participant.node), to_string(participant.health));
     }
     if (!status.can_write) return "waiting until the group can write (" + status.reason + ")";
     for (const auto& step : status.voter_changes) {

@@ -25,8 +25,7 @@ std::string describe_lease(const RestoreTarget& target, const pb::LastingLease& 
         claim == target.claims.end()
             ? fmt::format("the lease with the index {}", lease.id())
             : fmt::format("the lock {:?} of {:?}", claim->second.first, claim->second.second);
-    return fmt::format("{} on node {}, which {}", name, target.names().name(lease.node()),
-                       duration);
+    return fmt::format("{} on {}, which {}", name, target.names().describe(lease.node()), duration);
 }
 
 std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
@@ -34,12 +33,12 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
     switch (risk) {
         case pb::RISK_ABSENT_NODES:
             return fmt::format(
-                "assentd on node {} does not respond and may continue with the old data. Start it, "
+                "assentd on {} does not respond and may continue with the old data. Start it, "
                 "or switch off each such host until it can reach this node. The restored group "
                 "will confirm writes without those nodes",
-                target.names().join({assessment.absent_nodes().begin(),
-                                     assessment.absent_nodes().end()},
-                                    " and node "));
+                target.names().describe({assessment.absent_nodes().begin(),
+                                         assessment.absent_nodes().end()},
+                                        " and "));
         case pb::RISK_OTHER_CLUSTER:
             return "no reachable node has belonged to the cluster in which the backup was made. If "
                    "this cluster replaces the old cluster, switch off its remaining hosts, and "
@@ -54,8 +53,8 @@ std::string describe_risk(const RestoreTarget& target, pb::RestoreRisk risk) {
                 "be undone without loss. {}",
                 assessment.unsaved_index(),
                 assessment.unsaved_node()
-                    ? fmt::format("Run the command with -g {} on node {}", target.name,
-                                  target.names().name(assessment.unsaved_node()))
+                    ? fmt::format("Run the command with -g {} on {}", target.name,
+                                  target.names().describe(assessment.unsaved_node()))
                     : "Start the nodes and applications that have them");
         default: break;
     }

@@ -45,6 +45,13 @@ struct Names {
         return word == std::to_string(node) ? "node " + word : word;
     }
 
+    // Returns the describe() of each node, with `separator` between them.
+    std::string describe(const std::vector<uint32_t>& ids, const char* separator) const {
+        std::string text;
+        for (const uint32_t node : ids) text += (text.empty() ? "" : separator) + describe(node);
+        return text;
+    }
+
     // Returns the name() of each node, with `separator` between them.
     std::string join(const std::vector<uint32_t>& ids, const char* separator = ", ") const {
         std::string text;

@@ -26,9 +26,10 @@ inline std::string join_node_names(const std::vector<NodeId>& nodes, const char*
     return text;
 }
 
-// Describes a list of nodes, for example "nodes alpha, gamma".
+// Describes a list of nodes, for example "alpha", "node 1" or "nodes alpha, gamma".
 inline std::string describe(const std::vector<NodeId>& nodes) {
-    return (nodes.size() == 1 ? "node " : "nodes ") + join_node_names(nodes, ", ");
+    if (nodes.size() == 1) return status::LocalNames::get().describe(nodes.front().value);
+    return "nodes " + join_node_names(nodes, ", ");
 }
 
 }  // namespace assent
@@ -41,11 +42,20 @@ struct fmt::formatter<assent::Number<Tag, Rep>> : fmt::formatter<Rep> {
     }
 };
 
-// Formats a NodeId as the node's name. Format its `value` wherever the ID itself matters.
-template <> struct fmt::formatter<assent::NodeId> : fmt::formatter<fmt::string_view> {
+// Formats a NodeId as the node's name. Without a name, "{}" yields "2", and "{:node}", which is
+// meant for sentences, yields "node 2". Format its `value` wherever the ID itself matters.
+template <> struct fmt::formatter<assent::NodeId> {
+    bool is_in_sentence = false;
+
+    constexpr auto parse(fmt::format_parse_context& context) {
+        constexpr std::string_view kSpecifier = "node";
+        is_in_sentence = std::string_view(context.begin(), context.end()).starts_with(kSpecifier);
+        return context.begin() + (is_in_sentence ? kSpecifier.size() : 0);
+    }
     auto format(assent::NodeId node, fmt::format_context& context) const {
-        return fmt::formatter<fmt::string_view>::format(assent::status::node_name(node.value),
-                                                        context);
+        const assent::status::Names names = assent::status::LocalNames::get();
+        return fmt::format_to(context.out(), "{}",
+                              is_in_sentence ? names.describe(node.value) : names.name(node.value));
     }
 };
 

@@ -328,7 +328,7 @@ void Daemon::announce_settings_to_groups() {
         for (const auto& [link, address] : node.addresses) addresses.push_back(address);
         for (const std::string& arbiter : list_critical_arbiters(config.arbiters, addresses))
             placement_problems[arbiter] =
-                fmt::format("it would fail together with node {}", node.id);
+                fmt::format("it would fail together with {:node}", node.id);
     }
     arbiters_->set_placement_problems(placement_problems);
     // Check the file as well as the running nodelist, because the other nodes may remove this node

@@ -79,9 +79,9 @@ DeviceVote DeviceVoter::decide_forced_vote(const DeviceState& device, const Vote
 // restore the forced vote.
 void DeviceVoter::require_for_forced_vote(NodeId rival) {
     ASSENT_WARNING(
-        "withholding the forced vote for corosync's quorum, because node {} is running outside "
+        "withholding the forced vote for corosync's quorum, because {:node} is running outside "
         "this node's ring. Repair the network, or switch that host off and force the quorum again",
-        rival.value);
+        rival);
     rival_since_us_ = 0;
     forced_nodes_.push_back(rival);
     const std::string temporary_path = forced_quorum_path_ + ".withheld";

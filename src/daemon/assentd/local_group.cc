@@ -348,7 +348,7 @@ void LocalGroup::join_cpg_group(Corosync& corosync) {
             constexpr int64_t kDropWarningIntervalUs = 10'000'000;
             if (raw_now_us() < next_drop_warning_us_) return;
             next_drop_warning_us_ = raw_now_us() + kDropWarningIntervalUs;
-            ASSENT_WARNING("group {}: dropped a CPG message from node {}: {}", options_.name, from,
+            ASSENT_WARNING("group {}: dropped a CPG message from {:node}: {}", options_.name, from,
                            envelope.error());
         } else if (envelope->group == options_.name) {
             group_->on_message(std::move(*envelope), true);

@@ -95,7 +95,7 @@ void PeerNetwork::on_frame(NodeId from, net::FrameKind kind, std::string_view pa
     if (kind == net::FrameKind::forward) {
         pb::Forwarded forwarded;
         if (!forwarded.ParseFromArray(payload.data(), static_cast<int>(payload.size()))) {
-            ASSENT_WARNING("dropped a malformed forwarded message from node {}", from);
+            ASSENT_WARNING("dropped a malformed forwarded message from {:node}", from);
         } else if (forwarded.group().empty()) {
             reports_.on_report(from, forwarded.reply());
         } else if (forwarded.has_ledger_repair()) {
@@ -107,7 +107,7 @@ void PeerNetwork::on_frame(NodeId from, net::FrameKind kind, std::string_view pa
     }
     Result<wire::Envelope> envelope = wire::decode_message(payload);
     if (!envelope || envelope->header.from != from) {
-        ASSENT_WARNING("dropped a message from node {}: {}", from,
+        ASSENT_WARNING("dropped a message from {:node}: {}", from,
                        envelope ? "the sender in the header does not match"
                                 : envelope.error().c_str());
     } else if (LocalGroup* local_group = groups_.find(envelope->group)) {

@@ -200,8 +200,8 @@ bool SettingsKeeper::may_initialize(const pb::Hosts& hosts) {
             state.settings_digest() == digest())
             continue;
         cluster_problem_ = fmt::format(
-            "the cluster has no settings yet, because the initial settings of this node and node "
-            "{} differ. Make {} equal, and run: systemctl reload assentd",
+            "the cluster has no settings yet, because the initial settings of this node and "
+            "{:node} differ. Make {} equal, and run: systemctl reload assentd",
             NodeId(host.node()), options_.assent_conf);
         return false;
     }

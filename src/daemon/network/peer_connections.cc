@@ -144,14 +144,14 @@ uint16_t PeerConnections::port() const {
 bool PeerConnections::add_peer_key(NodeId from, std::string_view key) {
     const Keyring::AddResult result = keys_.add_announcement(from, key);
     if (result == Keyring::AddResult::malformed) {
-        log_refused(fmt::format("node {}", from),
+        log_refused(fmt::format("{:node}", from),
                     "the node announced a malformed key through corosync");
         return false;
     }
     const bool is_new = result == Keyring::AddResult::added;
     if (const auto it = peers_.find(from); it != peers_.end()) {
         Peer& peer = *it->second;
-        if (is_new && peer.is_up) ASSENT_NOTICE("assentd on node {} has restarted", from);
+        if (is_new && peer.is_up) ASSENT_NOTICE("assentd on {:node} has restarted", from);
         // The announcement shows that the peer is running, so connect without waiting for the
         // backoff.
         if (is_new || peer.reconnect_timer) {
@@ -167,7 +167,7 @@ void PeerConnections::set_peers(const std::map<NodeId, NodeAddresses>& peers) {
     std::map<NodeId, std::vector<Address>> configured;
     for (const auto& [node, node_addresses] : peers) {
         if (node == options_.node) continue;
-        auto addresses = parse_numeric_addresses(node_addresses, fmt::format("node {}", node));
+        auto addresses = parse_numeric_addresses(node_addresses, fmt::format("{:node}", node));
         if (!addresses.empty()) configured.emplace(node, std::move(addresses));
     }
     std::erase_if(peers_, [&](auto& item) {
@@ -353,9 +353,9 @@ int64_t PeerConnections::backoff_delay_us(size_t rounds) {
 void PeerConnections::schedule_reconnect(Peer& peer, const std::string& reason) {
     const std::string address = peer.address().text();
     if (peer.is_up)
-        ASSENT_WARNING("connection to node {} at {} is down: {}", peer.node, address, reason);
+        ASSENT_WARNING("connection to {:node} at {} is down: {}", peer.node, address, reason);
     else if (peer.failures < peer.addresses.size())
-        ASSENT_NOTICE("cannot connect to node {} at {}: {}; retrying", peer.node, address, reason);
+        ASSENT_NOTICE("cannot connect to {:node} at {}: {}; retrying", peer.node, address, reason);
     const size_t failures = (peer.is_up ? 0 : peer.failures) + 1;
     assess_failback(peer);
     disconnect(peer);
@@ -441,7 +441,7 @@ void PeerConnections::handle_acceptor_proof(Peer& peer, std::string_view payload
                                                     terms->refusal()));
     peer.is_up = true;
     peer.failures = 0;
-    ASSENT_INFO("connection to node {} at {} is up", peer.node, peer.address().text());
+    ASSENT_INFO("connection to {:node} at {} is up", peer.node, peer.address().text());
     if (!peer.is_moving()) change_report_.schedule();
     for (auto& push : peer.end_move()) {
         if (!push(*peer.stream)) return schedule_reconnect(peer, "the send queue is full");
@@ -481,7 +481,7 @@ void PeerConnections::handle_stall(Peer& peer, const std::string& reason) {
         unacknowledged_bytes(peer.stream->fd()) > kSmallSegmentBytes) {
         peer.small_segments_address = peer.address();
         ASSENT_WARNING(
-            "connection to node {} at {}: a large packet was never acknowledged, so this "
+            "connection to {:node} at {}: a large packet was never acknowledged, so this "
             "connection now uses small packets. The path MTU may be lower than the MTU of the "
             "interface",
             peer.node, peer.address().text());

@@ -116,7 +116,7 @@ bool PeerConnections::is_receiving_from(NodeId from) const {
 }
 
 void PeerConnections::close_incoming(IncomingConnection& connection, const std::string& reason) {
-    log_refused(fmt::format("node {}", connection.node), reason);
+    log_refused(fmt::format("{:node}", connection.node), reason);
     connection.stream->close();
     // Clearing the node ID lets tick() remove the connection after the handshake timeout.
     connection.node = NodeId();
@@ -143,11 +143,11 @@ void PeerConnections::handle_initiator_handshake(IncomingConnection& connection,
     std::string reason;
     if (terms->protocol_min() > kProtocolMax || terms->protocol_max() < kProtocolMin)
         reason = fmt::format(
-            "node {} supports only protocol versions {} to {}; install the same version of assent "
+            "{:node} supports only protocol versions {} to {}; install the same version of assent "
             "on all nodes",
             options_.node, kProtocolMin, kProtocolMax);
     else if (!peers_.contains(node))
-        reason = fmt::format("node {} is not in the nodelist of node {}", node, options_.node);
+        reason = fmt::format("{:node} is not in the nodelist of {:node}", node, options_.node);
     stream->push(frame_header(FrameKind::proof), connection.handshake.proof(local_terms(reason)));
     if (!reason.empty()) {
         log_refused(connection.from.with_port(0).text(), reason);

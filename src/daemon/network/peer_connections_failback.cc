@@ -59,7 +59,7 @@ void PeerConnections::probe_preferred_address(Peer& peer, int64_t now) {
         // held back only briefly.
         if (peer.is_ping_pending || !peer.stream->out().empty()) return;
         const size_t preferred = failback.candidate;
-        ASSENT_NOTICE("moving the connection to node {} from {} to the preferred address {}",
+        ASSENT_NOTICE("moving the connection to {:node} from {} to the preferred address {}",
                       peer.node, peer.address().text(), peer.addresses[preferred].text());
         failback.phase = Peer::Failback::Phase::draining;
         failback.last_failback_us = now;

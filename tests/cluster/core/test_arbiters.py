@@ -117,7 +117,7 @@ def test_stale_node_refuses_requests_when_it_starts_alone():
 
         def reports_stale_ledger():
             status = node_b.status()
-            return status and "node node1 has the latest confirmed writes" in status["reason"]
+            return status and "node1 has the latest confirmed writes" in status["reason"]
 
         wait_for(
             reports_stale_ledger, 20, "node 2 to report that node 1 has later writes", interval=0.1

@@ -99,7 +99,7 @@ def test_forgotten_name_causes_a_warning_and_later_a_gap_only_for_itself():
         assert [item["name"] for item in host.status()["backlog"]["lagging"]] == ["forgotten"]
         assert [item["warning"] for item in list_members(host)] == ["behind"]
         assert "subscriber-backlog" in host.ctl("check", timeout=20).out
-        assert "'forgotten' on node node1 is" in "".join(host.daemon.log_tail(50))
+        assert "'forgotten' on node1 is" in "".join(host.daemon.log_tail(50))
 
         leave_name(members, host, "recent")
         send(host, *range(24))

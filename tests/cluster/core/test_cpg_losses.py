@@ -48,7 +48,7 @@ def count_cpg_gaps(cluster):
     total = 0
     for host in cluster:
         with open(host.daemon.log, errors="replace") as log:
-            total += log.read().count(f"gap in the CPG messages: node node{SENDER} ")
+            total += log.read().count(f"gap in the CPG messages: node{SENDER} ")
     return total
 
 

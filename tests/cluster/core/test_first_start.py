@@ -99,8 +99,7 @@ def test_forced_bootstrap_works_without_one_host():
             host.corosync.start()
             host.daemon.start()
         wait_for(
-            lambda: ": node node3 (offline)"
-            in cluster[2].ctl("repair", "bootstrap", timeout=1).err,
+            lambda: ": node3 (offline)" in cluster[2].ctl("repair", "bootstrap", timeout=1).err,
             20,
             "bootstrap to report that only node 3 is missing",
         )

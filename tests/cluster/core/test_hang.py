@@ -125,9 +125,7 @@ def test_status_reports_hung_nodes():
         for host in hung:
             host.daemon.pause()
         wait_for(
-            lambda: all(
-                f"node node{host.node} (silent)" in running.status()["reason"] for host in hung
-            ),
+            lambda: all(f"node{host.node} (silent)" in running.status()["reason"] for host in hung),
             20,
             f"node {running.node} to report the hung nodes",
         )

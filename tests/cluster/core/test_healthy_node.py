@@ -31,7 +31,7 @@ def wait_write(host, key="probe"):
 
 
 def wait_refusal(host, other):
-    text = f"node node{other.node} has the latest confirmed writes: start that node"
+    text = f"node{other.node} has the latest confirmed writes: start that node"
     wait_for(lambda: text in host.show_group(as_json=False).out, 60, f'"{text}"', 0.2)
 
 
@@ -54,8 +54,8 @@ def test_handover_skips_frozen_node(reason):
             assert healthy.status()["master"] == healthy.node
         else:
             master.daemon.stop()
-        assert f"handed over to node node{healthy.node}" in read_log(master.daemon)
-        assert f"handed over to node node{frozen.node}" not in read_log(master.daemon)
+        assert f"handed over to node{healthy.node}" in read_log(master.daemon)
+        assert f"handed over to node{frozen.node}" not in read_log(master.daemon)
         frozen.daemon.resume()
 
 
@@ -105,7 +105,7 @@ def test_node_without_packet_loss_wins(sick_node):
         wait_loss_shown(sick, healthy, observers=[sick])
         wait_for(lambda: healthy.status()["master"] == healthy.node, 30, "the healthy master", 0.2)
         log = read_log(sick.daemon)[known_bytes:]
-        assert not re.search(rf"recorded the in-sync set: node node{sick.node}\b", log), log
+        assert not re.search(rf"recorded the in-sync set: node{sick.node}\b", log), log
         sick.daemon.kill()
         sick.corosync.kill()
         wait_write(healthy)

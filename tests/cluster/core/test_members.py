@@ -177,7 +177,7 @@ def test_sender_learns_who_has_processed_a_message():
             "receipts": [first.address + [1], second.address + [1], third.address + [0]],
         }
         named = cluster[2].ctl("send", "--acks", "1,3", "named", timeout=1.5, as_json=False)
-        assert named.rc == 113 and f"process {third.pid} on node node3" in named.err, str(named)
+        assert named.rc == 113 and f"process {third.pid} on node3" in named.err, str(named)
 
         # A wait delays no other message, and a successor can complete it after the sender has left.
         first.send_line(f"acked {ALL} 60000 patient")

@@ -187,7 +187,7 @@ def test_survivor_takes_the_groups_for_which_it_is_in_sync():
         site.power_off(2)
         site.wait_write(1, "kv")
         site.servers[1, "etcd"].start()
-        site.wait_text(1, "node node2 has the latest confirmed writes", "etcd")
+        site.wait_text(1, "node2 has the latest confirmed writes", "etcd")
         site.wait_text(1, "groups-split")
 
 
@@ -265,7 +265,7 @@ def test_master_reports_follower_without_arbiter():
         site.place_masters(1)
         site.cluster.switch.cut(2, peer=FIRST)
         site.wait_text(
-            1, "writes stop without node1, because node node2 cannot reach enough usable arbiters"
+            1, "writes stop without node1, because node2 cannot reach enough usable arbiters"
         )
         wait_outage_risks(site.cluster[1], "no-fault-tolerance")
 
@@ -277,7 +277,7 @@ def test_drain_moves_all_masters_or_none():
         site.wait_text(1, "no further failure", "etcd")
         result = site.drain(1, timeout=5)
         assert result.rc == 106, str(result)
-        assert "would stop group etcd, because the replica on node node2 is absent" in result.err
+        assert "would stop group etcd, because the replica on node2 is absent" in result.err
         assert "Waiting until" in result.err and "nothing was changed" in result.err, str(result)
         assert site.list_masters(1) == [1, 1, 1]
         assert site.drain(2, DEADLINE_S).rc == 0, "no group needs the node with the fault"

@@ -168,7 +168,7 @@ def test_settings_are_not_handed_over_to_the_master_that_has_just_failed():
     with Cluster() as cluster:
         master = cluster.start()
         survivors = cluster.others(master.node)
-        line = f"_settings: handing over to node node{master.node}"
+        line = f"_settings: handing over to node{master.node}"
         before = [count_log_lines(host, line) for host in survivors]
         # The writes make the group kv notice the failure later than the settings do.
         with Load(cluster, nodes=[survivors[0].node], clients=2, patient=True) as load:

@@ -62,7 +62,7 @@ def test_call_runs_methods_and_explains_failures():
 
             pool.by_node[3].kill()
             error = call(3, "pool", "list", "--level", "local", timeout=1, code=124)
-            assert "no application is attached on node node3" in error and "more time" not in error
+            assert "no application is attached on node3" in error and "more time" not in error
             pool.by_node[3].start()
 
 

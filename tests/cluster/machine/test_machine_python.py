@@ -211,7 +211,7 @@ def test_command_waits_for_all_replicas_and_events_name_the_process():
             service.by_node[absent].kill()
             with am.Client(Store, "kv", acks="all", **{**options, "timeout": 3}) as waiting:
                 error = pytest.raises(am.NoResult, waiting.call, Store.put, "key", b"most").value
-            assert error.exit_code == 113 and f"node node{absent}" in str(error)
+            assert error.exit_code == 113 and f"node{absent}" in str(error)
             assert client.call(Store.get, "key") == b"most"
 
 

@@ -108,7 +108,7 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
         service.clients[survivor.node].call("add_or_exit", replicas[survivor.node].pid)
         stopped = cluster.others(survivor.node)
         (target,) = {find_target(host, "add_or_exit") for host in stopped}
-        skip(stopped[0], target, code=NEEDS_FORCE, reason=f"applied on node node{survivor.node}")
+        skip(stopped[0], target, code=NEEDS_FORCE, reason=f"applied on node{survivor.node}")
         backup = os.path.join(cluster.directory, "backup")
         assert survivor.save_snapshot(backup).rc == 0
         for host in stopped:

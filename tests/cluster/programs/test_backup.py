@@ -240,7 +240,7 @@ def test_cut_off_node_needs_options_to_back_up_and_to_restore():
         assert os.path.exists(backup) and host.status()["last_backup_ms"] == last_backup_ms
 
         refused = host.try_restore(backup)
-        assert refused.rc == 107 and "node node2 does not respond" in refused.err, str(refused)
+        assert refused.rc == 107 and "node2 does not respond" in refused.err, str(refused)
         assert host.get("k", "local") == "lost"
 
 

@@ -293,9 +293,9 @@ def test_slow_disk_is_reported_when_it_delays_writes():
                 f"node{slow.node} is delaying writes" in output
                 and "p50 / p99 of the last minute" in output
             ), output
-            wait_logged(master, f"kv: node node{slow.node} is delaying writes: it takes")
+            wait_logged(master, f"kv: node{slow.node} is delaying writes: it takes")
             third.daemon.start()
-            wait_logged(master, f"kv: node node{slow.node} is no longer delaying writes")
+            wait_logged(master, f"kv: node{slow.node} is no longer delaying writes")
             move(master)
             assert cluster.wait_master() is third
 

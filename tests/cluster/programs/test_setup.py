@@ -189,7 +189,7 @@ def test_arbiter_on_a_node_does_not_count():
         assert "fail together" in operator.ctl(beta, add, 107)
         operator.ctl(beta, f"{add} --force=arbiter-on-node --yes")
         wait_for(lambda: len(alpha.status()["in_sync"] + beta.status()["in_sync"]) > 1, 30, "a set")
-        assert "together with node node1" in beta.status()["arbiters"][0]["problem"]
+        assert "together with node1" in beta.status()["arbiters"][0]["problem"]
         operator.ctl(alpha, "-t 2 node drain", 106)
         assert alpha.status()["tolerated_failures"] == 0
         arbiter.kill()

@@ -21,7 +21,7 @@ def test_wait_outlasts_a_stopped_daemon_and_names_the_obstacle():
             assert host.ctl("wait", "value", "k", "*", timeout=3).rc == 124
             result = host.ctl("wait", "healthy", timeout=3)
             assert result.rc == 124 and "waiting: group kv" in result.err, str(result)
-            assert "node node3" in result.json["error"]["message"], str(result)
+            assert "node3" in result.json["error"]["message"], str(result)
             cluster[3].daemon.start()
             assert waiting.result().rc == 0, str(waiting.result())
         assert host.put("k", "green").rc == 0

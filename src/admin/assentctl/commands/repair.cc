@@ -97,9 +97,9 @@ void warn_about_newer_copies(Context& context, admin::Plan& plan) {
     for (const auto& [node, host] : read_host_states(session)) {
         if (host.settings_version() > own)
             plan.consequences.push_back(
-                fmt::format("Node {} has newer settings and keys, which are "
+                fmt::format("The settings and keys on {} are newer, and are "
                             "kept only if you run the command there.",
-                            context.names().name(node)));
+                            context.names().describe(node)));
     }
 }
 

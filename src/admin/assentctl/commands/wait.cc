@@ -19,8 +19,8 @@ namespace {
 std::string check_redundant(const status::Status& status, const std::string&) {
     if (status.tolerated_failures > 0) return "";
     if (!status.tolerance_reason.empty()) return status.tolerance_reason;
-    return fmt::format("writes would stop without node {}",
-                       status.names.join(status.critical_nodes, " or node "));
+    return fmt::format("writes would stop without {}",
+                       status.names.describe(status.critical_nodes, " or "));
 }
 
 std::string check_voter(const status::Status& status, const std::string&) {
@@ -33,7 +33,7 @@ std::string check_voter(const status::Status& status, const std::string&) {
 std::string check_healthy(const status::Status& status, const std::string&) {
     for (const status::ListedParticipant& participant : status::list_participants(status)) {
         if (participant.health != status::Health::healthy)
-            return fmt::format("the state of node {} is '{}'", status.names.name(participant.node),
+            return fmt::format("the state of {} is '{}'", status.names.describe(participant.node),
                                to_string(participant.health));
     }
     for (const auto& [node, change, waits_for] : status.voter_changes)
@@ -47,8 +47,7 @@ std::string check_gone(const status::Status& status, const std::string& name) {
     if (!Arguments::parse_number(name, node)) node = status.names.find(name);
     for (const status::Participant& participant : status::list_participants(status)) {
         if (node ? participant.node == node : participant.name.empty() || participant.name == name)
-            return fmt::format("node {} is still in the group",
-                               status.names.name(participant.node));
+            return fmt::format("{} is still in the group", status.names.describe(participant.node));
     }
     return "";
 }

@@ -125,7 +125,7 @@ class ReplicaAccess {
             write(std::move(request), "cannot make the replicas save their states");
         }
         const std::string failed_action =
-            fmt::format("cannot get the state of node {}", context_.names().name(node));
+            fmt::format("cannot get the state of {}", context_.names().describe(node));
         pb::MachineQuery query;
         query.mutable_captured()->set_id(capture_id_);
         for (std::string bytes;;) {

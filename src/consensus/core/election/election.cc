@@ -68,7 +68,7 @@ bool Election::enter_epoch(const Header& header, Epoch epoch) {
     }
     if (!bootstrap_.join_cluster_of(header)) return false;
     if (epoch > hard_state_.ballot()) {
-        raise_ballot(epoch, NodeId(), {"node {} is in epoch {}", header.from, epoch});
+        raise_ballot(epoch, NodeId(), {"{:node} is in epoch {}", header.from, epoch});
     }
     campaign_.reset();
     return true;
@@ -166,18 +166,18 @@ bool Election::accept_resignation(const Header& header, Epoch epoch, const LogTe
 }
 
 void Election::handle_step_down(const Header& header, const StepDown& step_down) {
-    const LogText cause{"node {} stepped down in epoch {}", header.from, step_down.epoch};
+    const LogText cause{"{:node} stepped down in epoch {}", header.from, step_down.epoch};
     accept_resignation(header, step_down.epoch, cause);
 }
 
 void Election::handle_transfer(const Header& header, const Transfer& transfer) {
-    const LogText cause{"node {} handed epoch {} over to node {}", header.from, transfer.epoch,
+    const LogText cause{"{:node} handed epoch {} over to {:node}", header.from, transfer.epoch,
                         transfer.target};
     if (!accept_resignation(header, transfer.epoch, cause)) return;
     if (transfer.target != options_.node) {
         postpone_election(options_.master_timeout_us / 2);
     } else if (is_eligible() && !trust_.is_check_pending()) {
-        start_election(/*is_handover=*/true, {"node {} handed over mastership", header.from});
+        start_election(/*is_handover=*/true, {"{:node} handed over mastership", header.from});
     }
 }
 
@@ -227,11 +227,11 @@ void Election::yield_to_higher_ballot(const Header& header, const Status& status
         // higher epoch. Stepping down clears the reports, so the sender's report is recorded again;
         // it is needed to choose the new epoch.
         mastership_.step_down_for_reelection(
-            {"node {} has reached epoch {}, which is higher than epoch {}", header.from,
+            {"{:node} has reached epoch {}, which is higher than epoch {}", header.from,
              status.ballot, hard_state_.ballot()});
         record_report(header, status);
     } else if (campaign_) {
-        abandon_campaign({"node {} is ahead", header.from});
+        abandon_campaign({"{:node} is ahead", header.from});
     }
 }
 
@@ -505,7 +505,7 @@ void Election::handle_vote(const Header& header, const Vote& vote) {
     const bool is_trusted = !vote.rolled_back || campaign_->has_most_recent_ledger;
     if (!is_trusted)
         update_.log(
-            "the vote of node {} does not count: its ledger was rolled back, and not all nodes are "
+            "the vote of {:node} does not count: its ledger was rolled back, and not all nodes are "
             "present",
             header.from);
     // After a rollback, even a more recent ledger may be missing some of the voter's confirmed
@@ -519,14 +519,14 @@ void Election::handle_vote(const Header& header, const Vote& vote) {
 
 void Election::handle_refusal(const Header& header, const Vote& vote) {
     ASSENT_PRECONDITION(campaign_ && vote.epoch == hard_state_.ballot());
-    update_.log("node {} denied its vote: it is at epoch {}, and its last entry is {}", header.from,
+    update_.log("{:node} denied its vote: it is at epoch {}, and its last entry is {}", header.from,
                 vote.ballot, vote.last);
     if (!view_.is_online_peer(header)) return;
     Report& report = update_report(header, vote.ballot, vote.last);
     report.status.rolled_back = vote.rolled_back;
     campaign_->tally.add_refusal({header.from, header.ledger});
     if (vote.ballot > hard_state_.ballot()) {
-        abandon_campaign({"node {} is ahead", header.from});
+        abandon_campaign({"{:node} is ahead", header.from});
     } else {
         abandon_campaign_if_lost();
     }
@@ -635,27 +635,27 @@ void Election::respond_to_vote_request(const Header& header, const VoteRequest& 
         vote.granted = true;
     } else if (request.epoch <= hard_state_.ballot()) {
         // One vote per epoch ensures one master per epoch (rule R2; Raft paper, section 5.2).
-        update_.log("vote for node {} denied: epoch {} is not higher than this node's epoch {}",
+        update_.log("vote for {:node} denied: epoch {} is not higher than this node's epoch {}",
                     candidate, request.epoch, hard_state_.ballot());
     } else if (request.last < log_.last()) {
         // Every stored entry is on a quorum, so refusing candidates with an older ledger ensures
         // that the winner has all stored entries (rule R2; Raft paper, section 5.4.1).
         update_.log(
-            "vote for node {} denied: its last entry {} is older than the local last entry {}",
+            "vote for {:node} denied: its last entry {} is older than the local last entry {}",
             candidate, request.last, log_.last());
         if (campaign_ && view_.is_online_peer(header)) {
             // The other candidate has a higher epoch, so this node must campaign again in an even
             // higher one.
             update_report(header, request.epoch, request.last);
-            abandon_campaign({"node {} is a candidate for epoch {}", candidate, request.epoch});
+            abandon_campaign({"{:node} is a candidate for epoch {}", candidate, request.epoch});
         }
     } else if (header.ring.sequence < view_.ring().sequence &&
                has_arbiters_and_third_node(log_.config())) {
         // As master, the candidate could send entries to a third node that has left the ring. That
         // node could then win the arbiters while this ring keeps corosync's quorum (rule R31).
-        update_.log("vote for node {} denied: it has not seen the current ring", candidate);
+        update_.log("vote for {:node} denied: it has not seen the current ring", candidate);
     } else if (const LogText objection = trust_.find_objection(request)) {
-        update_.log("vote for node {} denied: {}", candidate, objection);
+        update_.log("vote for {:node} denied: {}", candidate, objection);
     } else {
         cast_vote(header, request);
         vote.granted = true;
@@ -677,13 +677,13 @@ void Election::cast_vote(const Header& header, const VoteRequest& request) {
         hard_state_.set_cluster(header.cluster);
     }
     raise_ballot(request.epoch, header.from,
-                 {"node {} is a candidate for epoch {}", header.from, request.epoch});
+                 {"{:node} is a candidate for epoch {}", header.from, request.epoch});
     // Give the candidate time to win before this node starts a competing election. The election
     // counts as failed until a master emerges, so the delay doubles with each vote and eventually
     // becomes long enough even for a slow candidate.
     postpone_election(increase_backoff_us(options_.master_timeout_us / 4));
     update_.log_debug(
-        "voted for node {} in epoch {}: its last entry {} is at least as recent as the local last "
+        "voted for {:node} in epoch {}: its last entry {} is at least as recent as the local last "
         "entry {}",
         header.from, request.epoch, request.last, log_.last());
 }

@@ -42,7 +42,7 @@ void Handover::begin_mastership() {
 
 void Handover::start(NodeId successor, const LogText& cause, Token token) {
     ASSENT_PRECONDITION(master_state_.is_master() && successor != options_.node);
-    update_.log("handing over to node {}: {}", successor, cause);
+    update_.log("handing over to {:node}: {}", successor, cause);
     heartbeats_.send();
     attempt_ = Attempt{successor, token, context_.now_us() + options_.master_timeout_us,
                        heartbeats_.last_id()};
@@ -79,7 +79,7 @@ void Handover::cancel_request(Token token) {
 
 void Handover::abandon_successor() {
     ASSENT_PRECONDITION(attempt_);
-    update_.log("handover cancelled: node {} did not respond or catch up in time",
+    update_.log("handover cancelled: {:node} did not respond or catch up in time",
                 attempt_->successor);
     const Attempt failed = *attempt_;
     if (failed.replacement_cause && context_.now_us() < failed.deadline_us &&
@@ -109,7 +109,7 @@ bool Handover::maybe_complete() {
     outbox_.broadcast(Transfer{hard_state_.ballot(), successor});
     transferred_ = std::exchange(attempt_, std::nullopt);
     transferred_->deadline_us = context_.now_us() + 2 * options_.master_timeout_us;
-    mastership_.resign({"handed over to node {}", successor});
+    mastership_.resign({"handed over to {:node}", successor});
     return true;
 }
 

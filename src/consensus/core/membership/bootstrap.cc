@@ -227,7 +227,7 @@ void Bootstrap::maybe_finish() {
 bool Bootstrap::join_cluster_of(const Header& header) {
     if (hard_state_.cluster()) return true;
     if (!header.cluster || log_.last_index()) return false;
-    update_.log("adopting the history of node {}", header.from);
+    update_.log("adopting the history of {:node}", header.from);
     hard_state_.set_cluster(header.cluster);
     return true;
 }

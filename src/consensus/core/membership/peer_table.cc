@@ -51,7 +51,7 @@ bool PeerTable::admit(const event::MessageReceived& received) {
         const uint64_t previous = peer.cpg_sequence();
         if (peer.is_cpg_duplicate(header)) return drop("duplicate message", received);
         if (follows_cpg_gap(received)) {
-            update_.log("gap in the CPG messages: node {} sent message {} after message {}",
+            update_.log("gap in the CPG messages: {:node} sent message {} after message {}",
                         header.from, header.sequence, previous);
         }
     }
@@ -94,7 +94,7 @@ bool PeerTable::drop(const char* cause, const event::MessageReceived& received) 
     const NodeId sender = received.header.from;
     if (logged_drops_.size() < kMaxLoggedDrops &&
         logged_drops_.emplace(sender, received.message.index(), cause).second) {
-        update_.log("dropped {} from node {}: {} (logged once)", message_name(received.message),
+        update_.log("dropped {} from {:node}: {} (logged once)", message_name(received.message),
                     sender, cause);
     }
     return false;

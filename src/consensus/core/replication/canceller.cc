@@ -175,7 +175,7 @@ bool Canceller::can_rule_out_in_sync_confirmation(Index index, LostAcceptances l
 
 std::string Canceller::rejection_message(Index index) const {
     const auto with_node = [](NodeId node, const std::string& message) {
-        return fmt::format("node {}: {}", node, message);
+        return fmt::format("{:node}: {}", node, message);
     };
     const auto local = application_.rejected().find(index);
     if (local != application_.rejected().end()) return with_node(options_.node, local->second);

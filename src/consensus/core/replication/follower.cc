@@ -292,7 +292,7 @@ void Follower::maybe_fetch(const LogText& cause) {
         fetch.last = fetch.matched = log_.position_at(outcomes_.confirm_index());
         fetch.runs.clear();
     }
-    if (cause) update_.log_debug("fetching entries from node {}: {}", server, cause);
+    if (cause) update_.log_debug("fetching entries from {:node}: {}", server, cause);
     outbox_.send(server, std::move(fetch), hard_state_.required_persist());
 }
 
@@ -347,7 +347,7 @@ void Follower::handle_entries(const Header& header, Entries& response) {
     const Index old_last_index = log_.last_index();
     if (!append_fetched_entries(response)) {
         update_.log(
-            "ignoring ENTRIES from node {}: they follow entry {}, which does not match the local "
+            "ignoring ENTRIES from {:node}: they follow entry {}, which does not match the local "
             "ledger (last entry {})",
             header.from, response.previous, log_.last());
         return;
@@ -406,7 +406,7 @@ void Follower::append_buffered_pieces() {
         if (!append_fetched_entries(response)) {
             if (pacer_.is_pipelining())
                 update_.log(
-                    "ignoring ENTRIES from node {}: they follow entry {}, which does not match the "
+                    "ignoring ENTRIES from {:node}: they follow entry {}, which does not match the "
                     "local ledger (last entry {})",
                     piece.server, response.previous, log_.last());
             abandon_pipeline();

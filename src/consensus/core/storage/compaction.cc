@@ -92,7 +92,7 @@ void Compaction::maybe_create_point() {
 
 bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& point) {
     if (point->position.epoch > hard_state_.ballot()) {
-        update_.log("node {} sent a compaction point from a later epoch: {}", server,
+        update_.log("{:node} sent a compaction point from a later epoch: {}", server,
                     point->position);
         return false;
     }
@@ -101,7 +101,7 @@ bool Compaction::handle_received_point(NodeId server, const CompactionPointPtr& 
     // that follow it (Raft paper, section 7).
     if (log_.contains(point->position)) return true;
     update_.log(
-        "resetting the ledger to start after {}: node {} has compacted the entries after {}",
+        "resetting the ledger to start after {}: {:node} has compacted the entries after {}",
         point->position, server, log_.last());
     install_point(point);
     return true;

@@ -343,7 +343,7 @@ bool LedgerTrust::verify_voter_history(const Header& header, const Position& con
     const bool is_new = unmatched_confirmed_positions_.insert_or_assign(voter, confirmed).second;
     if (is_new)
         update_.log(
-            "ALARM: node {} has confirmed entries up to {} that are not in this ledger, which is "
+            "ALARM: {:node} has confirmed entries up to {} that are not in this ledger, which is "
             "confirmed up to {}: its vote does not count",
             header.from, confirmed, log_.position_at(outcomes_.confirm_index()));
     stale_.invalidate_status();

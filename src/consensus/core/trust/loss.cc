@@ -242,7 +242,7 @@ void LedgerTrust::save_missing_entry(const EntryId& entry) {
     if (obstructed != evidence_.end()) {
         update_.request_exit(
             ExitKind::rejoin,
-            {"this node held an election without the confirmed entry {}, which node {} has. No "
+            {"this node held an election without the confirmed entry {}, which {:node} has. No "
              "write was made since, so nothing is lost. At the next start, assentd will quarantine "
              "the local data and resynchronize from that node",
              obstructed->entry.position, obstructed->holder});

@@ -190,7 +190,7 @@ Verdict LedgerTrust::check_observations(NodeId sender, const Status& status) {
     const ReportedProgress& before_restart = record->earlier_progress;
     if (before_restart.ballot > caught_up_epoch_ && is_ahead_of_startup_state(before_restart)) {
         verdict = mark_rolled_back(
-            {"node {} has seen this node at epoch {} with durable position {} and accepted index "
+            {"{:node} has seen this node at epoch {} with durable position {} and accepted index "
              "{}",
              sender, before_restart.ballot, before_restart.durable, before_restart.accepted});
     }
@@ -275,7 +275,7 @@ Verdict LedgerTrust::handle_later_incarnation(NodeId peer, Incarnation later) {
         start_count - start_count_of(options_.incarnation) < kMaxStartCountGap;
     if (is_plausible && start_count > hard_state_.state().forgotten_start_count)
         hard_state_.set_forgotten_start_count(start_count);
-    return mark_rolled_back({"node {} has seen a later incarnation of this node", peer});
+    return mark_rolled_back({"{:node} has seen a later incarnation of this node", peer});
 }
 
 Verdict LedgerTrust::handle_arbiter_record(const std::string& address, const ArbiterRecord& record,
@@ -299,7 +299,7 @@ Verdict LedgerTrust::handle_arbiter_record(const std::string& address, const Arb
 // The state in memory cannot be trusted, but the next process goes through the normal checks.
 void LedgerTrust::exit_after_live_rollback(NodeId peer, const LogText& evidence) {
     exit_message_ = {
-        "node {} has seen {}, but this process is at entry {} and epoch {}: this machine was "
+        "{:node} has seen {}, but this process is at entry {} and epoch {}: this machine was "
         "rolled back while it was running. assentd is exiting and must be restarted",
         peer, evidence, log_.last(), hard_state_.ballot()};
 }

@@ -26,7 +26,7 @@ pb::Reply make_skip_refusal(pb::Code code, const std::string& reason) {
 std::string list_replicas(const WriteProgressByNode& replicas, pb::WriteProgress::State state) {
     std::vector<std::string> names;
     for (const auto& [node, progress] : replicas) {
-        if (progress.state() == state) names.push_back(fmt::format("node {}", node));
+        if (progress.state() == state) names.push_back(fmt::format("{:node}", node));
     }
     return fmt::format("{}", fmt::join(names, ", "));
 }
@@ -72,7 +72,7 @@ Result<void> check_target(WriteStep target, const WriteProgressByNode& replicas)
         if (stop == target) return {};
         if (stop.index)
             hint =
-                fmt::format("The application on node {} has stopped at {}", node, to_string(stop));
+                fmt::format("The application on {:node} has stopped at {}", node, to_string(stop));
     }
     return Error{reason + ". " + hint};
 }

@@ -30,9 +30,9 @@ std::string describe_missing(const std::vector<pb::Receipt>& receipts) {
     for (const pb::Receipt& receipt : receipts) {
         if (!receipt.is_missing()) continue;
         if (names.size() == kMaxNames) return fmt::format("{}, and others", fmt::join(names, ", "));
-        names.push_back(receipt.member() ? fmt::format("process {} on node {}", receipt.pid(),
+        names.push_back(receipt.member() ? fmt::format("process {} on {:node}", receipt.pid(),
                                                        NodeId(receipt.node()))
-                                         : fmt::format("node {}", NodeId(receipt.node())));
+                                         : fmt::format("{:node}", NodeId(receipt.node())));
     }
     return fmt::format("{}", fmt::join(names, ", "));
 }

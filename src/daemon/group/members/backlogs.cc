@@ -211,7 +211,7 @@ void Backlogs::log_warnings(const std::vector<pb::SubscriberBacklog>& backlogs) 
         logged_warnings_.insert(warning);
         if (previous.contains(warning)) continue;
         ASSENT_WARNING(
-            "group {}: the subscriber {} on node {} {}, and the group retains a backlog of at most "
+            "group {}: the subscriber {} on {:node} {}, and the group retains a backlog of at most "
             "{} MiB. Start or resume the subscriber, or see 'assentctl member forget'",
             options_.group,
             backlog.name().empty() ? fmt::format("with process ID {}", backlog.pid())

@@ -65,7 +65,7 @@ bool MemberService::refuse_unknown_node(uint64_t session, const pb::Request& wri
         reply.set_id(write.id());
         reply.set_code(pb::BAD_REQUEST);
         reply.set_reason(
-            fmt::format("cannot wait for node {}, because the group lacks it", NodeId(node)));
+            fmt::format("cannot wait for {:node}, because the group lacks it", NodeId(node)));
         ports_.clients.reply(session, reply);
         return true;
     }

@@ -96,14 +96,14 @@ Result<void> check_spelling(const pb::MemberTable& table, const pb::GroupMember&
     for (const pb::GroupMember& row : table.members()) {
         if (has_other_spelling(row, member))
             return Error{fmt::format(
-                "process {} on node {} spells the group's name differently, which libcpg treats as "
+                "process {} on {:node} spells the group's name differently, which libcpg treats as "
                 "another group. Use the same bytes, or an unrelated name",
                 row.pid(), NodeId(row.node()))};
     }
     for (const pb::SubscriberPosition& row : table.positions()) {
         if (has_other_spelling(row, member))
             return Error{fmt::format(
-                "the group keeps messages for '{}' on node {}, which spelled the group's name "
+                "the group keeps messages for '{}' on {:node}, which spelled the group's name "
                 "differently. Use the same bytes, or run 'assentctl member forget' on that node",
                 row.name(), NodeId(row.node()))};
     }

@@ -21,7 +21,7 @@ Requests::Explanation Requests::explain_timeout(const PendingRequest& pending,
                                                 bool has_no_effect) const {
     if (!pending.request.has_read() && pending.index)
         return {pb::UNKNOWN, ASSENT_CAUSE_RESULT_UNAVAILABLE,
-                fmt::format("the write is confirmed at index {}, but the application of node {} "
+                fmt::format("the write is confirmed at index {}, but the application of {:node} "
                             "has not returned its result: query it with 'assentctl debug outcome'",
                             pending.index, options_.self),
                 pending.index};
@@ -44,16 +44,16 @@ Requests::Explanation Requests::explain_wait_for_application(const PendingReques
     const ApplicationStatus status = driver_.status();
     if (status.is_waiting_for_disk)
         return {pb::TIMED_OUT, ASSENT_CAUSE_APPLICATION_BEHIND,
-                fmt::format("the read timed out on node {}, because {}. Check that node's disk",
+                fmt::format("the read timed out on {:node}, because {}. Check that node's disk",
                             options_.self, status.reason)};
     if (status.state == AppState::absent)
         return {pb::TIMED_OUT, ASSENT_CAUSE_NO_APPLICATION,
-                fmt::format("the read timed out, because no application is attached on node {}. "
+                fmt::format("the read timed out, because no application is attached on {:node}. "
                             "Start the application, or read from another node",
                             options_.self)};
     return {
         pb::TIMED_OUT, ASSENT_CAUSE_APPLICATION_BEHIND,
-        fmt::format("the read timed out: the application of node {} has applied up to index {}{}",
+        fmt::format("the read timed out: the application of {:node} has applied up to index {}{}",
                     options_.self, core_.applied(),
                     pending.stage == Stage::awaiting_index
                         ? fmt::format(", but the read requires index {}", pending.index)

@@ -227,7 +227,7 @@ void Requests::handle_lost_reply(PendingRequest& pending) {
                     "the master was lost before it replied; try again");
     if (is_read_for_other_node(pending.request))
         return fail(pending, pb::OTHER_ERROR, ASSENT_CAUSE_NO_PEER_CONNECTION,
-                    fmt::format("node {} is not reachable. Run 'assentctl status'",
+                    fmt::format("{:node} is not reachable. Run 'assentctl status'",
                                 NodeId(pending.request.read().node())));
     if (pending.is_follower_read() || (pending.is_nearest && pending.barrier_point))
         return leave_read_to_master(pending);
@@ -566,7 +566,7 @@ void Requests::on_query_interrupted(uint64_t key) {
     // libassent does not retry a read with either code. A watch continues after a timeout.
     fail(found->second, found->second.is_nearest ? pb::OTHER_ERROR : pb::TIMED_OUT,
          ASSENT_CAUSE_QUERY_INTERRUPTED,
-         fmt::format("the application on node {} exited while it was running this query. The "
+         fmt::format("the application on {:node} exited while it was running this query. The "
                      "query was not sent to another node, because it may have caused the exit. "
                      "Check the application's log before you retry",
                      options_.self));

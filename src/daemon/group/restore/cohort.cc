@@ -29,7 +29,7 @@ void Cohort::stop_writes(NodeId coordinator) {
     if (!replica_.cluster()) return;
     const int64_t now_us = ports_.clock.raw_us();
     if (!stop_)
-        ASSENT_NOTICE("group {}: a restore on node {} stops writes", options_.group, coordinator);
+        ASSENT_NOTICE("group {}: a restore on {:node} stops writes", options_.group, coordinator);
     stop_ = Stop{coordinator, stop_ ? stop_->start_us : now_us, now_us + kDurationUs};
 }
 
@@ -49,7 +49,7 @@ WriteAvailability Cohort::apply_stopped_writes(WriteAvailability availability) c
 
 void Cohort::tick(size_t voting_nodes) {
     if (stop_ && ports_.clock.raw_us() >= stop_->expiry_us) {
-        ASSENT_NOTICE("group {}: resuming writes, because the restore on node {} has ended",
+        ASSENT_NOTICE("group {}: resuming writes, because the restore on {:node} has ended",
                       options_.group, stop_->coordinator);
         stop_.reset();
     }
@@ -219,7 +219,7 @@ void Cohort::begin_retirement(NodeId coordinator, const pb::Succession& successi
     constexpr int64_t kMaxApplyWaitUs = 2'000'000;
     const ClusterId successor = to_id(succession.successor());
     if (!successor || is_retired(successor) || contains(succession.retired(), successor)) return;
-    ASSENT_NOTICE("group {}: setting this node's data aside, because node {} reports a restore",
+    ASSENT_NOTICE("group {}: setting this node's data aside, because {:node} reports a restore",
                   options_.group, coordinator);
     retirement_ = Retirement{coordinator, succession, ports_.clock.raw_us() + kMaxApplyWaitUs};
 }

@@ -69,7 +69,7 @@ pb::Reply Coordinator::handle_request(const pb::RestoreRequest& request,
         make_saved_state({request.saved().cluster_high(), request.saved().cluster_low()},
                          request.saved().index());
     if (const NodeId node = survey_nodes(connections))
-        return make_reply(pb::BUSY, fmt::format("waiting for node {}", node));
+        return make_reply(pb::BUSY, fmt::format("waiting for {:node}", node));
     Assessment assessment = assess_restore(attempt_->survey);
     assessment.summary.set_keeps_device_vote(
         std::ranges::all_of(attempt_->survey.reports,
@@ -86,7 +86,7 @@ pb::Reply Coordinator::advance(const pb::RestoreRequest& request, const Assessme
         if (contains(report.record().retired(), survey.successor) ||
             (survey.has_retired(report) && report.has_current())) {
             return make_reply(pb::CANCELLED,
-                              fmt::format("node {} has taken part in another restore of the group "
+                              fmt::format("{:node} has taken part in another restore of the group "
                                           "in the meantime. Run only one restore at a time",
                                           node));
         }
@@ -226,7 +226,7 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
     } else {
         cohort_.send(node, message);
     }
-    return make_reply(pb::BUSY, fmt::format("setting the data of node {} aside", node));
+    return make_reply(pb::BUSY, fmt::format("setting the data of {:node} aside", node));
 }
 
 void Coordinator::bootstrap(const pb::RestoreRequest& request, const Assessment& assessment) {

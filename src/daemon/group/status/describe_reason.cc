@@ -24,8 +24,8 @@ std::string describe_startup_wait(const Reason& reason) {
             reason.number);
     return fmt::format(
         "no master: this node has booted, and cannot rule out that its disk has lost writes. It "
-        "waits for node {} for at most {} more seconds",
-        join_node_names(reason.nodes, ", node "), reason.number);
+        "waits for {:node} for at most {} more seconds",
+        fmt::join(reason.nodes, ", "), reason.number);
 }
 
 std::string describe_missing_entries(const Reason& reason) {
@@ -35,14 +35,15 @@ std::string describe_missing_entries(const Reason& reason) {
             : fmt::format(" up to {}, but this ledger has them only up to {}",
                           to_string(reason.positions[0]), to_string(reason.positions[1]));
     const std::string remedy =
-        reason.node ? fmt::format(
-                          "Node {} has those writes, but cannot be elected because this ledger has "
-                          "other writes. Run 'assentctl repair recover --dry-run' there to keep "
-                          "its history, or 'assentctl repair accept-loss --yes' here to give it up",
-                          reason.node)
-                    : "Start the nodes that have those writes. If no copy is left, run 'assentctl "
-                      "repair accept-loss --yes' to continue without them. That command explains "
-                      "what to do if no quorum is left";
+        reason.node
+            ? fmt::format(
+                  "Those writes are on {:node}, which cannot be elected because this ledger has "
+                  "other writes. Run 'assentctl repair recover --dry-run' there to keep "
+                  "its history, or 'assentctl repair accept-loss --yes' here to give it up",
+                  reason.node)
+            : "Start the nodes that have those writes. If no copy is left, run 'assentctl "
+              "repair accept-loss --yes' to continue without them. That command explains "
+              "what to do if no quorum is left";
     return fmt::format(
         "no master: a disk was reverted or damaged. The group has confirmed writes{}. {}",
         positions.empty() ? " that this ledger lacks" : positions, remedy);
@@ -61,7 +62,7 @@ std::string describe_recorded_losses(const Reason& reason) {
 std::string describe_problems(const Reason& reason) {
     std::vector<std::string> items;
     for (const NodeProblem& problem : reason.problems)
-        items.push_back(fmt::format("node {} ({})", problem.node, to_string(problem)));
+        items.push_back(fmt::format("{:node} ({})", problem.node, to_string(problem)));
     return fmt::to_string(fmt::join(items, ", "));
 }
 
@@ -106,9 +107,9 @@ std::string describe_cluster_reason(const Reason& reason) {
             return "corosync is not quorate" + describe_details(reason, "; ");
         case ReasonCode::other_has_ledger:
             return fmt::format(
-                "this node's ledger is empty, but node {0} already has a ledger, which must be "
+                "this node's ledger is empty, but {0:node} already has a ledger, which must be "
                 "kept. {1}This node will join as soon as there is a master. If no master is "
-                "elected, run 'assentctl status' on node {0}",
+                "elected, run 'assentctl status' on {0:node}",
                 reason.node,
                 reason.number ? ""
                               : "That node is missing from the local corosync nodelist: add it, "
@@ -127,7 +128,7 @@ std::string describe_cluster_reason(const Reason& reason) {
         case ReasonCode::awaiting_restore:
             if (reason.node)
                 return fmt::format(
-                    "a restore on node {} has stopped writes. They resume within 5 s if that "
+                    "a restore on {:node} has stopped writes. They resume within 5 s if that "
                     "command ends",
                     reason.node);
             if (reason.number)
@@ -149,7 +150,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                 reason.number, reason.problems.empty() ? "" : ": ", describe_problems(reason));
         case ReasonCode::foreign_cluster:
             return fmt::format(
-                "node {} has an unrelated history, because the group was bootstrapped, restored or "
+                "{:node} has an unrelated history, because the group was bootstrapped, restored or "
                 "recovered separately there. Compare 'assentctl status -g GROUP' "
                 "on both nodes before you remove anything. If you are sure that a node's data is "
                 "not needed, move its state directory aside",
@@ -198,11 +199,11 @@ std::string describe_cluster_reason(const Reason& reason) {
                 reason.node);
         case ReasonCode::no_connection:
             return fmt::format(
-                "no connection between this node and the master, node {}: check that assent's TCP "
+                "no connection between this node and the master, {:node}: check that assent's TCP "
                 "port is open in both directions and that 'port' is the same on both nodes",
                 reason.node);
         case ReasonCode::master_just_elected:
-            return fmt::format("the master, node {}, has just been elected and is not ready yet",
+            return fmt::format("the master, {:node}, has just been elected and is not ready yet",
                                reason.node);
         case ReasonCode::histories_diverged:
             return fmt::format(
@@ -231,7 +232,7 @@ std::string describe_cluster_reason(const Reason& reason) {
                    "once all voters are present";
         case ReasonCode::non_voter_is_ahead:
             return fmt::format(
-                "no master: node {} has the most recent ledger but is not a voter. This can happen "
+                "no master: {:node} has the most recent ledger but is not a voter. This can happen "
                 "after a restore from backup. Run 'assentctl repair recover --dry-run' on that "
                 "node",
                 reason.node);
@@ -263,7 +264,7 @@ std::string describe_master_reason(const Reason& reason) {
                 join_node_names(reason.nodes, ", "), kWritesResumeHint);
         case ReasonCode::master_disk_full:
             return fmt::format(
-                "no disk space: the master, node {}, has a nearly full disk or has reached the "
+                "no disk space: the master, {:node}, has a nearly full disk or has reached the "
                 "ledger quota, and no other node can take over; {}",
                 reason.node, kWritesResumeHint);
         case ReasonCode::applications_unavailable:
@@ -289,7 +290,7 @@ std::string describe_master_reason(const Reason& reason) {
             return "the applications rejected every write in the last minute; the writes were "
                    "cancelled, and the reasons were returned to the clients";
         case ReasonCode::master_application_unavailable:
-            return fmt::format("the application of the master, node {}, is not responding: {}",
+            return fmt::format("the application of the master, {:node}, is not responding: {}",
                                reason.node,
                                reason.problems.empty() ? "" : to_string(reason.problems.front()));
         default: return {};
@@ -323,7 +324,7 @@ std::string describe_membership_reason(const Reason& reason) {
         case ReasonCode::new_voters_catching_up: return "the new voters must catch up";
         case ReasonCode::nodelist_mismatch:
             return fmt::format(
-                "node {} has a different nodelist: check that its corosync.conf is identical and "
+                "{:node} has a different nodelist: check that its corosync.conf is identical and "
                 "has been reloaded",
                 reason.node);
         case ReasonCode::arbiters_missing:
@@ -392,7 +393,7 @@ std::string describe_recovery_reason(const Reason& reason) {
             return "the loss is acknowledged, and the group continues without those writes";
         case ReasonCode::accept_loss_elsewhere:
             return fmt::format(
-                "node {} has a more recent ledger than this node. Run the command there, so that "
+                "{:node} has a more recent ledger than this node. Run the command there, so that "
                 "fewer writes are lost",
                 reason.node);
         case ReasonCode::skip_stored:
@@ -418,18 +419,18 @@ std::string describe_recovery_reason(const Reason& reason) {
         case ReasonCode::fix_nodelist: return kFixNodelistHint;
         case ReasonCode::foreign_or_recovered_cluster:
             return fmt::format(
-                "node {} has an unrelated history. If that history was recovered from this one, "
+                "{:node} has an unrelated history. If that history was recovered from this one, "
                 "move this node's state directory aside so that this node can join it. Otherwise, "
                 "stop assentd on that node first",
                 reason.node);
         case ReasonCode::other_node_is_ahead:
             return fmt::format(
-                "node {} has a more recent ledger, which ends at {} while this ledger ends at {}: "
+                "{:node} has a more recent ledger, which ends at {} while this ledger ends at {}: "
                 "run the command on that node",
                 reason.node, position_at(reason, 0), position_at(reason, 1));
         case ReasonCode::node_still_in_ring:
             return fmt::format(
-                "node {} is not lost: it is running corosync, but not assentd. Start assentd on "
+                "{:node} is not lost: it is running corosync, but not assentd. Start assentd on "
                 "that node. To abandon the node anyway, stop its corosync first",
                 reason.node);
         case ReasonCode::no_ledger: return "this node has no ledger to recover from";
@@ -439,12 +440,12 @@ std::string describe_recovery_reason(const Reason& reason) {
                 kFixNodelistHint);
         case ReasonCode::diverged_master_exists:
             return fmt::format(
-                "node {} is master and has a different history than this node. If you want to keep "
+                "{:node} is master and has a different history than this node. If you want to keep "
                 "the master's history, stop assentd on this node, move its state directory aside, "
                 "and restart assentd. This node will then resynchronize from the other nodes",
                 reason.node);
         case ReasonCode::master_exists:
-            return fmt::format("node {} is master: there is nothing to recover", reason.node);
+            return fmt::format("{:node} is master: there is nothing to recover", reason.node);
         case ReasonCode::majority_present:
             return "a majority of the voters is present and can elect a master without a recovery";
         case ReasonCode::recovery_plan: return describe_recovery_plan(reason);
@@ -459,7 +460,7 @@ std::string describe_recovery_reason(const Reason& reason) {
             return "this ledger was rolled back and may be missing many confirmed writes";
         case ReasonCode::plan_diverged:
             return fmt::format(
-                "node {} has a different history than this node, because disks were restored: each "
+                "{:node} has a different history than this node, because disks were restored: each "
                 "has writes that are missing from the other. This ledger is confirmed up to {}{}. "
                 "Compare the data with 'assentctl scan --level local' on both nodes before you "
                 "choose which history to keep",

@@ -95,12 +95,12 @@ void BottleneckLog::record(const std::string& group, NodeId node, const std::str
     constexpr unsigned kMinReportsToLog = 10;
     if (node != bottleneck_) {
         if (report_count_ >= kMinReportsToLog)
-            ASSENT_NOTICE("group {}: node {} is no longer delaying writes", group, bottleneck_);
+            ASSENT_NOTICE("group {}: {:node} is no longer delaying writes", group, bottleneck_);
         bottleneck_ = node;
         report_count_ = 0;
     }
     if (node && ++report_count_ == kMinReportsToLog)
-        ASSENT_WARNING("group {}: node {} is delaying writes: {}", group, node, reason);
+        ASSENT_WARNING("group {}: {:node} is delaying writes: {}", group, node, reason);
 }
 
 }  // namespace assent

@@ -24,7 +24,7 @@ std::string describe_loading(const SnapshotProgress& loading, int64_t now_us) {
     std::string text = fmt::format("{} MiB", progress.bytes >> 20);
     if (progress.estimated_total_bytes > progress.bytes)
         text += fmt::format(" of about {}", progress.estimated_total_bytes >> 20);
-    text += fmt::format(" from node {}, {} MiB/s", loading.from, per_second >> 20);
+    text += fmt::format(" from {:node}, {} MiB/s", loading.from, per_second >> 20);
     if (progress.estimated_total_bytes > progress.bytes && per_second)
         text += fmt::format(", {} s left",
                             (progress.estimated_total_bytes - progress.bytes) / per_second);
@@ -54,13 +54,13 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
         return describe_local_retention(status, ledger) +
                "; there is not enough disk space to keep entries for offline nodes";
     if (ledger.exceeds_retention && held_for)
-        return fmt::format("node {}, which is catching up", held_for);
+        return fmt::format("{:node}, which is catching up", held_for);
     if (ledger.exceeds_retention && status.backlog.bytes > ledger.retain_bytes) return backlog;
     if (ledger.exceeds_retention) return describe_local_retention(status, ledger);
     std::string text = fmt::format(
         "nodes that may be offline: at least the last {} MiB (assent.ledger_retain_bytes)",
         ledger.retain_bytes >> 20);
-    const char* separator = "; currently needed by node ";
+    const char* separator = "; currently needed by ";
     std::multimap<uint32_t, bool> presence;
     for_each_participant(status, [&](const status::Participant& participant) {
         // For an offline node, use the last progress that it reported.
@@ -71,7 +71,7 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
             presence.emplace(participant.node, participant.is_present);
     });
     for (const auto& [node, is_present] : presence)
-        text += fmt::format("{}{}{}", std::exchange(separator, ", node "), NodeId(node),
+        text += fmt::format("{}{:node}{}", std::exchange(separator, ", "), NodeId(node),
                             is_present ? "" : " (offline)");
     return text;
 }
@@ -79,7 +79,7 @@ std::string describe_retention(const status::Status& status, const ports::Ledger
 // Returns a warning that two clusters are running side by side, each with its own clients.
 std::string describe_foreign_cluster(NodeId other) {
     return fmt::format(
-        "node {} has an unrelated history of the group, and may accept writes independently. "
+        "{:node} has an unrelated history of the group, and may accept writes independently. "
         "Decide which history to keep (compare 'assentctl status -g GROUP'), and stop "
         "assentd on the nodes that have the other history",
         other);

@@ -222,7 +222,7 @@ void PeerSnapshots::start_transfer(int64_t now_us) {
     if (candidates.empty() || driver_->snapshots().is_busy()) return;
     incoming_.emplace(candidates[attempt_count_++ % candidates.size()], ++last_key_, now_us);
     incoming_->matched = core_.matched();
-    ASSENT_NOTICE("group {}: requesting a snapshot for the application from node {}", group_,
+    ASSENT_NOTICE("group {}: requesting a snapshot for the application from {:node}", group_,
                   incoming_->from);
     driver_->restore_snapshot({0, incoming_->key, kNever, &sender_},
                               {Index(), 0, core_.cluster(), true});
@@ -381,7 +381,7 @@ bool PeerSnapshots::is_from_other_history() const {
 }
 
 void PeerSnapshots::fail(const std::string& reason, int64_t pause_us) {
-    ASSENT_NOTICE("group {}: the snapshot transfer from node {} failed: {}", group_,
+    ASSENT_NOTICE("group {}: the snapshot transfer from {:node} failed: {}", group_,
                   incoming_->from, reason);
     pb::ClientFrame stop;
     stop.mutable_watch_stop()->set_id(incoming_->key);

@@ -106,7 +106,7 @@ TEST_F(CtlCommands, AdministrativeCommandsExplainMistakesWithoutWriting) {
         {"expected KEY=VALUE", {"-s", "/socket", "config", "set"}},
         {"typo", {"-s", "/socket", "config", "set", "--unset", "typo"}},
         {"/missing", {"key", "add", "web", "--secret-file", "/missing"}},
-        {"Node 2 has newer settings", {"repair", "accept-loss", "--dry-run"}},
+        {"keys on node 2 are newer", {"repair", "accept-loss", "--dry-run"}},
         {"no group with data", {"-g", "_settings", "backup", "/missing"}},
         {"add --no-settings", {"-s", "alpha:1", "backup", "/missing"}},
         {"on that node", {"-s", "alpha:1", "backup", "--quarantined", "/missing"}},
